@@ -8,6 +8,7 @@
 //! bodies of macros are checked like any other code.
 
 mod calls;
+mod errors_sections;
 mod layers;
 mod length;
 mod messages;
@@ -20,6 +21,7 @@ mod tokens;
 mod words;
 
 pub use calls::{forbidden_calls, pure_core_calls};
+pub use errors_sections::errors_sections;
 pub use layers::layers;
 pub use length::{file_lengths, function_lengths, line_widths};
 pub use messages::{Message, message_forms, messages};

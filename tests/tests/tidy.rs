@@ -57,6 +57,11 @@ fn text_uses_plain_words() {
     check(tidy::plain_words);
 }
 
+#[test]
+fn public_calls_say_how_they_fail() {
+    check(tidy::errors_sections);
+}
+
 /// Prints all messages, to be read on one page:
 /// `cargo test --release -p quorate-tests --test tidy messages -- --nocapture`.
 #[test]
