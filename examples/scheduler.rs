@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use processes::Instances;
-use quorate::recipes::{Candidacy, Election, RecipeError, Session};
+use quorate::recipes::{Election, Leadership, RecipeError, Session};
 use quorate::{Client, Config, Node, put, value, version};
 
 /// Interval of the job.
@@ -86,7 +86,7 @@ fn lead(name: &str, node: &Node) -> Result<(), quorate::Error> {
 
 /// Records the start of a job; returns whether this process starts it. The transaction ensures that
 /// a deposed leader, which may not know that yet, starts nothing.
-fn begin(client: &Client, leads: &Candidacy, due: u64) -> Result<bool, quorate::Error> {
+fn begin(client: &Client, leads: &Leadership, due: u64) -> Result<bool, quorate::Error> {
     let begun = client
         .txn()
         .when(leads.held())

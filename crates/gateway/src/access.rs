@@ -5,8 +5,8 @@ use std::ops::Deref;
 use quorate::{Client, Operator};
 use tonic::{Extensions, Request, Status};
 
-use crate::builder::Bounds;
-use crate::connection::WatchPlaces;
+use crate::builder::ClientLimits;
+use crate::connection::WatchPermits;
 use crate::watch::WatchSettings;
 
 /// The services' access to the member. Every gRPC or JSON call for data passes through
@@ -14,20 +14,20 @@ use crate::watch::WatchSettings;
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
     operator: Operator,
-    bounds: Bounds,
+    limits: ClientLimits,
 }
 
 impl Access {
-    pub(crate) fn new(operator: Operator, bounds: Bounds) -> Self {
-        Self { operator, bounds }
+    pub(crate) fn new(operator: Operator, limits: ClientLimits) -> Self {
+        Self { operator, limits }
     }
 
     /// Returns the settings for a stream of watches. If the application runs the server itself, the
     /// connection is unknown and each stream has its own limit.
     pub(crate) fn watch_settings(&self, extensions: &Extensions) -> WatchSettings {
-        let of_connection = extensions.get::<WatchPlaces>().cloned();
-        let WatchPlaces(places) = of_connection.unwrap_or_else(|| WatchPlaces::new(&self.bounds));
-        WatchSettings { progress_interval: self.bounds.progress_interval, places }
+        let of_connection = extensions.get::<WatchPermits>().cloned();
+        let WatchPermits(places) = of_connection.unwrap_or_else(|| WatchPermits::new(&self.limits));
+        WatchSettings { progress_interval: self.limits.progress_interval, places }
     }
 
     /// Returns the client for a call, and the message of the request.

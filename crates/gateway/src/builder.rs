@@ -12,7 +12,7 @@ use crate::browsers::{self, Browsers};
 use crate::calls::{Closing, Supervision};
 use crate::connection::Offered;
 use crate::json::{self, Json};
-use crate::operations::TxnBounds;
+use crate::operations::TxnLimits;
 use crate::pages;
 use crate::server::Gateway;
 use crate::services::Services;
@@ -25,16 +25,16 @@ use crate::v2;
 #[derive(Debug)]
 pub struct Builder {
     operator: Operator,
-    addresses: Vec<(String, Offer)>,
+    addresses: Vec<(String, ServiceSet)>,
     tls: Option<Tls>,
     browsers: Browsers,
-    bounds: Bounds,
+    limits: ClientLimits,
     has_v2: bool,
 }
 
 /// The services offered at an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Offer {
+pub enum ServiceSet {
     /// All services.
     #[default]
     Everything,
@@ -49,7 +49,7 @@ pub enum Offer {
 /// Limits for clients. The defaults suit known clients; each limit prevents others from exhausting
 /// the member's memory or sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Bounds {
+pub struct ClientLimits {
     /// The largest number of connections; further ones wait until one is closed. Default 16,384.
     ///
     /// The limit is lower if the process cannot open enough files, as determined when the gateway
@@ -79,7 +79,7 @@ pub struct Bounds {
     pub closing_timeout: Duration,
 }
 
-impl Default for Bounds {
+impl Default for ClientLimits {
     fn default() -> Self {
         Self {
             connections_max: 16_384,
@@ -103,7 +103,7 @@ impl Builder {
             addresses: Vec::new(),
             tls: None,
             browsers: Browsers::default(),
-            bounds: Bounds::default(),
+            limits: ClientLimits::default(),
             has_v2: false,
         }
     }
@@ -112,11 +112,11 @@ impl Builder {
     /// [`Self::tls`] also `https://HOST:PORT` and `unixs://PATH`. With port 0 the system chooses a
     /// port, see [`Gateway::urls`].
     pub fn listen(self, url: impl Into<String>) -> Self {
-        self.listen_for(Offer::Everything, url)
+        self.listen_for(ServiceSet::Everything, url)
     }
 
     /// Adds an address to listen at that offers only some services.
-    pub fn listen_for(mut self, offer: Offer, url: impl Into<String>) -> Self {
+    pub fn listen_for(mut self, offer: ServiceSet, url: impl Into<String>) -> Self {
         self.addresses.push((url.into(), offer));
         self
     }
@@ -147,9 +147,15 @@ impl Builder {
     }
 
     /// Sets the limits for clients.
-    pub fn bounds(mut self, bounds: Bounds) -> Self {
-        self.bounds = bounds;
+    pub fn limits(mut self, limits: ClientLimits) -> Self {
+        self.limits = limits;
         self
+    }
+
+    /// Does the same as [`Self::limits`], its present name.
+    #[deprecated(since = "0.2.0", note = "use `limits`")]
+    pub fn bounds(self, limits: ClientLimits) -> Self {
+        self.limits(limits)
     }
 
     /// Enables etcd's v2 API: `/v2/keys` and related paths, stored in the cluster's [v2
@@ -170,12 +176,12 @@ impl Builder {
         let credentials = credentials.map_err(ListenError::Certificates)?.map(Arc::new);
         let sockets = self.addresses.iter().map(|(url, _)| Socket::bind(url, credentials.as_ref()));
         let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
-        let offers: Vec<Offer> = self.addresses.iter().map(|(_, offer)| *offer).collect();
+        let offers: Vec<ServiceSet> = self.addresses.iter().map(|(_, offer)| *offer).collect();
         let (close, closing) = Closing::new();
-        let (bounds, routers) = (self.bounds, self.routers(closing.clone()));
+        let (limits, routers) = (self.limits, self.routers(closing.clone()));
         let offered = offers.into_iter().map(|offer| routers.of(offer));
         let sockets = sockets.into_iter().zip(offered).collect();
-        Gateway::start(sockets, bounds, (close, closing))
+        Gateway::start(sockets, limits, (close, closing))
     }
 
     /// Returns all services as a router for the application's own server, which handles the
@@ -184,20 +190,20 @@ impl Builder {
     /// That server must reserve file descriptors for the member's stores, or clients can stop the
     /// member: [`Share`](quorate::descriptors::Share) returns how many connections it may hold.
     pub fn into_router(self) -> Router {
-        self.routers(Closing::never()).of(Offer::Everything).http
+        self.routers(Closing::never()).of(ServiceSet::Everything).http
     }
 
     fn routers(self, closing: Closing) -> Routers {
-        let Self { operator, bounds, browsers, has_v2, .. } = self;
-        let access = Access::new(operator.clone(), bounds);
+        let Self { operator, limits, browsers, has_v2, .. } = self;
+        let access = Access::new(operator.clone(), limits);
         let supervision = Supervision { closing: closing.clone(), operator: operator.clone() };
-        let size_max = usize::try_from(bounds.message_size_max.bytes()).unwrap_or(usize::MAX);
-        let limits = *operator.seam().limits();
-        let grpc = Services::new(&access, TxnBounds { limits, size_max }, supervision);
+        let size_max = usize::try_from(limits.message_size_max.bytes()).unwrap_or(usize::MAX);
+        let of_member = *operator.seam().limits();
+        let grpc = Services::new(&access, TxnLimits { limits: of_member, size_max }, supervision);
         let json = Router::new()
             .route("/v3/{*path}", any(json::serve))
             .route("/v3beta/{*path}", any(json::serve))
-            .with_state(Json::new(grpc.clone(), size_max, &limits));
+            .with_state(Json::new(grpc.clone(), size_max, &of_member));
         let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
         let http = json.merge(pages::all(operator.clone()));
         let http = match has_v2 {
@@ -217,14 +223,14 @@ struct Routers {
 }
 
 impl Routers {
-    fn of(&self, offer: Offer) -> Offered {
+    fn of(&self, offer: ServiceSet) -> Offered {
         let (grpc, http) = (self.grpc.clone(), self.http.clone());
         let (http, grpc) = match offer {
-            Offer::Everything => (http.fallback_service(grpc.clone()), Some(grpc)),
-            Offer::Grpc => (Router::new().fallback_service(grpc.clone()), Some(grpc)),
-            Offer::Http => (http, None),
-            Offer::Metrics => (self.metrics.clone(), None),
+            ServiceSet::Everything => (http.fallback_service(grpc.clone()), Some(grpc)),
+            ServiceSet::Grpc => (Router::new().fallback_service(grpc.clone()), Some(grpc)),
+            ServiceSet::Http => (http, None),
+            ServiceSet::Metrics => (self.metrics.clone(), None),
         };
-        Offered { http, grpc, is_for_monitoring: offer == Offer::Metrics }
+        Offered { http, grpc, is_for_monitoring: offer == ServiceSet::Metrics }
     }
 }

@@ -18,7 +18,7 @@ use tower::Service as _;
 use tracing::debug;
 
 use crate::authority::Mended;
-use crate::builder::Bounds;
+use crate::builder::ClientLimits;
 use crate::calls::{self, Closing};
 use crate::services::Services;
 
@@ -28,11 +28,11 @@ pub(crate) struct Encrypted;
 
 /// The remaining watches allowed on a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct WatchPlaces(pub(crate) Arc<Semaphore>);
+pub(crate) struct WatchPermits(pub(crate) Arc<Semaphore>);
 
-impl WatchPlaces {
-    pub(crate) fn new(bounds: &Bounds) -> Self {
-        Self(Arc::new(Semaphore::new(bounds.watches_max as usize)))
+impl WatchPermits {
+    pub(crate) fn new(limits: &ClientLimits) -> Self {
+        Self(Arc::new(Semaphore::new(limits.watches_max as usize)))
     }
 }
 
@@ -54,19 +54,19 @@ pub(crate) async fn serve(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     is_encrypted: bool,
     offered: Offered,
-    bounds: Bounds,
+    limits: ClientLimits,
     closing: Closing,
 ) {
-    let builder = builder(&bounds);
-    let service = Requests { offered, places: WatchPlaces::new(&bounds), is_encrypted };
+    let builder = builder(&limits);
+    let service = Requests { offered, places: WatchPermits::new(&limits), is_encrypted };
     let mut connection = pin!(
-        builder.serve_connection(TokioIo::new(Mended::new(io, bounds.handshake_timeout)), service)
+        builder.serve_connection(TokioIo::new(Mended::new(io, limits.handshake_timeout)), service)
     );
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = closing.begun() => {
             connection.as_mut().graceful_shutdown();
-            match tokio::time::timeout(bounds.closing_timeout, connection).await {
+            match tokio::time::timeout(limits.closing_timeout, connection).await {
                 Ok(ended) => ended,
                 Err(_) => return,
             }
@@ -80,7 +80,7 @@ pub(crate) async fn serve(
 /// Handles each request of a connection.
 struct Requests {
     offered: Offered,
-    places: WatchPlaces,
+    places: WatchPermits,
     is_encrypted: bool,
 }
 
@@ -103,14 +103,14 @@ impl Service<Request<Incoming>> for Requests {
     }
 }
 
-fn builder(bounds: &Bounds) -> Builder<TokioExecutor> {
+fn builder(limits: &ClientLimits) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(bounds.header_timeout);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_concurrent_streams(bounds.streams_max)
-        .keep_alive_interval(bounds.ping_interval)
-        .keep_alive_timeout(bounds.ping_timeout);
+        .max_concurrent_streams(limits.streams_max)
+        .keep_alive_interval(limits.ping_interval)
+        .keep_alive_timeout(limits.ping_timeout);
     builder
 }

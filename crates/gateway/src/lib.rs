@@ -49,7 +49,15 @@ mod v2;
 mod version;
 mod watch;
 
-pub use builder::{Bounds, Builder, Offer};
+pub use builder::{Builder, ClientLimits, ServiceSet};
 pub use server::Gateway;
 pub use socket::ListenError;
 pub use tls::Tls;
+
+/// The former name of [`ServiceSet`]. It is no type alias, whose variants could not be imported.
+#[doc(hidden)]
+pub use builder::ServiceSet as Offer;
+
+/// The former name of [`ClientLimits`].
+#[deprecated(since = "0.2.0", note = "use `ClientLimits`")]
+pub type Bounds = ClientLimits;

@@ -16,12 +16,12 @@ use crate::refusal;
 
 /// The limits of a transaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TxnBounds {
+pub(crate) struct TxnLimits {
     pub(crate) limits: Limits,
     pub(crate) size_max: usize,
 }
 
-impl TxnBounds {
+impl TxnLimits {
     /// Checks a call if it is a transaction. Returns the request unchanged unless it is refused.
     pub(crate) async fn check(&self, request: Request<Body>) -> Result<Request<Body>, Status> {
         if request.uri().path() != TXN {

@@ -14,7 +14,7 @@ use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
-use crate::builder::{Bounds, Builder};
+use crate::builder::{Builder, ClientLimits};
 use crate::calls::{Close, Closing};
 use crate::connection::{self, Offered};
 use crate::socket::{ListenError, Listener, Socket, SocketFile};
@@ -44,7 +44,7 @@ impl Gateway {
     }
 
     /// Shuts the gateway down and blocks until that is complete: new connections are refused,
-    /// streams end with a status, and requests in flight have [`Bounds::closing_timeout`] to
+    /// streams end with a status, and requests in flight have [`ClientLimits::closing_timeout`] to
     /// finish.
     pub fn close(mut self) {
         self.end();
@@ -60,7 +60,7 @@ impl Gateway {
 
     pub(crate) fn start(
         sockets: Vec<(Socket, Offered)>,
-        bounds: Bounds,
+        limits: ClientLimits,
         (close, closing): (Close, Closing),
     ) -> Result<Self, ListenError> {
         let urls = sockets.iter().map(|(socket, _)| socket.url()).collect::<io::Result<_>>();
@@ -77,10 +77,10 @@ impl Gateway {
         };
         let listeners = listeners.map_err(ListenError::Thread)?;
         let share = Share::now();
-        let connections_max = connections_max(bounds.connections_max, &share);
+        let connections_max = connections_max(limits.connections_max, &share);
         let places = |count: u32| Places { free: Arc::new(Semaphore::new(count as usize)), count };
         let server = Server {
-            bounds,
+            limits,
             closing,
             share,
             clients: places(connections_max),
@@ -103,7 +103,7 @@ impl Drop for Gateway {
 /// The common state of all connections.
 #[derive(Clone)]
 struct Server {
-    bounds: Bounds,
+    limits: ClientLimits,
     closing: Closing,
     share: Share,
     clients: Places,
@@ -150,14 +150,14 @@ impl Server {
     }
 
     async fn serve(self, io: Box<dyn Io>, credentials: Option<Arc<Credentials>>, offered: Offered) {
-        let Self { bounds, closing, .. } = self;
+        let Self { limits, closing, .. } = self;
         let Some(credentials) = credentials else {
-            return connection::serve(io, false, offered, bounds, closing).await;
+            return connection::serve(io, false, offered, limits, closing).await;
         };
         let handshake = credentials.acceptor().accept(io);
-        match tokio::time::timeout(bounds.handshake_timeout, handshake).await {
+        match tokio::time::timeout(limits.handshake_timeout, handshake).await {
             Ok(Ok(io)) if credentials.admits(io.get_ref().1) => {
-                connection::serve(io, true, offered, bounds, closing).await;
+                connection::serve(io, true, offered, limits, closing).await;
             }
             Ok(Ok(_)) => debug!("refused client: its certificate has none of the accepted names"),
             Ok(Err(error)) => debug!(%error, "TLS handshake with a client failed"),
@@ -254,7 +254,7 @@ fn connections_max(wanted: u32, share: &Share) -> u32 {
         return wanted;
     }
     let limit = descriptors::limit();
-    if wanted == Bounds::default().connections_max {
+    if wanted == ClientLimits::default().connections_max {
         info!(possible, limit, "limit of open files restricts the number of connections");
     } else {
         warn!(wanted, possible, limit, "limit of open files is too low: raise it");

@@ -15,7 +15,7 @@ use tower::{BoxError, Service};
 use crate::access::Access;
 use crate::calls::Supervision;
 use crate::health::Serving;
-use crate::operations::TxnBounds;
+use crate::operations::TxnLimits;
 use crate::proto;
 use crate::proto::etcdserverpb::auth_server::AuthServer;
 use crate::proto::etcdserverpb::cluster_server::ClusterServer;
@@ -35,15 +35,15 @@ struct All {
     /// Called without routing, because most calls use this service and many of them are short.
     kv: KvServer<Access>,
     others: Routes,
-    txn_bounds: TxnBounds,
+    txn_limits: TxnLimits,
     supervision: Arc<Supervision>,
 }
 
 impl Services {
-    pub(crate) fn new(access: &Access, txn_bounds: TxnBounds, supervision: Supervision) -> Self {
+    pub(crate) fn new(access: &Access, txn_limits: TxnLimits, supervision: Supervision) -> Self {
         macro_rules! bounded {
             ($server:ident) => {
-                $server::new(access.clone()).max_decoding_message_size(txn_bounds.size_max)
+                $server::new(access.clone()).max_decoding_message_size(txn_limits.size_max)
             };
         }
         let others = Routes::new(bounded!(WatchServer))
@@ -58,7 +58,7 @@ impl Services {
             .add_service(descriptions().build_v1alpha().expect("they were written by the build"))
             .prepare();
         let supervision = Arc::new(supervision);
-        Self(Arc::new(All { kv: bounded!(KvServer), others, txn_bounds, supervision }))
+        Self(Arc::new(All { kv: bounded!(KvServer), others, txn_limits, supervision }))
     }
 }
 
@@ -67,7 +67,7 @@ impl All {
     async fn dispatch(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(KV));
         let answered = match path {
-            Some(method) if method.starts_with('/') => match self.txn_bounds.check(request).await {
+            Some(method) if method.starts_with('/') => match self.txn_limits.check(request).await {
                 Ok(request) => self.kv.clone().call(request).await,
                 Err(refused) => return refused.into_http(),
             },

@@ -55,10 +55,10 @@
 //! # Compaction
 //!
 //! A compaction command only moves the compact revision, below which reads are refused. On each
-//! member, a [`Sweeper`] removes the garbage in the background. It reads `history` from the
-//! previous compaction on: each record names the version that it superseded, which is the garbage.
-//! Its cost therefore depends on what was written between two compactions and not on the number of
-//! keys. No response of the store depends on its progress, not even the hash.
+//! member, a [`GarbageCollector`] removes the garbage in the background. It reads `history` from
+//! the previous compaction on: each record names the version that it superseded, which is the
+//! garbage. Its cost therefore depends on what was written between two compactions and not on the
+//! number of keys. No response of the store depends on its progress, not even the hash.
 //!
 //! # Watching
 //!
@@ -121,14 +121,22 @@ pub use lease::{LeaseReading, Lessor, LessorTiming};
 pub use members::{Members, RemovedMember};
 pub use metrics::StoreMetrics;
 pub use new_cluster::NewCluster;
-pub use ranging::Ranging;
+pub use ranging::RangeReading;
 pub use reader::Reader;
 pub use reading::TxnReading;
 pub use snapshot::{SnapshotReader, StagedSnapshot};
 pub use store::{Outcome, Store};
-pub use sweep::Sweeper;
+pub use sweep::GarbageCollector;
 pub use tree::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
 pub use watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
+
+/// The former name of [`GarbageCollector`].
+#[deprecated(since = "0.2.0", note = "use `GarbageCollector`")]
+pub type Sweeper = GarbageCollector;
+
+/// The former name of [`RangeReading`].
+#[deprecated(since = "0.2.0", note = "use `RangeReading`")]
+pub type Ranging = RangeReading;
 
 /// The tables that an engine must provide for a [`Store`], in the order of a snapshot:
 ///

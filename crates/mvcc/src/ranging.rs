@@ -29,7 +29,7 @@ pub(crate) fn range(
 }
 
 /// An incremental range read from one consistent view.
-pub struct Ranging {
+pub struct RangeReading {
     source: ViewSource,
     revision: i64,
     request: RangeRequest,
@@ -39,7 +39,7 @@ pub struct Ranging {
     is_part: bool,
 }
 
-impl Ranging {
+impl RangeReading {
     pub(crate) fn new(
         source: ViewSource,
         head: &Head,

@@ -11,7 +11,7 @@ use crate::comparison::HashMark;
 use crate::hash::Hashing;
 use crate::members::Members;
 use crate::meta::Head;
-use crate::ranging::Ranging;
+use crate::ranging::RangeReading;
 use crate::read::{self, Found, Room};
 use crate::read_state::ReadState;
 use crate::reading::TxnReading;
@@ -130,9 +130,13 @@ impl Reader {
     /// # Errors
     ///
     /// As [`Self::range`].
-    pub fn ranging(&self, request: &RangeRequest, is_part: bool) -> Result<Ranging, RequestError> {
+    pub fn ranging(
+        &self,
+        request: &RangeRequest,
+        is_part: bool,
+    ) -> Result<RangeReading, RequestError> {
         let (source, head) = self.picture()?;
-        Ranging::new(source, &head, request, is_part)
+        RangeReading::new(source, &head, request, is_part)
     }
 
     /// Executes a transaction that contains only ranges, from one consistent view. Call
@@ -249,7 +253,7 @@ impl Reader {
     }
 }
 
-fn to_end(mut ranging: Ranging) -> Result<RangeResponse, RequestError> {
+fn to_end(mut ranging: RangeReading) -> Result<RangeResponse, RequestError> {
     loop {
         if let Some(response) = ranging.step(usize::MAX)? {
             return Ok(response);

@@ -24,8 +24,8 @@ use crate::reader::Reader;
 use crate::sessions::Sessions;
 use crate::tree::{Tree, TreeBoard, TreeHistory};
 use crate::{
-    LEASES, META, RequestError, SESSIONS, SnapshotReader, StagedSnapshot, StoreError, Sweeper,
-    TABLES,
+    GarbageCollector, LEASES, META, RequestError, SESSIONS, SnapshotReader, StagedSnapshot,
+    StoreError, TABLES,
 };
 
 /// The outcome of a command.
@@ -201,8 +201,8 @@ impl Store {
 
     /// Returns a handle that removes the garbage of compactions, which can be used in another
     /// thread.
-    pub fn sweeper(&self) -> Sweeper {
-        Sweeper::new(self.shared.clone())
+    pub fn sweeper(&self) -> GarbageCollector {
+        GarbageCollector::new(self.shared.clone())
     }
 
     /// Applies a run of entries and writes all their changes and the new applied position in one

@@ -35,11 +35,11 @@ use crate::{HISTORY, META, StoreError, VERSIONS};
 /// # Ok::<(), quorate_mvcc::StoreError>(())
 /// ```
 #[derive(Clone)]
-pub struct Sweeper {
+pub struct GarbageCollector {
     shared: Arc<ReadState>,
 }
 
-impl Sweeper {
+impl GarbageCollector {
     pub(crate) fn new(shared: Arc<ReadState>) -> Self {
         Self { shared }
     }

@@ -67,12 +67,14 @@ impl std::fmt::Debug for Client {
 impl Client {
     /// Creates a handle to the member behind `seam`, with a request timeout. Applications call
     /// [`Node::client`](crate::Node::client) instead.
+    #[doc(hidden)]
     pub fn new(seam: Arc<dyn Seam>, timeout: Duration) -> Self {
         Self { seam, timeout }
     }
 
     /// Returns the seam of this handle, to create another handle or to wrap it in one that observes
     /// the requests.
+    #[doc(hidden)]
     pub fn seam(&self) -> Arc<dyn Seam> {
         self.seam.clone()
     }
@@ -371,6 +373,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Stopped`](crate::Error::Stopped) if the member stops before that.
+    #[doc(hidden)]
     pub fn after(&self, duration: Duration) -> Pending<()> {
         let (promise, pending) = self.seam.promise();
         let alarm = Delay { at: self.now() + duration, promise: Some(promise) };
@@ -408,6 +411,7 @@ impl Client {
     /// assert!(node.now() <= node.now());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(hidden)]
     pub fn now(&self) -> Instant {
         self.seam.now()
     }
@@ -420,6 +424,7 @@ impl Client {
     /// node.sleep(Duration::from_millis(1));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(hidden)]
     pub fn sleep(&self, duration: Duration) {
         self.seam.sleep(duration);
     }

@@ -22,7 +22,7 @@ use crate::auto_compaction::{AutoCompaction, REVISIONS_INTERVAL};
 use crate::cluster::Cluster;
 use crate::engine::Engine;
 use crate::error::ConfigError;
-use crate::housekeeping::{HousekeeperConfig, SWEEP_RECORDS_MAX};
+use crate::housekeeping::{MaintenanceConfig, SWEEP_RECORDS_MAX};
 use crate::join::Join;
 use crate::memory::MemoryData;
 
@@ -446,8 +446,8 @@ impl Config {
         Limits { lease_ttl_min, ..self.limits }
     }
 
-    pub(crate) fn housekeeping(&self, member: MemberId) -> HousekeeperConfig {
-        HousekeeperConfig {
+    pub(crate) fn housekeeping(&self, member: MemberId) -> MaintenanceConfig {
+        MaintenanceConfig {
             leases: LessorTiming {
                 election_timeout: self.election_timeout,
                 checkpoint_interval: self.lease_checkpoint_interval,

@@ -45,6 +45,7 @@ pub enum Error {
     /// then received a snapshot, which contains the state but no responses. The write is settled,
     /// so a read shows its outcome.
     #[error("the request was applied, but its response was lost; read to find its outcome")]
+    #[doc(alias = "ResponseLost")]
     AnswerLost,
     /// The member has stopped. A pending write may have been carried out.
     #[error("the member has stopped: {0}")]
@@ -127,6 +128,16 @@ impl Error {
             | Self::Malformed { .. } => false,
             Self::Store(cause) => cause.is_retryable(),
         }
+    }
+
+    /// Returns whether the write was applied and its response was lost: [`Self::AnswerLost`].
+    ///
+    /// ```
+    /// use quorate::Error;
+    /// assert!(Error::AnswerLost.is_response_lost() && !Error::TimedOut.is_response_lost());
+    /// ```
+    pub fn is_response_lost(&self) -> bool {
+        matches!(self, Self::AnswerLost)
     }
 
     /// Returns whether the write may have been carried out, or may still be, although the request
@@ -270,6 +281,7 @@ pub enum OpenError {
     Transport(TransportError),
     /// The join request failed. No cluster was bootstrapped.
     #[error("cannot join the cluster of the member at {via}: {cause}")]
+    #[doc(alias = "JoinRefused")]
     NotTakenIn {
         /// The address to which the join request was sent.
         via: String,
@@ -305,6 +317,17 @@ impl OpenError {
                 | Self::NotTakenIn { .. }
                 | Self::Start(StartError::Transport(_) | StartError::Thread { .. })
         )
+    }
+
+    /// Returns whether a join request was refused or got no response: [`Self::NotTakenIn`].
+    ///
+    /// ```
+    /// use quorate::{Config, MemoryData, Node, hub::Hub};
+    /// let config = Config::in_memory(&MemoryData::new()).named("b").in_process(&Hub::new());
+    /// assert!(Node::open(config.join("a")).unwrap_err().is_join_refused());
+    /// ```
+    pub fn is_join_refused(&self) -> bool {
+        matches!(self, Self::NotTakenIn { .. })
     }
 
     /// Returns `false`: opening a member writes nothing on behalf of a caller.

@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::member::Member;
 use crate::safety::{ALIVE_WITHIN, Health};
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use crate::status::{Progress, Status};
 
 /// A problem that keeps a member from serving normally. Its `Display` is a readable description.
@@ -131,9 +131,9 @@ impl Client {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn health(&self) -> Steps<Vec<MemberHealth>> {
+    pub fn health(&self) -> LazyRequest<Vec<MemberHealth>> {
         let client = self.clone();
-        Steps::new(self.seam(), async move {
+        LazyRequest::new(self.seam(), async move {
             let (alarms, members) = (client.alarms(), client.members());
             let (alarms, members) = (alarms.await?.alarms, members.await?.members);
             let status = client.status().await?;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::{Command, CompactionRequest};
-use quorate_mvcc::{Lessor, LessorTiming, Reader, Store, StoreError, Sweeper};
+use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::MachineError;
-use quorate_raft_node::core::Survey;
+use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};
 use quorate_types::{Instant, MemberId};
 
@@ -19,33 +19,33 @@ use crate::given_addresses::GivenAddresses;
 use crate::hash_check::Comparer;
 use crate::health::ToldAlarms;
 use crate::member::Member;
-use crate::member_keeper::{MemberFacts, MemberKeeper};
+use crate::member_keeper::{MemberFacts, MembershipMaintenance};
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
 /// [`Self::step`] is called by a thread of the member, or by a simulator.
-pub struct Housekeeper {
+pub struct Maintenance {
     reader: Reader,
     /// Measure the time to live of leases and of the nodes of the v2 store.
     lessors: [Lessor; 2],
-    sweeper: Sweeper,
+    sweeper: GarbageCollector,
     sweep_records_max: usize,
     compactor: AutoCompactor,
     /// The time of the next check of the leases.
     next_lease_tick: Instant,
     comparer: Comparer,
     damage_alarm: DamageAlarm,
-    member_keeper: Option<MemberKeeper>,
+    member_keeper: Option<MembershipMaintenance>,
 }
 
-impl std::fmt::Debug for Housekeeper {
+impl std::fmt::Debug for Maintenance {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Housekeeper").finish_non_exhaustive()
+        f.debug_struct("Maintenance").finish_non_exhaustive()
     }
 }
 
-/// Settings of a [`Housekeeper`].
+/// Settings of a [`Maintenance`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HousekeeperConfig {
+pub struct MaintenanceConfig {
     /// The timing of leases.
     pub leases: LessorTiming,
     /// When a leader compacts automatically.
@@ -60,9 +60,9 @@ pub struct HousekeeperConfig {
     pub hash_check_interval: Option<Duration>,
 }
 
-/// The results of a step of a [`Housekeeper`].
+/// The results of a step of a [`Maintenance`].
 #[derive(Debug)]
-pub struct Chores {
+pub struct MaintenanceWork {
     /// The commands to be proposed. Their responses can be ignored; a lost command is proposed
     /// again.
     pub commands: Vec<Command>,
@@ -79,9 +79,9 @@ pub struct Chores {
     pub hashing: Option<(i64, i64)>,
 }
 
-impl Housekeeper {
+impl Maintenance {
     /// Creates the background maintenance of a member with this store.
-    pub fn new(store: &Store, config: HousekeeperConfig) -> Self {
+    pub fn new(store: &Store, config: MaintenanceConfig) -> Self {
         let lessors = [store.lessor(), store.node_lessor()];
         for lessor in &lessors {
             lessor.configure(config.leases);
@@ -102,7 +102,7 @@ impl Housekeeper {
     /// Adds the maintenance of the membership.
     #[must_use]
     pub fn keeping_members(self, facts: MemberFacts) -> Self {
-        let keeper = MemberKeeper::new(self.reader.clone(), facts);
+        let keeper = MembershipMaintenance::new(self.reader.clone(), facts);
         Self { member_keeper: Some(keeper), ..self }
     }
 
@@ -125,8 +125,8 @@ impl Housekeeper {
         &mut self,
         now: Instant,
         leadership: Leadership,
-        survey: Option<&Survey>,
-    ) -> Result<Chores, StoreError> {
+        survey: Option<&HealthReport>,
+    ) -> Result<MaintenanceWork, StoreError> {
         let mut commands = Vec::new();
         let has_looked_at_leases = now >= self.next_lease_tick;
         if has_looked_at_leases {
@@ -156,14 +156,14 @@ impl Housekeeper {
         }
         let has_swept = !is_sweeping && self.sweeper.swept() > before;
         let hashing = self.comparer.progress();
-        Ok(Chores { commands, next, has_swept, has_looked_at_leases, hashing })
+        Ok(MaintenanceWork { commands, next, has_swept, has_looked_at_leases, hashing })
     }
 }
 
 /// Runs the background maintenance on a thread of the member until the member stops.
 pub(crate) fn run(
     member: &Member,
-    mut housekeeper: Housekeeper,
+    mut housekeeper: Maintenance,
     place: &HeldData,
 ) -> Result<(), StopCause> {
     let (driver, timers) = (&member.driver, &member.timers);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{KvError, Member as MemberRecord, MemberChangeKind, MembersResponse};
-use quorate_raft_node::driver::Receptionist;
+use quorate_raft_node::driver::JoinHandler;
 use quorate_transport::{PeerAddress, TransportError, tcp};
 use quorate_types::{ClusterId, MemberId};
 
@@ -140,7 +140,7 @@ impl JoinAnswer {
 }
 
 /// Returns the handler for join requests to a member.
-pub(crate) fn receptionist(member: &Arc<Member>) -> Receptionist {
+pub(crate) fn receptionist(member: &Arc<Member>) -> JoinHandler {
     let member = Arc::downgrade(member);
     Box::new(move |request| {
         let request = JoinRequest::decode(request).map_err(|error| error.to_string())?;

@@ -14,7 +14,7 @@ use tracing::warn;
 
 use crate::data::{HeldData, Seal};
 use crate::error::Error;
-use crate::housekeeping::{self, Housekeeper};
+use crate::housekeeping::{self, Maintenance};
 use crate::member::Member;
 use crate::seam::Wait;
 
@@ -31,7 +31,7 @@ pub(crate) struct Owner(Option<Completer<Order>>);
 /// Starts the thread. It holds the data folder until the member has stopped.
 pub(crate) fn start(
     member: Arc<Member>,
-    housekeeper: Housekeeper,
+    housekeeper: Maintenance,
     place: HeldData,
 ) -> Result<Owner, StartError> {
     let (order, mut ordered) = completion::<Order>();

@@ -49,9 +49,9 @@
 //! | tests | the crate `quorate-testkit`; [`MemoryData`] for members without a disk |
 //!
 //! Calls return immediately with a handle. Await it on any runtime, or block on it with `wait()`. A
-//! [`Pending`] is a single request that was already sent. [`Steps`] is a sequence of requests that
-//! starts only when it is awaited or waited for. Calls that return many items return a blocking
-//! iterator; its method `stream` converts it into a stream.
+//! [`Pending`] is a single request that was already sent. A [`LazyRequest`] is a sequence of
+//! requests that starts only when it is awaited or waited for. Calls that return many items return
+//! a blocking iterator; its method `stream` converts it into a stream.
 //!
 //! # Features
 //!
@@ -154,10 +154,14 @@ pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 pub use request::{
     Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
 };
-pub use sequence::Steps;
+pub use sequence::LazyRequest;
 pub use streamed::Streamed;
 pub use txn::{Txn, nested};
 pub use watch::{Watch, Watcher};
+
+/// The former name of [`LazyRequest`].
+#[deprecated(since = "0.2.0", note = "use `LazyRequest`")]
+pub type Steps<T> = LazyRequest<T>;
 
 /// Complete requests and responses: etcd's messages with etcd's field numbers, and their builders.
 pub mod api {
@@ -198,7 +202,7 @@ pub mod security {
 /// Status, metrics, leadership and problems of a member and its cluster.
 pub mod monitoring {
     pub use quorate_mvcc::{StoreHash, StoreMetrics, TreeCounts};
-    pub use quorate_raft_node::core::{Counters, Role, Survey, Surveyed};
+    pub use quorate_raft_node::core::{Counters, HealthReport, MemberReport, Role};
     pub use quorate_raft_node::driver::{
         DriverMetrics, Durations, PeerMetrics, RoundTrips, SnapshotProgress,
     };
@@ -207,6 +211,18 @@ pub mod monitoring {
     pub use crate::health::Problem;
     pub use crate::known::Known;
     pub use crate::metrics::Metrics;
-    pub use crate::notices::{Leader, Notices};
+    pub use crate::notices::{ChangeStream, Leader};
     pub use crate::status::{Consensus, Progress, Status};
+
+    /// The former name of [`ChangeStream`].
+    #[deprecated(since = "0.2.0", note = "use `ChangeStream`")]
+    pub type Notices<T> = ChangeStream<T>;
+
+    /// The former name of [`HealthReport`].
+    #[deprecated(since = "0.2.0", note = "use `HealthReport`")]
+    pub type Survey = HealthReport;
+
+    /// The former name of [`MemberReport`].
+    #[deprecated(since = "0.2.0", note = "use `MemberReport`")]
+    pub type Surveyed = MemberReport;
 }

@@ -9,8 +9,8 @@ use quorate_kv_api::{Command, CommandResponse, KvError, Member};
 use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
-    BootstrapCommand, BootstrapMember, Flusher, MachineError, Origin, RemovedPeer, Roster,
-    RosterMember, SnapshotSource, Staged, Stager, StateMachine,
+    BootstrapCommand, BootstrapMember, Flusher, MachineError, Origin, RemovedPeer, SnapshotSource,
+    Staged, Stager, StateMachine, TargetMember, TargetMembership,
 };
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{
@@ -26,7 +26,7 @@ pub struct KvMachine {
     store: Store,
     outcomes: Vec<Outcome>,
     /// The members in the store, and the form in which consensus gets them.
-    roster: Option<(Arc<Members>, Arc<Roster>)>,
+    roster: Option<(Arc<Members>, Arc<TargetMembership>)>,
     bootstrap: Option<BootstrapCommand>,
     /// The configured addresses of members, in addition to those in the store.
     given: Option<Arc<GivenAddresses>>,
@@ -93,7 +93,7 @@ impl StateMachine for KvMachine {
         self.store.membership()
     }
 
-    fn roster(&self) -> Option<Arc<Roster>> {
+    fn roster(&self) -> Option<Arc<TargetMembership>> {
         self.roster.as_ref().map(|(_, roster)| roster.clone())
     }
 
@@ -143,7 +143,7 @@ impl StateMachine for KvMachine {
 }
 
 /// Converts the members into the form that consensus uses.
-fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> Roster {
+fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembership {
     let origin = |data_id: u64, life: u64, birth: u64| {
         Some(Origin { data: DataId::from_u64(data_id)?, life, birth })
     };
@@ -152,7 +152,7 @@ fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> Roster {
         let id = MemberId::from_u64(member.id)?;
         let address = given.map_or_else(|| member.peer_urls.join(","), |given| given.of(member));
         let address = address::for_tcp(&address);
-        Some(RosterMember { id, address, votes: !member.is_learner, origin })
+        Some(TargetMember { id, address, votes: !member.is_learner, origin })
     });
     let removed = members.removed().iter().filter_map(|removed| {
         let id = MemberId::from_u64(removed.id)?;
@@ -162,7 +162,7 @@ fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> Roster {
         let origin = origin(removed.data_id, removed.life, removed.birth);
         Some(RemovedPeer { id, address, origin })
     });
-    Roster {
+    TargetMembership {
         changed: LogIndex::new(members.changed()),
         members: listed.collect(),
         removed: removed.collect(),

@@ -10,7 +10,7 @@ use quorate_kv_api::{
 };
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::BootstrapMember;
-use quorate_raft_node::core::Survey;
+use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId, mutant};
 
 use crate::given_addresses::GivenAddresses;
@@ -26,7 +26,7 @@ pub struct MemberFacts {
 }
 
 /// Checks periodically whether the membership needs an update.
-pub(crate) struct MemberKeeper {
+pub(crate) struct MembershipMaintenance {
     reader: Reader,
     facts: MemberFacts,
     /// Says whether this member has moved.
@@ -38,7 +38,7 @@ pub(crate) struct MemberKeeper {
     began: Option<Instant>,
 }
 
-impl MemberKeeper {
+impl MembershipMaintenance {
     pub(crate) fn new(reader: Reader, facts: MemberFacts) -> Self {
         let (next, next_publication) = (Instant::ZERO, Instant::ZERO);
         Self { reader, facts, given: None, next, next_publication, began: None }
@@ -49,7 +49,7 @@ impl MemberKeeper {
         &mut self,
         now: Instant,
         leads: bool,
-        survey: Option<&Survey>,
+        survey: Option<&HealthReport>,
         commands: &mut Vec<Command>,
     ) -> Instant {
         let began = *self.began.get_or_insert(now);
@@ -91,11 +91,11 @@ impl MemberKeeper {
 
     /// Returns the command that records the bootstrap members, once all of them support membership
     /// changes. It does not wait for members that have been offline for long.
-    fn found(&self, survey: &Survey, running: Duration) -> Option<Command> {
+    fn found(&self, survey: &HealthReport, running: Duration) -> Option<Command> {
         let known = |founder: &Member| {
             let told = MemberId::from_u64(founder.id).and_then(|id| survey.get(id));
             match told {
-                Some(surveyed) if surveyed.silent < AWAY => Some(surveyed.version),
+                Some(reported) if reported.silent < AWAY => Some(reported.version),
                 _ => (running >= AWAY).then_some(COMMANDS_VERSION),
             }
         };

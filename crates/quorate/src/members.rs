@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest};
 pub use quorate_kv_api::{Member, MembersResponse};
 pub use quorate_raft_node::Membership;
-use quorate_raft_node::core::Survey;
+use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId, mutant};
 use sha1::{Digest as _, Sha1};
 
@@ -17,7 +17,7 @@ pub use crate::health::MemberHealth;
 use crate::pending::Pending;
 use crate::safety::Health;
 use crate::seam::Unique;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A member to be added.
 ///
@@ -138,7 +138,7 @@ impl Client {
     /// As [`Self::change_members`].
     ///
     /// [`Config::join`]: crate::Config::join
-    pub fn add_member(&self, member: NewMember) -> Steps<Member> {
+    pub fn add_member(&self, member: NewMember) -> LazyRequest<Member> {
         let added = member.into_member(self.seam().unique());
         let id = added.id;
         let changed = self.change(vec![MemberChangeKind::Add(added)]);
@@ -163,7 +163,7 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::change_members`].
-    pub fn remove_member(&self, member: MemberId) -> Steps<MembersResponse> {
+    pub fn remove_member(&self, member: MemberId) -> LazyRequest<MembersResponse> {
         self.change_members([MemberChange::Remove(member)])
     }
 
@@ -200,7 +200,7 @@ impl Client {
     pub fn change_members(
         &self,
         changes: impl IntoIterator<Item = MemberChange>,
-    ) -> Steps<MembersResponse> {
+    ) -> LazyRequest<MembersResponse> {
         let mut kinds = Vec::new();
         for change in changes {
             let new = |member: NewMember| member.into_member(self.seam().unique());
@@ -224,9 +224,9 @@ impl Client {
         self.change(kinds)
     }
 
-    pub(crate) fn change(&self, changes: Vec<MemberChangeKind>) -> Steps<MembersResponse> {
+    pub(crate) fn change(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
         let client = self.clone();
-        Steps::new(self.seam(), async move {
+        LazyRequest::new(self.seam(), async move {
             let asked = client.now();
             let deadline = asked + client.timeout();
             let known = client.members_to_change().await?;
@@ -273,7 +273,7 @@ impl Client {
             if now >= deadline {
                 return Err(Error::TimedOut);
             }
-            self.seam().request_survey();
+            self.seam().request_health_report();
             self.after(POLL_INTERVAL).await?;
         }
     }
@@ -293,7 +293,7 @@ impl Client {
                 && membership.learners().map(MemberId::get).eq(learners.iter().copied())
         };
         // Leaders of earlier versions do not report this.
-        let is_known = |survey: &Survey| {
+        let is_known = |survey: &HealthReport| {
             survey.known_change.is_none_or(|known| known.get() >= changed.changed)
         };
         while let Ok(consensus) = self.status().await?.consensus {

@@ -21,7 +21,7 @@ use crate::error::OpenError;
 use crate::foreign::ForeignTasks;
 use crate::given_addresses::GivenAddresses;
 use crate::health::Problem;
-use crate::housekeeping::Housekeeper;
+use crate::housekeeping::Maintenance;
 use crate::identity::Identity;
 use crate::join;
 use crate::keeper::{self, Owner};
@@ -106,7 +106,7 @@ impl Node {
         let own = own_address(&config, &identity, &members);
         let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
         let (limits, birth) = (config.effective_limits(), draw_number());
-        let housekeeper = Housekeeper::new(&store, config.housekeeping(identity.member_id));
+        let housekeeper = Maintenance::new(&store, config.housekeeping(identity.member_id));
         let machine = KvMachine::new(store)
             .bootstrapping(identity.founders())
             .with_given_addresses(given.clone());

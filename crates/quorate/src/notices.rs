@@ -29,20 +29,20 @@ pub struct Leader {
 /// Returns the current state of something, and again each time it has changed: a blocking iterator,
 /// or a stream through [`Self::stream`]. Of changes in quick succession, only the last one may be
 /// returned. It ends when the member stops.
-pub struct Notices<T> {
+pub struct ChangeStream<T> {
     /// Waits for a state that differs from the given one.
     wait: Box<dyn FnMut(Option<T>) -> Pending<T> + Send>,
     pending: Pending<T>,
     has_ended: bool,
 }
 
-impl<T> std::fmt::Debug for Notices<T> {
+impl<T> std::fmt::Debug for ChangeStream<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Notices").finish_non_exhaustive()
+        f.debug_struct("ChangeStream").finish_non_exhaustive()
     }
 }
 
-impl<T: Clone + Send + 'static> Notices<T> {
+impl<T: Clone + Send + 'static> ChangeStream<T> {
     fn new(mut wait: impl FnMut(Option<T>) -> Pending<T> + Send + 'static) -> Self {
         let pending = wait(None);
         Self { wait: Box::new(wait), pending, has_ended: false }
@@ -63,7 +63,7 @@ impl<T: Clone + Send + 'static> Notices<T> {
     }
 }
 
-impl<T: Clone + Send + 'static> Iterator for Notices<T> {
+impl<T: Clone + Send + 'static> Iterator for ChangeStream<T> {
     type Item = T;
 
     fn next(&mut self) -> Option<T> {
@@ -75,9 +75,9 @@ impl<T: Clone + Send + 'static> Iterator for Notices<T> {
     }
 }
 
-impl<T: Clone + Send + 'static> FusedIterator for Notices<T> {}
+impl<T: Clone + Send + 'static> FusedIterator for ChangeStream<T> {}
 
-impl<T: Clone + Send + Unpin + 'static> Notices<T> {
+impl<T: Clone + Send + Unpin + 'static> ChangeStream<T> {
     /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
     ///
     /// ```
@@ -115,7 +115,7 @@ impl Node {
     /// assert!(leads.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn leader_changes(&self) -> Notices<Leader> {
+    pub fn leader_changes(&self) -> ChangeStream<Leader> {
         leader_changes(self.member())
     }
 
@@ -127,7 +127,7 @@ impl Node {
     /// assert_eq!(node.alarm_changes().next(), Some(vec![]));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn alarm_changes(&self) -> Notices<Vec<AlarmMember>> {
+    pub fn alarm_changes(&self) -> ChangeStream<Vec<AlarmMember>> {
         self.cluster_changes(|reader| reader.alarms())
     }
 
@@ -140,7 +140,7 @@ impl Node {
     /// assert_eq!(told.unwrap()[0].id, node.member_id().get());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn member_changes(&self) -> Notices<Vec<MemberRecord>> {
+    pub fn member_changes(&self) -> ChangeStream<Vec<MemberRecord>> {
         self.cluster_changes(|reader| reader.members().list().cloned().collect())
     }
 
@@ -148,9 +148,9 @@ impl Node {
     fn cluster_changes<T: Clone + PartialEq + Send + 'static>(
         &self,
         look: fn(&Reader) -> T,
-    ) -> Notices<T> {
+    ) -> ChangeStream<T> {
         let member = self.member().clone();
-        Notices::new(move |known| {
+        ChangeStream::new(move |known| {
             let mut subscription: Option<Subscription> = None;
             wait(&member, move |member, signal| {
                 let reader = member.reader().ok()?;
@@ -193,9 +193,9 @@ impl Node {
 }
 
 /// Watches the leader; see [`Node::leader_changes`].
-pub(crate) fn leader_changes(member: &Arc<Member>) -> Notices<Leader> {
+pub(crate) fn leader_changes(member: &Arc<Member>) -> ChangeStream<Leader> {
     let member = member.clone();
-    Notices::new(move |known| {
+    ChangeStream::new(move |known| {
         wait(&member, move |member, signal| {
             // Registered first, so that no change is missed.
             member.driver.wake_on_role_change(signal);

@@ -13,7 +13,7 @@ use crate::health::Problem;
 use crate::leadership;
 use crate::member::Member;
 use crate::metrics::Metrics;
-use crate::notices::{self, Leader, Notices};
+use crate::notices::{self, ChangeStream, Leader};
 use crate::pending::Pending;
 
 /// A handle for administration: a [`Client`] with the additional methods of a
@@ -93,7 +93,7 @@ impl Operator {
     }
 
     /// Watches the leader; see [`Node::leader_changes`](crate::Node::leader_changes).
-    pub fn leader_changes(&self) -> Notices<Leader> {
+    pub fn leader_changes(&self) -> ChangeStream<Leader> {
         notices::leader_changes(&self.member)
     }
 

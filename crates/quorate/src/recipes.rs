@@ -3,9 +3,9 @@
 //! They use only the public API of a [`Client`](crate::Client). So they run on every member and in
 //! the simulator, and an application can build its own in the same way.
 //!
-//! Calls that take several requests return [`Steps`](crate::Steps): nothing is sent until the
-//! handle is awaited or waited for, and dropping it halfway undoes what was written so far,
-//! provided that the cluster can be reached. Calls that take a single request return a
+//! Calls that take several requests return a [`LazyRequest`](crate::LazyRequest): nothing is sent
+//! until the handle is awaited or waited for, and dropping it halfway undoes what was written so
+//! far, provided that the cluster can be reached. Calls that take a single request return a
 //! [`Pending`](crate::Pending); their request was sent already.
 //!
 //! A lock, permit or leadership is held through keys attached to the lease of a [`Session`]. A
@@ -54,7 +54,7 @@ mod transact;
 
 pub use barrier::Barrier;
 pub use double_barrier::{DoubleBarrier, Participation};
-pub use election::{Candidacy, Election, Observer};
+pub use election::{Election, Leadership, Observer};
 pub use error::RecipeError;
 pub use guard::Guard;
 pub use live_config::{LiveConfig, LiveState};
@@ -65,3 +65,7 @@ pub use rw_lock::RwLock;
 pub use semaphore::Semaphore;
 pub use session::Session;
 pub use transact::{Transacted, Transaction, transact, transact_up_to};
+
+/// The former name of [`Leadership`].
+#[deprecated(since = "0.2.0", note = "use `Leadership`")]
+pub type Candidacy = Leadership;

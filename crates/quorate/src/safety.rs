@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use quorate_kv_api::{Member, MemberChangeKind};
-use quorate_raft_node::core::Survey;
+use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId, mutant};
 
 use crate::error::Error;
 
 /// The health of the members, from the latest report of the leader.
 pub(crate) struct Health<'a> {
-    survey: &'a Survey,
+    survey: &'a HealthReport,
     /// The age of the report.
     age: Duration,
     /// Members that were silent for less time count as alive.
@@ -18,7 +18,7 @@ pub(crate) struct Health<'a> {
 }
 
 impl<'a> Health<'a> {
-    pub(crate) fn of(survey: &'a Survey, now: Instant) -> Self {
+    pub(crate) fn of(survey: &'a HealthReport, now: Instant) -> Self {
         Self { survey, age: now.saturating_since(survey.taken), alive_within: ALIVE_WITHIN }
     }
 
@@ -108,7 +108,7 @@ const BEHIND_MAX: u64 = 1_000;
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft_node::core::Surveyed;
+    use quorate_raft_node::core::MemberReport;
     use quorate_types::LogIndex;
 
     use super::*;
@@ -132,15 +132,15 @@ mod tests {
         behind: u64,
         changes: &[MemberChangeKind],
     ) -> Result<(), String> {
-        let surveyed = |id: u64| Surveyed {
+        let reported = |id: u64| MemberReport {
             member: MemberId::new(id),
             matched: LogIndex::new(if id == 4 { last - behind } else { last }),
             silent: if alive.contains(&id) { Duration::ZERO } else { SECOND * 10 },
             version: 1,
         };
         let taken = Instant::ZERO + SECOND;
-        let members = (1..=4).map(surveyed).collect();
-        let survey = Survey { taken, last: LogIndex::new(last), known_change: None, members };
+        let members = (1..=4).map(reported).collect();
+        let survey = HealthReport { taken, last: LogIndex::new(last), known_change: None, members };
         let all: Vec<Member> = (1..=4).map(|id| member(id, id == 4)).collect();
         Health::of(&survey, taken).check(&all, changes).map_err(|error| error.to_string())
     }
@@ -148,15 +148,15 @@ mod tests {
     /// Members that the leader heard from just before it crashed must not count as failed.
     #[test]
     fn last_report_of_a_crashed_leader_is_not_used() {
-        let surveyed = |id| Surveyed {
+        let reported = |id| MemberReport {
             member: MemberId::new(id),
             matched: LogIndex::new(9),
             silent: SECOND / 5,
             version: 1,
         };
-        let members = vec![surveyed(1), surveyed(2)];
+        let members = vec![reported(1), reported(2)];
         let (taken, last) = (Instant::ZERO, LogIndex::new(9));
-        let survey = Survey { taken, last, known_change: None, members };
+        let survey = HealthReport { taken, last, known_change: None, members };
         let all = [member(1, false), member(2, false), member(3, false)];
         for tenths in 0..40 {
             let health = Health::of(&survey, Instant::ZERO + SECOND / 10 * tenths);
@@ -180,16 +180,16 @@ mod tests {
     /// As a script does that replaces machines and removes one right after another one has crashed.
     #[test]
     fn recently_alive_members_must_respond_again() {
-        let surveyed = |id, silent| Surveyed {
+        let reported = |id, silent| MemberReport {
             member: MemberId::new(id),
             matched: LogIndex::new(9),
             silent,
             version: 1,
         };
         let members =
-            vec![surveyed(1, Duration::ZERO), surveyed(2, SECOND / 100), surveyed(3, SECOND / 2)];
+            vec![reported(1, Duration::ZERO), reported(2, SECOND / 100), reported(3, SECOND / 2)];
         let (taken, last) = (Instant::ZERO + SECOND, LogIndex::new(9));
-        let survey = Survey { taken, last, known_change: None, members };
+        let survey = HealthReport { taken, last, known_change: None, members };
         let all = [member(1, false), member(2, false), member(3, false)];
         let check = |removed| {
             let health = Health::of(&survey, taken).heard_within(SECOND / 10);
@@ -204,15 +204,15 @@ mod tests {
     /// Its disk could still be replaced unnoticed.
     #[test]
     fn learner_with_unknown_data_folder_is_not_promoted() {
-        let surveyed = |id| Surveyed {
+        let reported = |id| MemberReport {
             member: MemberId::new(id),
             matched: LogIndex::new(9),
             silent: Duration::ZERO,
             version: 1,
         };
         let (taken, last) = (Instant::ZERO + SECOND, LogIndex::new(9));
-        let members = vec![surveyed(1), surveyed(2)];
-        let survey = Survey { taken, last, known_change: None, members };
+        let members = vec![reported(1), reported(2)];
+        let survey = HealthReport { taken, last, known_change: None, members };
         let promote = [MemberChangeKind::Promote(2)];
         let check =
             |learner| Health::of(&survey, taken).check(&[member(1, false), learner], &promote);

@@ -20,7 +20,7 @@ use quorate_types::{Instant, mutant};
 
 use crate::error::Error;
 pub use crate::given_addresses::GivenAddresses;
-pub use crate::housekeeping::{Chores, Housekeeper, HousekeeperConfig};
+pub use crate::housekeeping::{Maintenance, MaintenanceConfig, MaintenanceWork};
 use crate::known::Known;
 pub use crate::machine::KvMachine;
 pub use crate::member_keeper::MemberFacts;
@@ -28,6 +28,22 @@ use crate::pending::Pending;
 pub use crate::pending::Wait;
 pub use crate::space_quota::SpaceQuota;
 use crate::status::Status;
+
+/// The former name of [`Maintenance`].
+#[deprecated(since = "0.2.0", note = "use `Maintenance`")]
+pub type Housekeeper = Maintenance;
+
+/// The former name of [`MaintenanceConfig`].
+#[deprecated(since = "0.2.0", note = "use `MaintenanceConfig`")]
+pub type HousekeeperConfig = MaintenanceConfig;
+
+/// The former name of [`MaintenanceWork`].
+#[deprecated(since = "0.2.0", note = "use `MaintenanceWork`")]
+pub type Chores = MaintenanceWork;
+
+/// The former name of [`WatchPermit`].
+#[deprecated(since = "0.2.0", note = "use `WatchPermit`")]
+pub type WatchPlace = WatchPermit;
 
 /// A request that was validated against the limits of its member.
 #[derive(Clone, Debug, PartialEq)]
@@ -194,7 +210,7 @@ pub trait Seam: Send + Sync {
     /// # Errors
     ///
     /// [`KvError::TooManyWatches`].
-    fn begin_watch(&self) -> Result<WatchPlace, KvError>;
+    fn begin_watch(&self) -> Result<WatchPermit, KvError>;
 
     /// Returns the limits against which requests are validated before they are submitted.
     fn limits(&self) -> &Limits;
@@ -208,7 +224,7 @@ pub trait Seam: Send + Sync {
 
     /// Makes the leader contact all members now and send a new health report, which
     /// [`Self::status`] includes a moment later. By default, a leader does so every half second.
-    fn request_survey(&self) {}
+    fn request_health_report(&self) {}
 
     /// Returns the time since an arbitrary start. It never goes back.
     fn now(&self) -> Instant;
@@ -278,15 +294,15 @@ impl Drop for TaskHandle {
 }
 
 /// A reservation of one of the watches that a member allows. Dropping it releases the reservation.
-pub struct WatchPlace(#[expect(dead_code, reason = "held to be dropped")] Box<dyn Send + Sync>);
+pub struct WatchPermit(#[expect(dead_code, reason = "held to be dropped")] Box<dyn Send + Sync>);
 
-impl std::fmt::Debug for WatchPlace {
+impl std::fmt::Debug for WatchPermit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WatchPlace").finish_non_exhaustive()
+        f.debug_struct("WatchPermit").finish_non_exhaustive()
     }
 }
 
-impl WatchPlace {
+impl WatchPermit {
     /// Creates a reservation that lasts until `held` is dropped.
     pub fn new(held: impl Send + Sync + 'static) -> Self {
         Self(Box::new(held))

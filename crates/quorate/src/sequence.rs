@@ -30,9 +30,9 @@ use crate::seam::Seam;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use = "nothing happens until this is awaited or waited for"]
-pub struct Steps<T>(Pending<T>);
+pub struct LazyRequest<T>(Pending<T>);
 
-impl<T> Steps<T> {
+impl<T> LazyRequest<T> {
     /// Creates a sequence that has already completed with `result`.
     pub(crate) fn ready(result: Result<T, Error>) -> Self {
         Self(Pending::ready(result))
@@ -80,7 +80,7 @@ impl<T> Steps<T> {
     }
 }
 
-impl<T: Send + 'static> Steps<T> {
+impl<T: Send + 'static> LazyRequest<T> {
     pub(crate) fn new(
         seam: Arc<dyn Seam>,
         steps: impl Future<Output = Result<T, Error>> + Send + 'static,
@@ -92,12 +92,12 @@ impl<T: Send + 'static> Steps<T> {
     pub(crate) fn then<U: 'static>(
         self,
         finish: impl FnOnce(T) -> Result<U, Error> + Send + 'static,
-    ) -> Steps<U> {
-        Steps(self.0.then(finish))
+    ) -> LazyRequest<U> {
+        LazyRequest(self.0.then(finish))
     }
 }
 
-impl<T: Unpin> Future for Steps<T> {
+impl<T: Unpin> Future for LazyRequest<T> {
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -105,9 +105,9 @@ impl<T: Unpin> Future for Steps<T> {
     }
 }
 
-impl<T> std::fmt::Debug for Steps<T> {
+impl<T> std::fmt::Debug for LazyRequest<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Steps").finish_non_exhaustive()
+        f.debug_struct("LazyRequest").finish_non_exhaustive()
     }
 }
 

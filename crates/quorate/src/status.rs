@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_mvcc::StoreError;
 use quorate_raft_node::Membership;
-use quorate_raft_node::core::{Counters, Probe, Role, Survey};
+use quorate_raft_node::core::{Counters, HealthReport, Probe, Role};
 use quorate_raft_node::driver::{SnapshotProgress, StopCause};
 use quorate_types::{ByteSize, ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
 
@@ -86,7 +86,7 @@ pub struct Consensus {
     /// The voters and learners, as of the last membership change that this member has applied.
     pub membership: Arc<Membership>,
     /// The latest health report of the leader, which sends one every half second.
-    pub survey: Option<Arc<Survey>>,
+    pub survey: Option<Arc<HealthReport>>,
     /// The number of pending requests of this member's callers.
     pub requests_pending: usize,
     /// The duration of the oldest unfinished write to its log; `None` if there is none. Once it

@@ -24,7 +24,7 @@ use crate::open_store::Work;
 use crate::parked::{Attempt, Parked};
 use crate::pending::{Pending, Wait};
 use crate::seam::{
-    Promise, Read, Request, Response, Seam, Task, TaskHandle, Unique, WatchAnswer, WatchPlace,
+    Promise, Read, Request, Response, Seam, Task, TaskHandle, Unique, WatchAnswer, WatchPermit,
     is_local_txn,
 };
 use crate::space_quota::SpaceQuota;
@@ -52,10 +52,10 @@ impl Seam for Threads {
         })
     }
 
-    fn begin_watch(&self) -> Result<WatchPlace, KvError> {
+    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
         let limit = self.0.limits.watches_max;
         let place = WatchSlot::take(&self.0, limit).ok_or(KvError::TooManyWatches { limit })?;
-        Ok(WatchPlace::new(place))
+        Ok(WatchPermit::new(place))
     }
 
     fn limits(&self) -> &Limits {
@@ -66,8 +66,8 @@ impl Seam for Threads {
         Pending::ready(Ok(self.0.status()))
     }
 
-    fn request_survey(&self) {
-        self.0.driver.request_survey();
+    fn request_health_report(&self) {
+        self.0.driver.request_health_report();
     }
 
     fn now(&self) -> Instant {

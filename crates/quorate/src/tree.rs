@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::request::Range;
-use crate::seam::{Request, Response, Seam, WatchPlace};
+use crate::seam::{Request, Response, Seam, WatchPermit};
 use crate::streamed::Streamed;
 use crate::watch::IDLE_MAX;
 
@@ -364,7 +364,7 @@ fn request(action: TreeAction, path: &str) -> TreeRequest {
 pub struct TreeWatcher {
     seam: Arc<dyn Seam>,
     /// Held only to be dropped with the watch.
-    _place: WatchPlace,
+    _place: WatchPermit,
     wait: TreeWait,
     pending: Option<Pending<Response>>,
     has_ended: bool,

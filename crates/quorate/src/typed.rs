@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::pending::Pending;
 use crate::recipes::LiveConfig;
 use crate::request::{Range, mod_revision, version};
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use crate::watch::Watch;
 
 impl Client {
@@ -266,7 +266,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
     /// # Errors
     ///
     /// As [`LiveConfig::open`].
-    pub fn live(&self, name: &str, default: T) -> Steps<LiveConfig<T>> {
+    pub fn live(&self, name: &str, default: T) -> LazyRequest<LiveConfig<T>> {
         let encoding = self.encoding.clone();
         LiveConfig::open(&self.client, self.key(name), default, move |value| encoding.decode(value))
     }

@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::request::Range;
-use crate::seam::{Request, Response, Seam, WatchAnswer, WatchPlace};
+use crate::seam::{Request, Response, Seam, WatchAnswer, WatchPermit};
 use crate::streamed::Streamed;
 
 impl Client {
@@ -280,7 +280,7 @@ impl WatchResponse {
 pub struct Watcher {
     seam: Arc<dyn Seam>,
     /// Held only to be dropped with the watch.
-    _place: WatchPlace,
+    _place: WatchPermit,
     query: WatchQuery,
     progress_interval: Option<Duration>,
     timeout: Duration,
@@ -295,7 +295,7 @@ impl Watcher {
     /// Creates a watch that starts at `revision`.
     pub(crate) fn new(
         seam: Arc<dyn Seam>,
-        place: WatchPlace,
+        place: WatchPermit,
         watch: &Watch,
         revision: i64,
         timeout: Duration,

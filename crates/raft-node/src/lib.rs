@@ -25,4 +25,12 @@ pub use machine::{
 pub use membership::Membership;
 pub use rate_limit::RateLimit;
 pub use recovery::{RecoveryError, begin, committed_entry, recover};
-pub use roster::{Origin, RemovedPeer, Roster, RosterMember};
+pub use roster::{Origin, RemovedPeer, TargetMember, TargetMembership};
+
+/// The former name of [`TargetMembership`].
+#[deprecated(since = "0.2.0", note = "use `TargetMembership`")]
+pub type Roster = TargetMembership;
+
+/// The former name of [`TargetMember`].
+#[deprecated(since = "0.2.0", note = "use `TargetMember`")]
+pub type RosterMember = TargetMember;

@@ -9,7 +9,7 @@ use quorate_types::{CommandId, CommittedEntry, LogPosition, SnapshotPart, mutant
 
 use crate::bootstrap::BootstrapCommand;
 use crate::core::IsUrgent;
-use crate::roster::Roster;
+use crate::roster::TargetMembership;
 
 /// The replicated state machine: a pure function of the committed log.
 ///
@@ -29,7 +29,7 @@ pub trait StateMachine: Send + 'static {
     /// Returns the cluster's members as of the last applied entry. `None` while the state machine
     /// records no members; consensus then keeps its current membership. Returns a new `Arc` if and
     /// only if the members have changed.
-    fn roster(&self) -> Option<Arc<Roster>> {
+    fn roster(&self) -> Option<Arc<TargetMembership>> {
         None
     }
 

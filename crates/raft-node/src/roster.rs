@@ -5,18 +5,18 @@ use quorate_types::{DataId, LogIndex, MemberId};
 /// The members that the state machine has recorded. Consensus brings its own membership to this
 /// target, one safe step at a time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Roster {
+pub struct TargetMembership {
     /// The last log entry that changed the set of members or a member's role.
     pub changed: LogIndex,
     /// All members, sorted by id.
-    pub members: Vec<RosterMember>,
+    pub members: Vec<TargetMember>,
     /// Removed members, sorted by id.
     pub removed: Vec<RemovedPeer>,
 }
 
-/// A member in a [`Roster`].
+/// A member in a [`TargetMembership`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RosterMember {
+pub struct TargetMember {
     /// Its id.
     pub id: MemberId,
     /// The peer address in the transport's format; empty if the transport needs none.
@@ -52,9 +52,9 @@ pub struct Origin {
     pub birth: u64,
 }
 
-impl Roster {
+impl TargetMembership {
     /// Returns the member with this id.
-    pub fn get(&self, id: MemberId) -> Option<&RosterMember> {
+    pub fn get(&self, id: MemberId) -> Option<&TargetMember> {
         let place = self.members.binary_search_by_key(&id, |member| member.id).ok()?;
         Some(&self.members[place])
     }

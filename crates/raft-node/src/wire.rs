@@ -76,10 +76,10 @@ pub(crate) enum PeerBody {
     PictureQuestion(PictureName),
     /// The leader's health report about the members.
     #[prost(message, tag = "10")]
-    Survey(WireSurvey),
+    HealthReport(WireHealthReport),
     /// Asks the leader to contact all members now and to return a health report.
     #[prost(message, tag = "11")]
-    SurveyRequest(SurveyRequest),
+    HealthReportRequest(HealthReportRequest),
 }
 
 /// A message of the Raft algorithm. Unlike the `raft` crate's own encoding, it is decoded by prost
@@ -298,22 +298,22 @@ impl Dismissal {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct SurveyRequest {}
+pub(crate) struct HealthReportRequest {}
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct WireSurvey {
+pub(crate) struct WireHealthReport {
     /// The last index of the leader's log.
     #[prost(uint64, tag = "1")]
     pub(crate) last: u64,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) members: Vec<WireSurveyed>,
+    pub(crate) members: Vec<WireMemberReport>,
     /// The last membership change that a quorum has applied.
     #[prost(uint64, optional, tag = "3")]
     pub(crate) known_change: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct WireSurveyed {
+pub(crate) struct WireMemberReport {
     #[prost(fixed64, tag = "1")]
     pub(crate) member: u64,
     /// The last index up to which it has the leader's log durably.

@@ -55,7 +55,7 @@ mod trace;
 mod violation;
 mod world;
 
-pub use actors::actor::{Actor, Trouble};
+pub use actors::actor::{Actor, ActorError};
 pub use actors::record::{CallRecord, Note, Notes, RunHistory};
 pub use counts::{Counts, FaultKind};
 pub use live::Live;
@@ -68,3 +68,7 @@ pub use sabotage::Sabotage;
 pub use sim::{Found, Manual, Nemesis, Nodes, Shape, Sim, Summary, Workload, manual, millis, secs};
 pub use timeline::Timeline;
 pub use violation::Violation;
+
+/// The former name of [`ActorError`]. It is no type alias, whose variants could not be imported.
+#[doc(hidden)]
+pub use actors::actor::ActorError as Trouble;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate::seam::{GivenAddresses, KvMachine};
 use quorate_kv_api::Member;
 use quorate_mvcc::{Store, TABLES, TreeHistory};
-use quorate_raft_node::{MachineError, Roster, StateMachine};
+use quorate_raft_node::{MachineError, StateMachine, TargetMembership};
 use quorate_storage::StorageError;
 use quorate_storage::memory::MemoryEngine;
 use quorate_types::{ByteSize, CommandId, CommittedEntry};
@@ -25,7 +25,7 @@ pub(crate) fn new_engine() -> MemoryEngine {
 pub(crate) struct Machine {
     pub(crate) kv: KvMachine,
     /// The members that consensus was last notified of.
-    told: Option<Arc<Roster>>,
+    told: Option<Arc<TargetMembership>>,
     place: usize,
     sabotage: Option<Sabotage>,
 }
@@ -56,7 +56,7 @@ impl Machine {
     }
 
     /// Returns the members, if consensus has not been notified of them.
-    pub(crate) fn news(&mut self) -> Option<Arc<Roster>> {
+    pub(crate) fn news(&mut self) -> Option<Arc<TargetMembership>> {
         let roster = self.kv.roster()?;
         let is_known = self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &roster));
         (!is_known).then(|| self.told.insert(roster).clone())

@@ -19,7 +19,7 @@ use crate::plan::{ClockRate, DiskOperation, Step};
 use crate::queue::Event;
 use crate::rng::MILLION;
 use crate::seat::{Addresses, Seat};
-use crate::world::Chores;
+use crate::world::MaintenanceThread;
 
 /// Position of a call in the history.
 pub(crate) type Ticket = usize;
@@ -81,7 +81,7 @@ pub(crate) struct Noise {
 pub(crate) struct Running {
     pub(crate) core: Core<Ticket, Answer>,
     pub(crate) machine: Machine,
-    pub(crate) chores: Chores,
+    pub(crate) chores: MaintenanceThread,
     /// Peers that it can reach, with their addresses.
     pub(crate) peers: Addresses,
     pub(crate) flusher: Arc<dyn Flusher>,

@@ -22,7 +22,7 @@ use quorate::Error;
 use quorate::recipes::{RecipeError, Session};
 use quorate_types::Instant;
 
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::plan::{Fault, FaultClass, Faults, Target, TimedFault};
 use crate::rng::Stream;
 use crate::sim::{Nemesis, Shape, secs};
@@ -39,7 +39,7 @@ pub use semaphores::semaphores;
 pub use sessions::sessions;
 
 /// Opens a session with a time to live of two to four seconds.
-fn open_session(me: &Actor) -> Result<Session, Trouble> {
+fn open_session(me: &Actor) -> Result<Session, ActorError> {
     let db = me.db();
     let seconds = i64::try_from(me.random(2..5)).unwrap_or(2);
     Ok(Session::open(&db, seconds).wait()?)
@@ -47,7 +47,7 @@ fn open_session(me: &Actor) -> Result<Session, Trouble> {
 
 /// Returns the result of a recipe; `None` if it failed in a way that faults can cause. A session
 /// that is reported as lost must really be lost.
-fn forgive<T>(session: &Session, result: Result<T, Error>) -> Result<Option<T>, Trouble> {
+fn forgive<T>(session: &Session, result: Result<T, Error>) -> Result<Option<T>, ActorError> {
     match result {
         Ok(given) => Ok(Some(given)),
         Err(Error::Recipe(RecipeError::SessionLost { .. })) => {
@@ -64,7 +64,7 @@ fn forgive<T>(session: &Session, result: Result<T, Error>) -> Result<Option<T>, 
 }
 
 /// Does the same for calls without a result.
-fn forgive_failure(session: &Session, result: Result<(), Error>) -> Result<(), Trouble> {
+fn forgive_failure(session: &Session, result: Result<(), Error>) -> Result<(), ActorError> {
     forgive(session, result).map(|_| ())
 }
 

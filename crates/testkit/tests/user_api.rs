@@ -11,7 +11,7 @@ use quorate::{Range, mod_revision, put};
 use quorate_testkit::plan::{Fault, Target, TimedFault};
 use quorate_testkit::rng::Stream;
 use quorate_testkit::{
-    Actor, Faults, Instant, Live, Nemesis, Options, Plan, Shape, Sim, Trouble, check, ensure,
+    Actor, ActorError, Faults, Instant, Live, Nemesis, Options, Plan, Shape, Sim, check, ensure,
     manual, millis, secs,
 };
 
@@ -39,7 +39,7 @@ fn jobs(bug: bool) -> Sim {
         })
 }
 
-fn work(me: &Actor, bug: bool) -> Result<(), Trouble> {
+fn work(me: &Actor, bug: bool) -> Result<(), ActorError> {
     let db = me.db();
     loop {
         let jobs = db.range(Range::prefix("job/")).wait()?.kvs;

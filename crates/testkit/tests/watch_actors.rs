@@ -6,7 +6,7 @@ use quorate::{ByteSize, Error, Event, Watch, Watcher, create_revision, put, valu
 use quorate_testkit::plan::{Fault, Target, TimedFault};
 use quorate_testkit::rng::Stream;
 use quorate_testkit::{
-    Actor, Faults, Instant, Nemesis, Shape, Sim, Trouble, check, ensure, millis, secs,
+    Actor, ActorError, Faults, Instant, Nemesis, Shape, Sim, check, ensure, millis, secs,
 };
 
 const WRITES: u64 = 40;
@@ -28,7 +28,7 @@ impl Nemesis for KillEachInTurn {
 }
 
 /// Writes numbers, each once: if the outcome is unknown, a retry detects whether it was written.
-fn write(me: &Actor) -> Result<(), Trouble> {
+fn write(me: &Actor) -> Result<(), ActorError> {
     for number in 0..WRITES {
         let last = match number.checked_sub(1) {
             Some(last) => value("number").equals(last.to_string()),
@@ -70,7 +70,7 @@ fn single_events(watcher: &mut Watcher, _: &Actor) -> Result<Vec<Event>, Error> 
 
 /// Watches from the first revision until the last number has arrived. Each time the node stops, a
 /// new watch of the restarted node continues where the old one ended.
-fn watch(me: &Actor, take: Take) -> Result<(), Trouble> {
+fn watch(me: &Actor, take: Take) -> Result<(), ActorError> {
     let (mut revision, mut last) = (1, None);
     let mut stops: u64 = 0;
     while last != Some(WRITES - 1) {
@@ -102,10 +102,10 @@ fn watch(me: &Actor, take: Take) -> Result<(), Trouble> {
 }
 
 /// Checks that each number arrives once and in order, with its previous value; returns the number.
-fn check_next(me: &Actor, last: Option<u64>, event: &Event) -> Result<u64, Trouble> {
+fn check_next(me: &Actor, last: Option<u64>, event: &Event) -> Result<u64, ActorError> {
     let number = |value: &[u8]| String::from_utf8_lossy(value).parse::<u64>().ok();
     let told = number(&event.kv.value);
-    let Some(told) = told else { return Err(Trouble::broken(format!("{event:?}"))) };
+    let Some(told) = told else { return Err(ActorError::broken(format!("{event:?}"))) };
     let before = event.prev_kv.as_ref().and_then(|kv| number(&kv.value));
     ensure!(before == last, "{me:?} received {last:?} before {event:?}");
     ensure!(told == last.map_or(0, |last| last + 1), "{last:?}, then {told}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::Node;
-use quorate_gateway::{Bounds, Gateway, Offer, Tls};
+use quorate_gateway::{ClientLimits, Gateway, ServiceSet, Tls};
 use tracing::{info, warn};
 
 use crate::failure::Failure;
@@ -13,11 +13,11 @@ use crate::settings::urls;
 
 /// The flags about clients.
 pub(crate) struct Clients {
-    addresses: Vec<(Offer, String)>,
+    addresses: Vec<(ServiceSet, String)>,
     tls: Option<Tls>,
     hosts: Vec<String>,
     origins: Vec<String>,
-    bounds: Bounds,
+    bounds: ClientLimits,
     has_v2: bool,
 }
 
@@ -29,11 +29,11 @@ impl Clients {
             return Err(given.wrong("listen-client-urls", "https needs --cert-file and --key-file"));
         }
         let second = Duration::from_secs(1);
-        let bounds = Bounds {
+        let bounds = ClientLimits {
             streams_max: given.parse("max-concurrent-streams")?,
             ping_interval: given.time("grpc-keepalive-interval", second)?,
             ping_timeout: given.time("grpc-keepalive-timeout", second)?,
-            ..Bounds::default()
+            ..ClientLimits::default()
         };
         let (hosts, origins) = (unless_all(given, "host-whitelist"), unless_all(given, "cors"));
         let has_v2 = given.parse("enable-v2")?;
@@ -42,7 +42,7 @@ impl Clients {
 
     /// Starts the server for clients of the member.
     pub(crate) fn serve(&self, node: &Node) -> Result<Gateway, Failure> {
-        let mut gateway = Gateway::builder(node).bounds(self.bounds);
+        let mut gateway = Gateway::builder(node).limits(self.bounds);
         gateway = gateway.hosts(&self.hosts).origins(&self.origins);
         for (offer, url) in &self.addresses {
             gateway = gateway.listen_for(*offer, url);
@@ -60,13 +60,14 @@ impl Clients {
 }
 
 /// Returns the addresses to listen at, and the protocols of each.
-fn addresses(given: &Given) -> Result<Vec<(Offer, String)>, Unusable> {
+fn addresses(given: &Given) -> Result<Vec<(ServiceSet, String)>, Unusable> {
     let http = urls(given, "listen-client-http-urls")?;
     // As with etcd, separate addresses for HTTP mean that the other ones serve gRPC only.
-    let offer = if http.is_empty() { Offer::Everything } else { Offer::Grpc };
+    let offer = if http.is_empty() { ServiceSet::Everything } else { ServiceSet::Grpc };
     let clients = urls(given, "listen-client-urls")?.into_iter().map(|url| (offer, url));
-    let metrics = urls(given, "listen-metrics-urls")?.into_iter().map(|it| (Offer::Metrics, it));
-    Ok(clients.chain(http.into_iter().map(|url| (Offer::Http, url))).chain(metrics).collect())
+    let metrics =
+        urls(given, "listen-metrics-urls")?.into_iter().map(|it| (ServiceSet::Metrics, it));
+    Ok(clients.chain(http.into_iter().map(|url| (ServiceSet::Http, url))).chain(metrics).collect())
 }
 
 /// Returns the items of a list; none if it contains a star, which stands for all.

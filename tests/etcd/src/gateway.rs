@@ -1,7 +1,7 @@
 //! A Quorate member that serves clients of etcd.
 
 use quorate::{Config, MemoryData, Node};
-use quorate_gateway::{Bounds, Builder, Gateway};
+use quorate_gateway::{Builder, ClientLimits, Gateway};
 
 /// A cluster of one member, in memory, behind a gateway on loopback.
 pub struct Served {
@@ -16,7 +16,7 @@ impl Served {
     ///
     /// Returns an error if it cannot be opened, or if there is no free port.
     pub fn open() -> Result<Self, String> {
-        Self::open_with(Bounds::default())
+        Self::open_with(ClientLimits::default())
     }
 
     /// Opens an empty member with these limits for clients.
@@ -24,8 +24,8 @@ impl Served {
     /// # Errors
     ///
     /// Returns the same errors as [`Self::open`].
-    pub fn open_with(bounds: Bounds) -> Result<Self, String> {
-        Self::serve(Config::in_memory(&MemoryData::new()), |builder| builder.bounds(bounds))
+    pub fn open_with(bounds: ClientLimits) -> Result<Self, String> {
+        Self::serve(Config::in_memory(&MemoryData::new()), |builder| builder.limits(bounds))
     }
 
     /// Opens a member with this configuration, and with the v2 API.

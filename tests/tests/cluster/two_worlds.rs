@@ -1,7 +1,7 @@
 //! Runs one test of application code on simulated and on durable live members.
 
 use quorate::{Range, create_revision, mod_revision, put};
-use quorate_testkit::{Actor, Faults, Live, Sim, Trouble, check, ensure, millis, secs};
+use quorate_testkit::{Actor, ActorError, Faults, Live, Sim, check, ensure, millis, secs};
 
 const ACCOUNTS: u64 = 4;
 const MONEY: u64 = 100;
@@ -45,13 +45,13 @@ fn amount(value: &[u8]) -> u64 {
 }
 
 /// Transfers some money, unless one of the accounts changes in the meantime.
-fn transfer(me: &Actor) -> Result<(), Trouble> {
+fn transfer(me: &Actor) -> Result<(), ActorError> {
     let db = me.db();
     let (from, to) = (me.random(0..ACCOUNTS), me.random(0..ACCOUNTS));
     let (from, to) = (account_key(from), account_key(to));
     let (Some(giver), Some(taker)) = (db.get(from.clone()).wait()?, db.get(to.clone()).wait()?)
     else {
-        return Err(Trouble::broken("an account is missing"));
+        return Err(ActorError::broken("an account is missing"));
     };
     let moved = me.random(1..10).min(amount(&giver.value));
     if from == to {

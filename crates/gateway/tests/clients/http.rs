@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate::hub::Hub;
 use quorate::{Cluster, Config, MemoryData, Node};
-use quorate_gateway::{Gateway, Offer};
+use quorate_gateway::{Gateway, ServiceSet};
 
 use crate::Served;
 
@@ -161,7 +161,7 @@ fn watches_end_with_a_status_when_the_server_shuts_down() {
 
 #[test]
 fn addresses_can_offer_some_services_only() {
-    let offers = [Offer::Everything, Offer::Http, Offer::Metrics, Offer::Grpc];
+    let offers = [ServiceSet::Everything, ServiceSet::Http, ServiceSet::Metrics, ServiceSet::Grpc];
     let served = Served::with(|gateway| {
         offers.iter().fold(gateway, |it, offer| it.listen_for(*offer, "127.0.0.1:0"))
     });

@@ -1,5 +1,5 @@
-//! Compaction: moving the compact revision. The garbage collector ([`Sweeper`](crate::Sweeper))
-//! removes the records later.
+//! Compaction: moving the compact revision. The garbage collector
+//! ([`GarbageCollector`](crate::GarbageCollector)) removes the records later.
 
 use quorate_kv_api::{CommandResponse, CompactionRequest, CompactionResponse, KvError};
 

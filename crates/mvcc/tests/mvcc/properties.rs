@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message;
 use quorate_kv_api::{Command, PutRequest, RangeRequest};
-use quorate_mvcc::{Outcome, Ranging, ReadLimits, RequestError, Store};
+use quorate_mvcc::{Outcome, RangeReading, ReadLimits, RequestError, Store};
 use quorate_types::{ByteSize, CommittedEntry, LogIndex};
 
 use crate::generate::{any_command, command, config, range, read_txn};
@@ -170,7 +170,7 @@ proptest! {
             }
             for (mut ranging, expected) in under_way.drain(..) {
                 let found = loop {
-                    let stepped = Ranging::step(&mut ranging, 1).expect("it can be read");
+                    let stepped = RangeReading::step(&mut ranging, 1).expect("it can be read");
                     if let Some(response) = stepped {
                         break response;
                     }

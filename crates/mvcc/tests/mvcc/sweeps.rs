@@ -8,7 +8,7 @@ use quorate_kv_api::{
     CommandResponse, CompactionRequest, DeleteRangeRequest, KvError, PutRequest, RangeRequest,
     RequestOp, TxnRequest,
 };
-use quorate_mvcc::{StoreError, Sweeper};
+use quorate_mvcc::{GarbageCollector, StoreError};
 
 use crate::harness::{Single, dump, hash, open};
 use crate::snapshots::{blocks, stage};
@@ -32,7 +32,7 @@ fn compact(single: &mut Single, revision: i64) -> Result<i64, KvError> {
 }
 
 /// Completes garbage collection and returns the number of steps.
-fn sweep(sweeper: &Sweeper, records_max: usize) -> usize {
+fn sweep(sweeper: &GarbageCollector, records_max: usize) -> usize {
     let mut steps = 1;
     while sweeper.step(records_max).expect("memory does not fail") {
         steps += 1;

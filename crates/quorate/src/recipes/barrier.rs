@@ -10,7 +10,7 @@ use super::session::Session;
 use crate::client::Client;
 use crate::pending::Pending;
 use crate::request::{Range, create_revision, put};
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use crate::watch::Watch;
 
 /// A barrier as in etcd's clients: it is closed while the key with its name exists.
@@ -96,7 +96,7 @@ impl Barrier {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn wait(&self) -> Steps<()> {
+    pub fn wait(&self) -> LazyRequest<()> {
         self.pass(None).then(|_| Ok(()))
     }
 
@@ -115,13 +115,13 @@ impl Barrier {
     /// # Errors
     ///
     /// As [`Self::wait`].
-    pub fn wait_timeout(&self, timeout: Duration) -> Steps<bool> {
+    pub fn wait_timeout(&self, timeout: Duration) -> LazyRequest<bool> {
         self.pass(Some(timeout))
     }
 
-    fn pass(&self, timeout: Option<Duration>) -> Steps<bool> {
+    fn pass(&self, timeout: Option<Duration>) -> LazyRequest<bool> {
         let barrier = self.clone();
-        Steps::new(self.client.seam(), async move {
+        LazyRequest::new(self.client.seam(), async move {
             let limit = Limit::new(&barrier.client, timeout);
             loop {
                 let key = Range::key(barrier.name.clone()).keys_only();

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::request::{Range, create_revision, delete, mod_revision, put, range};
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use crate::watch::Watch;
 
 /// A double barrier: participants enter together and leave together. No participant enters before
@@ -76,7 +76,7 @@ impl DoubleBarrier {
     /// - [`RecipeError::CountsDiffer`] if the barrier is in use with another `count`.
     /// - [`RecipeError::ZeroCount`] if `count` is 0.
     /// - Otherwise the [errors of every request](crate::Client#errors).
-    pub fn enter(&self) -> Steps<Participation> {
+    pub fn enter(&self) -> LazyRequest<Participation> {
         self.come(None).then(|inside| Ok(inside.expect("there is no time limit")))
     }
 
@@ -96,13 +96,13 @@ impl DoubleBarrier {
     /// # Errors
     ///
     /// As [`Self::enter`].
-    pub fn enter_timeout(&self, timeout: Duration) -> Steps<Option<Participation>> {
+    pub fn enter_timeout(&self, timeout: Duration) -> LazyRequest<Option<Participation>> {
         self.come(Some(timeout))
     }
 
-    fn come(&self, timeout: Option<Duration>) -> Steps<Option<Participation>> {
+    fn come(&self, timeout: Option<Duration>) -> LazyRequest<Option<Participation>> {
         let barrier = self.clone();
-        Steps::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().seam(), async move {
             let limit = Limit::new(barrier.client(), timeout);
             let mut place = barrier.take_place().await?;
             loop {
@@ -352,9 +352,9 @@ impl Participation {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn leave(self) -> Steps<()> {
+    pub fn leave(self) -> LazyRequest<()> {
         let Self { barrier, place, round } = self;
-        Steps::new(barrier.client().seam(), async move {
+        LazyRequest::new(barrier.client().seam(), async move {
             place.give_up().await?;
             barrier.wait_end(round).await
         })

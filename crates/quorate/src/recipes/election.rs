@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::request::Range;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use crate::streamed::Streamed;
 use crate::watch::{Watch, WatchResponse, Watcher};
 
@@ -58,9 +58,9 @@ impl Election {
     /// - [`RecipeError::SessionLost`] if the session has ended.
     /// - [`RecipeError::AlreadyHeld`] if the same session is the leader or a candidate already.
     /// - Otherwise the [errors of every request](crate::Client#errors).
-    pub fn campaign(&self, session: &Session, value: impl Into<Bytes>) -> Steps<Candidacy> {
+    pub fn campaign(&self, session: &Session, value: impl Into<Bytes>) -> LazyRequest<Leadership> {
         let elected = self.stand(session, value.into(), None);
-        elected.then(|candidacy| Ok(candidacy.expect("there is no time limit")))
+        elected.then(|leadership| Ok(leadership.expect("there is no time limit")))
     }
 
     /// Becomes a candidate, or returns `None` if it is not elected within `timeout`. The call may
@@ -85,7 +85,7 @@ impl Election {
         session: &Session,
         value: impl Into<Bytes>,
         timeout: Duration,
-    ) -> Steps<Option<Candidacy>> {
+    ) -> LazyRequest<Option<Leadership>> {
         self.stand(session, value.into(), Some(timeout))
     }
 
@@ -94,13 +94,13 @@ impl Election {
         session: &Session,
         value: Bytes,
         timeout: Option<Duration>,
-    ) -> Steps<Option<Candidacy>> {
+    ) -> LazyRequest<Option<Leadership>> {
         let (election, session) = (self.clone(), session.clone());
-        Steps::new(session.client().seam(), async move {
+        LazyRequest::new(session.client().seam(), async move {
             let limit = Limit::new(session.client(), timeout);
             let place = Place::take_only(&session, &election.prefix(), value).await?;
             let served = place.served(&election.prefix(), 1, limit).await?;
-            Ok(served.map(|place| Candidacy { election, place }))
+            Ok(served.map(|place| Leadership { election, place }))
         })
     }
 
@@ -135,12 +135,12 @@ impl Election {
 
 /// Leadership in an [`Election`]. Dropping it resigns in the background.
 #[must_use = "dropping this resigns"]
-pub struct Candidacy {
+pub struct Leadership {
     election: Election,
     place: Place,
 }
 
-impl Candidacy {
+impl Leadership {
     /// Returns the fencing token. Every later leader has a greater one.
     pub fn token(&self) -> i64 {
         self.place.revision()
@@ -212,14 +212,14 @@ impl Candidacy {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn resign(self) -> Steps<()> {
+    pub fn resign(self) -> LazyRequest<()> {
         self.place.give_up()
     }
 }
 
-impl std::fmt::Debug for Candidacy {
+impl std::fmt::Debug for Leadership {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Candidacy({}, {})", self.key(), self.token())
+        write!(f, "Leadership({}, {})", self.key(), self.token())
     }
 }
 

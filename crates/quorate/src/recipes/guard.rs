@@ -5,7 +5,7 @@ use quorate_kv_api::Compare;
 use super::place::Place;
 use super::session::Session;
 use crate::pending::Pending;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A lock or permit that is held. Dropping it releases it in the background.
 #[must_use = "dropping this releases it"]
@@ -82,7 +82,7 @@ impl Guard {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn unlock(self) -> Steps<()> {
+    pub fn unlock(self) -> LazyRequest<()> {
         self.place.give_up()
     }
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::RecipeError;
 use super::follow::{Follower, Keys};
 use crate::client::Client;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use cell::{LiveCell, Waiting};
 use reload::{Parse, Reload};
 
@@ -69,7 +69,7 @@ impl<T: FromStr<Err: Display> + Send + Sync + 'static> LiveConfig<T> {
     /// # Errors
     ///
     /// As [`Self::open`].
-    pub fn from_text(client: &Client, key: impl Into<Bytes>, default: T) -> Steps<Self> {
+    pub fn from_text(client: &Client, key: impl Into<Bytes>, default: T) -> LazyRequest<Self> {
         Self::open(client, key, default, |value| {
             let text = std::str::from_utf8(value).map_err(|error| error.to_string())?;
             text.trim().parse::<T>().map_err(|error| error.to_string())
@@ -102,10 +102,10 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
         key: impl Into<Bytes>,
         default: T,
         parse: impl Fn(&[u8]) -> Result<T, E> + Send + 'static,
-    ) -> Steps<Self> {
+    ) -> LazyRequest<Self> {
         let (client, key) = (client.clone(), key.into());
         let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
-        Steps::new(client.seam(), async move {
+        LazyRequest::new(client.seam(), async move {
             let shared = Arc::new(LiveCell::new(default));
             let follower = Follower::new(&client, Keys::One(key.clone()));
             let mut reload = Reload::new(follower, key, parse, &shared);
@@ -132,9 +132,9 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     ///
     /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
     /// the watch of the key. The value no longer changes then.
-    pub fn changed(&self, after: i64) -> Steps<LiveState<T>> {
+    pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
         let (seam, shared) = (self.client.seam(), self.shared.clone());
-        Steps::new(self.client.seam(), async move {
+        LazyRequest::new(self.client.seam(), async move {
             let (promise, pending) = seam.promise();
             let _waiting = Waiting::new(&shared, after, promise);
             pending.await?;

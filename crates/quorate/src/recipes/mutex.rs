@@ -8,7 +8,7 @@ use super::guard::Guard;
 use super::limit::Limit;
 use super::place::Place;
 use super::session::Session;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A lock that one session holds at a time. Waiting sessions acquire it in the order of their
 /// calls. Its keys are those of etcd's clients: the name, a slash, and the lease in hexadecimal
@@ -50,7 +50,7 @@ impl Mutex {
     /// - [`RecipeError::AlreadyHeld`](super::RecipeError::AlreadyHeld) if the same session holds
     ///   the lock or waits for it.
     /// - Otherwise the [errors of every request](crate::Client#errors).
-    pub fn lock(&self) -> Steps<Guard> {
+    pub fn lock(&self) -> LazyRequest<Guard> {
         self.take(None).then(|guard| Ok(guard.expect("there is no time limit")))
     }
 
@@ -70,7 +70,7 @@ impl Mutex {
     /// # Errors
     ///
     /// As [`Self::lock`].
-    pub fn lock_timeout(&self, timeout: Duration) -> Steps<Option<Guard>> {
+    pub fn lock_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
         self.take(Some(timeout))
     }
 
@@ -88,13 +88,13 @@ impl Mutex {
     /// # Errors
     ///
     /// As [`Self::lock`].
-    pub fn try_lock(&self) -> Steps<Option<Guard>> {
+    pub fn try_lock(&self) -> LazyRequest<Option<Guard>> {
         self.lock_timeout(Duration::ZERO)
     }
 
-    fn take(&self, timeout: Option<Duration>) -> Steps<Option<Guard>> {
+    fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let Self { session, name } = self.clone();
-        Steps::new(session.client().seam(), async move {
+        LazyRequest::new(session.client().seam(), async move {
             let (limit, prefix) = (Limit::new(session.client(), timeout), format!("{name}/"));
             let place = Place::take_only(&session, &prefix, Bytes::new()).await?;
             Ok(place.served(&prefix, 1, limit).await?.map(Guard::new))

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::known::Known;
 use crate::pending::Pending;
-use crate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPlace};
+use crate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit};
 use crate::status::Status;
 
 impl Client {
@@ -92,7 +92,7 @@ impl Seam for Namespace {
         })
     }
 
-    fn begin_watch(&self) -> Result<WatchPlace, KvError> {
+    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
         self.seam.begin_watch()
     }
 
@@ -104,8 +104,8 @@ impl Seam for Namespace {
         self.seam.status()
     }
 
-    fn request_survey(&self) {
-        self.seam.request_survey();
+    fn request_health_report(&self) {
+        self.seam.request_health_report();
     }
 
     fn now(&self) -> Instant {

@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::request::{Range, create_revision, delete, put, range};
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use crate::watch::Watch;
 
 /// A key attached to a session. Its create revision is its position in the queue and its fencing
@@ -214,8 +214,8 @@ impl Place {
 
     /// Gives up the place and waits until the key was deleted. If that fails, it is retried in the
     /// background.
-    pub(super) fn give_up(mut self) -> Steps<()> {
-        Steps::new(self.session.client().seam(), async move {
+    pub(super) fn give_up(mut self) -> LazyRequest<()> {
+        LazyRequest::new(self.session.client().seam(), async move {
             remove(self.session.client(), &self.key, self.revision).await?;
             self.leave();
             Ok(())

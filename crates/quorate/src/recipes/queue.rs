@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::items::Items;
 use crate::client::Client;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A named queue: each added item is delivered once, the oldest first. The order is that in which
 /// the additions took effect.
@@ -61,10 +61,10 @@ impl Queue {
     /// - [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) only if no quorum could be reached
     ///   the whole time.
     /// - Otherwise the [errors of every request](crate::Client#errors).
-    pub fn add(&self, item: impl Into<Bytes>) -> Steps<()> {
+    pub fn add(&self, item: impl Into<Bytes>) -> LazyRequest<()> {
         let (items, item) = (self.items.clone(), item.into());
         let seam = items.client().seam();
-        Steps::new(seam, async move { items.add(String::new(), item).await })
+        LazyRequest::new(seam, async move { items.add(String::new(), item).await })
     }
 
     /// Takes the oldest item, and waits for one as long as necessary. If the handle is dropped
@@ -75,9 +75,9 @@ impl Queue {
     /// [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) or
     /// [`Error::Stopped`](crate::Error::Stopped) if an item that was being taken may be lost, and
     /// the [errors of every request](crate::Client#errors).
-    pub fn take(&self) -> Steps<Bytes> {
+    pub fn take(&self) -> LazyRequest<Bytes> {
         let items = self.items.clone();
-        Steps::new(items.client().seam(), async move { items.take(None).await })
+        LazyRequest::new(items.client().seam(), async move { items.take(None).await })
             .then(|item| Ok(item.expect("there is no time limit")))
     }
 
@@ -96,9 +96,9 @@ impl Queue {
     /// # Errors
     ///
     /// As [`Self::take`].
-    pub fn take_timeout(&self, timeout: Duration) -> Steps<Option<Bytes>> {
+    pub fn take_timeout(&self, timeout: Duration) -> LazyRequest<Option<Bytes>> {
         let items = self.items.clone();
-        Steps::new(items.client().seam(), async move { items.take(Some(timeout)).await })
+        LazyRequest::new(items.client().seam(), async move { items.take(Some(timeout)).await })
     }
 
     /// Takes the oldest item if there is one; otherwise returns `None`.
@@ -106,7 +106,7 @@ impl Queue {
     /// # Errors
     ///
     /// As [`Self::take`].
-    pub fn try_take(&self) -> Steps<Option<Bytes>> {
+    pub fn try_take(&self) -> LazyRequest<Option<Bytes>> {
         self.take_timeout(Duration::ZERO)
     }
 
@@ -124,9 +124,9 @@ impl Queue {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn count(&self) -> Steps<u64> {
+    pub fn count(&self) -> LazyRequest<u64> {
         let items = self.items.clone();
-        Steps::new(items.client().seam(), async move { items.count().await })
+        LazyRequest::new(items.client().seam(), async move { items.count().await })
     }
 }
 
@@ -166,10 +166,10 @@ impl PriorityQueue {
     /// # Errors
     ///
     /// As [`Queue::add`].
-    pub fn add(&self, priority: u32, item: impl Into<Bytes>) -> Steps<()> {
+    pub fn add(&self, priority: u32, item: impl Into<Bytes>) -> LazyRequest<()> {
         let (items, item) = (self.items.clone(), item.into());
         let seam = items.client().seam();
-        Steps::new(seam, async move { items.add(rank(priority), item).await })
+        LazyRequest::new(seam, async move { items.add(rank(priority), item).await })
     }
 
     /// Takes the first item, and waits for one as long as necessary; see [`Queue::take`].
@@ -177,9 +177,9 @@ impl PriorityQueue {
     /// # Errors
     ///
     /// As [`Queue::take`].
-    pub fn take(&self) -> Steps<Bytes> {
+    pub fn take(&self) -> LazyRequest<Bytes> {
         let items = self.items.clone();
-        Steps::new(items.client().seam(), async move { items.take(None).await })
+        LazyRequest::new(items.client().seam(), async move { items.take(None).await })
             .then(|item| Ok(item.expect("there is no time limit")))
     }
 
@@ -198,9 +198,9 @@ impl PriorityQueue {
     /// # Errors
     ///
     /// As [`Queue::take`].
-    pub fn take_timeout(&self, timeout: Duration) -> Steps<Option<Bytes>> {
+    pub fn take_timeout(&self, timeout: Duration) -> LazyRequest<Option<Bytes>> {
         let items = self.items.clone();
-        Steps::new(items.client().seam(), async move { items.take(Some(timeout)).await })
+        LazyRequest::new(items.client().seam(), async move { items.take(Some(timeout)).await })
     }
 
     /// Takes the first item if there is one; otherwise returns `None`.
@@ -218,7 +218,7 @@ impl PriorityQueue {
     /// # Errors
     ///
     /// As [`Queue::take`].
-    pub fn try_take(&self) -> Steps<Option<Bytes>> {
+    pub fn try_take(&self) -> LazyRequest<Option<Bytes>> {
         self.take_timeout(Duration::ZERO)
     }
 
@@ -227,9 +227,9 @@ impl PriorityQueue {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn count(&self) -> Steps<u64> {
+    pub fn count(&self) -> LazyRequest<u64> {
         let items = self.items.clone();
-        Steps::new(items.client().seam(), async move { items.count().await })
+        LazyRequest::new(items.client().seam(), async move { items.count().await })
     }
 }
 

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::request::{Range, create_revision, delete, lease, put};
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 use instance::Record;
 
 pub use instance::Instance;
@@ -77,13 +77,13 @@ impl ServiceRegistry {
         session: &Session,
         service: &str,
         instance: &Instance,
-    ) -> Steps<Registration> {
+    ) -> LazyRequest<Registration> {
         let key = match self.key(service, &instance.name) {
             Ok(key) => key,
-            Err(error) => return Steps::ready(Err(error)),
+            Err(error) => return LazyRequest::ready(Err(error)),
         };
         let (session, instance) = (session.clone(), instance.clone());
-        Steps::new(session.client().seam(), async move {
+        LazyRequest::new(session.client().seam(), async move {
             session.check()?;
             let held = session.hold(&key)?;
             // A late deletion of an earlier registration would also remove this one.
@@ -245,8 +245,8 @@ impl Registration {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub fn deregister(mut self) -> Steps<()> {
-        Steps::new(self.session.client().seam(), async move {
+    pub fn deregister(mut self) -> LazyRequest<()> {
+        LazyRequest::new(self.session.client().seam(), async move {
             remove(self.session.client(), &self.key, self.session.lease()).await?;
             self.leave();
             Ok(())

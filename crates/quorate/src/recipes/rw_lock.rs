@@ -9,7 +9,7 @@ use super::limit::Limit;
 use super::place::Place;
 use super::session::Session;
 use crate::error::Error;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A lock that many readers or one writer hold at a time, acquired in the order of the calls: a
 /// reader waits for the writers before it, a writer waits for all readers and writers before it. So
@@ -51,7 +51,7 @@ impl RwLock {
     /// [`RecipeError::SessionLost`](super::RecipeError::SessionLost) if the session has ended, and
     /// the [errors of every request](crate::Client#errors). The lock is not held then, and no keys
     /// are left behind.
-    pub fn read(&self) -> Steps<Guard> {
+    pub fn read(&self) -> LazyRequest<Guard> {
         self.wait_for(Access::Read)
     }
 
@@ -70,7 +70,7 @@ impl RwLock {
     /// # Errors
     ///
     /// As [`Self::read`].
-    pub fn write(&self) -> Steps<Guard> {
+    pub fn write(&self) -> LazyRequest<Guard> {
         self.wait_for(Access::Write)
     }
 
@@ -91,7 +91,7 @@ impl RwLock {
     /// # Errors
     ///
     /// As [`Self::read`].
-    pub fn read_timeout(&self, timeout: Duration) -> Steps<Option<Guard>> {
+    pub fn read_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
         self.take(Access::Read, Some(timeout))
     }
 
@@ -101,7 +101,7 @@ impl RwLock {
     /// # Errors
     ///
     /// As [`Self::read`].
-    pub fn write_timeout(&self, timeout: Duration) -> Steps<Option<Guard>> {
+    pub fn write_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
         self.take(Access::Write, Some(timeout))
     }
 
@@ -111,7 +111,7 @@ impl RwLock {
     /// # Errors
     ///
     /// As [`Self::read`].
-    pub fn try_read(&self) -> Steps<Option<Guard>> {
+    pub fn try_read(&self) -> LazyRequest<Option<Guard>> {
         self.read_timeout(Duration::ZERO)
     }
 
@@ -120,17 +120,17 @@ impl RwLock {
     /// # Errors
     ///
     /// As [`Self::read`].
-    pub fn try_write(&self) -> Steps<Option<Guard>> {
+    pub fn try_write(&self) -> LazyRequest<Option<Guard>> {
         self.write_timeout(Duration::ZERO)
     }
 
-    fn wait_for(&self, access: Access) -> Steps<Guard> {
+    fn wait_for(&self, access: Access) -> LazyRequest<Guard> {
         self.take(access, None).then(|guard| Ok(guard.expect("there is no time limit")))
     }
 
-    fn take(&self, access: Access, timeout: Option<Duration>) -> Steps<Option<Guard>> {
+    fn take(&self, access: Access, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let lock = self.clone();
-        Steps::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().seam(), async move {
             let limit = Limit::new(lock.session.client(), timeout);
             let place = lock.take_place(access).await?;
             let served = place.served(&lock.in_the_way(access), 1, limit).await?;

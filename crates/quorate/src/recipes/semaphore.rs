@@ -11,7 +11,7 @@ use super::limit::Limit;
 use super::place::Place;
 use super::session::Session;
 use crate::error::Error;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A semaphore. Permits are granted in the order of the calls. Each is held until its guard is
 /// dropped or its session ends. A session may hold several permits.
@@ -57,7 +57,7 @@ impl Semaphore {
     /// - [`RecipeError::CountsDiffer`] if the semaphore is in use with another number of permits.
     /// - [`RecipeError::ZeroCount`] if the number of permits is 0.
     /// - Otherwise the [errors of every request](crate::Client#errors).
-    pub fn acquire(&self) -> Steps<Guard> {
+    pub fn acquire(&self) -> LazyRequest<Guard> {
         self.take(None).then(|guard| Ok(guard.expect("there is no time limit")))
     }
 
@@ -77,7 +77,7 @@ impl Semaphore {
     /// # Errors
     ///
     /// As [`Self::acquire`].
-    pub fn acquire_timeout(&self, timeout: Duration) -> Steps<Option<Guard>> {
+    pub fn acquire_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
         self.take(Some(timeout))
     }
 
@@ -86,13 +86,13 @@ impl Semaphore {
     /// # Errors
     ///
     /// As [`Self::acquire`].
-    pub fn try_acquire(&self) -> Steps<Option<Guard>> {
+    pub fn try_acquire(&self) -> LazyRequest<Option<Guard>> {
         self.acquire_timeout(Duration::ZERO)
     }
 
-    fn take(&self, timeout: Option<Duration>) -> Steps<Option<Guard>> {
+    fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let semaphore = self.clone();
-        Steps::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().seam(), async move {
             let limit = Limit::new(semaphore.session.client(), timeout);
             let (place, prefix) = semaphore.take_place().await?;
             let permits = mutant!(M104, semaphore.permits, semaphore.permits + 1) as usize;

@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::lease::LeaseKeeper;
 use crate::pending::Pending;
-use crate::sequence::Steps;
+use crate::sequence::LazyRequest;
 
 /// A lease that is renewed in the background. Everything that is held with it is released when the
 /// last clone of the session is dropped. If the process crashes, it is released when the time to
@@ -54,9 +54,9 @@ impl Session {
     /// # Errors
     ///
     /// As [`Client::lease_grant`].
-    pub fn open(client: &Client, ttl_seconds: i64) -> Steps<Self> {
+    pub fn open(client: &Client, ttl_seconds: i64) -> LazyRequest<Self> {
         let client = client.clone();
-        Steps::new(client.seam(), async move {
+        LazyRequest::new(client.seam(), async move {
             let asked = client.now();
             let unowned = Unowned(client.clone());
             let (_, granted) = Making::new(unowned, client.lease_grant(ttl_seconds)).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate::error::{KvError, StopCause};
 use quorate::monitoring::Status;
-use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPlace};
+use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit};
 use quorate::settings::Limits;
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
 
@@ -147,7 +147,7 @@ impl Seam for Counting {
         self.member.submit(request, timeout)
     }
 
-    fn begin_watch(&self) -> Result<WatchPlace, KvError> {
+    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
         self.member.begin_watch()
     }
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex as Shared;
 use quorate::api::{CompactionRequest, TxnRequest};
 use quorate::monitoring::Status;
 use quorate::recipes::{Mutex, PriorityQueue, Queue, RwLock, Session};
-use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPlace};
+use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit};
 use quorate::settings::Limits;
 use quorate::{Client, put};
 use quorate::{Error, Instant, Node, Pending, Range};
@@ -105,7 +105,7 @@ impl Seam for Unreliable {
         }
     }
 
-    fn begin_watch(&self) -> Result<WatchPlace, KvError> {
+    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
         self.member.begin_watch()
     }
 

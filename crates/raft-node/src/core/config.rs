@@ -7,7 +7,7 @@ use quorate_transport::PeerAddress;
 use quorate_types::{ByteSize, ClusterId, DataId, MemberId};
 
 use crate::membership::Membership;
-use crate::roster::Roster;
+use crate::roster::TargetMembership;
 use crate::wire::Sender;
 
 /// Identity and settings of one consensus core.
@@ -29,7 +29,7 @@ pub struct CoreConfig {
     /// An address of some member of the cluster. This member contacts it while there is no leader.
     pub via: Option<String>,
     /// The members recorded by the state machine; `None` if it records none.
-    pub roster: Option<Arc<Roster>>,
+    pub roster: Option<Arc<TargetMembership>>,
     /// The member's data folder. `None` simulates a member of the first version of Quorate, which
     /// reports nothing about itself.
     pub data: Option<DataId>,

@@ -49,7 +49,7 @@ impl<T, R> Core<T, R> {
                 if self.raw.raft.raft_log.committed >= entry.get() {
                     self.known_change.known = changed;
                     // A caller may wait for the next health report.
-                    self.next_survey = now;
+                    self.next_health_report = now;
                 }
             }
             _ => {

@@ -75,7 +75,7 @@ pub(super) fn is_of_leader(body: &PeerBody) -> bool {
     let kinds = [MessageType::MsgAppend, MessageType::MsgHeartbeat];
     match body {
         PeerBody::Raft(message) => kinds.iter().any(|kind| *kind as u32 == message.kind),
-        PeerBody::Survey(_) => true,
+        PeerBody::HealthReport(_) => true,
         _ => false,
     }
 }

@@ -9,7 +9,7 @@ use super::lost_majority::is_of_leader;
 #[cfg(feature = "mutants")]
 use super::mutations::with_a_long_log;
 use super::{Core, CoreError, check, convert};
-use crate::wire::{PeerBody, PeerMessage, SurveyRequest, TransferLeader, WireCommand};
+use crate::wire::{HealthReportRequest, PeerBody, PeerMessage, TransferLeader, WireCommand};
 
 impl<T, R> Core<T, R> {
     pub(super) fn on_message(
@@ -93,8 +93,8 @@ impl<T, R> Core<T, R> {
             PeerBody::PictureQuestion(name) => self.on_picture_question(from, name),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),
             PeerBody::Dismissal(_) => unreachable!("it is handled before"),
-            PeerBody::Survey(survey) => self.on_survey(from, &survey, now),
-            PeerBody::SurveyRequest(SurveyRequest {}) => self.survey_soon(now),
+            PeerBody::HealthReport(survey) => self.on_health_report(from, &survey, now),
+            PeerBody::HealthReportRequest(HealthReportRequest {}) => self.report_health_soon(now),
         }
         Ok(())
     }

@@ -61,7 +61,7 @@ pub use self::outputs::{
 };
 pub use self::proposals::IsUrgent;
 pub use self::role_change::{RoleCause, RoleChange};
-pub use self::survey::{Survey, Surveyed};
+pub use self::survey::{HealthReport, MemberReport};
 
 use self::appends::Appends;
 use self::bootstrap::Bootstrap;
@@ -86,6 +86,14 @@ use self::snapshots::SnapshotTransfers;
 pub(crate) use self::tail::Tail;
 use crate::membership::Membership;
 use crate::wire::{NUMBER_MAX, PeerBody};
+
+/// The former name of [`HealthReport`].
+#[deprecated(since = "0.2.0", note = "use `HealthReport`")]
+pub type Survey = HealthReport;
+
+/// The former name of [`MemberReport`].
+#[deprecated(since = "0.2.0", note = "use `MemberReport`")]
+pub type Surveyed = MemberReport;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].
 pub struct Recovered {
@@ -141,9 +149,9 @@ pub struct Core<T, R> {
     /// The current membership, shared with status and metrics.
     membership_shown: Arc<Membership>,
     /// The latest health report, made by the leader.
-    survey: Option<Arc<Survey>>,
+    survey: Option<Arc<HealthReport>>,
     /// When this member makes the next health report, if it leads.
-    next_survey: Instant,
+    next_health_report: Instant,
     /// When this member next asks its peers whether it is still a member, if it hears from no
     /// leader.
     next_question: Instant,
@@ -209,7 +217,7 @@ impl<T, R> Core<T, R> {
             known_change: KnownChange::default(),
             membership_shown: Arc::new(membership),
             survey: None,
-            next_survey: now,
+            next_health_report: now,
             next_question: now + tuning.election_timeout * 2,
             counters: Counters::default(),
             outputs: Outputs::default(),
@@ -314,7 +322,7 @@ impl<T, R> Core<T, R> {
         self.order_flush();
         self.outputs.readable.extend(self.reads.take_ready(self.applied.index));
         self.raw.mut_store().shrink(self.tuning.log_cache_size.bytes());
-        self.survey_members(now);
+        self.report_health(now);
         self.ask_if_forgotten(now);
         self.introduce_itself(now);
         self.outputs.peers = self.peers.take_addresses();

@@ -12,9 +12,9 @@ use quorate_types::{
 use thiserror::Error;
 
 use super::role_change::RoleChange;
-use super::survey::Survey;
+use super::survey::HealthReport;
 use crate::membership::Membership;
-use crate::roster::Roster;
+use crate::roster::TargetMembership;
 
 /// An input of the core. `T` is the driver's ticket for a caller, `R` a response of the state
 /// machine.
@@ -59,7 +59,7 @@ pub enum Input<T, R> {
         /// The responses to the commands that were applied just now.
         responses: Vec<(CommandId, R)>,
         /// The new cluster members, if the entries changed them.
-        roster: Option<Arc<Roster>>,
+        roster: Option<Arc<TargetMembership>>,
     },
     /// The state is durable up to a position.
     Flushed {
@@ -129,7 +129,7 @@ pub enum Input<T, R> {
         /// The last entry that it contains.
         position: LogPosition,
         /// The cluster members recorded in the new state.
-        roster: Option<Arc<Roster>>,
+        roster: Option<Arc<TargetMembership>>,
         /// The commands of [`Install::awaited`] that the new state has applied.
         applied: Vec<CommandId>,
     },
@@ -379,7 +379,7 @@ pub struct Probe {
     /// Voters and learners.
     pub membership: Arc<Membership>,
     /// The leader's latest health report.
-    pub survey: Option<Arc<Survey>>,
+    pub survey: Option<Arc<HealthReport>>,
     /// The number of callers' commands without a response.
     pub commands_pending: usize,
     /// The start of the oldest log write that is not finished.

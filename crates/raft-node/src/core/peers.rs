@@ -26,7 +26,7 @@ use quorate_types::{DataId, Instant, MemberId, mutant};
 use super::{Core, CoreError};
 use crate::bootstrap::BootstrapMember;
 use crate::membership::Membership;
-use crate::roster::{Origin, Roster};
+use crate::roster::{Origin, TargetMembership};
 use crate::wire::{Contact, Contacts, Dismissal, Introduction, PeerBody, Sender};
 
 /// What a member knows of its peers apart from its log.
@@ -34,7 +34,7 @@ pub(super) struct Peers {
     member: MemberId,
     /// What it reports about itself; `None` if it simulates a member of the first version.
     sender: Option<Sender>,
-    roster: Option<Arc<Roster>>,
+    roster: Option<Arc<TargetMembership>>,
     /// The contact lists that peers sent for later changes than this member has applied. They are
     /// kept by sender, so that a wrong one hides no other.
     contacts: BTreeMap<MemberId, Contacts>,
@@ -77,7 +77,7 @@ impl Peers {
     pub(super) fn new(
         member: MemberId,
         sender: Option<Sender>,
-        roster: Option<Arc<Roster>>,
+        roster: Option<Arc<TargetMembership>>,
         first_contacts: Vec<PeerAddress>,
         is_new: bool,
     ) -> Self {
@@ -104,12 +104,12 @@ impl Peers {
         self.sender
     }
 
-    pub(super) fn roster(&self) -> Option<&Arc<Roster>> {
+    pub(super) fn roster(&self) -> Option<&Arc<TargetMembership>> {
         self.roster.as_ref()
     }
 
     /// Replaces the members recorded by the state machine.
-    pub(super) fn update(&mut self, roster: Option<Arc<Roster>>) {
+    pub(super) fn update(&mut self, roster: Option<Arc<TargetMembership>>) {
         let Some(roster) = roster else { return };
         if let Some(sender) = &mut self.sender {
             sender.changed = roster.changed.get();
@@ -132,7 +132,7 @@ impl Peers {
             return true;
         }
         let is_named = |contact: &Contact| contact.member == member.get();
-        let was_removed = |roster: &Arc<Roster>| roster.was_removed(member);
+        let was_removed = |roster: &Arc<TargetMembership>| roster.was_removed(member);
         self.contacts().any(is_named)
             || self.is_listed(member)
             || self.roster.as_ref().is_some_and(was_removed)
@@ -447,7 +447,10 @@ impl<T, R> Core<T, R> {
     ///
     /// [`CoreError::DataLost`] if it contains other data of this member. The log of this member was
     /// then filled by others.
-    pub(super) fn learn_members(&mut self, roster: Option<Arc<Roster>>) -> Result<(), CoreError> {
+    pub(super) fn learn_members(
+        &mut self,
+        roster: Option<Arc<TargetMembership>>,
+    ) -> Result<(), CoreError> {
         self.peers.update(roster);
         if self.peers.has_lost_data() {
             return Err(CoreError::DataLost);
@@ -508,7 +511,7 @@ mod tests {
     use quorate_types::LogIndex;
 
     use super::*;
-    use crate::roster::{RemovedPeer, RosterMember};
+    use crate::roster::{RemovedPeer, TargetMember};
 
     #[test]
     fn a_member_detects_lost_data_from_its_state() {
@@ -516,9 +519,10 @@ mod tests {
         for (data, life, is_lost) in [(7, 3, false), (7, 4, false), (7, 2, true), (8, 4, true)] {
             let sender = Sender { data, life, birth: 33, version: 1, changed: 0 };
             let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
-            let listed = RosterMember { id: own, address: String::new(), votes: true, origin };
+            let listed = TargetMember { id: own, address: String::new(), votes: true, origin };
             let members = vec![listed];
-            let roster = Roster { changed: LogIndex::new(5), members, removed: Vec::new() };
+            let roster =
+                TargetMembership { changed: LogIndex::new(5), members, removed: Vec::new() };
             let mut peers = Peers::new(own, Some(sender), None, Vec::new(), true);
             assert!(!peers.has_lost_data());
             peers.update(Some(Arc::new(roster)));
@@ -531,9 +535,12 @@ mod tests {
     fn a_rejected_peer_does_not_count_as_heard() {
         let (own, other) = (MemberId::new(1), MemberId::new(2));
         let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
-        let listed = RosterMember { id: other, address: String::new(), votes: true, origin };
-        let roster =
-            Roster { changed: LogIndex::new(5), members: vec![listed], removed: Vec::new() };
+        let listed = TargetMember { id: other, address: String::new(), votes: true, origin };
+        let roster = TargetMembership {
+            changed: LogIndex::new(5),
+            members: vec![listed],
+            removed: Vec::new(),
+        };
         let mut peers = Peers::new(own, None, Some(Arc::new(roster)), Vec::new(), false);
         let sender = |data| Sender { data, life: 4, birth: 44, version: 1, changed: 5 };
         let now = Instant::ZERO;
@@ -550,7 +557,7 @@ mod tests {
         let (own, gone) = (MemberId::new(1), MemberId::new(2));
         let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
         let removed = vec![RemovedPeer { id: gone, address: None, origin }];
-        let roster = Roster { changed: LogIndex::new(5), members: Vec::new(), removed };
+        let roster = TargetMembership { changed: LogIndex::new(5), members: Vec::new(), removed };
         let peers = Peers::new(own, None, Some(Arc::new(roster)), Vec::new(), false);
         let sender = |life, birth| Sender { data: 7, life, birth, version: 1, changed: 5 };
         assert_eq!(peers.refusal(gone, sender(3, 33), true), None);
@@ -563,7 +570,7 @@ mod tests {
     fn a_removed_member_stays_in_the_contacts_while_it_takes_part() {
         let [own, other, removed] = [1, 2, 3].map(MemberId::new);
         let address = "node-3".to_owned();
-        let roster = Roster {
+        let roster = TargetMembership {
             changed: LogIndex::new(5),
             members: Vec::new(),
             removed: vec![RemovedPeer {

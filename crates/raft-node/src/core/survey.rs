@@ -6,11 +6,11 @@ use std::time::Duration;
 use quorate_types::{Instant, LogIndex, MemberId, mutant};
 
 use super::Core;
-use crate::wire::{PeerBody, SurveyRequest, WireSurvey, WireSurveyed};
+use crate::wire::{HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport};
 
 /// The leader's health report about all members.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Survey {
+pub struct HealthReport {
     /// When this member made or received the report, by its own clock.
     pub taken: Instant,
     /// The last index of the leader's log.
@@ -19,12 +19,12 @@ pub struct Survey {
     /// minority. `None` if the leader runs an earlier version, which does not report it.
     pub known_change: Option<LogIndex>,
     /// All members except those from which the leader has received nothing since it was elected.
-    pub members: Vec<Surveyed>,
+    pub members: Vec<MemberReport>,
 }
 
-/// A member in a [`Survey`].
+/// A member in a [`HealthReport`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Surveyed {
+pub struct MemberReport {
     /// The member.
     pub member: MemberId,
     /// The last index up to which it has the leader's log durably.
@@ -35,42 +35,42 @@ pub struct Surveyed {
     pub version: u32,
 }
 
-impl Survey {
+impl HealthReport {
     /// Returns the report about one member.
-    pub fn get(&self, member: MemberId) -> Option<&Surveyed> {
-        self.members.iter().find(|surveyed| surveyed.member == member)
+    pub fn get(&self, member: MemberId) -> Option<&MemberReport> {
+        self.members.iter().find(|reported| reported.member == member)
     }
 }
 
 impl<T, R> Core<T, R> {
-    /// If this member leads, makes a health report every [`SURVEY_INTERVAL`] and sends it to all
+    /// If this member leads, makes a health report every [`REPORT_INTERVAL`] and sends it to all
     /// members. Without a leader it only sends its contact list to silent peers, so that members
     /// with new addresses can find each other.
-    pub(super) fn survey_members(&mut self, now: Instant) {
+    pub(super) fn report_health(&mut self, now: Instant) {
         let follows = !self.leads() && self.leader().is_some();
-        if follows || now < self.next_survey {
+        if follows || now < self.next_health_report {
             return;
         }
-        self.next_survey = now + SURVEY_INTERVAL;
+        self.next_health_report = now + REPORT_INTERVAL;
         mutant!(M151, self.tell_silent_peers(now), self.tell_unless_leader(now));
         if !self.leads() {
             return;
         }
         let last = LogIndex::new(self.raw.raft.raft_log.last_index());
-        let surveyed = self.membership().members().into_iter().filter_map(|member| {
+        let reported = self.membership().members().into_iter().filter_map(|member| {
             let (silent, version) = match member == self.member {
                 true => (Duration::ZERO, self.peers.sender()?.version),
                 false => self.peers.silence(member, now)?,
             };
             let matched = self.raw.raft.prs().get(member.get())?.matched;
-            Some(Surveyed { member, matched: LogIndex::new(matched), silent, version })
+            Some(MemberReport { member, matched: LogIndex::new(matched), silent, version })
         });
         let known_change = Some(self.known_change.known());
-        let survey = Survey { taken: now, last, known_change, members: surveyed.collect() };
+        let survey = HealthReport { taken: now, last, known_change, members: reported.collect() };
         let told = survey.to_wire();
-        for Surveyed { member, version, .. } in &survey.members {
+        for MemberReport { member, version, .. } in &survey.members {
             if *member != self.member && *version > 0 {
-                self.send(*member, PeerBody::Survey(told.clone()));
+                self.send(*member, PeerBody::HealthReport(told.clone()));
             }
         }
         self.survey = Some(Arc::new(survey));
@@ -79,27 +79,32 @@ impl<T, R> Core<T, R> {
     /// Asks the leader to contact all members and to send a health report at once instead of within
     /// half a second. Call [`Self::poll`] afterwards, as for an input. Leaders of version 0.1.0
     /// ignore the request.
-    pub fn request_survey(&mut self, now: Instant) {
+    pub fn request_health_report(&mut self, now: Instant) {
         if self.leads() {
-            self.survey_soon(now);
+            self.report_health_soon(now);
         } else if let Some(leader) = self.leader() {
-            self.send(leader, PeerBody::SurveyRequest(SurveyRequest {}));
+            self.send(leader, PeerBody::HealthReportRequest(HealthReportRequest {}));
         }
     }
 
     /// Schedules a health report that a member has requested, unless the last one is too recent.
-    pub(super) fn survey_soon(&mut self, now: Instant) {
-        let last = self.next_survey - SURVEY_INTERVAL;
+    pub(super) fn report_health_soon(&mut self, now: Instant) {
+        let last = self.next_health_report - REPORT_INTERVAL;
         if self.leads() && now >= last + REQUESTED_INTERVAL {
             self.raw.raft.ping();
-            self.next_survey = now;
+            self.next_health_report = now;
         }
     }
 
     /// Handles the leader's health report.
-    pub(super) fn on_survey(&mut self, from: MemberId, told: &WireSurvey, now: Instant) {
+    pub(super) fn on_health_report(
+        &mut self,
+        from: MemberId,
+        told: &WireHealthReport,
+        now: Instant,
+    ) {
         if self.leader() == Some(from) && !self.leads() {
-            let survey = Survey::from_wire(told, now);
+            let survey = HealthReport::from_wire(told, now);
             survey.known_change.into_iter().for_each(|known| self.known_change.told(known));
             self.survey = Some(Arc::new(survey));
         } else {
@@ -108,28 +113,28 @@ impl<T, R> Core<T, R> {
     }
 }
 
-impl Survey {
-    fn to_wire(&self) -> WireSurvey {
-        let members = self.members.iter().map(|surveyed| WireSurveyed {
-            member: surveyed.member.get(),
-            matched: surveyed.matched.get(),
-            silent: u64::try_from(surveyed.silent.as_millis()).unwrap_or(u64::MAX),
-            version: surveyed.version,
+impl HealthReport {
+    fn to_wire(&self) -> WireHealthReport {
+        let members = self.members.iter().map(|reported| WireMemberReport {
+            member: reported.member.get(),
+            matched: reported.matched.get(),
+            silent: u64::try_from(reported.silent.as_millis()).unwrap_or(u64::MAX),
+            version: reported.version,
         });
-        WireSurvey {
+        WireHealthReport {
             last: self.last.get(),
             known_change: self.known_change.map(LogIndex::get),
             members: members.collect(),
         }
     }
 
-    fn from_wire(told: &WireSurvey, now: Instant) -> Self {
-        let members = told.members.iter().take(MEMBERS_MAX).filter_map(|surveyed| {
-            Some(Surveyed {
-                member: MemberId::from_u64(surveyed.member)?,
-                matched: LogIndex::new(surveyed.matched),
-                silent: Duration::from_millis(surveyed.silent),
-                version: surveyed.version,
+    fn from_wire(told: &WireHealthReport, now: Instant) -> Self {
+        let members = told.members.iter().take(MEMBERS_MAX).filter_map(|reported| {
+            Some(MemberReport {
+                member: MemberId::from_u64(reported.member)?,
+                matched: LogIndex::new(reported.matched),
+                silent: Duration::from_millis(reported.silent),
+                version: reported.version,
             })
         });
         Self {
@@ -142,7 +147,7 @@ impl Survey {
 }
 
 /// How often a leader makes a health report.
-const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The shortest interval between reports that members request.
 const REQUESTED_INTERVAL: Duration = Duration::from_millis(5);

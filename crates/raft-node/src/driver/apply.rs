@@ -17,7 +17,7 @@ use super::sync::channel::Receiver;
 use crate::core::{Input, Install};
 use crate::machine::{Flusher, StateMachine};
 use crate::recovery::committed_entry;
-use crate::roster::Roster;
+use crate::roster::TargetMembership;
 
 /// A job for the state machine.
 pub(super) enum ApplyJob {
@@ -39,7 +39,7 @@ pub(super) struct Applier<M: StateMachine> {
     /// Entries that will be applied together.
     run: Vec<CommittedEntry>,
     /// The members that were last reported to consensus.
-    told: Option<Arc<Roster>>,
+    told: Option<Arc<TargetMembership>>,
 }
 
 impl<M: StateMachine> Work<ApplyJob> for Applier<M> {
@@ -122,7 +122,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns the recorded members if they have changed since the last report.
-    fn news(&mut self) -> Option<Arc<Roster>> {
+    fn news(&mut self) -> Option<Arc<TargetMembership>> {
         let roster = self.machine.roster()?;
         if self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &roster)) {
             return None;

@@ -129,7 +129,7 @@ impl<R: Send + 'static> Consensus<R> {
             Event::Report(input) => input,
             Event::TransferLeader(to) => Input::TransferLeader { to },
             Event::RequestSurvey => {
-                self.core.request_survey(self.monitor.clock.now());
+                self.core.request_health_report(self.monitor.clock.now());
                 return Ok(());
             }
             Event::Flush(done) => {

@@ -18,18 +18,18 @@ pub(super) struct MemberInbox<R> {
     mailbox: EventSender<R>,
     snapshots: Arc<SnapshotExchange<R>>,
     metrics: Arc<Metrics>,
-    receptionist: Arc<OnceLock<Receptionist>>,
+    receptionist: Arc<OnceLock<JoinHandler>>,
 }
 
 /// Handles join requests; `Err` rejects one with a reason.
-pub type Receptionist = Box<dyn Fn(Bytes) -> Result<Bytes, String> + Send + Sync>;
+pub type JoinHandler = Box<dyn Fn(Bytes) -> Result<Bytes, String> + Send + Sync>;
 
 impl<R> MemberInbox<R> {
     pub(super) fn new(
         mailbox: EventSender<R>,
         snapshots: Arc<SnapshotExchange<R>>,
         metrics: Arc<Metrics>,
-        receptionist: Arc<OnceLock<Receptionist>>,
+        receptionist: Arc<OnceLock<JoinHandler>>,
     ) -> Self {
         Self { mailbox, snapshots, metrics, receptionist }
     }

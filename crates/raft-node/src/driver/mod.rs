@@ -50,7 +50,7 @@ use thiserror::Error;
 pub use self::clock::{Clock, Deadline};
 pub use self::completion::{Abandoned, Completer, Completion, completion};
 pub use self::durations::Durations;
-pub use self::inbox::Receptionist;
+pub use self::inbox::JoinHandler;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
 pub use self::signal::{Signal, block_on};
 pub use self::stop::StopCause;
@@ -72,6 +72,10 @@ use crate::core::{Core, CoreConfig, CoreError, IsUrgent, Probe, ProposeError, Tu
 use crate::machine::{Flusher, StateMachine};
 use crate::membership::Membership;
 use crate::recovery::{RecoveryError, begin, recover};
+
+/// The former name of [`JoinHandler`].
+#[deprecated(since = "0.2.0", note = "use `JoinHandler`")]
+pub type Receptionist = JoinHandler;
 
 /// Why a member could not be started.
 #[derive(Clone, Debug, Error)]
@@ -163,7 +167,7 @@ pub struct Driver<R: Send + 'static> {
     timers: Arc<Timers>,
     monitor: Monitor,
     /// Handles join requests, once a handler is set.
-    receptionist: Arc<OnceLock<Receptionist>>,
+    receptionist: Arc<OnceLock<JoinHandler>>,
     incarnation: u64,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -434,7 +438,7 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Sets the handler of join requests. Without it they are rejected. May be called only once;
     /// the handler must not keep the member alive.
-    pub fn receive_strangers(&self, receptionist: Receptionist) {
+    pub fn receive_strangers(&self, receptionist: JoinHandler) {
         let is_first = self.receptionist.set(receptionist).is_ok();
         debug_assert!(is_first, "a member has one receptionist");
     }
@@ -474,7 +478,7 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Asks the leader for a health report about all members at once; [`Probe::survey`] shows it a
     /// moment later. Without this call there is one every half second.
-    pub fn request_survey(&self) {
+    pub fn request_health_report(&self) {
         self.mailbox.send(Event::RequestSurvey);
     }
 

@@ -49,13 +49,13 @@ pub(crate) enum PeerBody {
     #[prost(message, tag = "9")]
     PictureQuestion(PictureName),
     #[prost(message, tag = "10")]
-    Survey(Survey),
+    HealthReport(HealthReport),
     #[prost(message, tag = "11")]
-    SurveyRequest(SurveyRequest),
+    HealthReportRequest(HealthReportRequest),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct SurveyRequest {}
+pub(crate) struct HealthReportRequest {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Contacts {
@@ -84,17 +84,17 @@ pub(crate) struct Dismissal {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Survey {
+pub(crate) struct HealthReport {
     #[prost(uint64, tag = "1")]
     pub(crate) last: u64,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) members: Vec<Surveyed>,
+    pub(crate) members: Vec<MemberReport>,
     #[prost(uint64, optional, tag = "3")]
     pub(crate) known_change: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Surveyed {
+pub(crate) struct MemberReport {
     #[prost(fixed64, tag = "1")]
     pub(crate) member: u64,
     #[prost(uint64, tag = "2")]
@@ -251,8 +251,8 @@ impl PeerBody {
             | Self::TransferLeader(_)
             | Self::Contacts(_)
             | Self::Dismissal(_)
-            | Self::Survey(_)
-            | Self::SurveyRequest(_)
+            | Self::HealthReport(_)
+            | Self::HealthReportRequest(_)
             | Self::PicturePart(_)
             | Self::PictureQuestion(_) => {}
         }
@@ -277,11 +277,11 @@ impl PeerBody {
             Self::Dismissal(dismissal) => {
                 vec![&mut dismissal.birth, &mut dismissal.reason, &mut dismissal.last]
             }
-            Self::Survey(survey) => {
+            Self::HealthReport(survey) => {
                 let members = survey.members.iter_mut();
                 members.flat_map(|it| [&mut it.member, &mut it.matched, &mut it.silent]).collect()
             }
-            Self::SurveyRequest(SurveyRequest {}) => Vec::new(),
+            Self::HealthReportRequest(HealthReportRequest {}) => Vec::new(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_raft_node::{Origin, RemovedPeer, Roster, RosterMember};
+use quorate_raft_node::{Origin, RemovedPeer, TargetMember, TargetMembership};
 use quorate_types::{CommandId, CommittedEntry, DataId, LogIndex, LogPosition, MemberId};
 
 /// All applied commands.
@@ -39,8 +39,8 @@ impl State {
     }
 
     /// Returns the recorded members.
-    pub(crate) fn roster(&self) -> Option<Arc<Roster>> {
-        let mut roster = Roster::default();
+    pub(crate) fn roster(&self) -> Option<Arc<TargetMembership>> {
+        let mut roster = TargetMembership::default();
         for (_, command) in &self.applied {
             if let Some(members) = command.strip_prefix("members ") {
                 list(&mut roster, members);
@@ -56,10 +56,10 @@ impl State {
     }
 }
 
-fn list(roster: &mut Roster, members: &str) {
+fn list(roster: &mut TargetMembership, members: &str) {
     let (voters, learners) = members.split_once('|').unwrap_or((members, ""));
-    let listed = |ids: &str, votes| -> Vec<RosterMember> {
-        let member = |id| RosterMember {
+    let listed = |ids: &str, votes| -> Vec<TargetMember> {
+        let member = |id| TargetMember {
             id: MemberId::new(number(id)),
             address: String::new(),
             votes,

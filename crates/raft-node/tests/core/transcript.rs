@@ -97,7 +97,7 @@ fn describe(outputs: &Outputs<String, String>) -> Vec<Line> {
     let told = outputs
         .messages
         .iter()
-        .filter(|sent| !matches!(PeerBody::from_member(&sent.message), PeerBody::Survey(_)));
+        .filter(|sent| !matches!(PeerBody::from_member(&sent.message), PeerBody::HealthReport(_)));
     let steps = told.map(message);
     let steps = steps.chain(outputs.appends.iter().flat_map(append)).chain(applied);
     lines.extend(steps.map(|text| (Detail::Steps, text)));
@@ -211,8 +211,8 @@ fn message(outbound: &Outbound) -> String {
         PeerBody::PictureQuestion(_) => "what do you have of my snapshot?".to_owned(),
         PeerBody::Contacts(contacts) => format!("there are {} members", contacts.members.len()),
         PeerBody::Dismissal(_) => "you take no part any more".to_owned(),
-        PeerBody::Survey(_) => "this is how we are".to_owned(),
-        PeerBody::SurveyRequest(_) => "how are we?".to_owned(),
+        PeerBody::HealthReport(_) => "this is how we are".to_owned(),
+        PeerBody::HealthReportRequest(_) => "how are we?".to_owned(),
     };
     format!("to {}: {text}", outbound.to.get())
 }

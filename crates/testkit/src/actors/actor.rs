@@ -132,7 +132,7 @@ impl fmt::Debug for Actor {
 
 /// Reason why application code or a check in a [`Sim`](crate::Sim) ended early.
 #[derive(Clone, Debug)]
-pub enum Trouble {
+pub enum ActorError {
     /// A request failed, as requests do under faults. An actor that ends with an error caused by
     /// faults only (retryable, unknown outcome, stopped) is restarted, as a supervised process
     /// would be.
@@ -146,7 +146,7 @@ pub enum Trouble {
     },
 }
 
-impl Trouble {
+impl ActorError {
     /// Creates an error for a problem that the caller found.
     #[track_caller]
     pub fn broken(detail: impl Into<String>) -> Self {
@@ -170,13 +170,13 @@ impl Trouble {
     }
 }
 
-impl From<Error> for Trouble {
+impl From<Error> for ActorError {
     fn from(error: Error) -> Self {
         Self::Request(error)
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for ActorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Request(error) => write!(f, "a request failed: {error}"),
@@ -185,13 +185,13 @@ impl fmt::Display for Trouble {
     }
 }
 
-impl std::error::Error for Trouble {}
+impl std::error::Error for ActorError {}
 
-/// Returns from an actor or a check with a [`Trouble`] unless a condition holds.
+/// Returns from an actor or a check with a [`ActorError`] unless a condition holds.
 ///
 /// ```
-/// use quorate_testkit::{Trouble, ensure};
-/// fn check(count: u32) -> Result<(), Trouble> {
+/// use quorate_testkit::{ActorError, ensure};
+/// fn check(count: u32) -> Result<(), ActorError> {
 ///     ensure!(count < 3, "{count} are too many");
 ///     Ok(())
 /// }
@@ -202,7 +202,8 @@ impl std::error::Error for Trouble {}
 macro_rules! ensure {
     ($condition:expr, $($text:tt)+) => {
         if !$condition {
-            return ::core::result::Result::Err($crate::Trouble::broken(::std::format!($($text)+)));
+            let text = ::std::format!($($text)+);
+            return ::core::result::Result::Err($crate::ActorError::broken(text));
         }
     };
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use quorate::{Range, Watch};
 
-use super::actor::{Actor, Trouble};
+use super::actor::{Actor, ActorError};
 use super::script::{Body, Script};
 use super::tests::{quiet_plan, run_plan};
 use crate::ensure;
 use crate::plan::{Fault, Plan, Target, TimedFault};
 use quorate_types::Instant;
 
-type Play = fn(&Actor) -> Result<(), Trouble>;
+type Play = fn(&Actor) -> Result<(), ActorError>;
 
 fn fault(at_millis: u64, fault: Fault) -> TimedFault {
     TimedFault { at: Instant::ZERO + Duration::from_millis(at_millis), fault }
@@ -124,7 +124,7 @@ fn a_wait_for_a_revision_completes_when_it_is_reached() {
                         return Ok(());
                     }
                 }
-                Err(Trouble::broken("the watch ended early"))
+                Err(ActorError::broken("the watch ended early"))
             },
         ],
     );

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use quorate::error::KvError;
 use quorate::monitoring::Status;
-use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPlace};
+use quorate::seam::{
+    Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPermit,
+};
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
 use quorate_types::Instant;
@@ -148,7 +150,7 @@ impl Seam for Recording {
         Pending::waiting(Box::new(Recorded { pending: Some(pending), notebook, clock, call }))
     }
 
-    fn begin_watch(&self) -> Result<WatchPlace, KvError> {
+    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
         self.seam.begin_watch()
     }
 
@@ -160,8 +162,8 @@ impl Seam for Recording {
         self.seam.status()
     }
 
-    fn request_survey(&self) {
-        self.seam.request_survey();
+    fn request_health_report(&self) {
+        self.seam.request_health_report();
     }
 
     fn now(&self) -> Instant {

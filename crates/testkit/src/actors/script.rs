@@ -4,16 +4,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::actor::{Actor, Trouble};
+use super::actor::{Actor, ActorError};
 use super::record::{Notebook, RunHistory};
 use super::stage::RunOver;
 use quorate::Client;
 
 /// Application code that runs as an actor.
-pub(crate) type Body = Arc<dyn Fn(&Actor) -> Result<(), Trouble> + Send + Sync>;
+pub(crate) type Body = Arc<dyn Fn(&Actor) -> Result<(), ActorError> + Send + Sync>;
 
 /// Code that checks the result at the end, with a client of the healed cluster.
-pub(crate) type EndBody = Arc<dyn Fn(&RunHistory, &Client) -> Result<(), Trouble> + Send + Sync>;
+pub(crate) type EndBody = Arc<dyn Fn(&RunHistory, &Client) -> Result<(), ActorError> + Send + Sync>;
 
 /// The parts of a run, in order: first the setup alone, then all actors, then the end alone.
 #[derive(Clone, Default)]
@@ -58,7 +58,7 @@ impl Script {
 #[derive(Clone, Debug)]
 pub(crate) enum Ended {
     Well,
-    Trouble(Trouble),
+    ActorError(ActorError),
     Panicked(String),
     /// The run ended first.
     Unfinished,
@@ -69,7 +69,7 @@ pub(crate) fn play(part: &Part, actor: &Actor) -> Ended {
     loop {
         let played = catch_unwind(AssertUnwindSafe(|| {
             let result = (part.body)(actor);
-            if part.begins_anew && result.as_ref().is_err_and(Trouble::is_fault) {
+            if part.begins_anew && result.as_ref().is_err_and(ActorError::is_fault) {
                 actor.sleep(PAUSE_BEFORE_ANEW);
                 return None;
             }
@@ -78,7 +78,7 @@ pub(crate) fn play(part: &Part, actor: &Actor) -> Ended {
         match played {
             Ok(None) => {}
             Ok(Some(Ok(()))) => return Ended::Well,
-            Ok(Some(Err(trouble))) => return Ended::Trouble(trouble),
+            Ok(Some(Err(trouble))) => return Ended::ActorError(trouble),
             Err(payload) if payload.is::<RunOver>() => return Ended::Unfinished,
             Err(payload) => return Ended::Panicked(panic_text(&*payload)),
         }

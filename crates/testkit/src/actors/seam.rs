@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use quorate::error::KvError;
 use quorate::monitoring::Status;
-use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPlace};
+use quorate::seam::{
+    Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPermit,
+};
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
 use quorate_raft_node::driver::{Abandoned, Completion, StopCause, completion};
@@ -32,9 +34,9 @@ impl Seam for SimulatedMember {
         Pending::waiting(Box::new(Turns(completion)))
     }
 
-    fn begin_watch(&self) -> Result<WatchPlace, KvError> {
+    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
         // Actors have few watches, so there is no limit.
-        Ok(WatchPlace::new(()))
+        Ok(WatchPermit::new(()))
     }
 
     fn limits(&self) -> &Limits {
@@ -47,8 +49,8 @@ impl Seam for SimulatedMember {
         Pending::waiting(Box::new(Turns(completion)))
     }
 
-    fn request_survey(&self) {
-        self.stage.ask(Ask::Survey { place: self.place, life: self.life });
+    fn request_health_report(&self) {
+        self.stage.ask(Ask::HealthReport { place: self.place, life: self.life });
     }
 
     fn now(&self) -> Instant {

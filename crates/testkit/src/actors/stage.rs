@@ -39,7 +39,7 @@ pub(crate) enum Ask {
     /// Requests the status of a member.
     Status { place: usize, life: u64, completer: Completer<Result<Status, Error>> },
     /// Requests the health of all members, to be shown by the next status.
-    Survey { place: usize, life: u64 },
+    HealthReport { place: usize, life: u64 },
 }
 
 /// The present wait of an actor.

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use quorate::{Range, mod_revision, put};
 
-use super::actor::{Actor, Trouble};
+use super::actor::{Actor, ActorError};
 use super::record::RunHistory;
 use super::script::{Body, Script};
 use crate::check;
@@ -37,7 +37,7 @@ fn run(seed: u64, script: &Script) -> (Result<Report, Box<Failure>>, RunHistory)
 
 fn script(
     actors: usize,
-    body: impl Fn(&Actor) -> Result<(), Trouble> + Send + Sync + 'static,
+    body: impl Fn(&Actor) -> Result<(), ActorError> + Send + Sync + 'static,
 ) -> Script {
     let body: Body = Arc::new(body);
     let actors = std::iter::repeat_n(body, actors).collect();
@@ -45,7 +45,7 @@ fn script(
 }
 
 /// Increments a counter ten times with compare-and-set.
-fn counting(me: &Actor) -> Result<(), Trouble> {
+fn counting(me: &Actor) -> Result<(), ActorError> {
     let db = me.db();
     for _ in 0..10 {
         let counter = db.get("counter").wait()?;
@@ -94,7 +94,7 @@ fn check_finds(script: &Script, checker: &str, text: &str) {
 fn panics_troubles_and_endless_actors_are_reported() {
     let panics = script(1, |_| panic!("out of cheese"));
     check_finds(&panics, "actor-panicked", "actor 0: out of cheese");
-    let troubled = script(1, |_| Err(Trouble::broken("no cheese")));
+    let troubled = script(1, |_| Err(ActorError::broken("no cheese")));
     check_finds(&troubled, "actor", "actor 0: no cheese");
     let endless = script(2, |me| {
         loop {
@@ -108,10 +108,10 @@ fn panics_troubles_and_endless_actors_are_reported() {
     });
     check_finds(&refused, "actor", "a request failed");
     let mut set_up_wrong = script(1, |_| Ok(()));
-    set_up_wrong.setup = Some(Arc::new(|_| Err(Trouble::broken("no mice"))));
+    set_up_wrong.setup = Some(Arc::new(|_| Err(ActorError::broken("no mice"))));
     check_finds(&set_up_wrong, "user-check", "setup: no mice");
     let mut ends_wrong = script(1, |_| Ok(()));
-    ends_wrong.end = Some(Arc::new(|_, _| Err(Trouble::broken("no end"))));
+    ends_wrong.end = Some(Arc::new(|_, _| Err(ActorError::broken("no end"))));
     check_finds(&ends_wrong, "user-check", "end check: no end");
 }
 

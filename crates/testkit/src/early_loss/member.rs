@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::seam::{Housekeeper, KvMachine, MemberFacts};
+use quorate::seam::{KvMachine, Maintenance, MemberFacts};
 use quorate_kv_api::{
     COMMANDS_VERSION, Command, CommandResponse, KvError, Member as MemberRecord, RangeRequest,
 };
@@ -47,7 +47,7 @@ struct Running {
     id: MemberId,
     core: Core<Ticket, Response>,
     machine: KvMachine,
-    keeper: Housekeeper,
+    keeper: Maintenance,
     /// Identity of this incarnation in the core.
     origin: Origin,
 }
@@ -84,7 +84,7 @@ impl Member {
         let store = Store::open(Arc::new(self.engine.clone())).map_err(|e| failed(&e))?;
         let (limits, members) = (Limits::default(), (0..MEMBERS).map(record).collect::<Vec<_>>());
         let config = Housekeeping::default().config(self.id, limits.election_timeout);
-        let keeper = Housekeeper::new(&store, config);
+        let keeper = Maintenance::new(&store, config);
         let founders = if self.registers { members.clone() } else { Vec::new() };
         let machine = KvMachine::new(store).bootstrapping(founders);
         let (applied, membership) = (machine.applied(), machine.membership());

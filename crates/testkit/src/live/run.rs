@@ -99,7 +99,7 @@ fn await_ends(ends: &mpsc::Receiver<(String, Ended)>, count: usize) -> Result<()
         })?;
         match ended {
             (_, Ended::Well | Ended::Unfinished) => {}
-            (name, Ended::Trouble(trouble)) => {
+            (name, Ended::ActorError(trouble)) => {
                 let violation = Violation::new("user-check", format!("{name}: {trouble}"));
                 return Err(violation.found_at(trouble.place()));
             }

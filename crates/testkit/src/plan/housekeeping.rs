@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::seam::HousekeeperConfig;
+use quorate::seam::MaintenanceConfig;
 use quorate::settings::AutoCompaction;
 use quorate_mvcc::LessorTiming;
 use quorate_types::MemberId;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::json;
 use crate::rng::{MILLION, Purpose, Stream};
 
-/// Settings of the background maintenance, as in [`HousekeeperConfig`].
+/// Settings of the background maintenance, as in [`MaintenanceConfig`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Housekeeping {
@@ -77,8 +77,8 @@ impl Housekeeping {
     }
 
     /// Returns the configuration of a member with this election timeout.
-    pub(crate) fn config(&self, member: MemberId, election_timeout: Duration) -> HousekeeperConfig {
-        HousekeeperConfig {
+    pub(crate) fn config(&self, member: MemberId, election_timeout: Duration) -> MaintenanceConfig {
+        MaintenanceConfig {
             leases: LessorTiming {
                 election_timeout,
                 checkpoint_interval: self.checkpoint_interval,

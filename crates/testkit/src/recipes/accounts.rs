@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate::recipes::{RecipeError, Transaction, transact};
 use quorate::{Client, Error, Range, range};
 
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::ensure;
 use crate::plan::Faults;
 use crate::sim::{Sim, millis, secs};
@@ -28,7 +28,7 @@ pub fn transactions() -> Sim {
     })
 }
 
-fn move_money(me: &Actor) -> Result<(), Trouble> {
+fn move_money(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let (from, to) = (me.random(0..BUSY) * APART, me.random(0..BUSY) * APART);
         let looks_at_all = me.random(0..3) == 0;
@@ -47,7 +47,7 @@ fn move_money(me: &Actor) -> Result<(), Trouble> {
             Ok(())
         });
         match moved {
-            Err(Trouble::Request(Error::Recipe(RecipeError::TooManyConflicts { .. }))) => {}
+            Err(ActorError::Request(Error::Recipe(RecipeError::TooManyConflicts { .. }))) => {}
             other => look_elsewhere(me, other?.revision)?,
         }
         if me.random(0..4) == 0 {
@@ -59,7 +59,7 @@ fn move_money(me: &Actor) -> Result<(), Trouble> {
 }
 
 /// Takes the next number, which is the count of all tickets so far and must be unique.
-fn take_ticket(me: &Actor) -> Result<(), Trouble> {
+fn take_ticket(me: &Actor) -> Result<(), ActorError> {
     let name = format!("{TICKETS}{}-{}", me.number(), me.random(0..u64::MAX));
     let taken = transact(&me.db(), |tx| {
         let number = tx.prefix(TICKETS)?.len();
@@ -70,12 +70,12 @@ fn take_ticket(me: &Actor) -> Result<(), Trouble> {
         Ok(())
     });
     match taken {
-        Err(Trouble::Request(Error::Recipe(RecipeError::TooManyConflicts { .. }))) => Ok(()),
+        Err(ActorError::Request(Error::Recipe(RecipeError::TooManyConflicts { .. }))) => Ok(()),
         other => other.map(drop),
     }
 }
 
-fn tickets_differ(db: &Client) -> Result<(), Trouble> {
+fn tickets_differ(db: &Client) -> Result<(), ActorError> {
     let tickets = db.range(Range::prefix(TICKETS)).wait()?.kvs;
     let mut numbers: Vec<_> = tickets.into_iter().map(|ticket| ticket.value).collect();
     numbers.sort_unstable();
@@ -85,7 +85,7 @@ fn tickets_differ(db: &Client) -> Result<(), Trouble> {
 }
 
 /// Reads all accounts in parts, with pauses between them: all parts must show the same revision.
-fn audit(me: &Actor) -> Result<(), Trouble> {
+fn audit(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let mut values = Vec::new();
         for part in me.db().range_parts(Range::prefix(PREFIX)) {
@@ -100,7 +100,7 @@ fn audit(me: &Actor) -> Result<(), Trouble> {
 }
 
 /// Checks that a read at any member with a minimum revision finds at least that revision.
-fn look_elsewhere(me: &Actor, revision: i64) -> Result<(), Trouble> {
+fn look_elsewhere(me: &Actor, revision: i64) -> Result<(), ActorError> {
     let node = usize::try_from(me.random(0..me.nodes() as u64)).unwrap_or(0);
     let db = me.db_of(node);
     let all = range(Range::prefix(PREFIX).at_least(revision));
@@ -120,15 +120,15 @@ fn key(account: u64) -> String {
     format!("{PREFIX}{account:02}")
 }
 
-fn balance(tx: &mut Transaction, account: u64) -> Result<u64, Trouble> {
+fn balance(tx: &mut Transaction, account: u64) -> Result<u64, ActorError> {
     let value = tx.get(key(account))?.unwrap_or_default();
     sum([value])
 }
 
-fn sum(values: impl IntoIterator<Item = Bytes>) -> Result<u64, Trouble> {
+fn sum(values: impl IntoIterator<Item = Bytes>) -> Result<u64, ActorError> {
     let number = |value: Bytes| {
         let number = std::str::from_utf8(&value).ok().and_then(|text| text.parse::<u64>().ok());
-        number.ok_or_else(|| Trouble::broken(format!("{value:?} is no balance")))
+        number.ok_or_else(|| ActorError::broken(format!("{value:?} is no balance")))
     };
     values.into_iter().map(number).sum()
 }

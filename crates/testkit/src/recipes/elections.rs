@@ -4,11 +4,11 @@ use std::future::{Future as _, poll_fn};
 use std::pin::Pin;
 use std::task::Poll;
 
-use quorate::recipes::{Candidacy, Election, Observer, Session};
+use quorate::recipes::{Election, Leadership, Observer, Session};
 use quorate::{Client, Error, KeyValue, put};
 
 use super::{LongPauses, faults, forgive, forgive_failure, goes_on, open_session};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::sim::{Sim, millis, secs};
 use crate::{check, ensure};
 
@@ -20,7 +20,7 @@ pub fn elections() -> Sim {
     sim.check(check::elections()).check(check::leases())
 }
 
-fn stand(me: &Actor) -> Result<(), Trouble> {
+fn stand(me: &Actor) -> Result<(), ActorError> {
     let election = Election::new(NAME);
     while !me.faults_over() {
         let session = open_session(me)?;
@@ -42,7 +42,7 @@ fn stand(me: &Actor) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn lead(me: &Actor, session: &Session, leads: &Candidacy) -> Result<(), Trouble> {
+fn lead(me: &Actor, session: &Session, leads: &Leadership) -> Result<(), ActorError> {
     let note = |word: &str| {
         let still = goes_on(me, session);
         if still {
@@ -80,7 +80,7 @@ fn lead(me: &Actor, session: &Session, leads: &Candidacy) -> Result<(), Trouble>
 }
 
 /// Observes until faults are over.
-fn observe(me: &Actor) -> Result<(), Trouble> {
+fn observe(me: &Actor) -> Result<(), ActorError> {
     let election = Election::new(NAME);
     let db = me.db();
     me.note("observes", NAME);

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use quorate::recipes::{
-    Candidacy, DoubleBarrier, Election, Guard, Instance, Mutex, Participation, RwLock, Semaphore,
+    DoubleBarrier, Election, Guard, Instance, Leadership, Mutex, Participation, RwLock, Semaphore,
     ServiceRegistry, Session,
 };
 use quorate::{Client, Error, KeyValue, Range};
 
 use super::{faults, forgive, forgive_failure};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::ensure;
 use crate::sim::{Sim, millis, secs};
@@ -26,7 +26,7 @@ pub fn giving_up() -> Sim {
 /// Something that a session holds.
 enum Held {
     Guard(Guard),
-    Leads(Candidacy),
+    Leads(Leadership),
     Inside(Participation),
 }
 
@@ -34,7 +34,7 @@ impl Held {
     fn is_lost(&self) -> bool {
         match self {
             Self::Guard(guard) => guard.is_lost(),
-            Self::Leads(candidacy) => candidacy.is_lost(),
+            Self::Leads(leadership) => leadership.is_lost(),
             Self::Inside(participation) => participation.is_lost(),
         }
     }
@@ -43,13 +43,13 @@ impl Held {
     fn release(self) -> Result<(), Error> {
         match self {
             Self::Guard(guard) => guard.unlock().wait(),
-            Self::Leads(candidacy) => candidacy.resign().wait(),
+            Self::Leads(leadership) => leadership.resign().wait(),
             Self::Inside(participation) => participation.leave().wait(),
         }
     }
 }
 
-fn contend(me: &Actor) -> Result<(), Trouble> {
+fn contend(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = Session::open(&me.db(), SESSION_SECONDS).wait()?;
         while !me.faults_over() {
@@ -115,7 +115,7 @@ pub(super) fn limit(me: &Actor) -> Duration {
     }
 }
 
-fn nothing_is_left(session: &Session, name: &str) -> Result<(), Trouble> {
+fn nothing_is_left(session: &Session, name: &str) -> Result<(), ActorError> {
     let found = session.client().range(Range::prefix(format!("{name}/"))).wait();
     let Some(found) = forgive(session, found)? else { return Ok(()) };
     let own = found.kvs.iter().find(|kv| kv.lease == session.lease());
@@ -124,7 +124,7 @@ fn nothing_is_left(session: &Session, name: &str) -> Result<(), Trouble> {
 }
 
 /// Ends a session in one of the possible ways. The session must report its end at once.
-fn end(me: &Actor, session: Session) -> Result<(), Trouble> {
+fn end(me: &Actor, session: Session) -> Result<(), ActorError> {
     match me.random(0..3) {
         0 => drop(session),
         1 => drop(session.close()),
@@ -143,7 +143,7 @@ fn end(me: &Actor, session: Session) -> Result<(), Trouble> {
 
 /// Registers and deregisters instances, mostly ignoring the results. Once all members are
 /// reachable, no key may remain, although the session lives on.
-fn register(me: &Actor) -> Result<(), Trouble> {
+fn register(me: &Actor) -> Result<(), ActorError> {
     // A short timeout, so that many requests fail that succeed a little later.
     let db = me.db().with_timeout(millis(200));
     let session = Session::open(&db, LONG_SESSION_SECONDS).wait()?;
@@ -176,7 +176,7 @@ pub(super) fn left_at_last(
     me: &Actor,
     session: &Session,
     prefix: &'static str,
-) -> Result<Option<KeyValue>, Trouble> {
+) -> Result<Option<KeyValue>, ActorError> {
     let until = me.now() + GONE_WITHIN;
     loop {
         let found = session.client().range(Range::prefix(prefix)).wait()?.kvs;
@@ -193,7 +193,7 @@ pub(super) fn left_at_last(
 
 /// Checks that no actor passes a double barrier for two alone. Actors with an unknown outcome may
 /// have been inside.
-fn rounds_are_full(history: &RunHistory, _: &Client) -> Result<(), Trouble> {
+fn rounds_are_full(history: &RunHistory, _: &Client) -> Result<(), ActorError> {
     let count = |name: &str| history.notes(name).count();
     let unknown = count("comes") - count("entered") - count("stayed outside");
     let entered: Vec<&str> = history.notes("entered").iter().collect();

@@ -8,9 +8,9 @@ use quorate::recipes::{
     Barrier, DoubleBarrier, Election, Instance, InstanceChange, LiveConfig, Mutex, PriorityQueue,
     Queue, RwLock, Semaphore, ServiceRegistry, Session,
 };
-use quorate::{Client, Error, Steps, Watch, put};
+use quorate::{Client, Error, LazyRequest, Watch, put};
 
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::ensure;
 use crate::plan::{FaultClass, Faults, Level};
 use crate::sim::{Sim, millis, secs};
@@ -63,7 +63,7 @@ impl Both<'_> {
         self.me.sleep(Duration::from_micros(self.me.random(0..3_000)));
     }
 
-    fn locks(&self) -> Result<(), Trouble> {
+    fn locks(&self) -> Result<(), ActorError> {
         let [one, other] = [&self.one, &self.other].map(|session| Mutex::new(session, "lock"));
         let held = one.try_lock().wait()?;
         ensure!(held.is_some(), "a free lock was refused");
@@ -77,7 +77,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    fn read_locks(&self) -> Result<(), Trouble> {
+    fn read_locks(&self) -> Result<(), ActorError> {
         let [one, other] = [&self.one, &self.other].map(|session| RwLock::new(session, "shared"));
         let first = given(&mut one.read(), "a read lock")?;
         self.pause();
@@ -93,7 +93,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    fn permits(&self) -> Result<(), Trouble> {
+    fn permits(&self) -> Result<(), ActorError> {
         let permits = |session| Semaphore::new(session, "permits", 3);
         let [one, other] = [&self.one, &self.other].map(permits);
         let first = given(&mut one.acquire(), "the first of three permits")?;
@@ -105,7 +105,7 @@ impl Both<'_> {
         given(&mut waiting, "a released permit").map(drop)
     }
 
-    fn elections(&self) -> Result<(), Trouble> {
+    fn elections(&self) -> Result<(), ActorError> {
         let election = Election::new("election");
         let leads = given(&mut election.campaign(&self.one, "one"), "an election without rivals")?;
         let mut next = election.campaign(&self.other, "other");
@@ -122,7 +122,7 @@ impl Both<'_> {
         Ok(next.resign().wait()?)
     }
 
-    fn barriers(&self) -> Result<(), Trouble> {
+    fn barriers(&self) -> Result<(), ActorError> {
         let [one, other] = self.clients().map(|client| Barrier::new(client, "barrier"));
         given(&mut one.wait(), "the way through an open barrier")?;
         ensure!(one.hold().wait()?, "an open barrier was reported as closed");
@@ -136,7 +136,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    fn rounds(&self) -> Result<(), Trouble> {
+    fn rounds(&self) -> Result<(), ActorError> {
         let round = |session| DoubleBarrier::new(session, "round", 2);
         let [one, other] = [&self.one, &self.other].map(round);
         let mut first = one.enter();
@@ -151,7 +151,7 @@ impl Both<'_> {
     }
 
     /// Checks that items are taken in the order in which they were added, at any member.
-    fn queues(&self) -> Result<(), Trouble> {
+    fn queues(&self) -> Result<(), ActorError> {
         let [one, other] = self.clients().map(|client| Queue::new(client, "queue"));
         for item in 0..ITEMS {
             let queue = if self.me.random(0..2) == 0 { &one } else { &other };
@@ -173,7 +173,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    fn registrations(&self) -> Result<(), Trouble> {
+    fn registrations(&self) -> Result<(), ActorError> {
         let (services, instance) = (ServiceRegistry::new("services"), Instance::new("a", "here"));
         let mut changes = services.watch(self.other.client(), "search")?;
         let registration = services.register(&self.one, "search", &instance).wait()?;
@@ -203,7 +203,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    fn configuration(&self) -> Result<(), Trouble> {
+    fn configuration(&self) -> Result<(), ActorError> {
         let [one, other] = self.clients();
         let workers = LiveConfig::from_text(other, "workers", 4_u64).wait()?;
         ensure!(*workers.get() == 4, "the default applies, not {}", workers.get());
@@ -221,7 +221,7 @@ impl Both<'_> {
 
     /// Checks that a lease which is not renewed expires soon after its time to live, and its keys
     /// with it.
-    fn leases(&self) -> Result<(), Trouble> {
+    fn leases(&self) -> Result<(), ActorError> {
         let [one, other] = self.clients();
         let ends = Watch::key("leased").without_puts();
         let mut ends = other.watch(ends).wait()?;
@@ -237,16 +237,16 @@ impl Both<'_> {
 }
 
 /// Waits for a result that must come soon.
-fn given<T>(waiting: &mut Steps<T>, what: &str) -> Result<T, Trouble> {
+fn given<T>(waiting: &mut LazyRequest<T>, what: &str) -> Result<T, ActorError> {
     let result: Option<Result<T, Error>> = waiting.wait_timeout(SOON);
     match result {
         Some(result) => Ok(result?),
-        None => Err(Trouble::broken(format!("{what} was not granted in time"))),
+        None => Err(ActorError::broken(format!("{what} was not granted in time"))),
     }
 }
 
 /// Checks that a result does not come yet. The call keeps waiting afterwards.
-fn withheld<T>(waiting: &mut Steps<T>, what: &str) -> Result<(), Trouble> {
+fn withheld<T>(waiting: &mut LazyRequest<T>, what: &str) -> Result<(), ActorError> {
     let result = waiting.wait_timeout(A_WHILE).transpose()?;
     ensure!(result.is_none(), "{what} was granted");
     Ok(())

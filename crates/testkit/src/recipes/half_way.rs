@@ -8,11 +8,11 @@ use quorate::recipes::{
     Barrier, DoubleBarrier, Election, Guard, Instance, LiveConfig, Mutex, PriorityQueue, Queue,
     RwLock, Semaphore, ServiceRegistry, Session,
 };
-use quorate::{Client, Error, Pending, Range, Steps};
+use quorate::{Client, Error, LazyRequest, Pending, Range};
 
 use super::giving_up::{left_at_last, limit, place};
 use super::{faults, forgive};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::sim::{Sim, millis, secs};
 use crate::{check, ensure};
 
@@ -46,13 +46,13 @@ impl<T> Call<T> for Pending<T> {
     }
 }
 
-impl<T> Call<T> for Steps<T> {
+impl<T> Call<T> for LazyRequest<T> {
     fn wait_a_while(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         self.wait_timeout(timeout)
     }
 }
 
-fn begin(me: &Actor) -> Result<(), Trouble> {
+fn begin(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         // Sometimes a short timeout, so that many requests fail that succeed a little later.
         let db = match me.random(0..2) {
@@ -84,7 +84,7 @@ fn is_alive(me: &Actor, db: &Client) -> bool {
 }
 
 /// Begins and drops calls; counts the items that a dropped call may have taken.
-fn drop_calls(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), Trouble> {
+fn drop_calls(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), ActorError> {
     let session = Session::open(db, SESSION_SECONDS).wait()?;
     while !me.faults_over() && !session.is_lost() {
         match me.random(0..8) {
@@ -201,7 +201,7 @@ fn configuration_and_sessions(me: &Actor, db: &Client) {
     }
 }
 
-fn queues(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), Trouble> {
+fn queues(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), ActorError> {
     let (queue, by_priority) = (Queue::new(db, QUEUE), PriorityQueue::new(db, QUEUE_BY_PRIORITY));
     if me.random(0..2) == 0 {
         let item = format!("{}-{:x}", me.number(), me.random(0..u64::MAX));
@@ -239,7 +239,7 @@ fn queues(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), Trouble> {
 }
 
 /// Takes the remaining items of the queues once all other actors are done.
-fn empty(me: &Actor) -> Result<(), Trouble> {
+fn empty(me: &Actor) -> Result<(), ActorError> {
     loop {
         let db = me.db();
         if db.range(Range::prefix(GONE).count_only()).wait()?.count == DROPPERS as i64 {

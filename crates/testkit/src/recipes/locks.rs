@@ -5,7 +5,7 @@ use quorate::recipes::{Mutex, Session};
 use quorate::{Client, Error, Range, put};
 
 use super::{LongPauses, faults, forgive, forgive_failure, goes_on, open_session};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::sim::{Sim, millis, secs};
 use crate::{check, ensure};
@@ -35,7 +35,7 @@ enum Write {
     Plain,
 }
 
-fn contend(me: &Actor, write: Write) -> Result<(), Trouble> {
+fn contend(me: &Actor, write: Write) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = open_session(me)?;
         for _ in 0..me.random(1..6) {
@@ -60,18 +60,18 @@ fn contend(me: &Actor, write: Write) -> Result<(), Trouble> {
         }
         match me.random(0..3) {
             0 => drop(session),
-            _ => forgive_trouble(session.close().wait().map_err(Trouble::from))?,
+            _ => forgive_trouble(session.close().wait().map_err(ActorError::from))?,
         }
     }
     Ok(())
 }
 
 /// Ignores errors that faults cause: they end one use of the lock, not the actor.
-fn forgive_trouble(result: Result<(), Trouble>) -> Result<(), Trouble> {
+fn forgive_trouble(result: Result<(), ActorError>) -> Result<(), ActorError> {
     match result {
         Err(trouble) if trouble.is_fault() => Ok(()),
         // It was lost and revoked before.
-        Err(Trouble::Request(Error::Refused(_))) => Ok(()),
+        Err(ActorError::Request(Error::Refused(_))) => Ok(()),
         other => other,
     }
 }
@@ -84,7 +84,7 @@ struct Holder<'a> {
 }
 
 impl Holder<'_> {
-    fn hold(&self, held: &Compare, write: Write) -> Result<(), Trouble> {
+    fn hold(&self, held: &Compare, write: Write) -> Result<(), ActorError> {
         let me = self.me;
         if !self.note("acquired") {
             return Ok(());
@@ -113,7 +113,7 @@ impl Holder<'_> {
     }
 
     /// Increments the counter.
-    fn count(&self, held: &Compare, write: Write) -> Result<(), Trouble> {
+    fn count(&self, held: &Compare, write: Write) -> Result<(), ActorError> {
         let (me, db) = (self.me, self.session.client());
         let next = value(db)? + 1;
         // Long enough that the check whether the lock is held is sometimes outdated.
@@ -147,7 +147,7 @@ impl Holder<'_> {
     /// Ends the session of a waiter. If the lock is still held after that, the other actor was
     /// waiting then. If this is delayed, the other actor may hold the lock by the time its session
     /// ends.
-    fn evict(&self, held: &Compare) -> Result<(), Trouble> {
+    fn evict(&self, held: &Compare) -> Result<(), ActorError> {
         if self.session.is_lost() {
             // Another actor may hold it by now.
             return Ok(());
@@ -181,14 +181,14 @@ fn commit_plainly(db: &Client, next: u64) -> Result<TxnResponse, Error> {
     db.txn().then(put(COUNTER, next.to_string())).commit().wait()
 }
 
-fn value(db: &Client) -> Result<u64, Trouble> {
+fn value(db: &Client) -> Result<u64, ActorError> {
     let Some(found) = db.get(COUNTER).wait()? else { return Ok(0) };
     let text = std::str::from_utf8(&found.value).unwrap_or_default();
-    text.parse().map_err(|_| Trouble::broken(format!("{found:?} is not a number")))
+    text.parse().map_err(|_| ActorError::broken(format!("{found:?} is not a number")))
 }
 
 /// Checks that each step of the count was made exactly once.
-fn count_is_exact(history: &RunHistory, db: &Client) -> Result<(), Trouble> {
+fn count_is_exact(history: &RunHistory, db: &Client) -> Result<(), ActorError> {
     let (counted, maybe) = (history.notes("counted"), history.notes("maybe counted"));
     ensure!(counted.all_unique(), "counted twice: {:?}", counted.duplicates());
     let (sure, unsure) = (counted.count() as u64, maybe.count() as u64);

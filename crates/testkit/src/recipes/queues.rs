@@ -7,7 +7,7 @@ use quorate::recipes::{PriorityQueue, Queue};
 use quorate::{Client, Error, Range};
 use quorate_types::Instant;
 
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::plan::Faults;
 use crate::sim::{Sim, millis, secs};
@@ -36,7 +36,7 @@ impl Queues {
 }
 
 /// Adds items until all takers are done, so that none waits for ever.
-fn add(me: &Actor) -> Result<(), Trouble> {
+fn add(me: &Actor) -> Result<(), ActorError> {
     loop {
         let db = me.db();
         let gone = db.range(Range::prefix(GONE).count_only()).wait()?.count;
@@ -67,7 +67,7 @@ fn add(me: &Actor) -> Result<(), Trouble> {
 }
 
 /// Takes items, waiting for them, until faults are over.
-fn take(me: &Actor) -> Result<(), Trouble> {
+fn take(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let db = me.db();
         let queues = Queues::of(&db);
@@ -88,7 +88,7 @@ fn take(me: &Actor) -> Result<(), Trouble> {
 }
 
 /// Notes a taken item; returns whether there was one.
-fn note_taken(me: &Actor, taken: Result<Option<Bytes>, Error>) -> Result<bool, Trouble> {
+fn note_taken(me: &Actor, taken: Result<Option<Bytes>, Error>) -> Result<bool, ActorError> {
     match taken {
         Ok(Some(item)) => {
             me.note("taken", String::from_utf8_lossy(&item));
@@ -105,7 +105,7 @@ fn note_taken(me: &Actor, taken: Result<Option<Bytes>, Error>) -> Result<bool, T
 }
 
 /// Takes the remaining items once all other actors are done.
-fn empty(me: &Actor) -> Result<(), Trouble> {
+fn empty(me: &Actor) -> Result<(), ActorError> {
     loop {
         let db = me.db();
         if db.range(Range::prefix(DONE).count_only()).wait()?.count == ADDERS as i64 {
@@ -120,7 +120,7 @@ fn empty(me: &Actor) -> Result<(), Trouble> {
 
 /// Waits for an item of the other actor, and responds with the next one. An item may arrive at any
 /// moment of the attempt to take it: before the first read, between that and the wait, or later.
-fn pass_on(me: &Actor) -> Result<(), Trouble> {
+fn pass_on(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         me.sleep(millis(500));
     }
@@ -142,7 +142,7 @@ fn pass_on(me: &Actor) -> Result<(), Trouble> {
 }
 
 /// Checks that an item which exists for long wakes an actor that waits for it.
-fn no_taker_slept(history: &RunHistory) -> Result<(), Trouble> {
+fn no_taker_slept(history: &RunHistory) -> Result<(), ActorError> {
     for slept in history.notes.iter().filter(|note| note.name == "slept") {
         let count = |name: &str, until: Instant| {
             let notes = history.notes.iter().filter(|note| note.at <= until);

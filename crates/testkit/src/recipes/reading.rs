@@ -6,7 +6,7 @@ use quorate::recipes::{RwLock, Session};
 use quorate::{Client, Error, put};
 
 use super::{faults, forgive, forgive_failure, open_session};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::ensure;
 use crate::sim::{Sim, millis, secs};
 
@@ -17,7 +17,7 @@ pub fn read_locks() -> Sim {
     sim.actors(3, read).actors(2, write)
 }
 
-fn read(me: &Actor) -> Result<(), Trouble> {
+fn read(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = open_session(me)?;
         for _ in 0..me.random(1..4) {
@@ -43,7 +43,7 @@ fn read(me: &Actor) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn write(me: &Actor) -> Result<(), Trouble> {
+fn write(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = open_session(me)?;
         for _ in 0..me.random(1..4) {

@@ -4,7 +4,7 @@ use quorate::recipes::{Semaphore, Session};
 use quorate::{Error, Range, Txn, delete, put};
 
 use super::{faults, forgive, forgive_failure, goes_on, open_session};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::sim::{Sim, millis, secs};
 use crate::{check, ensure};
 
@@ -24,7 +24,7 @@ pub fn semaphores() -> Sim {
 }
 
 /// Holds a permit once, if it is granted; returns whether the session can still be used.
-fn pass(me: &Actor, session: &Session) -> Result<bool, Trouble> {
+fn pass(me: &Actor, session: &Session) -> Result<bool, ActorError> {
     let semaphore = Semaphore::new(session, "semaphore", PERMITS);
     let acquired = match me.random(0..3) {
         0 => semaphore.try_acquire().wait(),
@@ -59,7 +59,7 @@ fn pass(me: &Actor, session: &Session) -> Result<bool, Trouble> {
 
 /// Returns whether a transaction was applied. If that is unknown, the session is closed first, so
 /// that key and permit are deleted together.
-fn commit(me: &Actor, session: &Session, txn: Txn) -> Result<bool, Trouble> {
+fn commit(me: &Actor, session: &Session, txn: Txn) -> Result<bool, ActorError> {
     let error = match txn.commit().wait() {
         Ok(done) if done.succeeded => return Ok(true),
         Ok(_) => {

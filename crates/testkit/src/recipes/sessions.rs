@@ -3,7 +3,7 @@
 use quorate::recipes::Session;
 
 use super::{LongPauses, faults, goes_on};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::check;
 use crate::plan::{FaultClass, Level};
 use crate::sim::{Sim, millis, secs};
@@ -20,7 +20,7 @@ pub fn sessions() -> Sim {
     sim.nemesis(LongPauses).actors(5, keep).check(check::leases())
 }
 
-fn keep(me: &Actor) -> Result<(), Trouble> {
+fn keep(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let seconds = if me.random(0..2) == 0 { 1 } else { 2 };
         let session = Session::open(&me.db(), seconds).wait()?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::Client;
 
 use super::traits::{Nemesis, Workload};
-use crate::actors::actor::{Actor, Trouble};
+use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::actors::script::Script;
 use crate::check::Checker;
@@ -163,7 +163,7 @@ impl Sim {
     /// Sets the code that runs before faults begin. It must not fail.
     pub fn setup(
         mut self,
-        body: impl Fn(&Client) -> Result<(), Trouble> + Send + Sync + 'static,
+        body: impl Fn(&Client) -> Result<(), ActorError> + Send + Sync + 'static,
     ) -> Self {
         self.script.setup = Some(Arc::new(move |actor: &Actor| body(&actor.db())));
         self
@@ -175,7 +175,7 @@ impl Sim {
     pub fn actors(
         mut self,
         count: usize,
-        body: impl Fn(&Actor) -> Result<(), Trouble> + Send + Sync + 'static,
+        body: impl Fn(&Actor) -> Result<(), ActorError> + Send + Sync + 'static,
     ) -> Self {
         let body = Arc::new(body);
         for _ in 0..count {
@@ -205,7 +205,7 @@ impl Sim {
     /// Sets a check at the end, on the healed cluster.
     pub fn check_end(
         mut self,
-        body: impl Fn(&RunHistory, &Client) -> Result<(), Trouble> + Send + Sync + 'static,
+        body: impl Fn(&RunHistory, &Client) -> Result<(), ActorError> + Send + Sync + 'static,
     ) -> Self {
         self.script.end = Some(Arc::new(body));
         self

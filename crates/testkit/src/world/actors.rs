@@ -158,11 +158,11 @@ impl World<'_> {
                 completer.complete(Ok(self.status(place, life)));
                 Ok(())
             }
-            Ask::Survey { place, life } => {
+            Ask::HealthReport { place, life } => {
                 let member = &mut self.members[place];
                 let now = member.local_time(self.now);
                 if let Some(running) = member.running.as_mut().filter(|_| member.life == life) {
-                    running.core.request_survey(now);
+                    running.core.request_health_report(now);
                     self.wake_soon(place);
                 }
                 Ok(())
@@ -251,7 +251,7 @@ impl World<'_> {
         self.trace.line(self.now, || format!("{name} has ended"));
         let of_actor = players.cast.actors().contains(&actor);
         match players.cast.ended(actor) {
-            Some(Ended::Trouble(trouble)) => {
+            Some(Ended::ActorError(trouble)) => {
                 let checker = if of_actor { "actor" } else { "user-check" };
                 let violation = Violation::new(checker, format!("{name}: {trouble}"));
                 return Err(violation.found_at(trouble.place()));

@@ -11,7 +11,7 @@ use quorate::error::KvError;
 use quorate::members::{MemberChange, MembersResponse, NewMember};
 use quorate::seam::Request;
 use quorate::settings::Limits;
-use quorate::{Client, Steps};
+use quorate::{Client, LazyRequest};
 use quorate_kv_api::{CommandKind, Member as MemberRecord, MemberChangeKind};
 use quorate_types::{Instant, MemberId};
 
@@ -26,7 +26,7 @@ use crate::violation::Violation;
 /// Membership changes in progress.
 #[derive(Default)]
 pub(super) struct Administration {
-    changes: Vec<Steps<MembersResponse>>,
+    changes: Vec<LazyRequest<MembersResponse>>,
     woken: Arc<Woken>,
     /// Time until which no change is made that could give members without data a quorum.
     pub(super) quiet_until: Instant,

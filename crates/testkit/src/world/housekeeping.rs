@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use quorate::seam::{GivenAddresses, Housekeeper, HousekeeperConfig, MemberFacts};
+use quorate::seam::{GivenAddresses, Maintenance, MaintenanceConfig, MemberFacts};
 use quorate_kv_api::{AlarmAction, AlarmRequest, Command, LeaseTimeToLiveResponse, Limits};
 use quorate_mvcc::Store;
 use quorate_raft_node::StateMachine;
@@ -24,22 +24,22 @@ use crate::state;
 use crate::violation::Violation;
 
 /// The background maintenance of one incarnation of a member.
-pub(crate) struct Chores {
-    keeper: Housekeeper,
+pub(crate) struct MaintenanceThread {
+    keeper: Maintenance,
     given: Arc<GivenAddresses>,
     /// Term of the last step, and the time and the applied index of the first step in it.
     term: Option<(Term, Instant, LogIndex)>,
     pub(super) looks: Looks,
 }
 
-impl Chores {
+impl MaintenanceThread {
     pub(super) fn new(
         store: &Store,
-        config: HousekeeperConfig,
+        config: MaintenanceConfig,
         facts: MemberFacts,
         given: Arc<GivenAddresses>,
     ) -> Self {
-        let keeper = Housekeeper::new(store, config).keeping_members(facts);
+        let keeper = Maintenance::new(store, config).keeping_members(facts);
         let keeper = keeper.with_given_addresses(given.clone());
         Self { keeper, given, term: None, looks: Looks::default() }
     }
@@ -57,7 +57,7 @@ pub(super) struct LeaseTimes {
 
 impl World<'_> {
     /// Returns the configuration of the maintenance for a new incarnation of a member.
-    pub(super) fn housekeeping(&self, place: usize) -> HousekeeperConfig {
+    pub(super) fn housekeeping(&self, place: usize) -> MaintenanceConfig {
         let mut plan = self.plan.housekeeping.clone();
         if self.players.is_some() {
             (plan.retention, plan.revisions_kept) = (Duration::ZERO, 0);

@@ -12,7 +12,7 @@ use quorate_types::{ClusterId, Instant, MemberId};
 
 use super::World;
 use super::faults::{failed_operation, kind_of_failure};
-use super::housekeeping::Chores;
+use super::housekeeping::MaintenanceThread;
 use crate::checkers::consensus::LastSeen;
 use crate::checkers::flush::Flushes;
 use crate::checkers::invariants::{check_log_kept, check_vote_kept};
@@ -133,7 +133,7 @@ impl World<'_> {
             logged: Logged::default(),
             flusher: machine.kv.flusher(),
             stager: machine.kv.stager(),
-            chores: Chores::new(machine.kv.store(), housekeeping, facts, given),
+            chores: MaintenanceThread::new(machine.kv.store(), housekeeping, facts, given),
             machine,
             inbox: Vec::new(),
             wake_scheduled: true,

@@ -8,7 +8,7 @@ use crate::load::{outlive, rounds, under_load};
 
 /// The fault of one member's connections.
 #[derive(Clone, Copy, Debug)]
-struct Trouble {
+struct ActorError {
     fault: Fault,
     /// Whether it affects incoming data.
     hearing: bool,
@@ -16,19 +16,19 @@ struct Trouble {
     speaking: bool,
 }
 
-const fn both_ways(fault: Fault) -> Trouble {
-    Trouble { fault, hearing: true, speaking: true }
+const fn both_ways(fault: Fault) -> ActorError {
+    ActorError { fault, hearing: true, speaking: true }
 }
 
 /// Injects each of these faults, first at a leader, then at another member, and so on.
-fn suffer(scheme: &str, flags: &[&str], troubles: &[Trouble]) {
+fn suffer(scheme: &str, flags: &[&str], troubles: &[ActorError]) {
     let flags = [&["--heartbeat-interval=50", "--election-timeout=500"], flags].concat();
     let mut cluster = Cluster::new(3, scheme, &flags).through_lines();
     cluster.start_all();
     (0..3).for_each(|place| cluster.until_served(place));
     under_load(&mut cluster, |cluster, _| {
         for round in 0..rounds(troubles.len()) {
-            let Trouble { fault, hearing, speaking } = troubles[round % troubles.len()];
+            let ActorError { fault, hearing, speaking } = troubles[round % troubles.len()];
             let one = (cluster.leader() + round / troubles.len()) % 3;
             let others = [(one + 1) % 3, (one + 2) % 3];
             let lines = cluster.lines();
@@ -51,8 +51,8 @@ fn a_quorum_works_with_bad_connections() {
         both_ways(Fault::Late(Duration::from_millis(20))),
         both_ways(Fault::Dropped),
         both_ways(cut),
-        Trouble { fault: cut, hearing: true, speaking: false },
-        Trouble { fault: cut, hearing: false, speaking: true },
+        ActorError { fault: cut, hearing: true, speaking: false },
+        ActorError { fault: cut, hearing: false, speaking: true },
         both_ways(Fault::Garbled),
         both_ways(Fault::Dripping),
     ];

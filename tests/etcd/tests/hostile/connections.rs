@@ -7,7 +7,7 @@ use std::time::Duration;
 use ::http::uri::PathAndQuery;
 use prost::Message as _;
 use quorate_etcd_tests::watch::{WatchCreateRequest, WatchRequest};
-use quorate_gateway::Bounds;
+use quorate_gateway::ClientLimits;
 use tonic::Request;
 use tonic::client::Grpc;
 use tonic::transport::Endpoint;
@@ -18,7 +18,8 @@ use crate::{Victim, memory, open_files, until};
 #[test]
 fn silent_connections_are_closed_and_block_no_others() {
     let short = Duration::from_secs(1);
-    let bounds = Bounds { handshake_timeout: short, header_timeout: short, ..Bounds::default() };
+    let bounds =
+        ClientLimits { handshake_timeout: short, header_timeout: short, ..ClientLimits::default() };
     let victim = Victim::new(bounds);
     let before = open_files();
     let begin = |number: usize| {
@@ -42,7 +43,7 @@ fn silent_connections_are_closed_and_block_no_others() {
 
 #[test]
 fn unclosed_streams_leave_no_resources_behind() {
-    let victim = Victim::new(Bounds::default());
+    let victim = Victim::new(ClientLimits::default());
     let before = open_files();
     let visit = || {
         // Everything that the client has opened is dropped with the runtime.

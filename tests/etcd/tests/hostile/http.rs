@@ -5,14 +5,15 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use quorate_etcd_tests::generate::Draw;
-use quorate_gateway::Bounds;
+use quorate_gateway::ClientLimits;
 
 use crate::Victim;
 
 #[test]
 fn requests_with_wrong_bytes_get_a_response_or_a_closed_connection() {
     let short = Duration::from_millis(300);
-    let bounds = Bounds { handshake_timeout: short, header_timeout: short, ..Bounds::default() };
+    let bounds =
+        ClientLimits { handshake_timeout: short, header_timeout: short, ..ClientLimits::default() };
     let victim = Victim::new(bounds);
     let mut draw = Draw::new(2);
     for round in 0..ROUNDS {

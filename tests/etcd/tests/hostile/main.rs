@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate_etcd_tests::gateway::Served;
 use quorate_etcd_tests::wire::Wire;
-use quorate_gateway::Bounds;
+use quorate_gateway::ClientLimits;
 
 /// A gateway under test. Only one exists at a time, because the open files of the process are
 /// counted.
@@ -24,7 +24,7 @@ struct Victim {
 }
 
 impl Victim {
-    fn new(bounds: Bounds) -> Self {
+    fn new(bounds: ClientLimits) -> Self {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
             let former = panic::take_hook();

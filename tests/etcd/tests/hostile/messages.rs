@@ -7,7 +7,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::encoding::encode_varint;
 use prost_reflect::DescriptorPool;
 use quorate_etcd_tests::generate::Draw;
-use quorate_gateway::Bounds;
+use quorate_gateway::ClientLimits;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Endpoint;
@@ -17,7 +17,7 @@ use crate::Victim;
 
 #[test]
 fn meaningless_messages_get_a_response() {
-    let victim = Victim::new(Bounds::default());
+    let victim = Victim::new(ClientLimits::default());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("there are threads");
     let endpoint = Endpoint::from_shared(victim.url().to_owned()).expect("it is an address");

@@ -7,7 +7,7 @@ use quorate_transport::PeerAddress;
 use quorate_types::MemberId;
 
 use super::Peers;
-use crate::roster::Roster;
+use crate::roster::TargetMembership;
 use crate::wire::{Contact, Contacts};
 
 impl Peers {
@@ -74,7 +74,7 @@ impl Peers {
 
     /// Forgets self-reported addresses that the state now contains, and those of peers that are no
     /// longer members.
-    pub(super) fn forget_moves(&mut self, roster: &Roster) {
+    pub(super) fn forget_moves(&mut self, roster: &TargetMembership) {
         self.moved.retain(|member, address| {
             let known = roster.address(*member);
             known.is_some() && !is_among(address, known)
@@ -109,17 +109,21 @@ mod tests {
     use quorate_types::{Instant, LogIndex};
 
     use super::*;
-    use crate::roster::{RemovedPeer, RosterMember};
+    use crate::roster::{RemovedPeer, TargetMember};
 
-    fn roster(changed: u64, address: &str) -> Option<Arc<Roster>> {
-        let member = |id, address: &str| RosterMember {
+    fn roster(changed: u64, address: &str) -> Option<Arc<TargetMembership>> {
+        let member = |id, address: &str| TargetMember {
             id: MemberId::new(id),
             address: address.to_owned(),
             votes: true,
             origin: None,
         };
         let members = vec![member(1, "own"), member(2, address)];
-        Some(Arc::new(Roster { changed: LogIndex::new(changed), members, removed: Vec::new() }))
+        Some(Arc::new(TargetMembership {
+            changed: LogIndex::new(changed),
+            members,
+            removed: Vec::new(),
+        }))
     }
 
     fn told(member: u64, address: &str) -> Contacts {
@@ -155,7 +159,7 @@ mod tests {
         let gone = RemovedPeer { id: removed, address: Some("old".to_owned()), origin: None };
         let mut peers = Peers::new(own, None, None, Vec::new(), false);
         let (changed, members) = (LogIndex::new(7), Vec::new());
-        peers.update(Some(Arc::new(Roster { changed, members, removed: vec![gone] })));
+        peers.update(Some(Arc::new(TargetMembership { changed, members, removed: vec![gone] })));
         peers.take_contacts(removed, told(2, "new"));
         let served = peers.take_addresses().expect("the members have changed");
         assert_eq!(served, [PeerAddress { member: removed, address: "old,new".to_owned() }]);
