@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::MemberId;
 
-use crate::roster::Origin;
+use crate::membership::target::Origin;
 
 /// Returns the command that registers the members of a new cluster, given what its first leader
 /// knows of each voter. `None` if they cannot be registered yet.

@@ -14,7 +14,6 @@ mod machine;
 mod membership;
 mod rate_limit;
 mod recovery;
-mod roster;
 mod wire;
 
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
@@ -23,9 +22,9 @@ pub use machine::{
     Flusher, MachineError, SnapshotSource, Staged, Stager, StateMachine, go_on_after,
 };
 pub use membership::Membership;
+pub use membership::target::{Origin, RemovedPeer, TargetMember, TargetMembership};
 pub use rate_limit::RateLimit;
 pub use recovery::{RecoveryError, begin, committed_entry, recover};
-pub use roster::{Origin, RemovedPeer, TargetMember, TargetMembership};
 
 /// The former name of [`TargetMembership`].
 #[deprecated(since = "0.2.0", note = "use `TargetMembership`")]

@@ -9,7 +9,7 @@ use quorate_types::{CommandId, CommittedEntry, LogPosition, SnapshotPart, mutant
 
 use crate::bootstrap::BootstrapCommand;
 use crate::core::IsUrgent;
-use crate::roster::TargetMembership;
+use crate::membership::target::TargetMembership;
 
 /// The replicated state machine: a pure function of the committed log.
 ///

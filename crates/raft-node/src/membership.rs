@@ -1,6 +1,7 @@
 //! Voters and learners, as a value that the state machine stores for consensus.
 
 mod change;
+pub(crate) mod target;
 
 use bytes::Bytes;
 use prost::Message as _;

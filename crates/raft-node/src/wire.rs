@@ -70,10 +70,10 @@ pub(crate) enum PeerBody {
     /// The part of the receiver's snapshot that the sender already has; also says that it can
     /// resume from there.
     #[prost(message, tag = "8")]
-    PicturePart(PicturePart),
+    ViewPart(ViewPart),
     /// Asks which part of the sender's snapshot the receiver has.
     #[prost(message, tag = "9")]
-    PictureQuestion(PictureName),
+    PictureQuestion(ViewName),
     /// The leader's health report about the members.
     #[prost(message, tag = "10")]
     HealthReport(WireHealthReport),
@@ -138,13 +138,13 @@ pub(crate) struct WireSnapshot {
     /// The part of the snapshot that is not sent because the receiver has it. Missing if the sender
     /// cannot resume snapshots.
     #[prost(message, optional, tag = "4")]
-    pub(crate) after: Option<PicturePart>,
+    pub(crate) after: Option<ViewPart>,
 }
 
 /// Identifies a snapshot of a member's state. It is unique among the snapshots that this member
 /// sends while it leads in one term.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct PictureName {
+pub(crate) struct ViewName {
     /// A random number drawn each time that member is opened.
     #[prost(uint64, tag = "1")]
     pub(crate) incarnation: u64,
@@ -160,9 +160,9 @@ pub(crate) struct PictureName {
 
 /// The first blocks of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct PicturePart {
+pub(crate) struct ViewPart {
     #[prost(message, optional, tag = "1")]
-    pub(crate) name: Option<PictureName>,
+    pub(crate) name: Option<ViewName>,
     #[prost(uint64, tag = "2")]
     pub(crate) blocks: u64,
     #[prost(uint64, tag = "3")]
@@ -171,8 +171,8 @@ pub(crate) struct PicturePart {
     pub(crate) digest: u32,
 }
 
-impl PicturePart {
-    pub(crate) fn new(name: PictureName, part: SnapshotPart) -> Self {
+impl ViewPart {
+    pub(crate) fn new(name: ViewName, part: SnapshotPart) -> Self {
         let SnapshotPart { blocks, size, digest } = part;
         Self { name: Some(name), blocks, size, digest }
     }
@@ -485,10 +485,10 @@ mod tests {
 
     #[test]
     fn snapshot_part_encoding_is_fixed() {
-        let name = PictureName { incarnation: 2, number: 1, term: 3, index: 9 };
-        let part = PicturePart::new(name, SnapshotPart::default());
+        let name = ViewName { incarnation: 2, number: 1, term: 3, index: 9 };
+        let part = ViewPart::new(name, SnapshotPart::default());
         assert_eq!(
-            PeerBody::PicturePart(part).into_bytes(None)[..],
+            PeerBody::ViewPart(part).into_bytes(None)[..],
             [0x42, 10, 10, 8, 8, 2, 16, 1, 24, 3, 32, 9]
         );
     }

@@ -7,7 +7,7 @@ use quorate_transport::PeerAddress;
 use quorate_types::{ByteSize, ClusterId, DataId, MemberId};
 
 use crate::membership::Membership;
-use crate::roster::TargetMembership;
+use crate::membership::target::TargetMembership;
 use crate::wire::Sender;
 
 /// Identity and settings of one consensus core.

@@ -89,7 +89,7 @@ impl<T, R> Core<T, R> {
                     self.transfer_to(to);
                 }
             }
-            PeerBody::PicturePart(part) => self.on_picture_part(from, &part, now),
+            PeerBody::ViewPart(part) => self.on_picture_part(from, &part, now),
             PeerBody::PictureQuestion(name) => self.on_picture_question(from, name),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),
             PeerBody::Dismissal(_) => unreachable!("it is handled before"),

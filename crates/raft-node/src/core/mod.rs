@@ -11,38 +11,38 @@
 mod appends;
 mod bootstrap;
 mod check;
-mod clock_reads;
 mod config;
 mod convert;
 mod error;
 mod fetches;
 mod flushes;
 mod forwarded;
+mod health_report;
 mod horizon;
 mod introductions;
 mod known_change;
+mod lease_reads;
 mod log_sizes;
 mod lost_majority;
 mod messages;
 #[cfg(feature = "mutants")]
 mod mutations;
+mod open_snapshots;
 mod order;
 mod outputs;
 mod pace;
-mod parts;
 mod peers;
-mod pictures;
 mod proposals;
 mod quorum_check;
 mod reads;
 mod ready;
+mod received_snapshots;
 mod reconfiguration;
 mod requests;
 mod retention;
 mod role_change;
 mod round_trips;
 mod snapshots;
-mod survey;
 mod tail;
 
 use std::sync::Arc;
@@ -55,23 +55,23 @@ use raft::{RawNode, ReadOnlyOption, StateRole};
 
 pub use self::config::{CoreConfig, Tuning};
 pub use self::error::CoreError;
+pub use self::health_report::{HealthReport, MemberReport};
 pub use self::outputs::{
     Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundIntroduction, Outputs,
     Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
 pub use self::proposals::IsUrgent;
 pub use self::role_change::{RoleCause, RoleChange};
-pub use self::survey::{HealthReport, MemberReport};
 
 use self::appends::Appends;
 use self::bootstrap::Bootstrap;
-use self::clock_reads::Promises;
 use self::fetches::Fetches;
 use self::flushes::Flushes;
 use self::forwarded::Forwarded;
 use self::horizon::TermHorizon;
 use self::introductions::Introductions;
 use self::known_change::KnownChange;
+use self::lease_reads::Promises;
 use self::lost_majority::RefusedLeader;
 use self::pace::Pace;
 use self::peers::Peers;

@@ -11,10 +11,10 @@ use quorate_types::{
 };
 use thiserror::Error;
 
+use super::health_report::HealthReport;
 use super::role_change::RoleChange;
-use super::survey::HealthReport;
 use crate::membership::Membership;
-use crate::roster::TargetMembership;
+use crate::membership::target::TargetMembership;
 
 /// An input of the core. `T` is the driver's ticket for a caller, `R` a response of the state
 /// machine.

@@ -26,7 +26,7 @@ use quorate_types::{DataId, Instant, MemberId, mutant};
 use super::{Core, CoreError};
 use crate::bootstrap::BootstrapMember;
 use crate::membership::Membership;
-use crate::roster::{Origin, TargetMembership};
+use crate::membership::target::{Origin, TargetMembership};
 use crate::wire::{Contact, Contacts, Dismissal, Introduction, PeerBody, Sender};
 
 /// What a member knows of its peers apart from its log.
@@ -511,7 +511,7 @@ mod tests {
     use quorate_types::LogIndex;
 
     use super::*;
-    use crate::roster::{RemovedPeer, TargetMember};
+    use crate::membership::target::{RemovedPeer, TargetMember};
 
     #[test]
     fn a_member_detects_lost_data_from_its_state() {

@@ -6,23 +6,23 @@ use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
 use super::check::Verdict;
+use super::open_snapshots::{Heard, OpenSnapshots};
 use super::outputs::{OfferReply, ProposeError, SnapshotEnd, SnapshotOrder};
-use super::parts::Parts;
-use super::pictures::{Heard, Pictures};
+use super::received_snapshots::Parts;
 use super::{Core, CoreError, check, convert};
 use crate::membership::Membership;
-use crate::wire::{PeerBody, PeerMessage, PictureName, PicturePart, RaftMessage};
+use crate::wire::{PeerBody, PeerMessage, RaftMessage, ViewName, ViewPart};
 
 /// The state of all snapshot transfers.
 pub(super) struct SnapshotTransfers {
-    pub(super) outgoing: Pictures,
+    pub(super) outgoing: OpenSnapshots,
     pub(super) incoming: Parts,
 }
 
 impl SnapshotTransfers {
     /// Creates the state without transfers for a new incarnation of the member.
     pub(super) fn new(incarnation: u64) -> Self {
-        Self { outgoing: Pictures::new(incarnation), incoming: Parts::default() }
+        Self { outgoing: OpenSnapshots::new(incarnation), incoming: Parts::default() }
     }
 }
 
@@ -141,7 +141,7 @@ impl<T, R> Core<T, R> {
     }
 
     /// Handles a peer's report of how much of a snapshot it has.
-    pub(super) fn on_picture_part(&mut self, from: MemberId, part: &PicturePart, now: Instant) {
+    pub(super) fn on_picture_part(&mut self, from: MemberId, part: &ViewPart, now: Instant) {
         let pause_max = self.tuning.snapshot_pause_max;
         match self.snapshots.outgoing.hear(from, part, now, pause_max) {
             Heard::GoOn(head) if self.leads() => self.offer_snapshot(from, head),
@@ -190,7 +190,7 @@ impl<T, R> Core<T, R> {
             && let Some(after) = after
         {
             // This tells the sender that it can resume the snapshot if the stream breaks.
-            self.send(from, PeerBody::PicturePart(after));
+            self.send(from, PeerBody::ViewPart(after));
         }
         Ok(reply)
     }
@@ -202,7 +202,7 @@ impl<T, R> Core<T, R> {
         from: MemberId,
         head: Bytes,
         now: Instant,
-    ) -> Result<Option<(Message, Option<PicturePart>)>, CoreError> {
+    ) -> Result<Option<(Message, Option<ViewPart>)>, CoreError> {
         let Ok((PeerBody::Raft(wire), _)) = PeerMessage::from_bytes(head) else { return Ok(None) };
         let after = wire.snapshot.as_ref().and_then(|snapshot| snapshot.after);
         let Ok(message) = convert::from_wire(wire) else { return Ok(None) };
@@ -228,9 +228,9 @@ impl<T, R> Core<T, R> {
     }
 
     /// Answers a peer that asks how much of a snapshot this member has.
-    pub(super) fn on_picture_question(&mut self, from: MemberId, name: PictureName) {
+    pub(super) fn on_picture_question(&mut self, from: MemberId, name: ViewName) {
         if let Some(part) = self.snapshots.incoming.held(from, &name) {
-            self.send(from, PeerBody::PicturePart(PicturePart::new(name, part)));
+            self.send(from, PeerBody::ViewPart(ViewPart::new(name, part)));
         }
     }
 

@@ -9,15 +9,15 @@ use quorate_types::{CommittedEntry, LogPosition, MemberId};
 use super::actor::{Actor, Work};
 use super::clock::Deadline;
 use super::completion::Completer;
-use super::event::{Event, EventSender};
+use super::mailbox::{Event, Mailbox};
 use super::monitor::Monitor;
 use super::snapshot::SnapshotExchange;
 use super::stop::StopCause;
 use super::sync::channel::Receiver;
 use crate::core::{Input, Install};
 use crate::machine::{Flusher, StateMachine};
+use crate::membership::target::TargetMembership;
 use crate::recovery::committed_entry;
-use crate::roster::TargetMembership;
 
 /// A job for the state machine.
 pub(super) enum ApplyJob {
@@ -34,7 +34,7 @@ pub(super) type Applying = Actor<dyn Work<ApplyJob> + Send, ApplyJob>;
 pub(super) struct Applier<M: StateMachine> {
     machine: M,
     snapshots: Arc<SnapshotExchange<M::Response>>,
-    reports: EventSender<M::Response>,
+    reports: Mailbox<M::Response>,
     monitor: Monitor,
     /// Entries that will be applied together.
     run: Vec<CommittedEntry>,
@@ -73,7 +73,7 @@ impl<M: StateMachine> Applier<M> {
     pub(super) fn new(
         machine: M,
         snapshots: Arc<SnapshotExchange<M::Response>>,
-        reports: EventSender<M::Response>,
+        reports: Mailbox<M::Response>,
         monitor: Monitor,
     ) -> Self {
         let told = machine.roster();
@@ -91,7 +91,7 @@ impl<M: StateMachine> Applier<M> {
         self.monitor.applied(begun, self.run.len());
         self.run.clear();
         let are_few = responses.len() <= ANSWERS_HERE_MAX;
-        let applied = Event::Report(Input::Applied { position, responses, roster: self.news() });
+        let applied = Event::Input(Input::Applied { position, responses, roster: self.news() });
         if are_few {
             self.reports.hand_over(applied);
         } else {
@@ -154,7 +154,7 @@ pub(super) enum FlushJob {
 pub(super) fn run_flush<R>(
     flusher: &dyn Flusher,
     jobs: &Receiver<FlushJob>,
-    reports: &EventSender<R>,
+    reports: &Mailbox<R>,
 ) -> Result<(), StopCause> {
     let mut reported = 0;
     let mut report_size = || {

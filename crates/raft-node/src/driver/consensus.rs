@@ -10,8 +10,8 @@ use super::actor::{Actor, Work};
 use super::admission::Backlog;
 use super::apply::{ApplyJob, Applying, FlushJob};
 use super::clock::Deadline;
-use super::event::{Event, Ticket};
 use super::log::LogJob;
+use super::mailbox::{Event, Ticket};
 use super::monitor::Monitor;
 use super::snapshot::SnapshotExchange;
 use super::stop::{StopCause, StopSignal};
@@ -74,7 +74,7 @@ impl<R: Send + 'static> Consensus<R> {
     pub(super) fn run(self, actor: &Actor<Self, Event<R>>) -> Result<(), StopCause> {
         let ended = actor.run(Box::new(self));
         ended.signal.set(StopCause::Closed);
-        ended.signal.cause().iter().for_each(|cause| ended.monitor.events.stopped(cause));
+        ended.signal.cause().iter().for_each(|cause| ended.monitor.logger.stopped(cause));
         ended.snapshots.end_offers();
         ended.transport.stop();
         ended.snapshots.join_senders();
@@ -94,17 +94,21 @@ impl<R: Send + 'static> Consensus<R> {
         self.leadership.store(leadership.pack(), Ordering::Relaxed);
         // Published before any response is sent, so that a caller with a response sees a status
         // that includes it.
-        let refused = {
-            let mut published = self.published.lock();
-            let before = published.counters.messages_refused;
-            self.core.refresh(&mut published);
-            published.counters.messages_refused > before
-        };
+        let mut published = self.published.lock();
+        let refused_before = published.counters.messages_refused;
+        let cluster_before = cluster_version(&published);
+        self.core.refresh(&mut published);
+        let refused = published.counters.messages_refused > refused_before;
+        let has_cluster_changed = cluster_version(&published) != cluster_before;
+        drop(published);
         if self.carry_out(outputs).is_err() {
             return Ok(None);
         }
+        if has_cluster_changed {
+            self.monitor.cluster_waiters.fire();
+        }
         if refused {
-            self.monitor.events.refusal(self.core.counters(), now);
+            self.monitor.logger.refusal(self.core.counters(), now);
         }
         Ok(Some(due))
     }
@@ -115,20 +119,12 @@ impl<R: Send + 'static> Consensus<R> {
                 self.backlog.leave(from, message.len());
                 Input::Message { from, message }
             }
-            Event::Unreachable(peer) => Input::Unreachable { peer },
-            Event::Propose { ticket, payload, deadline } => {
-                Input::Propose { ticket, payload, deadline }
-            }
-            Event::Read { ticket, deadline, by_clock } => {
-                Input::Read { ticket, deadline, by_clock }
-            }
             Event::Introduced { request, completer } => {
                 completer.complete(self.core.introduced(request));
                 return Ok(());
             }
-            Event::Report(input) => input,
-            Event::TransferLeader(to) => Input::TransferLeader { to },
-            Event::RequestSurvey => {
+            Event::Input(input) => input,
+            Event::RequestHealthReport => {
                 self.core.request_health_report(self.monitor.clock.now());
                 return Ok(());
             }
@@ -198,13 +194,19 @@ impl<R: Send + 'static> Consensus<R> {
         // Observers come last, so that a slow one does not delay other work.
         outputs.role_changes.iter().for_each(|change| self.monitor.role_changed(change));
         for (index, membership) in &outputs.memberships {
-            self.monitor.events.membership(*index, membership);
+            self.monitor.logger.membership(*index, membership);
         }
         for (peer, took) in outputs.round_trips {
             self.monitor.metrics.traffic.round_trip(peer, took);
         }
         Ok(())
     }
+}
+
+/// Returns a value that changes with the leader, the membership and the health report. The core
+/// replaces the latter two while the probe still holds the former ones, so addresses are enough.
+fn cluster_version(probe: &Probe) -> impl PartialEq + use<> {
+    (probe.leader, Arc::as_ptr(&probe.membership), probe.survey.as_ref().map(Arc::as_ptr))
 }
 
 /// The name of the consensus thread.

@@ -7,7 +7,7 @@ use quorate_transport::{BulkSource, Inbox, TransportError};
 use quorate_types::MemberId;
 
 use super::completion::completion;
-use super::event::{Event, EventSender};
+use super::mailbox::{Event, Mailbox};
 use super::metrics::Metrics;
 use super::snapshot::SnapshotExchange;
 use crate::core::Input;
@@ -15,7 +15,7 @@ use crate::wire::Introduction;
 
 /// Passes on what the transport delivers.
 pub(super) struct MemberInbox<R> {
-    mailbox: EventSender<R>,
+    mailbox: Mailbox<R>,
     snapshots: Arc<SnapshotExchange<R>>,
     metrics: Arc<Metrics>,
     receptionist: Arc<OnceLock<JoinHandler>>,
@@ -26,7 +26,7 @@ pub type JoinHandler = Box<dyn Fn(Bytes) -> Result<Bytes, String> + Send + Sync>
 
 impl<R> MemberInbox<R> {
     pub(super) fn new(
-        mailbox: EventSender<R>,
+        mailbox: Mailbox<R>,
         snapshots: Arc<SnapshotExchange<R>>,
         metrics: Arc<Metrics>,
         receptionist: Arc<OnceLock<JoinHandler>>,
@@ -52,7 +52,7 @@ impl<R: Send + 'static> Inbox for MemberInbox<R> {
 
     fn unreachable(&self, peer: MemberId) {
         self.metrics.traffic.unreachable(peer);
-        self.mailbox.send(Event::Unreachable(peer));
+        self.mailbox.report(Input::Unreachable { peer });
     }
 
     fn introduced(&self, request: Bytes) -> Result<Bytes, String> {

@@ -5,7 +5,7 @@ use quorate_transport::Transport;
 use quorate_types::LogPosition;
 
 use super::apply::Applying;
-use super::event::{Event, EventSender};
+use super::mailbox::{Event, Mailbox};
 use super::monitor::Monitor;
 use super::stop::StopCause;
 use super::sync::channel::Receiver;
@@ -28,7 +28,7 @@ pub(super) fn run<R: Send + 'static>(
     mut log: Box<dyn LogStore>,
     jobs: &Receiver<LogJob>,
     transport: &dyn Transport,
-    reports: &EventSender<R>,
+    reports: &Mailbox<R>,
     applying: &Applying,
     monitor: &Monitor,
 ) -> Result<(), StopCause> {
@@ -51,7 +51,7 @@ pub(super) fn run<R: Send + 'static>(
         }
         let number = write(log.as_mut(), appends, transport, monitor).map_err(StopCause::Log)?;
         if let Some(number) = number {
-            let appended = Event::Report(Input::Appended { number });
+            let appended = Event::Input(Input::Appended { number });
             if !jobs.is_empty() {
                 // The next write comes first.
                 reports.send(appended);
@@ -100,7 +100,7 @@ fn write(
 pub(super) fn run_fetch<R>(
     reader: &dyn LogReader,
     jobs: &Receiver<Fetch>,
-    reports: &EventSender<R>,
+    reports: &Mailbox<R>,
 ) -> Result<(), StopCause> {
     while let Ok(Fetch { id, first, end, bytes_max }) = jobs.recv() {
         let entries = match reader.entries(first, end, bytes_max) {

@@ -21,10 +21,10 @@ mod clock;
 mod completion;
 mod consensus;
 mod durations;
-mod event;
-mod events;
 mod inbox;
 mod log;
+mod logger;
+mod mailbox;
 mod metered;
 mod metrics;
 mod monitor;
@@ -60,7 +60,7 @@ pub use self::traffic::{PeerMetrics, RoundTrips};
 
 use self::admission::{Admission, Callers};
 use self::apply::{Applier, Applying};
-use self::event::{Event, EventSender, Ticket};
+use self::mailbox::{Event, Mailbox, Ticket};
 use self::metered::Metered;
 use self::monitor::{Begun, Monitor};
 use self::snapshot::SnapshotExchange;
@@ -68,7 +68,7 @@ use self::stop::StopSignal;
 use self::sync::atomic::{AtomicU64, Ordering};
 use self::sync::thread::JoinHandle;
 use self::sync::{Mutex, channel};
-use crate::core::{Core, CoreConfig, CoreError, IsUrgent, Probe, ProposeError, Tuning};
+use crate::core::{Core, CoreConfig, CoreError, Input, IsUrgent, Probe, ProposeError, Tuning};
 use crate::machine::{Flusher, StateMachine};
 use crate::membership::Membership;
 use crate::recovery::{RecoveryError, begin, recover};
@@ -152,7 +152,7 @@ impl Leadership {
 
 /// A running member. Dropping it stops the member.
 pub struct Driver<R: Send + 'static> {
-    mailbox: EventSender<R>,
+    mailbox: Mailbox<R>,
     signal: StopSignal,
     clock: Clock,
     callers: Arc<Callers>,
@@ -195,7 +195,7 @@ impl<R: Send + 'static> Driver<R> {
         let callers = || Callers::new(count_max, size_max);
         let monitor = Monitor::new(clock, config.member, config.slow_request);
         let signal = StopSignal::default();
-        let mailbox = EventSender::new(signal.clone());
+        let mailbox = Mailbox::new(signal.clone());
         let snapshots = SnapshotExchange::new(
             machine.stager(),
             mailbox.clone(),
@@ -203,7 +203,7 @@ impl<R: Send + 'static> Driver<R> {
             tuning.snapshot_rate_max,
         );
         let core = CoreConfig {
-            logger: Some(monitor.events.raft_logger()),
+            logger: Some(monitor.logger.raft_logger()),
             cluster: config.cluster,
             member: config.member,
             incarnation,
@@ -332,7 +332,7 @@ impl<R: Send + 'static> Driver<R> {
         self.submit(
             begun,
             callers.enter(payload.len()),
-            |ticket| Event::Propose { ticket, payload, deadline },
+            |ticket| Event::Input(Input::Propose { ticket, payload, deadline }),
             Ticket::command,
         )
     }
@@ -359,7 +359,12 @@ impl<R: Send + 'static> Driver<R> {
         let begun = Begun { what: "read", at: self.clock.now() };
         let deadline = begun.at + timeout;
         let place = self.callers.enter(0);
-        self.submit(begun, place, |ticket| Event::Read { ticket, deadline, by_clock }, Ticket::read)
+        self.submit(
+            begun,
+            place,
+            |ticket| Event::Input(Input::Read { ticket, deadline, by_clock }),
+            Ticket::read,
+        )
     }
 
     fn submit<A>(
@@ -409,7 +414,13 @@ impl<R: Send + 'static> Driver<R> {
     /// Fires a signal at the next change of the member's role or leader. [`Self::probe`] then
     /// returns the new one.
     pub fn wake_on_role_change(&self, signal: &Arc<Signal>) {
-        self.monitor.wake_on_role_change(signal);
+        self.monitor.role_waiters.add(signal);
+    }
+
+    /// Fires a signal at the next change of the leader, the membership or the health report in
+    /// [`Self::probe`].
+    pub fn wake_on_cluster_change(&self, signal: &Arc<Signal>) {
+        self.monitor.cluster_waiters.add(signal);
     }
 
     /// Returns the snapshots that are being sent to other members or received from them.
@@ -473,13 +484,13 @@ impl<R: Send + 'static> Driver<R> {
     /// Requests a leadership transfer to `to`. Nothing happens if that is impossible; the probe
     /// shows the result.
     pub fn transfer_leader(&self, to: MemberId) {
-        self.mailbox.send(Event::TransferLeader(to));
+        self.mailbox.report(Input::TransferLeader { to });
     }
 
     /// Asks the leader for a health report about all members at once; [`Probe::survey`] shows it a
     /// moment later. Without this call there is one every half second.
     pub fn request_health_report(&self) {
-        self.mailbox.send(Event::RequestSurvey);
+        self.mailbox.send(Event::RequestHealthReport);
     }
 
     /// Makes the state durable now, in parallel to all other work. Completes when it is durable.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_types::{Instant, MemberId, SnapshotPart};
 
 use super::clock::Clock;
-use super::events::{Events, Spent};
+use super::logger::{Logger, Spent};
 use super::metrics::{Metrics, Transit};
 use super::signal::Signal;
 use super::sync::Mutex;
@@ -19,15 +19,34 @@ use crate::core::RoleChange;
 pub(super) struct Monitor {
     pub(super) clock: Clock,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) events: Arc<Events>,
+    pub(super) logger: Arc<Logger>,
     /// Signals that wait for a change of the member's role or leader.
-    waiting: Arc<Mutex<Vec<Weak<Signal>>>>,
+    pub(super) role_waiters: Arc<Waiters>,
+    /// Signals that wait for a change of the leader, the membership or the health report.
+    pub(super) cluster_waiters: Arc<Waiters>,
     /// Samples in order of time.
     samples: Arc<Mutex<VecDeque<Effort>>>,
     /// The time of the next sample in nanoseconds.
     next_sample: Arc<AtomicU64>,
     /// Since when the member has known no leader, in nanoseconds; [`LED`] while it knows one.
     leaderless_since: Arc<AtomicU64>,
+}
+
+/// Signals to fire once, if they still exist then.
+#[derive(Default)]
+pub(super) struct Waiters(Mutex<Vec<Weak<Signal>>>);
+
+impl Waiters {
+    pub(super) fn add(&self, signal: &Arc<Signal>) {
+        let mut waiting = self.0.lock();
+        waiting.retain(|known| known.strong_count() > 0);
+        waiting.push(Arc::downgrade(signal));
+    }
+
+    pub(super) fn fire(&self) {
+        let waiting = std::mem::take(&mut *self.0.lock());
+        waiting.iter().filter_map(Weak::upgrade).for_each(|signal| signal.fire());
+    }
 }
 
 /// A caller's request and its start time.
@@ -46,12 +65,13 @@ struct Effort {
 
 impl Monitor {
     pub(super) fn new(clock: Clock, member: MemberId, slow_request: Duration) -> Self {
-        let events = Arc::new(Events::new(member, slow_request));
+        let logger = Arc::new(Logger::new(member, slow_request));
         Self {
             clock,
             metrics: Arc::default(),
-            events,
-            waiting: Arc::default(),
+            logger,
+            role_waiters: Arc::default(),
+            cluster_waiters: Arc::default(),
             samples: Arc::default(),
             next_sample: Arc::default(),
             leaderless_since: Arc::new(AtomicU64::new(clock.now().as_nanos())),
@@ -97,12 +117,12 @@ impl Monitor {
 
     fn look_at(&self, begun: &Begun, now: Instant) {
         let total = now.saturating_since(begun.at);
-        if self.events.is_slow(total) {
+        if self.logger.is_slow(total) {
             let (before, after) = (self.effort_before(begun.at), self.effort(now));
             let since = |nanos: u64, before: u64| Duration::from_nanos(nanos - before).min(total);
             let syncing = since(after.syncing, before.syncing);
             let applying = since(after.applying, before.applying);
-            self.events.slow_request(begun.what, &Spent { total, syncing, applying }, now);
+            self.logger.slow_request(begun.what, &Spent { total, syncing, applying }, now);
         }
     }
 
@@ -119,7 +139,7 @@ impl Monitor {
         let took = now.saturating_since(begun);
         self.metrics.log_syncs.add(took);
         self.metrics.log_written.fetch_add(size, Ordering::Relaxed);
-        self.events.sync(took, size, now);
+        self.logger.sync(took, size, now);
     }
 
     /// Records a state change by `entries` log entries that started at `begun`.
@@ -127,7 +147,7 @@ impl Monitor {
         let now = self.clock.now();
         let took = now.saturating_since(begun);
         self.metrics.applies.add(took);
-        self.events.apply(took, entries, now);
+        self.logger.apply(took, entries, now);
     }
 
     /// Returns how long the member has known no leader; `None` while it knows one.
@@ -145,16 +165,8 @@ impl Monitor {
         if change.leader.is_some() {
             self.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
         }
-        self.events.role(change);
-        let waiting = std::mem::take(&mut *self.waiting.lock());
-        waiting.iter().filter_map(Weak::upgrade).for_each(|signal| signal.fire());
-    }
-
-    /// Fires a signal at the next change of role or leader, if it still exists then.
-    pub(super) fn wake_on_role_change(&self, signal: &Arc<Signal>) {
-        let mut waiting = self.waiting.lock();
-        waiting.retain(|known| known.strong_count() > 0);
-        waiting.push(Arc::downgrade(signal));
+        self.logger.role(change);
+        self.role_waiters.fire();
     }
 
     /// Records the start of a snapshot stream to or from a peer, of which `held` was transferred
@@ -166,7 +178,7 @@ impl Monitor {
         held: SnapshotPart,
         size_max: Option<u64>,
     ) -> Transit {
-        self.events.snapshot_begun(peer, is_outgoing, held.size);
+        self.logger.snapshot_begun(peer, is_outgoing, held.size);
         let begin = || self.metrics.begin_snapshot(peer, is_outgoing, size_max);
         let transit = transit.unwrap_or_else(begin);
         if held.blocks > 0 {

@@ -15,7 +15,7 @@ use quorate_types::{ByteSize, LogPosition, MemberId};
 
 use self::blocks::read_block;
 use super::completion::{Completer, completion};
-use super::event::EventSender;
+use super::mailbox::Mailbox;
 use super::metrics::Transit;
 use super::monitor::Monitor;
 use super::sync::thread::JoinHandle;
@@ -27,7 +27,7 @@ use crate::rate_limit::RateLimit;
 /// Snapshots that are open to be sent, and received ones that wait to be installed.
 pub(super) struct SnapshotExchange<R> {
     stager: Arc<dyn Stager>,
-    mailbox: EventSender<R>,
+    mailbox: Mailbox<R>,
     shelf: Mutex<Shelf>,
     /// Wakes the sender threads that wait for the rate limit, because a stream must end.
     ended: Condvar,
@@ -70,7 +70,7 @@ impl<R> SnapshotExchange<R> {
     /// Creates the exchange. `rate_max` limits the bytes per second of all sent snapshots together.
     pub(super) fn new(
         stager: Arc<dyn Stager>,
-        mailbox: EventSender<R>,
+        mailbox: Mailbox<R>,
         monitor: Monitor,
         rate_max: Option<ByteSize>,
     ) -> Self {
@@ -159,7 +159,7 @@ impl<R> SnapshotExchange<R> {
         };
         let collected = self.collect(from, source, &mut received);
         let part = received.as_ref().map(|it| it.staged.part()).unwrap_or_default();
-        self.monitor.events.snapshot_ended(from, false, part.size, collected.is_ok());
+        self.monitor.logger.snapshot_ended(from, false, part.size, collected.is_ok());
         let id = self.shelf.lock().keep(received);
         self.mailbox.report(match collected {
             Ok(position) => Input::SnapshotStaged { id, from, head, position },

@@ -45,9 +45,9 @@ pub(crate) enum PeerBody {
     #[prost(message, tag = "7")]
     Dismissal(Dismissal),
     #[prost(message, tag = "8")]
-    PicturePart(PicturePart),
+    ViewPart(ViewPart),
     #[prost(message, tag = "9")]
-    PictureQuestion(PictureName),
+    PictureQuestion(ViewName),
     #[prost(message, tag = "10")]
     HealthReport(HealthReport),
     #[prost(message, tag = "11")]
@@ -156,11 +156,11 @@ pub(crate) struct Snapshot {
     #[prost(bytes = "bytes", tag = "3")]
     pub(crate) membership: Bytes,
     #[prost(message, optional, tag = "4")]
-    pub(crate) after: Option<PicturePart>,
+    pub(crate) after: Option<ViewPart>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct PictureName {
+pub(crate) struct ViewName {
     #[prost(uint64, tag = "1")]
     pub(crate) incarnation: u64,
     #[prost(uint64, tag = "2")]
@@ -172,9 +172,9 @@ pub(crate) struct PictureName {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct PicturePart {
+pub(crate) struct ViewPart {
     #[prost(message, optional, tag = "1")]
-    pub(crate) name: Option<PictureName>,
+    pub(crate) name: Option<ViewName>,
     #[prost(uint64, tag = "2")]
     pub(crate) blocks: u64,
     #[prost(uint64, tag = "3")]
@@ -253,7 +253,7 @@ impl PeerBody {
             | Self::Dismissal(_)
             | Self::HealthReport(_)
             | Self::HealthReportRequest(_)
-            | Self::PicturePart(_)
+            | Self::ViewPart(_)
             | Self::PictureQuestion(_) => {}
         }
     }
@@ -268,7 +268,7 @@ impl PeerBody {
                 vec![&mut response.incarnation, &mut response.id, &mut response.index]
             }
             Self::TransferLeader(transfer) => vec![&mut transfer.to],
-            Self::PicturePart(part) => part.numbers(),
+            Self::ViewPart(part) => part.numbers(),
             Self::PictureQuestion(name) => name.numbers().into(),
             Self::Contacts(contacts) => {
                 let members = contacts.members.iter_mut().map(|contact| &mut contact.member);
@@ -305,21 +305,21 @@ impl RaftMessage {
         }
         if let Some(snapshot) = &mut self.snapshot {
             numbers.extend([&mut snapshot.term, &mut snapshot.index]);
-            numbers.extend(snapshot.after.iter_mut().flat_map(PicturePart::numbers));
+            numbers.extend(snapshot.after.iter_mut().flat_map(ViewPart::numbers));
         }
         numbers
     }
 }
 
-impl PictureName {
+impl ViewName {
     fn numbers(&mut self) -> [&mut u64; 4] {
         [&mut self.incarnation, &mut self.number, &mut self.term, &mut self.index]
     }
 }
 
-impl PicturePart {
+impl ViewPart {
     fn numbers(&mut self) -> Vec<&mut u64> {
-        let name = self.name.iter_mut().flat_map(PictureName::numbers);
+        let name = self.name.iter_mut().flat_map(ViewName::numbers);
         name.chain([&mut self.blocks, &mut self.size, &mut self.digest]).collect()
     }
 }

@@ -79,7 +79,7 @@ impl Cluster {
     pub(super) fn is_known(&self, from: usize, to: usize, message: &Bytes) -> bool {
         let is_new = matches!(
             PeerBody::from_member(message),
-            PeerBody::PicturePart(_) | PeerBody::PictureQuestion(_)
+            PeerBody::ViewPart(_) | PeerBody::PictureQuestion(_)
         );
         assert!(!is_new || !self.old.contains(&to), "{to} is told what it cannot know");
         !is_new || !self.old.contains(&from)

@@ -207,7 +207,7 @@ fn message(outbound: &Outbound) -> String {
             format!("read {} must see {}", answer.id, answer.index)
         }
         PeerBody::TransferLeader(transfer) => format!("please make {} leader", transfer.to),
-        PeerBody::PicturePart(part) => format!("I have {} blocks of your snapshot", part.blocks),
+        PeerBody::ViewPart(part) => format!("I have {} blocks of your snapshot", part.blocks),
         PeerBody::PictureQuestion(_) => "what do you have of my snapshot?".to_owned(),
         PeerBody::Contacts(contacts) => format!("there are {} members", contacts.members.len()),
         PeerBody::Dismissal(_) => "you take no part any more".to_owned(),

@@ -7,7 +7,7 @@ use quorate_transport::PeerAddress;
 use quorate_types::MemberId;
 
 use super::Peers;
-use crate::roster::TargetMembership;
+use crate::membership::target::TargetMembership;
 use crate::wire::{Contact, Contacts};
 
 impl Peers {
@@ -109,7 +109,7 @@ mod tests {
     use quorate_types::{Instant, LogIndex};
 
     use super::*;
-    use crate::roster::{RemovedPeer, TargetMember};
+    use crate::membership::target::{RemovedPeer, TargetMember};
 
     fn roster(changed: u64, address: &str) -> Option<Arc<TargetMembership>> {
         let member = |id, address: &str| TargetMember {

@@ -100,7 +100,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         let transit = self.monitor.stream_begun(transit, (to, true), after, Some(size_max));
         let is_sent = self.send_blocks(source, &mut *sink, to, &transit)?;
         let has_arrived = is_sent && sink.finish().is_ok();
-        self.monitor.events.snapshot_ended(to, true, transit.done().bytes(), has_arrived);
+        self.monitor.logger.snapshot_ended(to, true, transit.done().bytes(), has_arrived);
         opened.transit = Some(transit);
         Ok(if has_arrived { SnapshotEnd::Delivered } else { SnapshotEnd::Broken })
     }

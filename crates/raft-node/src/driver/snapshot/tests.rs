@@ -11,7 +11,7 @@ use quorate_types::{LogIndex, SnapshotPart, Term};
 use super::*;
 use crate::core::SnapshotEnd;
 use crate::driver::clock::Clock;
-use crate::driver::event::{Event, Ticket};
+use crate::driver::mailbox::{Event, Ticket};
 use crate::driver::metrics::SnapshotProgress;
 use crate::driver::stop::StopSignal;
 use crate::driver::sync::channel::{self, Receiver, Sender};
@@ -87,7 +87,7 @@ impl BulkSource for Stream {}
 struct Receiving {
     snapshots: Arc<SnapshotExchange<()>>,
     stager: Arc<Counting>,
-    events: EventSender<()>,
+    events: Mailbox<()>,
 }
 
 impl Receiving {
@@ -96,7 +96,7 @@ impl Receiving {
     }
 
     fn with_rate(rate_max: Option<ByteSize>) -> Self {
-        let events = EventSender::new(StopSignal::default());
+        let events = Mailbox::new(StopSignal::default());
         let stager = Arc::new(Counting::default());
         let monitor = Monitor::new(Clock::start(), MemberId::new(1), Duration::MAX);
         let snapshots = SnapshotExchange::new(stager.clone(), events.clone(), monitor, rate_max);
@@ -106,7 +106,7 @@ impl Receiving {
     /// Returns the next report to the core.
     fn report(&self) -> Input<Ticket<()>, ()> {
         match self.events.consensus().next() {
-            Event::Report(input) => input,
+            Event::Input(input) => input,
             _ => panic!("snapshots only report"),
         }
     }

@@ -15,7 +15,7 @@ use crate::core::{Counters, RoleChange};
 use crate::membership::Membership;
 
 /// Reports the events of one member.
-pub(super) struct Events {
+pub(super) struct Logger {
     member: MemberId,
     /// Requests that take at least this long are reported; for their parts the limit is a fraction
     /// of it.
@@ -35,7 +35,7 @@ pub(super) struct Spent {
     pub(super) applying: Duration,
 }
 
-impl Events {
+impl Logger {
     pub(super) fn new(member: MemberId, slow: Duration) -> Self {
         let [requests, syncs, applies, refusals] = std::array::from_fn(|_| Throttle::new(PAUSE));
         Self { member, slow, requests, syncs, applies, refusals }

@@ -12,10 +12,10 @@ use quorate_types::{Instant, LogIndex, LogPosition, MemberId, SnapshotPart, muta
 use raft::eraftpb::Snapshot;
 
 use super::Tuning;
-use crate::wire::{PictureName, PicturePart};
+use crate::wire::{ViewName, ViewPart};
 
 /// The snapshots for all peers, at most one for each.
-pub(super) struct Pictures {
+pub(super) struct OpenSnapshots {
     stages: BTreeMap<MemberId, Stage>,
     /// Peers that keep the received part of a broken stream.
     keepers: BTreeSet<MemberId>,
@@ -31,11 +31,11 @@ enum Stage {
     Opening {
         is_wanted: bool,
     },
-    Open(Picture),
+    Open(OpenSnapshot),
 }
 
-struct Picture {
-    name: PictureName,
+struct OpenSnapshot {
+    name: ViewName,
     /// The header that the `raft` crate gets.
     head: Snapshot,
     /// The part that the receiver has reported, and the time at which that part last grew.
@@ -63,7 +63,7 @@ pub(super) struct Wanted {
     /// Peers for which a snapshot must be opened.
     pub(super) open: Vec<MemberId>,
     /// Peers that must be asked how much of a snapshot they have.
-    pub(super) ask: Vec<(MemberId, PictureName)>,
+    pub(super) ask: Vec<(MemberId, ViewName)>,
 }
 
 /// The consequence of a peer's report about what it has received.
@@ -76,7 +76,7 @@ pub(super) enum Heard {
     GivenUp,
 }
 
-impl Pictures {
+impl OpenSnapshots {
     pub(super) fn new(incarnation: u64) -> Self {
         Self { stages: BTreeMap::new(), keepers: BTreeSet::new(), incarnation, last: 0 }
     }
@@ -91,7 +91,9 @@ impl Pictures {
             });
             match stage {
                 Stage::Opening { is_wanted } => *is_wanted = true,
-                Stage::Open(Picture { name, course: Course::Paused { questions }, .. }) => {
+                Stage::Open(OpenSnapshot {
+                    name, course: Course::Paused { questions }, ..
+                }) => {
                     *questions += 1;
                     wanted.ask.push((*peer, *name));
                 }
@@ -118,13 +120,13 @@ impl Pictures {
         now: Instant,
     ) {
         self.last += 1;
-        let name = PictureName {
+        let name = ViewName {
             incarnation: self.incarnation,
             number: self.last,
             term: position.term.get(),
             index: position.index.get(),
         };
-        let picture = Picture {
+        let picture = OpenSnapshot {
             name,
             head,
             held: SnapshotPart::default(),
@@ -135,7 +137,7 @@ impl Pictures {
         self.stages.insert(peer, Stage::Open(picture));
     }
 
-    fn open_for(&mut self, peer: MemberId) -> Option<&mut Picture> {
+    fn open_for(&mut self, peer: MemberId) -> Option<&mut OpenSnapshot> {
         match self.stages.get_mut(&peer) {
             Some(Stage::Open(picture)) => Some(picture),
             Some(Stage::Opening { .. }) | None => None,
@@ -144,10 +146,10 @@ impl Pictures {
 
     /// Notes that the stream to `peer` starts. Returns the part that the peer already has; `None`
     /// if the snapshot was closed after the `raft` crate got its header.
-    pub(super) fn send(&mut self, peer: MemberId) -> Option<PicturePart> {
+    pub(super) fn send(&mut self, peer: MemberId) -> Option<ViewPart> {
         let picture = self.open_for(peer).filter(|picture| picture.course == Course::Ready)?;
         picture.course = Course::Sending { is_wanted: true };
-        Some(PicturePart::new(picture.name, picture.held))
+        Some(ViewPart::new(picture.name, picture.held))
     }
 
     /// Notes that the stream to `peer` broke. Returns whether its snapshot stays open to be
@@ -166,12 +168,12 @@ impl Pictures {
     pub(super) fn hear(
         &mut self,
         peer: MemberId,
-        part: &PicturePart,
+        part: &ViewPart,
         now: Instant,
         pause_max: Duration,
     ) -> Heard {
         self.keepers.insert(peer);
-        let is_paused = |it: &&mut Picture| matches!(it.course, Course::Paused { .. });
+        let is_paused = |it: &&mut OpenSnapshot| matches!(it.course, Course::Paused { .. });
         let Some(picture) = self.open_for(peer).filter(is_paused) else { return Heard::Nothing };
         if mutant!(M119, part.name != Some(picture.name), false) {
             return Heard::Nothing;
@@ -206,7 +208,7 @@ impl Pictures {
         let closed = open.map(|(peer, _)| *peer).collect();
         self.stages.retain(|_, stage| match stage {
             Stage::Opening { is_wanted }
-            | Stage::Open(Picture { course: Course::Sending { is_wanted }, .. }) => {
+            | Stage::Open(OpenSnapshot { course: Course::Sending { is_wanted }, .. }) => {
                 *is_wanted = false;
                 true
             }
@@ -240,7 +242,7 @@ impl Pictures {
     }
 }
 
-impl Picture {
+impl OpenSnapshot {
     /// Whether the snapshot has been idle for too long.
     fn is_late(&self, now: Instant, tuning: &Tuning) -> bool {
         let (time_max, is_silent) = match self.course {

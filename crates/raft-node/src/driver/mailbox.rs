@@ -1,4 +1,4 @@
-//! Events for consensus.
+//! The mailbox of the consensus thread.
 
 use std::sync::Arc;
 
@@ -19,26 +19,15 @@ pub(super) enum Event<R> {
         from: MemberId,
         message: Bytes,
     },
-    Unreachable(MemberId),
     /// A contact request from a peer that waits for the response.
     Introduced {
         request: Bytes,
         completer: Completer<Result<Bytes, &'static str>>,
     },
-    Propose {
-        ticket: Ticket<R>,
-        payload: Bytes,
-        deadline: Instant,
-    },
-    Read {
-        ticket: Ticket<R>,
-        deadline: Instant,
-        by_clock: bool,
-    },
-    Report(Input<Ticket<R>, R>),
-    TransferLeader(MemberId),
+    /// Everything that goes to the core as it is.
+    Input(Input<Ticket<R>, R>),
     /// Asks the leader for a new health report.
-    RequestSurvey,
+    RequestHealthReport,
     /// A caller wants the state to be durable now.
     Flush(Completer<()>),
     Stop,
@@ -98,18 +87,18 @@ impl<R> Ticket<R> {
 /// The connection to consensus. Reports and requests of callers are always accepted, as their
 /// number is limited elsewhere. Messages from a peer are dropped while too many of them are
 /// waiting.
-pub(super) struct EventSender<R> {
+pub(super) struct Mailbox<R> {
     consensus: Arc<Actor<Consensus<R>, Event<R>>>,
     backlog: Arc<Backlog>,
 }
 
-impl<R> Clone for EventSender<R> {
+impl<R> Clone for Mailbox<R> {
     fn clone(&self) -> Self {
         Self { consensus: self.consensus.clone(), backlog: self.backlog.clone() }
     }
 }
 
-impl<R> EventSender<R> {
+impl<R> Mailbox<R> {
     /// Creates the connection. Events wait until consensus starts.
     pub(super) fn new(signal: StopSignal) -> Self {
         Self { consensus: Arc::new(Actor::new(THREAD, signal)), backlog: Arc::default() }
@@ -122,7 +111,7 @@ impl<R> EventSender<R> {
     }
 
     pub(super) fn report(&self, input: Input<Ticket<R>, R>) {
-        self.send(Event::Report(input));
+        self.send(Event::Input(input));
     }
 
     pub(super) fn stop(&self) {
@@ -140,7 +129,7 @@ impl<R> EventSender<R> {
     }
 }
 
-impl<R: Send + 'static> EventSender<R> {
+impl<R: Send + 'static> Mailbox<R> {
     /// As [`Self::send`], for a thread that has nothing else to do: it processes the event itself
     /// if consensus is idle.
     pub(super) fn hand_over(&self, event: Event<R>) {

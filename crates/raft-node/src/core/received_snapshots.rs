@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_types::{Instant, LogPosition, MemberId, SnapshotPart, mutant};
 
 use super::outputs::OfferReply;
-use crate::wire::{PictureName, PicturePart};
+use crate::wire::{ViewName, ViewPart};
 
 /// All snapshots from peers.
 #[derive(Default)]
@@ -27,7 +27,7 @@ struct Origin {
     /// The term in which the sender leads. It drops the snapshot when it stops leading.
     term: u64,
     /// Missing if the sender cannot resume a broken stream.
-    name: Option<PictureName>,
+    name: Option<ViewName>,
 }
 
 struct KeptPart {
@@ -35,13 +35,13 @@ struct KeptPart {
     id: u64,
     from: MemberId,
     term: u64,
-    name: PictureName,
+    name: ViewName,
     part: SnapshotPart,
     since: Instant,
 }
 
 impl KeptPart {
-    fn is_of(&self, from: MemberId, name: &PictureName) -> bool {
+    fn is_of(&self, from: MemberId, name: &ViewName) -> bool {
         self.from == from && mutant!(M119, self.name == *name, true)
     }
 }
@@ -54,10 +54,10 @@ impl Parts {
         &mut self,
         from: MemberId,
         term: u64,
-        after: Option<&PicturePart>,
+        after: Option<&ViewPart>,
     ) -> (OfferReply, Option<u64>) {
         let name = after.and_then(|after| after.name);
-        let held = after.map(PicturePart::part).unwrap_or_default();
+        let held = after.map(ViewPart::part).unwrap_or_default();
         let (reply, replaced) = if held.blocks == 0 {
             (OfferReply::Begin, self.kept.take().map(|kept| kept.id))
         } else {
@@ -92,7 +92,7 @@ impl Parts {
 
     /// Returns how much of a snapshot this member has. `None` while that is unknown, because the
     /// member has not noticed yet that the stream broke, or has received everything.
-    pub(super) fn held(&self, from: MemberId, name: &PictureName) -> Option<SnapshotPart> {
+    pub(super) fn held(&self, from: MemberId, name: &ViewName) -> Option<SnapshotPart> {
         let collects = self.collecting.get(&from).is_some_and(|it| it.name == Some(*name));
         if collects || self.staged.is_some() {
             return None;
