@@ -1,14 +1,20 @@
 //! Replicated state about the cluster itself: members, alarms, and the hash comparison that may
 //! raise an alarm.
 
+pub(crate) mod alarm;
+pub(crate) mod comparison;
+pub(crate) mod membership;
+pub(crate) mod new_cluster;
+pub(crate) mod sessions;
+
 use std::sync::Arc;
 
 use quorate_storage::{View, WriteBatch};
 
-use crate::alarm::{ALARMS_KEY, Alarms};
-use crate::comparison::{COMPARISON_KEY, Comparison};
-use crate::members::{MEMBERS_KEY, Members};
-use crate::meta::{self, FORMAT_KEY};
+use crate::cluster::alarm::{ALARMS_KEY, Alarms};
+use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
+use crate::cluster::membership::{MEMBERS_KEY, Members};
+use crate::store::meta::{self, FORMAT_KEY};
 use crate::{META, StoreError};
 
 /// Members, alarms and the current hash comparison.

@@ -1,5 +1,8 @@
 //! Binary encoding of numbers and keys.
 
+#[cfg(test)]
+pub(crate) mod fuzz_tests;
+
 use bytes::Bytes;
 
 /// The reason why bytes cannot be decoded.

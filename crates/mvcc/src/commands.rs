@@ -1,18 +1,19 @@
 //! Execution of commands, with one file for each kind of state.
 //!
-//! Each request type of a command implements [`Execute`](crate::execute::Execute) in one of these
-//! files.
+//! Each request type of a command implements [`Execute`](crate::commands::execute::Execute) in one
+//! of these files.
 
 mod compaction;
+pub(crate) mod execute;
 mod health;
 mod keys;
 mod leases;
-mod members;
-mod tree;
+mod membership;
+mod v2;
 
 use quorate_kv_api::{CommandKind, command_table};
 
-use crate::execute::Execute;
+use crate::commands::execute::Execute;
 
 macro_rules! define_execution {
     ($($(#[$doc:meta])* $kind:ident($request:ident) = $tag:tt,)*) => {

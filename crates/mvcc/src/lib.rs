@@ -1,5 +1,5 @@
-//! The replicated key-value state machine: revisions, transactions, reads at old revisions, hashes
-//! and snapshots.
+//! The replicated state machine of Quorate. Multi-version storage of keys is one of its parts; the
+//! others are leases, the state of the cluster, the v2 store, watches and snapshots.
 //!
 //! A [`Store`] is a function of the log: the same entries give the same tables, responses and
 //! hashes on every member, regardless of how they are split into calls of [`Store::apply`]. This
@@ -74,60 +74,35 @@
 //!
 //! Authentication is not supported.
 
-mod alarm;
 mod budget;
-mod changeset;
 mod cluster;
 mod codec;
 mod commands;
-mod comparison;
 mod error;
-mod execute;
-mod hash;
-mod headers;
-#[cfg(test)]
-mod hostile;
-mod key_counts;
+mod keys;
 mod lease;
-mod members;
-mod meta;
-mod metrics;
-mod new_cluster;
-mod parts;
-mod ranging;
-mod read;
-mod read_state;
-mod reader;
-mod reading;
-mod record;
-mod rows;
-mod sessions;
 mod snapshot;
-mod source;
 mod store;
-mod sweep;
-mod tree;
-mod txn;
-mod versions;
+mod v2;
 mod watch;
 
 use quorate_storage::Table;
 
 pub use budget::ReadLimits;
-pub use comparison::HashMark;
+pub use cluster::comparison::HashMark;
+pub use cluster::membership::{Members, RemovedMember};
+pub use cluster::new_cluster::NewCluster;
 pub use error::{RequestError, StoreError};
-pub use hash::{Hashing, StoreHash};
+pub use keys::garbage::GarbageCollector;
+pub use keys::hash::{Hashing, StoreHash};
+pub use keys::range::RangeReading;
+pub use keys::read_only_txn::TxnReading;
 pub use lease::{LeaseReading, Lessor, LessorTiming};
-pub use members::{Members, RemovedMember};
-pub use metrics::StoreMetrics;
-pub use new_cluster::NewCluster;
-pub use ranging::RangeReading;
-pub use reader::Reader;
-pub use reading::TxnReading;
 pub use snapshot::{SnapshotReader, StagedSnapshot};
+pub use store::metrics::StoreMetrics;
+pub use store::reader::Reader;
 pub use store::{Outcome, Store};
-pub use sweep::GarbageCollector;
-pub use tree::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
+pub use v2::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
 pub use watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
 
 /// The former name of [`GarbageCollector`].

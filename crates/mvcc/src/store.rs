@@ -1,5 +1,12 @@
 //! The writer, which applies log entries.
 
+pub(crate) mod changeset;
+pub(crate) mod large_run;
+pub(crate) mod meta;
+pub(crate) mod metrics;
+pub(crate) mod reader;
+pub(crate) mod shared;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,19 +17,19 @@ use quorate_types::{
 };
 
 use crate::budget::ReadLimits;
-use crate::changeset::Changeset;
 use crate::cluster::ClusterState;
+use crate::cluster::sessions::Sessions;
+use crate::commands::execute::Execution;
 use crate::commands::of_kind;
-use crate::execute::Execution;
-use crate::headers::{HEADERS_SIZE, Headers};
+use crate::keys::metadata_cache::{HEADERS_SIZE, MetadataCache};
+use crate::keys::response::Room;
 use crate::lease::{Leases, Lessor};
-use crate::meta::{self, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY, UNFINISHED_KEY};
-use crate::parts::PART_SIZE;
-use crate::read::Room;
-use crate::read_state::ReadState;
-use crate::reader::Reader;
-use crate::sessions::Sessions;
-use crate::tree::{Tree, TreeBoard, TreeHistory};
+use crate::store::changeset::Changeset;
+use crate::store::large_run::PART_SIZE;
+use crate::store::meta::{HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY, UNFINISHED_KEY};
+use crate::store::reader::Reader;
+use crate::store::shared::SharedState;
+use crate::v2::{Tree, TreeBoard, TreeHistory};
 use crate::{
     GarbageCollector, LEASES, META, RequestError, SESSIONS, SnapshotReader, StagedSnapshot,
     StoreError, TABLES,
@@ -40,7 +47,7 @@ pub struct Outcome {
 /// The state machine on top of a storage engine. It has one owner; any number of [`Reader`]s can
 /// read concurrently.
 pub struct Store {
-    shared: Arc<ReadState>,
+    shared: Arc<SharedState>,
     head: Head,
     membership: Bytes,
     sessions: Sessions,
@@ -49,7 +56,7 @@ pub struct Store {
     tree: Tree,
     /// Caches the headers of recently used keys. It is cleared when a snapshot replaces the content
     /// of the engine.
-    headers: Headers,
+    headers: MetadataCache,
     /// The size of a run's changes at which a part of them is written.
     part_size: ByteSize,
     /// The limits passed to new readers.
@@ -79,7 +86,7 @@ impl Store {
         let mut derived = Derived::load(&*engine.view()?)?;
         derived.tree.take_back(&*engine)?;
         let (lessor, board) = (Lessor::new(derived.leases.iter()), TreeBoard::new(&derived.tree));
-        let shared = ReadState::new(engine, &derived.head, derived.swept, lessor, board);
+        let shared = SharedState::new(engine, &derived.head, derived.swept, lessor, board);
         shared.publish_cluster(&derived.cluster);
         take_back_parts(&shared, &derived.head, &mut derived.leases)?;
         Ok(Self {
@@ -90,7 +97,7 @@ impl Store {
             leases: derived.leases,
             cluster: derived.cluster,
             tree: derived.tree,
-            headers: Headers::new(HEADERS_SIZE),
+            headers: MetadataCache::new(HEADERS_SIZE),
             part_size: PART_SIZE,
             read_limits: ReadLimits::default(),
             answers_to: None,
@@ -106,7 +113,7 @@ impl Store {
     /// 0 every put looks up its key. The current content of the cache is discarded.
     #[must_use]
     pub fn with_headers_size(mut self, size: ByteSize) -> Self {
-        self.headers = Headers::new(size);
+        self.headers = MetadataCache::new(size);
         self
     }
 
@@ -407,8 +414,12 @@ impl Derived {
 }
 
 /// Rolls back a run that was written in parts when a crash interrupted it.
-fn take_back_parts(shared: &ReadState, head: &Head, leases: &mut Leases) -> Result<(), StoreError> {
-    let mut headers = Headers::new(ByteSize::new(0));
+fn take_back_parts(
+    shared: &SharedState,
+    head: &Head,
+    leases: &mut Leases,
+) -> Result<(), StoreError> {
+    let mut headers = MetadataCache::new(ByteSize::new(0));
     let mut changeset = Changeset::new(shared, &mut headers, leases, PART_SIZE.bytes());
     if changeset.find_parts()? {
         changeset.take_back(head.revision)?;
@@ -441,7 +452,7 @@ fn head_alone(head: &Head) -> WriteBatch {
 /// Returns the head with the newest revision of the records: a mutant does not store it.
 #[cfg(feature = "mutants")]
 fn at_newest(head: Head, view: &dyn View) -> Result<Head, StoreError> {
-    use crate::{HISTORY, record::Revision};
+    use crate::{HISTORY, keys::record::Revision};
     let newest = view.scan(HISTORY, &KeyRange::all(), Direction::Backward).next().transpose()?;
     let Some((key, _)) = newest else { return Ok(head) };
     let revision = Revision::from_key(&key);

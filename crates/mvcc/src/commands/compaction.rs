@@ -4,8 +4,8 @@
 use quorate_kv_api::{CommandResponse, CompactionRequest, CompactionResponse, KvError};
 
 use crate::RequestError;
-use crate::execute::{Execute, Execution};
-use crate::meta::Head;
+use crate::commands::execute::{Execute, Execution};
+use crate::store::meta::Head;
 
 impl Execute for CompactionRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {

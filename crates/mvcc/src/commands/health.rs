@@ -6,8 +6,8 @@ use quorate_kv_api::{
 };
 
 use crate::RequestError;
-use crate::comparison::HashMark;
-use crate::execute::{Execute, Execution};
+use crate::cluster::comparison::HashMark;
+use crate::commands::execute::{Execute, Execution};
 
 impl Execute for AlarmRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {

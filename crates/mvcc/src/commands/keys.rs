@@ -10,13 +10,13 @@ use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::codec::following;
-use crate::execute::{Execute, Execution};
-use crate::meta::Head;
-use crate::ranging::range;
-use crate::read::{answer_size, starting_at, visit_current};
-use crate::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
-use crate::source::Source;
-use crate::txn::{Path, check, check_lease};
+use crate::commands::execute::{Execute, Execution};
+use crate::keys::range::range;
+use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
+use crate::keys::response::{answer_size, starting_at, visit_current};
+use crate::keys::source::Source;
+use crate::keys::txn::{Path, check, check_lease};
+use crate::store::meta::Head;
 use crate::{LIVE, RequestError, StoreError};
 
 impl Execute for PutRequest {

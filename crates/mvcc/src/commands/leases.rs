@@ -9,7 +9,7 @@ use quorate_kv_api::{
 use quorate_types::{LogIndex, mutant};
 
 use crate::codec::following;
-use crate::execute::{Execute, Execution};
+use crate::commands::execute::{Execute, Execution};
 use crate::lease::{Lease, attached_key, attachments, user_key};
 use crate::{LEASE_KEYS, RequestError, StoreError};
 

@@ -9,9 +9,9 @@ use quorate_types::Instant;
 
 use crate::budget::Budget;
 use crate::codec::following;
+use crate::keys::response::{Room, answer_size};
+use crate::keys::source::ViewSource;
 use crate::lease::record::{attachments, decode_lease, lease_key, user_key};
-use crate::read::{Room, answer_size};
-use crate::source::ViewSource;
 use crate::{LEASE_KEYS, LEASES, Reader, RequestError};
 
 impl Reader {

@@ -7,18 +7,18 @@ use quorate_storage::{Direction, KeyRange, View};
 use quorate_types::{ByteSize, LogPosition, SnapshotPart, mutant};
 
 use crate::codec::following;
-use crate::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
 use crate::snapshot::block::{
     BLOCK_OVERHEAD_MAX, Builder, EndBlock, HeadBlock, ROW_OVERHEAD_MAX, extend_part,
 };
 use crate::snapshot::marks::{Marks, Next, Place};
+use crate::store::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
 use crate::{META, SESSIONS, StoreError, TABLES};
 
 /// A snapshot of the whole store, read as a stream of blocks. The engine keeps the data of the
 /// snapshot until it is dropped.
 pub struct SnapshotReader {
     view: Arc<dyn View>,
-    /// The format of the tables, which may be older than [`FORMAT`](crate::meta::FORMAT).
+    /// The format of the tables, which may be older than [`FORMAT`](crate::store::meta::FORMAT).
     format: u32,
     head: Head,
     membership: Bytes,
@@ -148,7 +148,7 @@ impl SnapshotReader {
     /// M16: a head that matches the first block, regardless of the other rows.
     #[cfg(feature = "mutants")]
     fn as_promised(&self, key: &[u8], read: Bytes) -> Bytes {
-        if key == crate::meta::HEAD_KEY { self.head.encode() } else { read }
+        if key == crate::store::meta::HEAD_KEY { self.head.encode() } else { read }
     }
 
     fn end_block(&mut self) -> Bytes {

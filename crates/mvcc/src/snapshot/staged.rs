@@ -6,13 +6,13 @@ use bytes::Bytes;
 use quorate_storage::{Engine, Restore, StorageError, Table};
 use quorate_types::{LogPosition, SnapshotPart};
 
+use crate::cluster::new_cluster::{NewCluster, Succession};
+use crate::cluster::sessions::Sessions;
 use crate::codec::Malformed;
 use crate::lease::decode_lease;
-use crate::meta::{self, FORMAT, FORMAT_KEY, HEAD_KEY, Head};
-use crate::new_cluster::{NewCluster, Succession};
-use crate::sessions::Sessions;
 use crate::snapshot::block::{Block, EndBlock, HeadBlock, RowsBlock, decode, extend_part};
-use crate::tree::Timer;
+use crate::store::meta::{self, FORMAT, FORMAT_KEY, HEAD_KEY, Head};
+use crate::v2::Timer;
 use crate::{LEASES, META, NODE_TTLS, SESSIONS, StoreError, TABLES};
 
 /// A snapshot being received. Dropping it discards the received data.

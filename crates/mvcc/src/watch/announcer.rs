@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use quorate_types::{ByteSize, mutant};
 
 use crate::StoreError;
-use crate::meta::Head;
-use crate::record::{HistoryRecord, Revision};
+use crate::keys::record::{HistoryRecord, Revision};
+use crate::store::meta::Head;
 use crate::watch::recent::{Moment, RECENT_SIZE, Recent};
 use crate::watch::subscription::Subscription;
 use crate::watch::waiters::{ASLEEP, Lookout, Slot, Waiter, Waiters, Wake};

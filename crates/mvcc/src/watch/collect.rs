@@ -6,11 +6,11 @@ use prost::Message;
 use quorate_kv_api::{Event, EventType, KeyValue, RangeRequest};
 
 use crate::budget::ReadLimits;
-use crate::meta::Head;
-use crate::ranging::range;
-use crate::read::Room;
-use crate::record::{Change, HistoryRecord, Revision, key_value};
-use crate::source::{Source, ViewSource};
+use crate::keys::range::range;
+use crate::keys::record::{Change, HistoryRecord, Revision, key_value};
+use crate::keys::response::Room;
+use crate::keys::source::{Source, ViewSource};
+use crate::store::meta::Head;
 use crate::watch::recent::decode;
 use crate::watch::{WatchBatch, WatchPosition, WatchQuery};
 use crate::{HISTORY, RequestError, StoreError};
@@ -26,7 +26,7 @@ const EVENTS_MAX: usize = 100_000;
 const EVENT_FRAME_SIZE: u64 = 6;
 
 /// A consistent view for looking up the previous state of keys.
-pub(crate) type Picture = (ViewSource, Head);
+pub(crate) type WatchView = (ViewSource, Head);
 
 /// Builds a batch from records in ascending order.
 pub(crate) struct Collector<'a> {
@@ -64,7 +64,7 @@ impl<'a> Collector<'a> {
         &mut self,
         at: Revision,
         record: &HistoryRecord,
-        picture: impl FnOnce() -> Result<Arc<Picture>, StoreError>,
+        picture: impl FnOnce() -> Result<Arc<WatchView>, StoreError>,
     ) -> Result<bool, StoreError> {
         let is_delete = matches!(record.change, Change::Delete);
         if !self.query.wants(record.key(), is_delete) {
@@ -109,7 +109,7 @@ impl<'a> Collector<'a> {
         &self,
         at: Revision,
         record: &HistoryRecord,
-        picture: impl FnOnce() -> Result<Arc<Picture>, StoreError>,
+        picture: impl FnOnce() -> Result<Arc<WatchView>, StoreError>,
     ) -> Result<Event, StoreError> {
         let key = record.shared_key();
         let (kind, kv, is_create) = match record.change {

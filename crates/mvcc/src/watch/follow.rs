@@ -9,11 +9,11 @@ use quorate_storage::{Direction, KeyRange};
 use quorate_types::mutant;
 
 use crate::budget::Budget;
-use crate::meta::Head;
-use crate::reader::Reader;
-use crate::record::Revision;
+use crate::keys::record::Revision;
+use crate::store::meta::Head;
+use crate::store::reader::Reader;
 use crate::watch::announcer::{Outlook, Registration, Supply};
-use crate::watch::collect::{Collector, Picture};
+use crate::watch::collect::{Collector, WatchView};
 use crate::watch::recent::{Moment, decode};
 use crate::watch::waiters::{Waiter, Wake};
 use crate::watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
@@ -170,7 +170,7 @@ impl Reader {
         moments: &[Arc<Moment>],
         revision: i64,
     ) -> Result<WatchBatch, RequestError> {
-        let picture: OnceCell<Arc<Picture>> = OnceCell::new();
+        let picture: OnceCell<Arc<WatchView>> = OnceCell::new();
         let take_picture = || match picture.get() {
             Some(taken) => Ok(taken.clone()),
             None => {

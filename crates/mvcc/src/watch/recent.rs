@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::ByteSize;
 
-use crate::record::{Attributes, HistoryRecord, Revision};
+use crate::keys::record::{Attributes, HistoryRecord, Revision};
 use crate::{HISTORY, StoreError};
 
 /// Enough for the last seconds of a busy store.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use bytes::Bytes;
 use quorate_kv_api::KeySpan;
 
-use crate::record::{Change, HistoryRecord};
+use crate::keys::record::{Change, HistoryRecord};
 use crate::watch::{WatchPosition, WatchQuery};
 
 /// Wakes the owner of a watch. It is never called while a lock is held.
@@ -166,7 +166,7 @@ impl Waiters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{Attributes, Revision};
+    use crate::keys::record::{Attributes, Revision};
 
     fn span(key: &'static str, range_end: &'static str) -> KeySpan {
         KeySpan::new(&Bytes::from_static(key.as_bytes()), &Bytes::from_static(range_end.as_bytes()))

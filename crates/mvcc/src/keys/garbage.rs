@@ -12,9 +12,9 @@ use bytes::Bytes;
 use quorate_storage::{Direction, Engine, KeyRange, WriteBatch};
 use quorate_types::mutant;
 
-use crate::meta::{SWEPT_KEY, encode_swept};
-use crate::read_state::{ReadState, SweepPosition};
-use crate::record::{Change, HistoryRecord, Revision, encode_version_key};
+use crate::keys::record::{Change, HistoryRecord, Revision, encode_version_key};
+use crate::store::meta::{SWEPT_KEY, encode_swept};
+use crate::store::shared::{SharedState, SweepPosition};
 use crate::{HISTORY, META, StoreError, VERSIONS};
 
 /// Removes the garbage of compactions in small steps, concurrently with other work.
@@ -36,11 +36,11 @@ use crate::{HISTORY, META, StoreError, VERSIONS};
 /// ```
 #[derive(Clone)]
 pub struct GarbageCollector {
-    shared: Arc<ReadState>,
+    shared: Arc<SharedState>,
 }
 
 impl GarbageCollector {
-    pub(crate) fn new(shared: Arc<ReadState>) -> Self {
+    pub(crate) fn new(shared: Arc<SharedState>) -> Self {
         Self { shared }
     }
 

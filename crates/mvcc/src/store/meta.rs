@@ -6,11 +6,11 @@ use quorate_kv_api::TREE_VERSION;
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
-use crate::alarm::{ALARMS_KEY, Alarms};
+use crate::cluster::alarm::{ALARMS_KEY, Alarms};
+use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
+use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::codec::{Decoder, Malformed};
-use crate::comparison::{COMPARISON_KEY, Comparison};
-use crate::members::{MEMBERS_KEY, Members};
-use crate::tree::{TREE_KEY, TreeHead};
+use crate::v2::{TREE_KEY, TreeHead};
 use crate::{META, StoreError};
 
 /// The newest table format that this version supports.

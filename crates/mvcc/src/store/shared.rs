@@ -10,17 +10,17 @@ use quorate_types::LogPosition;
 
 use crate::StoreError;
 use crate::cluster::ClusterState;
-use crate::comparison::Comparison;
-use crate::key_counts::KeyCounts;
+use crate::cluster::comparison::Comparison;
+use crate::cluster::membership::Members;
+use crate::keys::counts::KeyCounts;
+use crate::keys::record::Revision;
 use crate::lease::Lessor;
-use crate::members::Members;
-use crate::meta::Head;
-use crate::record::Revision;
-use crate::tree::TreeBoard;
+use crate::store::meta::Head;
+use crate::v2::TreeBoard;
 use crate::watch::Announcer;
 
 /// The state published by the writer.
-pub(crate) struct ReadState {
+pub(crate) struct SharedState {
     engine: Arc<dyn Engine>,
     /// The view that readers use while the engine contains parts of an incomplete run.
     pub(crate) concealed: RwLock<Option<Arc<dyn View>>>,
@@ -47,7 +47,7 @@ pub(crate) struct ReadState {
     pub(crate) key_counts: Arc<KeyCounts>,
 }
 
-impl ReadState {
+impl SharedState {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
         head: &Head,

@@ -8,9 +8,9 @@ use quorate_storage::{Direction, KeyRange};
 use quorate_types::mutant;
 
 use crate::budget::Budget;
-use crate::tree::head::{TREE_KEY, TreeHead};
-use crate::tree::paths::{after, ancestors, node_key};
-use crate::tree::writer::event_key;
+use crate::v2::head::{TREE_KEY, TreeHead};
+use crate::v2::paths::{after, ancestors, node_key};
+use crate::v2::writer::event_key;
 use crate::watch::{Registration, Subscription, Waiter, WatchQuery};
 use crate::{META, NODE_EVENTS, Reader, RequestError, StoreError};
 

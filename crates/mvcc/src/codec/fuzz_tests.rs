@@ -6,14 +6,14 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
 
-use crate::alarm::Alarms;
+use crate::cluster::alarm::Alarms;
+use crate::cluster::comparison::Comparison;
+use crate::cluster::sessions::Sessions;
 use crate::codec::unescape;
-use crate::comparison::Comparison;
+use crate::keys::record::{HistoryRecord, LiveHeader, OldVersion, Revision, user_key};
 use crate::lease::decode_lease;
-use crate::meta::{Head, check_format, read_swept};
-use crate::record::{HistoryRecord, LiveHeader, OldVersion, Revision, user_key};
-use crate::sessions::Sessions;
 use crate::snapshot::decode_block;
+use crate::store::meta::{Head, check_format, read_swept};
 
 /// Generates records that mostly start with a known version, so that the rest is decoded.
 fn record() -> impl Strategy<Value = Bytes> {

@@ -8,8 +8,8 @@ use quorate_types::{ByteSize, mutant};
 
 use crate::Reader;
 use crate::lease::Lessor;
-use crate::meta::Head;
-use crate::tree::writer::{Tree, TreeChanges};
+use crate::store::meta::Head;
+use crate::v2::writer::{Tree, TreeChanges};
 use crate::watch::Announcer;
 
 /// The shared state of the v2 store.

@@ -4,12 +4,12 @@ use quorate_kv_api::{CommandResponse, ResponseHeader};
 use quorate_types::CommandId;
 
 use crate::RequestError;
-use crate::changeset::Changeset;
 use crate::cluster::ClusterState;
-use crate::meta::Head;
-use crate::read::Room;
-use crate::record::Revision;
-use crate::tree::Tree;
+use crate::keys::record::Revision;
+use crate::keys::response::Room;
+use crate::store::changeset::Changeset;
+use crate::store::meta::Head;
+use crate::v2::Tree;
 
 /// A command that can be executed.
 pub(crate) trait Execute {

@@ -7,11 +7,11 @@ use quorate_kv_api::{
 
 use crate::RequestError;
 use crate::budget::Budget;
-use crate::meta::Head;
-use crate::ranging::Walk;
-use crate::read::{Found, Room, respond};
-use crate::source::ViewSource;
-use crate::txn::{Comparing, check_range};
+use crate::keys::range::Walk;
+use crate::keys::response::{Found, Room, respond};
+use crate::keys::source::ViewSource;
+use crate::keys::txn::{Comparing, check_range};
+use crate::store::meta::Head;
 
 /// An incremental read-only transaction on one consistent view.
 pub struct TxnReading {

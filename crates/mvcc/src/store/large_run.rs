@@ -16,10 +16,10 @@ use bytes::Bytes;
 use quorate_storage::{Direction, KeyRange, StorageError, WriteBatch};
 use quorate_types::ByteSize;
 
-use crate::changeset::Changeset;
-use crate::meta::{UNFINISHED, UNFINISHED_KEY};
-use crate::read::put_at;
-use crate::record::{Change, HistoryRecord, LiveRecord, Revision, encode_version_key};
+use crate::keys::record::{Change, HistoryRecord, LiveRecord, Revision, encode_version_key};
+use crate::keys::response::put_at;
+use crate::store::changeset::Changeset;
+use crate::store::meta::{UNFINISHED, UNFINISHED_KEY};
 use crate::watch::{Moment, decode};
 use crate::{HISTORY, META, StoreError};
 

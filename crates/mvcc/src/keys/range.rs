@@ -7,11 +7,11 @@ use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::codec::following;
-use crate::meta::Head;
-use crate::read::{Found, Room, live_range, respond, starting_at, visit_current};
-use crate::record::decode_live;
-use crate::source::{Source, ViewSource};
-use crate::versions::{Old, OldVersions};
+use crate::keys::record::decode_live;
+use crate::keys::response::{Found, Room, live_range, respond, starting_at, visit_current};
+use crate::keys::source::{Source, ViewSource};
+use crate::keys::versions::{Old, OldVersions};
+use crate::store::meta::Head;
 use crate::{RequestError, StoreError};
 
 /// Reads a range from `source` at the position `head`. The size of the response is subtracted

@@ -7,23 +7,23 @@ use bytes::Bytes;
 use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch};
 use quorate_types::mutant;
 
-use crate::headers::Headers;
-use crate::key_counts::KeyCounts;
-use crate::lease::{Leases, attached_key};
-use crate::read_state::ReadState;
-use crate::record::{
+use crate::keys::counts::KeyCounts;
+use crate::keys::metadata_cache::MetadataCache;
+use crate::keys::record::{
     HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision, decode_live, encode_version_key,
 };
-use crate::rows::{Attached, Ended, Row, Rows};
-use crate::source::Source;
+use crate::keys::rows::{Attached, Ended, Row, Rows};
+use crate::keys::source::Source;
+use crate::lease::{Leases, attached_key};
+use crate::store::shared::SharedState;
 use crate::{HISTORY, LEASE_KEYS, LIVE, StoreError, VERSIONS};
 
 /// Changes to the tables `live`, `history`, `versions` and `lease_keys`, and to the leases. The
 /// engine must not change while they are collected.
 pub(crate) struct Changeset<'a> {
-    pub(crate) shared: &'a ReadState,
+    pub(crate) shared: &'a SharedState,
     /// The cached headers of the engine's records, without the changes.
-    headers: RefCell<&'a mut Headers>,
+    headers: RefCell<&'a mut MetadataCache>,
     /// Created by the first scan.
     view: OnceCell<Arc<dyn View>>,
     live: Rows<LiveRecord>,
@@ -45,8 +45,8 @@ pub(crate) struct Changeset<'a> {
 
 impl<'a> Changeset<'a> {
     pub(crate) fn new(
-        shared: &'a ReadState,
-        headers: &'a mut Headers,
+        shared: &'a SharedState,
+        headers: &'a mut MetadataCache,
         leases: &'a mut Leases,
         size_max: u64,
     ) -> Self {

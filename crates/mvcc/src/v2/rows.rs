@@ -8,7 +8,7 @@ use prost::Message;
 use quorate_kv_api::TreeNode;
 use quorate_storage::{Direction, Engine, KeyRange, WriteBatch};
 
-use crate::tree::paths::below;
+use crate::v2::paths::below;
 use crate::{NODES, StoreError};
 
 /// Changes to the table `nodes`.
@@ -129,7 +129,7 @@ mod tests {
 
     use super::*;
     use crate::TABLES;
-    use crate::tree::paths::node_key;
+    use crate::v2::paths::node_key;
 
     fn directory(index: u64) -> TreeNode {
         TreeNode { is_dir: true, created_index: index, ..TreeNode::default() }

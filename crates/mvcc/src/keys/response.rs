@@ -11,8 +11,8 @@ use quorate_storage::KeyRange;
 use quorate_types::mutant;
 
 use crate::codec::following;
-use crate::record::{Attributes, Change, HistoryRecord, Revision, decode_live, key_value};
-use crate::source::Source;
+use crate::keys::record::{Attributes, Change, HistoryRecord, Revision, decode_live, key_value};
+use crate::keys::source::Source;
 use crate::{HISTORY, StoreError};
 
 /// The space left in a response, and whether a caller needs its content.

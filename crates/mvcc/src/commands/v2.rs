@@ -3,7 +3,7 @@
 use quorate_kv_api::{CommandResponse, TreeRequest, TreeResponse};
 
 use crate::RequestError;
-use crate::execute::{Execute, Execution};
+use crate::commands::execute::{Execute, Execution};
 
 impl Execute for TreeRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {

@@ -9,10 +9,10 @@ use quorate_kv_api::Member;
 use quorate_storage::{Direction, KeyRange, Restore, Table, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
+use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::lease::{Lease, decode_lease};
-use crate::members::{MEMBERS_KEY, Members};
-use crate::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
-use crate::tree::{TREE_KEY, Timer, TreeHead};
+use crate::store::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
+use crate::v2::{TREE_KEY, Timer, TreeHead};
 use crate::{LEASES, META, NODE_EVENTS, NODE_TTLS, SESSIONS, Store, StoreError};
 
 /// The configuration of a new cluster that continues with the data of another.

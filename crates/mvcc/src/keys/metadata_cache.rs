@@ -3,7 +3,7 @@
 
 use quorate_types::ByteSize;
 
-use crate::record::LiveHeader;
+use crate::keys::record::LiveHeader;
 
 /// Caches the headers of records in the table `live`, without values. It saves lookups and never
 /// changes a result.
@@ -13,7 +13,7 @@ use crate::record::LiveHeader;
 /// size. Ordered maps with eviction by generation were measured and cost more than the lookups they
 /// saved.
 #[derive(Debug)]
-pub(crate) struct Headers {
+pub(crate) struct MetadataCache {
     /// Empty, or a power-of-two number of rows. The filled slots of a row come first.
     slots: Vec<Option<Entry>>,
     entries_count: usize,
@@ -42,7 +42,7 @@ const WAYS: usize = 4;
 /// The largest memory of an entry: its slot, its key and the overhead of the allocator.
 const ENTRY_SIZE_MAX: usize = size_of::<Option<Entry>>() + KEY_LEN_MAX + 16;
 
-impl Headers {
+impl MetadataCache {
     /// Creates an empty cache that never exceeds `size`.
     pub(crate) fn new(size: ByteSize) -> Self {
         let entries = usize::try_from(size.bytes()).unwrap_or(usize::MAX) / ENTRY_SIZE_MAX;
@@ -121,14 +121,14 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{Attributes, Revision};
+    use crate::keys::record::{Attributes, Revision};
 
     fn header(main: i64) -> Option<LiveHeader> {
         Some(LiveHeader::new(Revision::new(main, 0), Attributes::default()))
     }
 
-    fn headers(rows: usize) -> Headers {
-        Headers::new(ByteSize::new((rows * WAYS * ENTRY_SIZE_MAX) as u64))
+    fn headers(rows: usize) -> MetadataCache {
+        MetadataCache::new(ByteSize::new((rows * WAYS * ENTRY_SIZE_MAX) as u64))
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn keys_beyond_the_size_limits_are_not_cached() {
-        let mut none = Headers::new(ByteSize::new(ENTRY_SIZE_MAX as u64));
+        let mut none = MetadataCache::new(ByteSize::new(ENTRY_SIZE_MAX as u64));
         none.set(b"a", None);
         assert_eq!((none.get(b"a"), none.slots.len()), (None, 0));
         let mut headers = headers(1);

@@ -6,12 +6,12 @@ use quorate_storage::{Direction, KeyRange};
 use quorate_types::mutant;
 
 use crate::budget::Budget;
-use crate::meta::Head;
-use crate::ranging::Walk;
-use crate::record::{
+use crate::keys::range::Walk;
+use crate::keys::record::{
     Change, HistoryRecord, OldVersion, REVISION_LEN, Revision, encode_version_key, key_value,
 };
-use crate::source::ViewSource;
+use crate::keys::source::ViewSource;
+use crate::store::meta::Head;
 use crate::{HISTORY, RequestError, StoreError, VERSIONS};
 
 /// A hash of the store's history. If two stores have different hashes at the same revision and

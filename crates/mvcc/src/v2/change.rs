@@ -7,9 +7,9 @@ use quorate_kv_api::{
 use quorate_types::{LogIndex, mutant};
 
 use crate::lease::Lease;
-use crate::read_state::ReadState;
-use crate::tree::Tree;
-use crate::tree::paths::{ancestors, below, node_key, path_of};
+use crate::store::shared::SharedState;
+use crate::v2::Tree;
+use crate::v2::paths::{ancestors, below, node_key, path_of};
 use crate::{NODE_TTLS, RequestError, StoreError};
 
 /// The result of looking up a path.
@@ -32,7 +32,7 @@ impl Tree {
     /// Executes a request, or refuses it without any change.
     pub(crate) fn change(
         &mut self,
-        shared: &ReadState,
+        shared: &SharedState,
         request: &TreeRequest,
         log_index: LogIndex,
     ) -> Result<TreeEvent, RequestError> {
@@ -78,7 +78,7 @@ impl Tree {
     /// expired.
     pub(crate) fn expire(
         &mut self,
-        shared: &ReadState,
+        shared: &SharedState,
         id: i64,
         renewed_at: LogIndex,
     ) -> Result<(), StoreError> {
@@ -102,7 +102,7 @@ impl Tree {
     }
 
     /// Looks up a node.
-    fn find(&self, shared: &ReadState, path: &str) -> Result<Place, RequestError> {
+    fn find(&self, shared: &SharedState, path: &str) -> Result<Place, RequestError> {
         let engine = shared.engine().as_ref();
         if path == "/" {
             let root = TreeNode { path: path.into(), is_dir: true, ..TreeNode::default() };
@@ -126,7 +126,7 @@ impl Tree {
     /// Checks the conditions of a request against an existing node.
     fn check(
         &self,
-        shared: &ReadState,
+        shared: &SharedState,
         request: &TreeRequest,
         path: &str,
         node: &TreeNode,
@@ -165,7 +165,7 @@ impl Tree {
     /// Creates or changes a node.
     fn write(
         &mut self,
-        shared: &ReadState,
+        shared: &SharedState,
         change: Change,
         request: &TreeRequest,
         log_index: LogIndex,
@@ -218,7 +218,7 @@ impl Tree {
     /// Creates the missing parent directories of a new node.
     fn make_directories(
         &mut self,
-        shared: &ReadState,
+        shared: &SharedState,
         path: &str,
         index: u64,
     ) -> Result<(), StoreError> {
@@ -240,7 +240,7 @@ impl Tree {
     /// Removes a node with its content.
     fn remove(
         &mut self,
-        shared: &ReadState,
+        shared: &SharedState,
         change: Change,
         time: i64,
     ) -> Result<TreeEvent, StoreError> {

@@ -11,12 +11,12 @@ use quorate_storage::{Direction, KeyRange};
 use quorate_types::{Instant, mutant};
 
 use crate::budget::Budget;
+use crate::keys::response::{Room, answer_size};
+use crate::keys::source::ViewSource;
 use crate::lease::Lessor;
-use crate::read::{Room, answer_size};
-use crate::source::ViewSource;
-use crate::tree::head::{TREE_KEY, TreeHead};
-use crate::tree::paths::{after, ancestors, below, is_parent, name, node_key, path_of};
-use crate::tree::rows::decode_node;
+use crate::v2::head::{TREE_KEY, TreeHead};
+use crate::v2::paths::{after, ancestors, below, is_parent, name, node_key, path_of};
+use crate::v2::rows::decode_node;
 use crate::{META, NODES, Reader, RequestError, StoreError};
 
 impl Reader {

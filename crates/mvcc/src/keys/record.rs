@@ -6,7 +6,7 @@ use quorate_kv_api::KeyValue;
 use crate::codec::{
     Decoder, Malformed, escaped_len, put_escaped, put_varint, unescape, varint_len,
 };
-use crate::rows::Row;
+use crate::keys::rows::Row;
 use crate::{LIVE, StoreError};
 
 /// The version byte of the records in this file.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, View};
 
-use crate::key_counts::KeyCounts;
+use crate::keys::counts::KeyCounts;
+use crate::keys::record::{LiveHeader, Revision, decode_live};
 use crate::lease::lease_key;
-use crate::record::{LiveHeader, Revision, decode_live};
 use crate::{HISTORY, LEASES, LIVE, StoreError, VERSIONS};
 
 /// Reads the records of one consistent state.

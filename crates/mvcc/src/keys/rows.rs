@@ -7,8 +7,8 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_storage::{KeyRange, Scan, StorageError, Table, WriteBatch};
 
+use crate::keys::record::put_version_value;
 use crate::lease::attachment;
-use crate::record::put_version_value;
 
 /// The content of a row, which is encoded when it is written.
 pub(crate) trait Row: Sync {

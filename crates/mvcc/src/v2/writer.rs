@@ -10,11 +10,11 @@ use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::lease::Lease;
-use crate::read_state::ReadState;
-use crate::tree::head::{TREE_KEY, TreeHead, TreeHistory};
-use crate::tree::paths::node_key;
-use crate::tree::rows::Rows;
-use crate::tree::timers::Timers;
+use crate::store::shared::SharedState;
+use crate::v2::head::{TREE_KEY, TreeHead, TreeHistory};
+use crate::v2::paths::node_key;
+use crate::v2::rows::Rows;
+use crate::v2::timers::Timers;
 use crate::watch::Moment;
 use crate::{META, NODE_EVENTS, NODE_TTLS, StoreError};
 
@@ -90,7 +90,7 @@ impl Tree {
     /// Records an event and increases the index.
     pub(crate) fn record(
         &mut self,
-        shared: &ReadState,
+        shared: &SharedState,
         event: &TreeEvent,
     ) -> Result<(), StoreError> {
         self.head.index += 1;
@@ -140,7 +140,7 @@ impl Tree {
     /// Writes the events before the rest of the run. They contain the previous state of nodes,
     /// which may be much larger than the commands. Readers do not see them before the run is
     /// written.
-    fn relieve(&mut self, shared: &ReadState) -> Result<(), StoreError> {
+    fn relieve(&mut self, shared: &SharedState) -> Result<(), StoreError> {
         shared.conceal()?;
         self.is_parted = true;
         let mut batch = WriteBatch::new();

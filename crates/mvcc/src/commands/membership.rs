@@ -7,7 +7,7 @@ use quorate_kv_api::{
 };
 
 use crate::RequestError;
-use crate::execute::{Execute, Execution};
+use crate::commands::execute::{Execute, Execution};
 
 impl Execute for MembersFoundRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {

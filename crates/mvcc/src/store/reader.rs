@@ -7,16 +7,16 @@ use quorate_kv_api::{AlarmMember, RangeRequest, RangeResponse, TxnRequest, TxnRe
 use quorate_types::{LogPosition, MemberId};
 
 use crate::budget::ReadLimits;
-use crate::comparison::HashMark;
-use crate::hash::Hashing;
-use crate::members::Members;
-use crate::meta::Head;
-use crate::ranging::RangeReading;
-use crate::read::{self, Found, Room};
-use crate::read_state::ReadState;
-use crate::reading::TxnReading;
-use crate::record::decode_live;
-use crate::source::ViewSource;
+use crate::cluster::comparison::HashMark;
+use crate::cluster::membership::Members;
+use crate::keys::hash::Hashing;
+use crate::keys::range::RangeReading;
+use crate::keys::read_only_txn::TxnReading;
+use crate::keys::record::decode_live;
+use crate::keys::response::{self, Found, Room};
+use crate::keys::source::ViewSource;
+use crate::store::meta::Head;
+use crate::store::shared::SharedState;
 use crate::{LIVE, META, RequestError, SnapshotReader, StoreError, StoreHash};
 
 /// Reads the store while its owner writes. Clones share their state.
@@ -25,16 +25,16 @@ use crate::{LIVE, META, RequestError, SnapshotReader, StoreError, StoreHash};
 /// values that [`Self::revision`] and [`Self::applied`] returned before the call.
 #[derive(Clone)]
 pub struct Reader {
-    pub(crate) shared: Arc<ReadState>,
+    pub(crate) shared: Arc<SharedState>,
     pub(crate) limits: ReadLimits,
 }
 
 impl Reader {
-    pub(crate) fn new(shared: Arc<ReadState>, limits: ReadLimits) -> Self {
+    pub(crate) fn new(shared: Arc<SharedState>, limits: ReadLimits) -> Self {
         Self { shared, limits }
     }
 
-    pub(crate) fn shared(&self) -> &ReadState {
+    pub(crate) fn shared(&self) -> &SharedState {
         &self.shared
     }
 
@@ -249,7 +249,7 @@ impl Reader {
             None if self.shared.begun.load(Ordering::SeqCst) != revision => return Ok(None),
             None => {}
         }
-        Ok(Some(read::respond(request, revision, found)))
+        Ok(Some(response::respond(request, revision, found)))
     }
 }
 

@@ -125,7 +125,7 @@ mod tests {
     use quorate_types::LogIndex;
 
     use super::*;
-    use crate::tree::paths::{below, node_key};
+    use crate::v2::paths::{below, node_key};
 
     fn lease(renewed_at: u64) -> Lease {
         Lease { granted_ttl: 9, renewed_at: LogIndex::new(renewed_at), remaining_ttl: None }

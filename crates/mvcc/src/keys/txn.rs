@@ -9,10 +9,10 @@ use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::codec::following;
-use crate::meta::Head;
-use crate::read::{starting_at, visit_current};
-use crate::record::decode_live;
-use crate::source::Source;
+use crate::keys::record::decode_live;
+use crate::keys::response::{starting_at, visit_current};
+use crate::keys::source::Source;
+use crate::store::meta::Head;
 use crate::{RequestError, StoreError};
 
 /// The selected branch of each transaction: first the outermost one, then those nested in its

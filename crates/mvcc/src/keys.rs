@@ -1,0 +1,14 @@
+//! Multi-version storage of keys: records, ranges, transactions, hashes and garbage collection.
+
+pub(crate) mod counts;
+pub(crate) mod garbage;
+pub(crate) mod hash;
+pub(crate) mod metadata_cache;
+pub(crate) mod range;
+pub(crate) mod read_only_txn;
+pub(crate) mod record;
+pub(crate) mod response;
+pub(crate) mod rows;
+pub(crate) mod source;
+pub(crate) mod txn;
+pub(crate) mod versions;
