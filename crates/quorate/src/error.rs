@@ -14,8 +14,8 @@ pub use quorate_transport::TransportError;
 use quorate_types::MemberId;
 use thiserror::Error;
 
-pub use crate::cluster::ParseClusterError;
-use crate::recipes::RecipeError;
+pub use crate::bootstrap::cluster::ParseClusterError;
+use crate::client::recipes::RecipeError;
 
 /// The reason why a request failed.
 ///

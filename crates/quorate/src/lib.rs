@@ -39,7 +39,7 @@
 //! |---|---|
 //! | write | [`Client::put`], [`Client::delete`]; [`Client::put_with`] and [`put`] for options |
 //! | read | [`Client::get`], [`Client::list`], [`Client::scan`]; [`Range`] selects the keys |
-//! | transactions | [`Client::txn`]; [`recipes::transact()`] to read, decide and write |
+//! | transactions | [`Client::txn`]; [`client::recipes::transact()`] to read, decide and write |
 //! | watch | [`Client::watch`] with a [`Watch`] |
 //! | keys that expire | [`Client::lease`] |
 //! | coordination | [`recipes`]: locks, elections, queues, barriers, registries, live settings |
@@ -68,96 +68,42 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod address;
-#[cfg(feature = "durable")]
-mod advertised_file;
-mod alarm;
-mod auto_compaction;
-mod background;
-pub mod backup;
-mod certificate;
+mod bootstrap;
 mod client;
-mod cluster;
-mod config;
-mod damage_alarm;
-mod data;
-pub mod descriptors;
-#[cfg(feature = "discovery")]
-mod discover;
-mod engine;
 pub mod error;
-#[cfg(feature = "durable")]
-mod folder;
-mod foreign;
-mod founding;
-mod given_addresses;
-mod hash_check;
-mod health;
-mod housekeeping;
-mod identity;
-#[cfg(feature = "durable")]
-mod identity_file;
-mod join;
-mod keeper;
-mod known;
-mod leadership;
-mod lease;
-mod machine;
 mod member;
-mod member_keeper;
-pub mod members;
-mod memory;
-mod metrics;
-mod node;
-mod notices;
-mod open_store;
-mod operator;
-mod parked;
-mod pending;
-mod range_parts;
-mod readiness;
-pub mod recipes;
-pub mod repair;
-mod request;
-mod revival;
-mod safety;
-mod scan;
+mod operation;
 pub mod seam;
-mod sequence;
-mod solitude;
-mod space_quota;
+pub mod simulation;
 mod status;
-mod steps;
-mod streamed;
-mod threads;
-pub mod tree;
-mod txn;
-#[cfg(feature = "serde")]
-pub mod typed;
-mod watch;
 
-pub use client::Client;
-pub use cluster::Cluster;
-pub use config::Config;
+pub use bootstrap::cluster::Cluster;
+pub use bootstrap::config::Config;
+pub use bootstrap::data::memory::MemoryData;
+pub use client::lazy_request::LazyRequest;
+pub use client::lease::{Lease, LeaseKeeper};
+pub use client::pending::Pending;
+pub use client::request::{
+    Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
+};
+pub use client::streamed::Streamed;
+pub use client::txn::{Txn, nested};
+#[cfg(feature = "serde")]
+pub use client::typed;
+pub use client::watch::{Watch, Watcher};
+pub use client::{Client, recipes, tree};
 #[doc(inline)]
 pub use error::{Error, OpenError};
-pub use lease::{Lease, LeaseKeeper};
-pub use memory::MemoryData;
-pub use node::Node;
-pub use operator::Operator;
-pub use pending::Pending;
+pub use member::descriptors;
+pub use member::node::Node;
+pub use operation::operator::Operator;
+pub use operation::{backup, members, repair};
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
 pub use quorate_transport::tcp::Security;
 pub use quorate_transport::{self as transport, hub};
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
-pub use request::{
-    Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
-};
-pub use sequence::LazyRequest;
-pub use streamed::Streamed;
-pub use txn::{Txn, nested};
-pub use watch::{Watch, Watcher};
 
 /// The former name of [`LazyRequest`].
 #[deprecated(since = "0.2.0", note = "use `LazyRequest`")]
@@ -174,10 +120,10 @@ pub mod api {
         ResponseOp, SortOrder, SortTarget, TxnRequest, TxnResponse, prefix_end,
     };
 
-    pub use crate::range_parts::RangeParts;
-    pub use crate::request::{Comparand, TxnOp};
-    pub use crate::scan::Scan;
-    pub use crate::watch::{Events, WatchResponse};
+    pub use crate::client::range_parts::RangeParts;
+    pub use crate::client::request::{Comparand, TxnOp};
+    pub use crate::client::scan::Scan;
+    pub use crate::client::watch::{Events, WatchResponse};
 }
 
 /// Types of individual [`Config`] settings.
@@ -186,9 +132,9 @@ pub mod settings {
     pub use quorate_mvcc::TreeHistory;
     pub use quorate_transport::tcp::TcpTuning;
 
-    pub use crate::auto_compaction::AutoCompaction;
-    pub use crate::config::Data;
-    pub use crate::engine::Engine;
+    pub use crate::bootstrap::config::Data;
+    pub use crate::bootstrap::engine::Engine;
+    pub use crate::member::maintenance::auto_compaction::AutoCompaction;
 }
 
 /// Authentication and encryption between members.
@@ -208,10 +154,10 @@ pub mod monitoring {
     };
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
-    pub use crate::health::Problem;
-    pub use crate::known::Known;
-    pub use crate::metrics::Metrics;
-    pub use crate::notices::{ChangeStream, Leader};
+    pub use crate::client::known::Known;
+    pub use crate::operation::change_stream::{ChangeStream, Leader};
+    pub use crate::operation::metrics::Metrics;
+    pub use crate::operation::problems::Problem;
     pub use crate::status::{Consensus, Progress, Status};
 
     /// The former name of [`ChangeStream`].

@@ -1,4 +1,19 @@
-//! The state that all handles to one member share.
+//! A running member: its node, stores and background maintenance, and the state that all its
+//! handles share.
+
+pub mod descriptors;
+pub(crate) mod foreign_tasks;
+pub(crate) mod leadership;
+pub(crate) mod long_reads;
+pub(crate) mod machine;
+pub(crate) mod maintenance;
+pub(crate) mod no_network;
+pub(crate) mod node;
+pub(crate) mod open_store;
+pub(crate) mod parked;
+pub(crate) mod requests;
+pub(crate) mod shutdown;
+pub(crate) mod space_quota;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
@@ -13,12 +28,12 @@ use quorate_raft_node::driver::{Completion, Driver, StopCause, Timers};
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::{ClusterId, MemberId};
 
+use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::client::seam::Response;
 use crate::error::Error;
-use crate::foreign::ForeignTasks;
-use crate::given_addresses::GivenAddresses;
-use crate::open_store::OpenStore;
-use crate::seam::Response;
-use crate::space_quota::SpaceQuota;
+use crate::member::foreign_tasks::ForeignTasks;
+use crate::member::open_store::OpenStore;
+use crate::member::space_quota::SpaceQuota;
 use crate::status::{Consensus, Progress, Status};
 
 /// The result of a command, as consensus returns it.
@@ -126,6 +141,15 @@ impl Member {
             header.member_id = self.member_id.get();
             header.raft_term = self.driver.term().get();
         }
+    }
+
+    /// Returns whether the member has known no leader for two election timeouts. Members that can
+    /// reach each other elect one within that time, unless there is a split vote.
+    pub(crate) fn is_without_quorum(&self) -> bool {
+        // A member that lost its leader has waited for an election timeout before it noticed.
+        let elections = if self.driver.has_been_led() { 1 } else { 2 };
+        let patience = self.election_timeout * elections;
+        self.driver.leaderless_for().is_some_and(|leaderless| leaderless >= patience)
     }
 
     /// Returns the current status of the member.

@@ -1,8 +1,10 @@
-//! The status of a member.
+//! The status and the health of a member, which members produce and clients return.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv_api::{AlarmType, Member as MemberRecord};
 use quorate_mvcc::StoreError;
 use quorate_raft_node::Membership;
 use quorate_raft_node::core::{Counters, HealthReport, Probe, Role};
@@ -146,5 +148,35 @@ impl Consensus {
             writing_for: probe.writing_since.map(|since| now - since),
             counters: probe.counters,
         }
+    }
+}
+
+/// The health of one member, as known to the member that returned it.
+#[derive(Clone, PartialEq, Debug)]
+pub struct MemberHealth {
+    /// The record of the member.
+    pub member: MemberRecord,
+    /// Whether the leader has heard from it within the last three seconds.
+    pub is_alive: bool,
+    /// The time since the leader last heard from it; `None` if it never has.
+    pub silent: Option<Duration>,
+    /// The number of log entries that it lacks compared to the leader; `None` if unknown.
+    pub behind: Option<u64>,
+    /// The active alarms of the member.
+    pub alarms: Vec<AlarmType>,
+}
+
+impl fmt::Display for MemberHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let MemberRecord { id, name, is_learner, .. } = &self.member;
+        let role = if *is_learner { "learner" } else { "voter" };
+        write!(f, "{role} {id:016x} {name:?} is ")?;
+        match (self.is_alive, self.silent, self.behind) {
+            (true, _, Some(0)) => f.write_str("healthy")?,
+            (true, _, behind) => write!(f, "alive, {} entries behind", behind.unwrap_or(0))?,
+            (false, Some(silent), _) => write!(f, "silent for {} s", silent.as_secs())?,
+            (false, None, _) => f.write_str("unknown to the leader")?,
+        }
+        self.alarms.iter().try_for_each(|alarm| write!(f, ", alarm {alarm:?}"))
     }
 }

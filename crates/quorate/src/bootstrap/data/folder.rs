@@ -1,0 +1,210 @@
+//! A member's data folder: creation, upgrade from earlier versions, and opening. See
+//! `docs/disk_format.md`.
+
+use std::path::{Path, PathBuf, absolute};
+
+use quorate_storage::files::{
+    create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
+};
+use quorate_storage::raft_engine_log::{LogOwner, RaftEngineLog, RaftEngineLogOptions};
+use quorate_storage::{Reserve, StorageError};
+use quorate_types::{ByteSize, DataId};
+
+use crate::bootstrap::config::Config;
+use crate::bootstrap::data::identity_file::IdentityFile;
+use crate::bootstrap::data::seal::{Seal, check_seal, check_seal_for_repair};
+use crate::bootstrap::data::{HeldData, OpenData, draw_data_id};
+use crate::bootstrap::engine::Engine;
+use crate::bootstrap::identity::Identity;
+use crate::error::OpenError;
+
+/// Opens the data of a member in the folder `path`, or creates them there.
+pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> {
+    let (path, place) = hold(path)?;
+    check_seal(read_seal(&path)?, &path)?;
+    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    let (identity, owner) = identify(config, &place)?;
+    open_stores(config, place, identity, owner, is_disk_full)
+}
+
+/// Opens the data in the folder `path` for repair, whatever member they belong to. Creates nothing.
+pub(crate) fn open_for_repair(config: &Config, path: &Path) -> Result<OpenData, OpenError> {
+    if IdentityFile::load(path)?.is_none() {
+        return Err(OpenError::NoData { path: path.to_owned() });
+    }
+    let (path, place) = hold(path)?;
+    check_seal_for_repair(read_seal(&path)?, &path)?;
+    let found = IdentityFile::load(&path)?;
+    let found = found.ok_or_else(|| OpenError::NoData { path: path.clone() })?;
+    // Data that were created before folders had ids get one, as they do when a member opens them.
+    let config = &Config { name: found.identity.name, cluster: None, ..config.clone() };
+    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    let (identity, owner) = identify(config, &place)?;
+    open_stores(config, place, identity, owner, is_disk_full)
+}
+
+/// Returns the member to which the folder belongs, and the reason why no member may open it.
+pub(crate) fn owner(path: &Path) -> Result<(Identity, Option<Seal>), OpenError> {
+    let found = IdentityFile::load(path)?;
+    let found = found.ok_or_else(|| OpenError::NoData { path: path.to_owned() })?;
+    Ok((found.identity, read_seal(path)?))
+}
+
+/// Creates the data of a member in the folder `path`, which must be empty except for an interrupted
+/// attempt.
+pub(crate) fn begin_restore(
+    config: &Config,
+    path: &Path,
+    identity: Identity,
+) -> Result<OpenData, OpenError> {
+    let (path, place) = hold(path)?;
+    if read_seal(&path)? == Some(Seal::Restore) {
+        remove_data(&path)?;
+    }
+    if DATA.iter().any(|name| path.join(name).exists()) {
+        return Err(OpenError::DataExists { path });
+    }
+    sync_ancestors(&path)?;
+    place.seal(Some(Seal::Restore))?;
+    let owner = LogOwner { data_id: draw_data_id(), watermark: path.join("WATERMARK") };
+    owner.found()?;
+    place.give_to(identity.clone(), owner.data_id)?;
+    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    open_stores(config, place, identity, owner, is_disk_full)
+}
+
+/// Locks the data folder of a stopped member, to convert its state. Returns its path, its id and
+/// why no member may open it.
+pub(crate) fn hold_for_conversion(
+    path: &Path,
+) -> Result<(PathBuf, DataId, Option<Seal>, HeldData), OpenError> {
+    let no_data = || OpenError::NoData { path: path.to_owned() };
+    if IdentityFile::load(path)?.is_none() {
+        return Err(no_data());
+    }
+    let (path, place) = hold(path)?;
+    let seal = read_seal(&path)?;
+    check_seal(seal.filter(|seal| *seal != Seal::Conversion), &path)?;
+    let found = IdentityFile::load(&path)?.ok_or_else(no_data)?;
+    // Folders without an id are of the first version; opening the member gives them one.
+    let data_id = found.data_id.ok_or_else(no_data)?;
+    Ok((path, data_id, seal, place))
+}
+
+/// Locks a folder, which is created if it does not exist. Returns its absolute path, which stays
+/// valid when the process changes its working directory.
+fn hold(path: &Path) -> Result<(PathBuf, HeldData), OpenError> {
+    let path = absolute(path).map_err(|error| StorageError::io("find", path, error))?;
+    create_folder(&path)?;
+    let lock = lock_file(&path.join("LOCK"))?;
+    Ok((path.clone(), HeldData::Folder { path, _lock: lock }))
+}
+
+fn open_stores(
+    config: &Config,
+    place: HeldData,
+    identity: Identity,
+    owner: LogOwner,
+    is_disk_full: bool,
+) -> Result<OpenData, OpenError> {
+    let (path, data_id) = (place.path(), owner.data_id);
+    let state = path.join("state");
+    let kind = Engine::choose(config, &state)?;
+    let engine = kind.open(config, &state, data_id, is_disk_full)?;
+    let options = RaftEngineLogOptions { owner: Some(owner), ..RaftEngineLogOptions::default() };
+    let log = RaftEngineLog::open(path.join("log"), options)?;
+    let (log, quota_default) = (Box::new(log), kind.default_quota());
+    Ok(OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default })
+}
+
+/// Durably records the reason why no member may open the folder, or removes it.
+pub(crate) fn write_seal(path: &Path, seal: Option<Seal>) -> Result<(), StorageError> {
+    match seal {
+        Some(seal) => replace_file(path, UNFINISHED, format!("{}\n", seal.name()).as_bytes()),
+        None => remove(path, UNFINISHED),
+    }
+}
+
+/// Durably removes a file, if it exists.
+pub(crate) fn remove(folder: &Path, name: &str) -> Result<(), StorageError> {
+    remove_file(&folder.join(name))?;
+    sync_folder(folder)
+}
+
+/// Returns the reason why no member may open the folder.
+fn read_seal(path: &Path) -> Result<Option<Seal>, OpenError> {
+    let Some(content) = read_file(&path.join(UNFINISHED))? else { return Ok(None) };
+    let name = String::from_utf8_lossy(&content).trim_end().to_owned();
+    let mut all = [Seal::Restore, Seal::NewCluster, Seal::Refused, Seal::Conversion].into_iter();
+    let known = all.find(|seal| seal.name() == name);
+    known.map(Some).ok_or(OpenError::Unfinished { path: path.to_owned(), work: name })
+}
+
+/// Removes what an interrupted restore has left.
+fn remove_data(path: &Path) -> Result<(), StorageError> {
+    for name in DATA {
+        let path = path.join(name);
+        if path.is_dir() { remove_folder(&path) } else { remove_file(&path) }?;
+    }
+    Ok(())
+}
+
+fn remove_file(path: &Path) -> Result<(), StorageError> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(StorageError::io("remove", path, error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the member to which the folder belongs: as recorded, or as configured if the folder is
+/// new.
+fn identify(config: &Config, place: &HeldData) -> Result<(Identity, LogOwner), OpenError> {
+    let folder = &place.path();
+    let found = IdentityFile::load(folder)?;
+    let identity = match &found {
+        Some(file) => file.identity.clone(),
+        None => {
+            refuse_orphans(folder)?;
+            sync_ancestors(folder)?;
+            config.new_identity(place)?
+        }
+    };
+    config.check_identity(&identity, folder)?;
+    let owner = |data_id| LogOwner { data_id, watermark: folder.join("WATERMARK") };
+    if let Some(data_id) = found.as_ref().and_then(|file| file.data_id) {
+        return Ok((identity, owner(data_id)));
+    }
+    // The watermark is written first: a folder with an id but without a watermark has lost data.
+    let owner = owner(draw_data_id());
+    owner.found()?;
+    let file = IdentityFile { identity, data_id: Some(owner.data_id) };
+    file.store(folder)?;
+    #[cfg(feature = "discovery")]
+    crate::bootstrap::discover::file::note(folder, None)?;
+    Ok((file.identity, owner))
+}
+
+/// Rejects stores without an identity. They belong to an unknown member, and a new member must not
+/// inherit their content.
+fn refuse_orphans(folder: &Path) -> Result<(), OpenError> {
+    for store in ["log", "state"] {
+        if folder.join(store).exists() {
+            let detail = format!("IDENTITY is missing, but {store} exists");
+            let path = folder.join("IDENTITY");
+            return Err(StorageError::Corrupt { path, offset: 0, detail }.into());
+        }
+    }
+    Ok(())
+}
+
+/// The entries that make a folder the data of a member.
+const DATA: [&str; 4] = ["IDENTITY", "WATERMARK", "log", "state"];
+
+/// The file that names an unfinished operation.
+const UNFINISHED: &str = "UNFINISHED";
+
+/// Space that is reserved for opening a member on a full disk: new manifests for RocksDB, and the
+/// first records of an incarnation.
+const RESERVE_SIZE: ByteSize = ByteSize::mib(16);

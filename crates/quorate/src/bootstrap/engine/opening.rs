@@ -1,0 +1,79 @@
+//! Chooses the engine of a data folder, and opens it.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_mvcc::TABLES;
+use quorate_storage::StorageError;
+use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
+#[cfg(feature = "rocksdb")]
+use quorate_storage::rocks::{RocksEngine, RocksOptions};
+use quorate_types::DataId;
+
+use super::Engine;
+use crate::bootstrap::config::Config;
+#[cfg(not(feature = "rocksdb"))]
+use crate::error::ConfigError;
+use crate::error::OpenError;
+
+impl Engine {
+    /// Returns the engine whose data the folder `state` contains; `None` if it contains none.
+    pub(crate) fn of(state: &Path) -> Result<Option<Self>, OpenError> {
+        Ok(match quorate_storage::checkpoint::has_checkpoints(state)? {
+            Some(true) => Some(Self::Checkpoint),
+            Some(false) => Some(Self::RocksDb),
+            None => None,
+        })
+    }
+
+    /// Returns the engine to open `state` with: as configured, or else the one that wrote it, or
+    /// else the default.
+    pub(crate) fn choose(config: &Config, state: &Path) -> Result<Self, OpenError> {
+        let default = if cfg!(feature = "rocksdb") { Self::RocksDb } else { Self::Checkpoint };
+        let found = Self::of(state)?;
+        match (config.engine, found) {
+            (Some(expected), Some(found)) if expected != found => {
+                let (found, expected) = (found.name(), expected.name());
+                Err(StorageError::OtherEngine { path: state.into(), found, expected }.into())
+            }
+            (configured, found) => Ok(configured.or(found).unwrap_or(default)),
+        }
+    }
+
+    /// Opens the engine in the folder `state`, which is created if it does not exist.
+    pub(crate) fn open(
+        self,
+        config: &Config,
+        state: &Path,
+        data_id: DataId,
+        is_disk_full: bool,
+    ) -> Result<Arc<dyn quorate_storage::Engine>, OpenError> {
+        match self {
+            Self::Checkpoint => {
+                let options = CheckpointOptions { data_id: Some(data_id) };
+                Ok(Arc::new(CheckpointEngine::open(state, TABLES, options)?))
+            }
+            #[cfg(feature = "rocksdb")]
+            Self::RocksDb => {
+                let options = RocksOptions {
+                    block_cache_size: config.cache_size,
+                    write_buffer_size: config.write_buffer_size,
+                    open_files_max: crate::member::descriptors::table_files_max(),
+                    data_id: Some(data_id),
+                    is_disk_full,
+                    ..RocksOptions::default()
+                };
+                Ok(Arc::new(RocksEngine::open(state, TABLES, options)?))
+            }
+            #[cfg(not(feature = "rocksdb"))]
+            Self::RocksDb => {
+                let _ = (config, is_disk_full);
+                Err(OpenError::Config(ConfigError {
+                    field: "engine",
+                    found: format!("rocksdb in {}", state.display()),
+                    expected: "checkpoint, because the feature `rocksdb` is disabled".to_owned(),
+                }))
+            }
+        }
+    }
+}

@@ -1,0 +1,446 @@
+//! Lease requests, and the keeper that renews a lease in the background.
+
+mod handle;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_kv_api::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+};
+use quorate_raft_node::driver::wake;
+use quorate_types::{Instant, mutant};
+
+pub use handle::Lease;
+
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::seam::{Request, Response, Seam, Task, TaskHandle, Wait};
+use crate::error::Error;
+
+impl Client {
+    /// Grants a lease that expires `ttl_seconds` after it was granted or last renewed: never
+    /// earlier, and at most a little later (about half a second, or more while there is no leader).
+    /// A value below [`Limits::lease_ttl_min`](crate::settings::Limits::lease_ttl_min) is raised to
+    /// that minimum; the response has the actual time to live. When the lease ends, all keys
+    /// attached to it are deleted in one revision. [`Self::lease`] returns a handle with methods
+    /// instead of an id.
+    ///
+    /// ```
+    /// use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease_grant(10).wait()?.id;
+    /// node.put_with(put("hosts/a", "10.0.0.1").lease(lease)).wait()?;
+    /// assert_eq!(node.get("hosts/a").wait()?.unwrap().lease, lease);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::LeaseTtlTooLarge`](crate::error::KvError::LeaseTtlTooLarge), and the [errors of
+    /// every request](crate::Client#errors). After [`Error::OutcomeUnknown`], there may be a lease
+    /// with an unknown id; it expires.
+    pub fn lease_grant(&self, ttl_seconds: i64) -> Pending<LeaseGrantResponse> {
+        self.lease_grant_with(LeaseGrantRequest { ttl: ttl_seconds, id: 0 })
+    }
+
+    /// Grants a lease as [`Self::lease_grant`] does, with an id that the caller chooses; 0 lets the
+    /// cluster choose.
+    ///
+    /// ```
+    /// use quorate::api::LeaseGrantRequest;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let granted = node.lease_grant_with(LeaseGrantRequest { id: 7, ttl: 10 }).wait()?;
+    /// assert_eq!(granted.id, 7);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::lease_grant`], and [`KvError::LeaseExists`](crate::error::KvError::LeaseExists)
+    /// if there is a lease with that id.
+    pub fn lease_grant_with(&self, mut request: LeaseGrantRequest) -> Pending<LeaseGrantResponse> {
+        request.ttl = request.ttl.max(self.seam().limits().lease_ttl_min);
+        self.write(request.into())
+    }
+
+    /// Revokes a lease and deletes all keys attached to it, in one revision.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease_grant(10).wait()?.id;
+    /// node.lease_revoke(lease).wait()?;
+    /// assert!(node.lease_revoke(lease).wait().is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::LeaseNotFound`](crate::error::KvError::LeaseNotFound) if there is no such lease,
+    /// and the [errors of every request](crate::Client#errors).
+    pub fn lease_revoke(&self, lease: i64) -> Pending<LeaseRevokeResponse> {
+        self.write(LeaseRevokeRequest { id: lease }.into())
+    }
+
+    /// Renews a lease once, for its full time to live. [`LeaseKeepAliveResponse::ttl`] is 0 if the
+    /// lease does not exist or has expired. [`Self::lease_keeper`] renews a lease in the
+    /// background.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease_grant(10).wait()?.id;
+    /// assert_eq!(node.lease_keep_alive(lease).wait()?.ttl, 10);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn lease_keep_alive(&self, lease: i64) -> Pending<LeaseKeepAliveResponse> {
+        self.write(LeaseKeepAliveRequest { id: lease }.into())
+    }
+
+    /// Renews a lease in the background until the keeper is dropped or the lease is lost. The first
+    /// renewal is sent immediately, further ones after each third of the time to live.
+    ///
+    /// ```
+    /// use quorate::{Config, MemoryData, Node};
+    /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// let lease = node.lease_grant(5).wait()?.id;
+    /// let keeper = node.lease_keeper(lease, 5);
+    /// assert!(!keeper.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// None. If the lease does not exist or cannot be renewed in time, [`LeaseKeeper::is_lost`]
+    /// returns `true`.
+    pub fn lease_keeper(&self, lease: i64, ttl_seconds: i64) -> LeaseKeeper {
+        self.lease_keeper_since(lease, ttl_seconds, self.now())
+    }
+
+    /// Renews a lease that was requested at `since`.
+    pub(crate) fn lease_keeper_since(
+        &self,
+        lease: i64,
+        ttl_seconds: i64,
+        since: Instant,
+    ) -> LeaseKeeper {
+        let ttl = Duration::from_secs(ttl_seconds.max(1).unsigned_abs());
+        let now = self.now();
+        let shared = Arc::new(Liveness::default());
+        shared.set_alive_until(since + ttl);
+        let keeping = Keeping {
+            client: self.clone(),
+            lease,
+            ttl,
+            pending: VecDeque::new(),
+            next: now,
+            shared: shared.clone(),
+        };
+        let task = self.seam().spawn(Box::new(keeping));
+        LeaseKeeper { lease, shared, seam: self.seam(), _task: task }
+    }
+
+    /// Returns the remaining time to live of a lease in seconds, as measured by this member; -1 if
+    /// there is no such lease. With `keys`, the response also lists the keys attached to it.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease_grant(10).wait()?.id;
+    /// assert!(node.lease_time_to_live(lease, false).wait()?.ttl <= 10);
+    /// assert_eq!(node.lease_time_to_live(lease + 1, false).wait()?.ttl, -1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn lease_time_to_live(&self, lease: i64, keys: bool) -> Pending<LeaseTimeToLiveResponse> {
+        let request = LeaseTimeToLiveRequest { id: lease, keys };
+        self.submit(Request::LeaseTimeToLive(request), |response| match response {
+            Response::LeaseTimeToLive(found) => Some(found),
+            _ => None,
+        })
+    }
+
+    /// Returns all leases, sorted by expiry, the next one to expire first.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease_grant(10).wait()?.id;
+    /// assert_eq!(node.leases().wait()?.leases[0].id, lease);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn leases(&self) -> Pending<LeaseLeasesResponse> {
+        self.submit(Request::Leases, |response| match response {
+            Response::Leases(leases) => Some(leases),
+            _ => None,
+        })
+    }
+}
+
+/// Renews a lease in the background; see [`Client::lease_keeper`]. Dropping the keeper stops the
+/// renewals and does not revoke the lease.
+///
+/// ```
+/// use std::time::Duration;
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let lease = node.lease(Duration::from_secs(30)).wait()?;
+/// let keeper = lease.keep();
+/// assert_eq!(keeper.lease(), lease.id());
+/// assert!(!keeper.is_lost());
+/// assert!(keeper.lost().wait_timeout(Duration::ZERO).is_none());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct LeaseKeeper {
+    lease: i64,
+    shared: Arc<Liveness>,
+    seam: Arc<dyn Seam>,
+    /// Renews the lease until it is dropped.
+    _task: TaskHandle,
+}
+
+#[derive(Default)]
+struct Liveness {
+    lost: AtomicBool,
+    /// The earliest time at which the lease may expire, in nanoseconds. The time to live counts
+    /// from the moment when the last acknowledged renewal was sent, or later.
+    alive_until: AtomicU64,
+    /// The wakers to call when the lease is lost, by number.
+    waiting: Mutex<BTreeMap<u64, Waker>>,
+    numbers: AtomicU64,
+}
+
+impl Liveness {
+    fn lose(&self) {
+        self.lost.store(true, Ordering::SeqCst);
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        waiting.into_values().for_each(wake);
+    }
+
+    /// Returns whether the lease may be lost. It does not rely on the background task: in a process
+    /// that was suspended, this may run before that task does.
+    fn is_lost_at(&self, now: Instant) -> bool {
+        let is_over = mutant!(M90, now >= self.alive_until(), false);
+        if is_over && !self.lost.load(Ordering::SeqCst) {
+            self.lose();
+        }
+        self.lost.load(Ordering::SeqCst)
+    }
+
+    fn alive_until(&self) -> Instant {
+        Instant::from_nanos(self.alive_until.load(Ordering::SeqCst))
+    }
+
+    fn set_alive_until(&self, until: Instant) {
+        self.alive_until.store(until.as_nanos(), Ordering::SeqCst);
+    }
+}
+
+impl LeaseKeeper {
+    /// Returns the id of the lease.
+    pub fn lease(&self) -> i64 {
+        self.lease
+    }
+
+    /// Returns whether the lease may be lost: it was revoked or has expired, it could not be
+    /// renewed in time, or the member has stopped. This becomes `true` before the cluster may end
+    /// the lease. A caller that checks it before an action is therefore late by at most the time
+    /// between the check and the action.
+    pub fn is_lost(&self) -> bool {
+        self.shared.is_lost_at(self.seam.now())
+    }
+
+    /// Marks the lease as lost, because it is about to be revoked.
+    pub(crate) fn lose(&self) {
+        self.shared.lose();
+    }
+
+    /// Returns a future that completes when the lease is lost; see [`Self::is_lost`]. Dropping the
+    /// future leaves nothing behind.
+    ///
+    /// # Errors
+    ///
+    /// None: the loss is the result.
+    pub fn lost(&self) -> Pending<()> {
+        let (shared, seam) = (self.shared.clone(), self.seam.clone());
+        let number = shared.numbers.fetch_add(1, Ordering::Relaxed);
+        Pending::waiting(Box::new(Loss { shared, seam, number }))
+    }
+}
+
+/// A wait for the loss of a lease. Dropping it removes its waker.
+struct Loss {
+    shared: Arc<Liveness>,
+    seam: Arc<dyn Seam>,
+    number: u64,
+}
+
+impl Loss {
+    fn wait_until(&mut self, until: Option<Instant>) -> bool {
+        let seam = self.seam.clone();
+        seam.block_on(until, &mut |context| self.poll(context).map(|_| ()))
+    }
+}
+
+impl Wait<()> for Loss {
+    fn wait(mut self: Box<Self>) -> Result<(), Error> {
+        assert!(self.wait_until(None), "there is no time limit");
+        Ok(())
+    }
+
+    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<(), Error>> {
+        let until = self.seam.now() + timeout;
+        self.wait_until(Some(until)).then_some(Ok(()))
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        let former = self.shared.waiting.lock().insert(self.number, context.waker().clone());
+        drop(former);
+        // Checked last: the lease is marked as lost before the wakers run.
+        let is_lost = self.shared.is_lost_at(self.seam.now());
+        if is_lost { Poll::Ready(Ok(())) } else { Poll::Pending }
+    }
+}
+
+impl Drop for Loss {
+    fn drop(&mut self) {
+        // Dropped after the lock was released: the waker may own another wait of this kind.
+        let waker = self.shared.waiting.lock().remove(&self.number);
+        drop(waker);
+    }
+}
+
+impl std::fmt::Debug for LeaseKeeper {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LeaseKeeper")
+            .field("lease", &self.lease)
+            .field("is_lost", &self.is_lost())
+            .finish()
+    }
+}
+
+/// The background task of a [`LeaseKeeper`].
+struct Keeping {
+    client: Client,
+    lease: i64,
+    ttl: Duration,
+    /// Renewals in flight, in the order in which they were sent, with the time of sending.
+    pending: VecDeque<(Instant, Pending<LeaseKeepAliveResponse>)>,
+    /// The time of the next renewal, whether earlier ones were acknowledged or not.
+    next: Instant,
+    shared: Arc<Liveness>,
+}
+
+impl Keeping {
+    /// Accepts the response to the renewal sent at `asked`. Returns whether the lease is lost.
+    fn take(
+        &mut self,
+        asked: Instant,
+        now: Instant,
+        answer: Result<LeaseKeepAliveResponse, Error>,
+    ) -> bool {
+        match answer {
+            Ok(renewed) if renewed.ttl <= 0 => return true,
+            Ok(renewed) => {
+                self.ttl = Duration::from_secs(renewed.ttl.unsigned_abs());
+                let since = mutant!(M156, asked, now);
+                let until = (since + self.ttl).max(self.shared.alive_until());
+                self.shared.set_alive_until(until);
+            }
+            Err(Error::Stopped(_) | Error::Refused(_)) => return true,
+            Err(_) => {
+                mutant!(M103, { self.shared.set_alive_until(now + self.ttl) });
+                self.next = self.next.min(now + RETRY_INTERVAL);
+            }
+        }
+        false
+    }
+
+    /// Accepts all responses that have arrived. Returns whether the lease is lost.
+    fn take_answers(&mut self, now: Instant) -> bool {
+        for _ in 0..self.pending.len() {
+            let Some((asked, mut pending)) = self.pending.pop_front() else { break };
+            match pending.poll_result(&mut Context::from_waker(Waker::noop())) {
+                Poll::Pending => self.pending.push_back((asked, pending)),
+                Poll::Ready(answer) => {
+                    if self.take(asked, now, answer) {
+                        return true;
+                    }
+                }
+            }
+        }
+        false
+    }
+}
+
+impl Task for Keeping {
+    fn step(&mut self, now: Instant) -> Option<Instant> {
+        if self.shared.lost.load(Ordering::SeqCst) {
+            return None;
+        }
+        // A late response still extends the lease, counted from when the renewal was sent. So
+        // renewals stay in flight until then, and the next one does not wait for them.
+        if now >= self.next && self.pending.len() < RENEWALS_MAX {
+            let renewal = self.client.with_timeout(self.ttl).lease_keep_alive(self.lease);
+            self.pending.push_back((now, renewal));
+            self.next = now + self.ttl / 3;
+        }
+        if self.take_answers(now) || now >= self.shared.alive_until() {
+            self.shared.lose();
+            return None;
+        }
+        let soon = if self.pending.is_empty() { self.next } else { now + POLL_INTERVAL };
+        Some(soon.min(self.shared.alive_until()))
+    }
+}
+
+impl Drop for Keeping {
+    fn drop(&mut self) {
+        // This also runs when the keeper is dropped or the member stops: the renewals have ended.
+        self.shared.lose();
+    }
+}
+
+/// How often renewals in flight are checked: short compared to any time to live, long compared to
+/// the duration of a renewal.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The maximum number of renewals in flight: one for each third of the time to live, and one more.
+const RENEWALS_MAX: usize = 4;
+
+/// The delay before the next renewal after a failed one.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::{Config, MemoryData, Node};
+
+    #[test]
+    fn dropped_waits_leave_no_wakers() {
+        let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
+        let keeper = node.lease_keeper(node.lease_grant(10).wait().unwrap().id, 10);
+        for _ in 0..10 {
+            assert!(keeper.lost().wait_timeout(Duration::from_millis(1)).is_none());
+        }
+        assert_eq!(keeper.shared.waiting.lock().len(), 0);
+        let lost = keeper.lost();
+        node.lease_revoke(keeper.lease()).wait().unwrap();
+        lost.wait().unwrap();
+        assert_eq!(keeper.lost().wait_timeout(Duration::ZERO).map(|lost| lost.is_ok()), Some(true));
+    }
+}

@@ -1,0 +1,379 @@
+//! Leader election among sessions.
+
+use std::collections::VecDeque;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::{Compare, KeyValue, SortOrder, SortTarget};
+use quorate_types::mutant;
+
+use super::RecipeError;
+use super::limit::Limit;
+use super::place::Place;
+use super::session::Session;
+use crate::client::Client;
+use crate::client::lazy_request::LazyRequest;
+use crate::client::pending::Pending;
+use crate::client::request::Range;
+use crate::client::streamed::Streamed;
+use crate::client::watch::{Watch, WatchResponse, Watcher};
+use crate::error::Error;
+
+/// An election with a name. The session with the oldest key is the leader; the others succeed it in
+/// the order in which they became candidates. The keys are those of etcd's clients: the name, a
+/// slash, and the lease in hexadecimal digits. The value of a key is what its leader proclaims.
+///
+/// ```
+/// use quorate::recipes::{Election, Session};
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let session = Session::open(&node, 5).wait()?;
+/// let election = Election::new("scheduler");
+/// let leads = election.campaign(&session, "host-a").wait()?;
+/// let leader = election.leader(&node).wait()?.expect("somebody leads");
+/// assert_eq!(&leader.value[..], b"host-a");
+/// leads.resign().wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Election {
+    name: String,
+}
+
+impl Election {
+    /// Creates an election with this name. Nothing is sent yet.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into() }
+    }
+
+    /// Becomes a candidate and waits until it is elected, as long as necessary. Dropping the handle
+    /// halfway withdraws the candidacy.
+    ///
+    /// # Errors
+    ///
+    /// The session is not a candidate after an error.
+    ///
+    /// - [`RecipeError::SessionLost`] if the session has ended.
+    /// - [`RecipeError::AlreadyHeld`] if the same session is the leader or a candidate already.
+    /// - Otherwise the [errors of every request](crate::Client#errors).
+    pub fn campaign(&self, session: &Session, value: impl Into<Bytes>) -> LazyRequest<Leadership> {
+        let elected = self.stand(session, value.into(), None);
+        elected.then(|leadership| Ok(leadership.expect("there is no time limit")))
+    }
+
+    /// Becomes a candidate, or returns `None` if it is not elected within `timeout`. The call may
+    /// take longer by the duration of its requests: when it returns `None`, the candidacy was
+    /// withdrawn.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let (election, session) = (Election::new("scheduler"), Session::open(&node, 5).wait()?);
+    /// let elected = election.campaign_timeout(&session, "host-a", Duration::from_secs(1)).wait()?;
+    /// assert!(elected.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::campaign`].
+    pub fn campaign_timeout(
+        &self,
+        session: &Session,
+        value: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> LazyRequest<Option<Leadership>> {
+        self.stand(session, value.into(), Some(timeout))
+    }
+
+    fn stand(
+        &self,
+        session: &Session,
+        value: Bytes,
+        timeout: Option<Duration>,
+    ) -> LazyRequest<Option<Leadership>> {
+        let (election, session) = (self.clone(), session.clone());
+        LazyRequest::new(session.client().seam(), async move {
+            let limit = Limit::new(session.client(), timeout);
+            let place = Place::take_only(&session, &election.prefix(), value).await?;
+            let served = place.served(&election.prefix(), 1, limit).await?;
+            Ok(served.map(|place| Leadership { election, place }))
+        })
+    }
+
+    /// Returns the key of the current leader, with its proclamation as the value; `None` if there
+    /// is no leader.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn leader(&self, client: &Client) -> Pending<Option<KeyValue>> {
+        client.range(self.oldest()).then(|found| Ok(found.kvs.into_iter().next()))
+    }
+
+    /// Observes the leader and its proclamations: returns the current one, then every change; see
+    /// [`Observer`].
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::watch`], as the last item.
+    pub fn observe(&self, client: &Client) -> Observer {
+        Observer::new(client, self)
+    }
+
+    fn prefix(&self) -> String {
+        format!("{}/", self.name)
+    }
+
+    fn oldest(&self) -> Range {
+        Range::prefix(self.prefix()).sort(SortTarget::Create, SortOrder::Ascend).limit(1)
+    }
+}
+
+/// Leadership in an [`Election`]. Dropping it resigns in the background.
+#[must_use = "dropping this resigns"]
+pub struct Leadership {
+    election: Election,
+    place: Place,
+}
+
+impl Leadership {
+    /// Returns the fencing token. Every later leader has a greater one.
+    pub fn token(&self) -> i64 {
+        self.place.revision()
+    }
+
+    /// Returns the key of the leader.
+    pub fn key(&self) -> &str {
+        self.place.key()
+    }
+
+    /// Returns a comparison for a transaction: this candidate is still the leader.
+    pub fn held(&self) -> Compare {
+        self.place.held()
+    }
+
+    /// Returns whether leadership may be lost because the session ended; see [`Session::is_lost`].
+    pub fn is_lost(&self) -> bool {
+        self.place.session().is_lost()
+    }
+
+    /// Returns a future that completes when leadership is lost because the session ended.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::put;
+    /// use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 5).wait()?;
+    /// let leads = Election::new("scheduler").campaign(&session, "host-a").wait()?;
+    /// assert!(!leads.is_lost() && leads.lost().wait_timeout(Duration::ZERO).is_none());
+    /// let txn = node.txn().when(leads.held()).then(put("written/by", leads.key().to_owned()));
+    /// assert!(txn.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// None: the loss is the result.
+    pub fn lost(&self) -> Pending<()> {
+        self.place.session().lost()
+    }
+
+    /// Changes the proclaimed value, which observers receive.
+    ///
+    /// ```
+    /// use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let (election, session) = (Election::new("scheduler"), Session::open(&node, 5).wait()?);
+    /// let leads = election.campaign(&session, "starting").wait()?;
+    /// leads.proclaim("ready").wait()?;
+    /// assert_eq!(&election.leader(&node).wait()?.unwrap().value[..], b"ready");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::NotLeader`] if another session is the leader by now, and the [errors of every
+    /// request](crate::Client#errors).
+    pub fn proclaim(&self, value: impl Into<Bytes>) -> Pending<()> {
+        let name = self.election.name.clone();
+        self.place.set(value.into()).then(move |was_held| {
+            if was_held { Ok(()) } else { Err(RecipeError::NotLeader { name }.into()) }
+        })
+    }
+
+    /// Resigns, and waits until the key of the leader is deleted. If that fails or the handle is
+    /// dropped, the deletion is retried in the background until the session ends.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn resign(self) -> LazyRequest<()> {
+        self.place.give_up()
+    }
+}
+
+impl std::fmt::Debug for Leadership {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Leadership({}, {})", self.key(), self.token())
+    }
+}
+
+/// Observes the leader of an [`Election`] and its proclamations: a blocking iterator of keys, or a
+/// stream through [`Self::stream`].
+///
+/// While the leader changes, intermediate leaders may be skipped. The proclamations of one leader
+/// are delivered completely. The iterator ends with its first error.
+///
+/// ```
+/// use quorate::recipes::{Election, Session};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let (election, session) = (Election::new("scheduler"), Session::open(&node, 5).wait()?);
+/// let mut observer = election.observe(&node);
+/// let _leads = election.campaign(&session, "host-a").wait()?;
+/// assert_eq!(&observer.next().expect("it goes on")?.value[..], b"host-a");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct Observer {
+    client: Client,
+    election: Election,
+    state: ObserverState,
+    /// Values that are known and were not delivered yet.
+    untold: VecDeque<KeyValue>,
+}
+
+impl std::fmt::Debug for Observer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Observer").field("election", &self.election).finish_non_exhaustive()
+    }
+}
+
+/// The oldest key, if there is one, and the revision at which it was read.
+type Oldest = (Option<KeyValue>, i64);
+
+enum ObserverState {
+    /// Reads the oldest key.
+    Looking(Pending<Oldest>),
+    /// There is no leader: waits for a candidate.
+    Waiting(Watcher),
+    /// Watches the key of the leader.
+    Following(Watcher),
+    /// The iterator has ended, after an error.
+    Ended,
+}
+
+impl Observer {
+    fn new(client: &Client, election: &Election) -> Self {
+        let state = ObserverState::Looking(oldest(client, election));
+        let (client, election) = (client.clone(), election.clone());
+        Self { client, election, state, untold: VecDeque::new() }
+    }
+
+    /// Continues until there is something to deliver.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<KeyValue, Error>>> {
+        loop {
+            if let Some(leader) = self.untold.pop_front() {
+                return Poll::Ready(Some(Ok(leader)));
+            }
+            let next = match &mut self.state {
+                ObserverState::Looking(pending) => {
+                    let found = ready!(pending.poll_result(context));
+                    found.and_then(|(leader, revision)| self.follow(leader, revision))
+                }
+                ObserverState::Waiting(watcher) => {
+                    let response = ready!(watcher.poll_next(context));
+                    response.map_or(Ok(ObserverState::Ended), |response| {
+                        response
+                            .map(|_| ObserverState::Looking(oldest(&self.client, &self.election)))
+                    })
+                }
+                ObserverState::Following(watcher) => match ready!(watcher.poll_next(context)) {
+                    Some(Ok(response)) => {
+                        if !self.take(response) {
+                            continue;
+                        }
+                        Ok(ObserverState::Looking(oldest(&self.client, &self.election)))
+                    }
+                    Some(Err(error)) => Err(error),
+                    None => Ok(ObserverState::Ended),
+                },
+                ObserverState::Ended => return Poll::Ready(None),
+            };
+            match next {
+                Ok(state) => self.state = state,
+                Err(error) => {
+                    self.state = ObserverState::Ended;
+                    return Poll::Ready(Some(Err(error)));
+                }
+            }
+        }
+    }
+
+    /// Watches the key of the leader, or waits for a candidate.
+    fn follow(&mut self, leader: Option<KeyValue>, revision: i64) -> Result<ObserverState, Error> {
+        let Some(leader) = leader else {
+            let watch = Watch::prefix(self.election.prefix()).without_deletes();
+            // A watch from a known revision completes immediately.
+            let watcher = self.client.watch(watch.from_revision(revision + 1)).wait()?;
+            return Ok(ObserverState::Waiting(watcher));
+        };
+        let watch = Watch::key(leader.key.clone()).from_revision(revision + 1);
+        self.untold.push_back(leader);
+        Ok(ObserverState::Following(self.client.watch(watch).wait()?))
+    }
+
+    /// Accepts the proclamations of the leader. Returns whether its leadership has ended.
+    fn take(&mut self, response: WatchResponse) -> bool {
+        for event in response.events {
+            if event.is_delete() {
+                return true;
+            }
+            mutant!(M100, { self.untold.clear() });
+            self.untold.push_back(event.kv);
+        }
+        false
+    }
+}
+
+fn oldest(client: &Client, election: &Election) -> Pending<Oldest> {
+    client.range(election.oldest()).then(|found| {
+        let revision = found.header.revision;
+        Ok((found.kvs.into_iter().next(), revision))
+    })
+}
+
+impl Iterator for Observer {
+    type Item = Result<KeyValue, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let seam = self.client.seam();
+        let mut told = None;
+        seam.block_on(None, &mut |context| self.poll(context).map(|next| told = next));
+        told
+    }
+}
+
+impl Observer {
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the iterator; see [`Client::watch`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<KeyValue, Error>>> {
+        self.poll(context)
+    }
+
+    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+}

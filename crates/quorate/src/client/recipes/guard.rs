@@ -1,0 +1,94 @@
+//! Guards of locks and permits.
+
+use quorate_kv_api::Compare;
+
+use super::place::Place;
+use super::session::Session;
+use crate::client::lazy_request::LazyRequest;
+use crate::client::pending::Pending;
+
+/// A lock or permit that is held. Dropping it releases it in the background.
+#[must_use = "dropping this releases it"]
+pub struct Guard {
+    place: Place,
+}
+
+impl Guard {
+    pub(super) fn new(place: Place) -> Self {
+        Self { place }
+    }
+
+    /// Returns the fencing token. Every later holder has a greater one. A service that remembers
+    /// the greatest token it has seen can reject a holder that has lost the lock without knowing
+    /// it.
+    pub fn token(&self) -> i64 {
+        self.place.revision()
+    }
+
+    /// Returns the key that represents the lock or permit.
+    pub fn key(&self) -> &str {
+        self.place.key()
+    }
+
+    /// Returns a comparison for a transaction: the lock or permit is still held.
+    pub fn held(&self) -> Compare {
+        self.place.held()
+    }
+
+    /// Returns the session that holds it.
+    pub fn session(&self) -> &Session {
+        self.place.session()
+    }
+
+    /// Returns whether it may be lost because the session ended; see [`Session::is_lost`].
+    pub fn is_lost(&self) -> bool {
+        self.place.session().is_lost()
+    }
+
+    /// Returns a future that completes when it is lost because the session ended.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 5).wait()?;
+    /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
+    /// assert_eq!(guard.session().lease(), session.lease());
+    /// assert!(guard.lost().wait_timeout(Duration::ZERO).is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// None: the loss is the result.
+    pub fn lost(&self) -> Pending<()> {
+        self.place.session().lost()
+    }
+
+    /// Releases it and waits until that is done. If the request fails or the handle is dropped, the
+    /// release is retried in the background until the session ends.
+    ///
+    /// ```
+    /// use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 5).wait()?;
+    /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
+    /// assert!(!guard.is_lost() && guard.key().starts_with("locks/report/"));
+    /// println!("holding lock {} with token {}", guard.key(), guard.token());
+    /// guard.unlock().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn unlock(self) -> LazyRequest<()> {
+        self.place.give_up()
+    }
+}
+
+impl std::fmt::Debug for Guard {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Guard({}, {})", self.key(), self.token())
+    }
+}

@@ -1,0 +1,234 @@
+//! The items of a queue. Each is added once and delivered once.
+
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::{Event, KeyValue, SortOrder, SortTarget};
+use quorate_types::mutant;
+
+use super::attempt::{Attempt, Patience};
+use super::changes::Changes;
+use super::limit::Limit;
+use crate::client::Client;
+use crate::client::background::{RETRY_INTERVAL, in_background};
+use crate::client::request::{Range, create_revision, delete, mod_revision, put};
+use crate::client::watch::Watch;
+use crate::error::Error;
+
+/// The items of the queue with this name.
+///
+/// The key of an item begins with its rank, if the items have ranks, followed by a revision
+/// slightly before that of its creation. So the oldest item of the first rank is among the first
+/// keys, and is found without reading the others.
+#[derive(Clone)]
+pub(super) struct Items {
+    client: Client,
+    name: String,
+    /// The length of the rank in a key, in bytes.
+    rank_size: usize,
+}
+
+impl Items {
+    pub(super) fn new(client: &Client, name: String, rank_size: usize) -> Self {
+        Self { client: client.clone(), name, rank_size }
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Adds an item. If this is dropped halfway, the item may be added nevertheless.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TimedOut`] if it is certain that the item was not added and will not be, and the
+    /// errors of the requests.
+    pub(super) async fn add(&self, rank: String, value: Bytes) -> Result<(), Error> {
+        assert_eq!(rank.len(), self.rank_size, "all ranks have one length");
+        let attempt = self.attempt().await?;
+        let key = format!("{}{rank}{:016x}-{}", self.prefix(), attempt.since(), attempt.name());
+        self.create(attempt, key, value).await
+    }
+
+    async fn create(&self, attempt: Attempt, key: String, value: Bytes) -> Result<(), Error> {
+        let txn = self.client.txn().when(attempt.may_happen());
+        let txn = txn.when(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
+        let error = match txn.commit().await {
+            Ok(created) => {
+                assert!(created.succeeded, "the key is nobody else's");
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        let was_created = attempt.has_happened(error, &key, |event| !event.is_delete()).await?;
+        if was_created { Ok(()) } else { Err(Error::TimedOut) }
+    }
+
+    /// Takes the first item, and waits for one; `None` if there is none within `timeout`. If this
+    /// is dropped halfway and an item was taken, the item is put back after the others of its rank.
+    pub(super) async fn take(&self, timeout: Option<Duration>) -> Result<Option<Bytes>, Error> {
+        let limit = Limit::new(&self.client, timeout);
+        loop {
+            let revision = match self.take_or_revision().await? {
+                Ok(value) => return Ok(Some(value)),
+                Err(revision) => revision,
+            };
+            let watch = Watch::prefix(self.prefix()).without_deletes();
+            let watch = mutant!(M155, watch.from_revision(revision + 1), watch);
+            let mut changes = Changes::of(&self.client, watch).await?;
+            if limit.wait(&self.client, changes.next()).await?.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Takes the first item, or returns a revision at which there was none.
+    async fn take_or_revision(&self) -> Result<Result<Bytes, i64>, Error> {
+        loop {
+            let item = match self.first().await? {
+                First::Item(item) => item,
+                First::Taken => continue,
+                First::None { revision } => return Ok(Err(revision)),
+            };
+            let value = item.value.clone();
+            let attempt = self.attempt().await?;
+            if Taking::new(self.clone(), attempt, item).await? {
+                return Ok(Ok(value));
+            }
+        }
+    }
+
+    /// Adds an item again that was taken for a caller that has given up. If the member stops before
+    /// that is done, the item is lost, as it is when a consumer crashes.
+    async fn put_back(&self, item: KeyValue) {
+        let Ok(key) = String::from_utf8(item.key.to_vec()) else { return };
+        while let Err(error) = self.try_put_back(key.clone(), item.value.clone()).await {
+            // Stops if it is certain that the item was not added, or if that cannot be determined,
+            // because the item must not be added twice.
+            let is_over = error.is_outcome_unknown() || !error.is_retryable();
+            if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) {
+                return;
+            }
+            let _stopped = self.client.after(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn try_put_back(&self, key: String, value: Bytes) -> Result<(), Error> {
+        let attempt = self.attempt().await?;
+        attempt.patience().make_endless();
+        self.create(attempt, key, value).await
+    }
+
+    pub(super) async fn count(&self) -> Result<u64, Error> {
+        let found = self.client.range(Range::prefix(self.prefix()).count_only()).await?;
+        Ok(found.count.unsigned_abs())
+    }
+
+    /// Returns the oldest item of the first rank.
+    async fn first(&self) -> Result<First, Error> {
+        // The first part of a stream does not count the other keys, as a range with a limit would.
+        let mut parts = self.client.range_parts(Range::prefix(self.prefix()).keys_only());
+        let part = poll_fn(|context| parts.poll_next(context)).await;
+        let part = part.expect("a stream has at least one part")?;
+        let revision = part.header.revision;
+        let Some(first) = part.kvs.into_iter().next() else {
+            return Ok(First::None { revision });
+        };
+        // The addition of every older item began before the first one was created.
+        let rank_end = (self.prefix().len() + self.rank_size).min(first.key.len());
+        let start = first.key.slice(..rank_end);
+        let mut end = start.to_vec();
+        end.extend_from_slice(format!("{:016x}", first.create_revision).as_bytes());
+        let order = mutant!(M158, SortTarget::Create, SortTarget::Key);
+        let older =
+            Range::between(start, end).sort(order, SortOrder::Ascend).limit(1).at_least(revision);
+        let found = self.client.range(older).await?.kvs.into_iter().next();
+        Ok(match found {
+            Some(item) if item.create_revision <= first.create_revision => First::Item(item),
+            _ => First::Taken,
+        })
+    }
+
+    async fn attempt(&self) -> Result<Attempt, Error> {
+        Attempt::prepare(&self.client, &format!("{}/void/", self.name)).await
+    }
+
+    fn prefix(&self) -> String {
+        format!("{}/item/", self.name)
+    }
+
+    /// The key that names the last taker. Every attempt to take an item leaves its trace there.
+    fn taken_key(&self) -> String {
+        format!("{}/taken", self.name)
+    }
+
+    /// Takes an item in a transaction. Returns whether `attempt` has taken it.
+    async fn has_taken(self, attempt: Attempt, item: KeyValue) -> Result<bool, Error> {
+        let trace = Bytes::from(attempt.name().to_string());
+        let txn = self.client.txn().when(attempt.may_happen());
+        let untaken = mod_revision(item.key.clone()).equals(item.mod_revision);
+        let txn = mutant!(M89, txn.when(untaken), txn);
+        let txn = txn.then(delete(item.key)).then(put(self.taken_key(), trace.clone()));
+        let error = match txn.commit().await {
+            Ok(taken) => return Ok(taken.succeeded),
+            Err(error) => error,
+        };
+        let is_trace = |event: &Event| event.kv.value == trace;
+        attempt.has_happened(error, &self.taken_key(), is_trace).await
+    }
+}
+
+enum First {
+    Item(KeyValue),
+    /// Another client has taken it in the meantime.
+    Taken,
+    None {
+        revision: i64,
+    },
+}
+
+/// Determines whether an item was taken.
+type Work = Pin<Box<dyn Future<Output = Result<bool, Error>> + Send>>;
+
+/// An item that is being taken. It completes with whether it was taken.
+struct Taking {
+    items: Items,
+    item: KeyValue,
+    patience: Patience,
+    work: Option<Work>,
+}
+
+impl Taking {
+    fn new(items: Items, attempt: Attempt, item: KeyValue) -> Self {
+        let patience = attempt.patience().clone();
+        let work = Box::pin(items.clone().has_taken(attempt, item.clone()));
+        Self { items, item, patience, work: Some(work) }
+    }
+}
+
+impl Future for Taking {
+    type Output = Result<bool, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let work = self.work.as_mut().expect("not polled after its end");
+        let result = ready!(work.as_mut().poll(context));
+        self.work = None;
+        Poll::Ready(result)
+    }
+}
+
+impl Drop for Taking {
+    fn drop(&mut self) {
+        let Some(work) = self.work.take() else { return };
+        self.patience.make_endless();
+        let (items, item) = (self.items.clone(), self.item.clone());
+        in_background(&self.items.client, async move {
+            if let Ok(true) = work.await {
+                items.put_back(item).await;
+            }
+        });
+    }
+}

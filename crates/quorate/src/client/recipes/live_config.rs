@@ -1,0 +1,163 @@
+//! Values that follow a key.
+
+mod cell;
+mod reload;
+
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::RecipeError;
+use super::follow::{Follower, Keys};
+use crate::client::Client;
+use crate::client::lazy_request::LazyRequest;
+use cell::{LiveCell, Waiting};
+use reload::{Parse, Reload};
+
+/// The parsed value of a key, which is parsed again in the background whenever the key changes.
+///
+/// [`Self::get`] sends no request, so it can be called as often as necessary. The value lags behind
+/// the cluster by a few hundredths of a second and the replication delay of this member; a
+/// disconnected member keeps its last value.
+///
+/// A value that cannot be parsed only sets [`LiveState::problem`]. The default applies while the
+/// key does not exist, and until its first valid value since this was opened.
+///
+/// ```
+/// use quorate::recipes::LiveConfig;
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let workers = LiveConfig::from_text(&node, "config/workers", 4).wait()?;
+/// assert_eq!(*workers.get(), 4);
+///
+/// let before = workers.state();
+/// node.put("config/workers", "16").wait()?;
+/// let after = workers.changed(before.revision).wait()?;
+/// assert_eq!(*after.value, 16);
+///
+/// node.put("config/workers", "many").wait()?;
+/// let bad = workers.changed(after.revision).wait()?;
+/// assert_eq!(*bad.value, 16);
+/// println!("{}", bad.problem.expect("this is no number"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct LiveConfig<T> {
+    client: Client,
+    shared: Arc<LiveCell<T>>,
+}
+
+/// The state of a [`LiveConfig`] at one moment.
+#[derive(Debug)]
+pub struct LiveState<T> {
+    /// The last valid value, or the default.
+    pub value: Arc<T>,
+    /// The revision of this state: that of the put, whether its value was valid or not, or of the
+    /// deletion. If the key did not exist when it was first read, the revision of that read.
+    pub revision: i64,
+    /// The reason why the newest value cannot be used, if it cannot: [`RecipeError::BadValue`].
+    pub problem: Option<RecipeError>,
+}
+
+impl<T: FromStr<Err: Display> + Send + Sync + 'static> LiveConfig<T> {
+    /// Follows a key with text that `T` can be parsed from. Whitespace around the value is ignored.
+    /// Otherwise it works as [`Self::open`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    pub fn from_text(client: &Client, key: impl Into<Bytes>, default: T) -> LazyRequest<Self> {
+        Self::open(client, key, default, |value| {
+            let text = std::str::from_utf8(value).map_err(|error| error.to_string())?;
+            text.trim().parse::<T>().map_err(|error| error.to_string())
+        })
+    }
+}
+
+impl<T: Send + Sync + 'static> LiveConfig<T> {
+    /// Follows a key. Once the call has completed, the value is that of the key at this moment, or
+    /// a later one.
+    ///
+    /// `parse` runs on a thread for application code. While it runs, other live values of this
+    /// member are not updated. A panic counts as a value that cannot be parsed.
+    ///
+    /// ```
+    /// use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let size = |value: &[u8]| value.try_into().map(u32::from_be_bytes);
+    /// let workers = LiveConfig::open(&node, "config/workers", 4, size).wait()?;
+    /// assert_eq!(*workers.get(), 4);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors). A value that cannot be parsed is no
+    /// error, but a [`LiveState::problem`].
+    pub fn open<E: Display>(
+        client: &Client,
+        key: impl Into<Bytes>,
+        default: T,
+        parse: impl Fn(&[u8]) -> Result<T, E> + Send + 'static,
+    ) -> LazyRequest<Self> {
+        let (client, key) = (client.clone(), key.into());
+        let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
+        LazyRequest::new(client.seam(), async move {
+            let shared = Arc::new(LiveCell::new(default));
+            let follower = Follower::new(&client, Keys::One(key.clone()));
+            let mut reload = Reload::new(follower, key, parse, &shared);
+            poll_fn(|context| reload.poll(context)).await?;
+            shared.keep(client.seam().spawn_foreign(Box::new(reload)));
+            Ok(Self { client, shared })
+        })
+    }
+
+    /// Returns the last valid value, or the default.
+    pub fn get(&self) -> Arc<T> {
+        self.shared.state().value
+    }
+
+    /// Returns the value, its revision, and the problem of a newer value.
+    pub fn state(&self) -> LiveState<T> {
+        self.shared.state()
+    }
+
+    /// Waits for a state that is newer than `after`, the [revision](LiveState::revision) of an
+    /// earlier state. The new value may be valid or not.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
+    /// the watch of the key. The value no longer changes then.
+    pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
+        let (seam, shared) = (self.client.seam(), self.shared.clone());
+        LazyRequest::new(self.client.seam(), async move {
+            let (promise, pending) = seam.promise();
+            let _waiting = Waiting::new(&shared, after, promise);
+            pending.await?;
+            Ok(shared.state())
+        })
+    }
+}
+
+impl<T> Clone for LiveConfig<T> {
+    fn clone(&self) -> Self {
+        Self { client: self.client.clone(), shared: self.shared.clone() }
+    }
+}
+
+impl<T> Clone for LiveState<T> {
+    fn clone(&self) -> Self {
+        let (value, problem) = (self.value.clone(), self.problem.clone());
+        Self { value, revision: self.revision, problem }
+    }
+}
+
+impl<T: std::fmt::Debug> std::fmt::Debug for LiveConfig<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("LiveConfig").field(&self.shared.state()).finish()
+    }
+}

@@ -1,0 +1,139 @@
+//! The state that the handles to a live value share with its background task.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use super::LiveState;
+use crate::client::seam::{Promise, Response, TaskHandle};
+use crate::error::Error;
+
+/// The state, and those that wait for the next one.
+pub(super) struct LiveCell<T> {
+    /// The value while the key does not exist.
+    default: Arc<T>,
+    inner: Mutex<Inner<T>>,
+    /// Cancels the background task when the last handle is dropped.
+    task: OnceLock<TaskHandle>,
+}
+
+struct Inner<T> {
+    state: LiveState<T>,
+    /// Promises for a state that is newer than a given revision, by number.
+    waiting: BTreeMap<u64, Promise>,
+    /// The number of the next promise.
+    number: u64,
+    end: Option<End>,
+}
+
+/// The reason why the state no longer changes.
+enum End {
+    /// The member has stopped.
+    Stopped,
+    /// The watch failed.
+    Failed(Error),
+}
+
+impl<T> LiveCell<T> {
+    pub(super) fn new(default: T) -> Self {
+        let default = Arc::new(default);
+        let state = LiveState { value: default.clone(), revision: 0, problem: None };
+        let inner = Inner { state, waiting: BTreeMap::new(), number: 0, end: None };
+        Self { default, inner: Mutex::new(inner), task: OnceLock::new() }
+    }
+
+    /// Stores the handle of the task that updates the state. Call this once.
+    pub(super) fn keep(&self, task: TaskHandle) {
+        assert!(self.task.set(task).is_ok(), "a live value has one task");
+    }
+
+    pub(super) fn state(&self) -> LiveState<T> {
+        self.inner.lock().state.clone()
+    }
+
+    pub(super) fn default_value(&self) -> Arc<T> {
+        self.default.clone()
+    }
+
+    /// Changes the state and wakes all that wait for a new one.
+    pub(super) fn set(&self, state: LiveState<T>) {
+        let mut inner = self.inner.lock();
+        inner.state = state;
+        let waiting = std::mem::take(&mut inner.waiting);
+        drop(inner);
+        for promise in waiting.into_values() {
+            promise.keep(Ok(Response::Done));
+        }
+    }
+
+    /// Records an error after which the state no longer changes.
+    pub(super) fn fail(&self, error: Error) {
+        self.end(End::Failed(error));
+    }
+
+    /// Records that the member has stopped, unless there was an error before.
+    pub(super) fn stop(&self) {
+        self.end(End::Stopped);
+    }
+
+    fn end(&self, end: End) {
+        let mut inner = self.inner.lock();
+        let end = inner.end.get_or_insert(end);
+        let error = end.error();
+        let waiting = std::mem::take(&mut inner.waiting);
+        drop(inner);
+        for promise in waiting.into_values() {
+            give_up(promise, error.clone());
+        }
+    }
+}
+
+impl End {
+    fn error(&self) -> Option<Error> {
+        match self {
+            Self::Stopped => None,
+            Self::Failed(error) => Some(error.clone()),
+        }
+    }
+}
+
+/// Without an error, dropping the promise reports that the member has stopped.
+fn give_up(promise: Promise, error: Option<Error>) {
+    if let Some(error) = error {
+        promise.keep(Err(error));
+    }
+}
+
+/// A wait for a new state. Dropping it ends the wait.
+pub(super) struct Waiting<'a, T> {
+    shared: &'a LiveCell<T>,
+    number: u64,
+}
+
+impl<'a, T> Waiting<'a, T> {
+    /// Fulfills `promise` as soon as the state is newer than the revision `after`.
+    pub(super) fn new(shared: &'a LiveCell<T>, after: i64, promise: Promise) -> Self {
+        let mut inner = shared.inner.lock();
+        let number = inner.number;
+        inner.number += 1;
+        if inner.state.revision > after {
+            drop(inner);
+            promise.keep(Ok(Response::Done));
+        } else if let Some(end) = &inner.end {
+            let error = end.error();
+            drop(inner);
+            give_up(promise, error);
+        } else {
+            inner.waiting.insert(number, promise);
+        }
+        Self { shared, number }
+    }
+}
+
+impl<T> Drop for Waiting<'_, T> {
+    fn drop(&mut self) {
+        let promise = self.shared.inner.lock().waiting.remove(&self.number);
+        drop(promise);
+    }
+}

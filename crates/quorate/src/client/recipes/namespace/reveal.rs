@@ -1,0 +1,63 @@
+//! Responses from a namespace: the prefix is removed from their keys.
+
+use bytes::Bytes;
+use quorate_kv_api::{CommandResponse, DeleteRangeResponse, KeyValue, OpResponse, TxnResponse};
+
+use crate::client::seam::Response;
+
+/// Removes the prefix from every key of a response.
+pub(super) fn response(prefix: &Bytes, response: &mut Response) {
+    match response {
+        Response::Command(response) => command(prefix, response),
+        Response::Range(range) => values(prefix, &mut range.kvs),
+        Response::LeaseTimeToLive(found) => lease_keys(prefix, &mut found.keys),
+        Response::Watch(answer) => {
+            for event in &mut answer.batch.events {
+                values(prefix, std::slice::from_mut(&mut event.kv));
+                values(prefix, &mut event.prev_kv);
+            }
+        }
+        // These have no keys.
+        Response::Hash(_) | Response::Leases(_) | Response::TreeNews(_) | Response::Done => {}
+    }
+}
+
+fn command(prefix: &Bytes, response: &mut CommandResponse) {
+    match response {
+        CommandResponse::Put(put) => values(prefix, &mut put.prev_kv),
+        CommandResponse::DeleteRange(deleted) => values(prefix, &mut deleted.prev_kvs),
+        CommandResponse::Txn(response) => txn(prefix, response),
+        // Only commands about keys have keys in their responses.
+        _ => {}
+    }
+}
+
+fn txn(prefix: &Bytes, response: &mut TxnResponse) {
+    for op in &mut response.responses {
+        match &mut op.response {
+            Some(OpResponse::Range(range)) => values(prefix, &mut range.kvs),
+            Some(OpResponse::Put(put)) => values(prefix, &mut put.prev_kv),
+            Some(OpResponse::DeleteRange(DeleteRangeResponse { prev_kvs, .. })) => {
+                values(prefix, prev_kvs);
+            }
+            Some(OpResponse::Txn(response)) => txn(prefix, response),
+            None => {}
+        }
+    }
+}
+
+fn values<'a>(prefix: &Bytes, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
+    for kv in kvs {
+        assert!(kv.key.starts_with(prefix), "a confined request gives keys of its namespace");
+        kv.key = kv.key.slice(prefix.len()..);
+    }
+}
+
+/// Removes the keys outside of the namespace. A lease may have such keys, because it is not
+/// confined. The bare prefix would be an empty key inside, which cannot exist.
+fn lease_keys(prefix: &Bytes, keys: &mut Vec<Bytes>) {
+    keys.retain(|key| key.len() > prefix.len() && key.starts_with(prefix));
+    for key in keys {
+        *key = key.slice(prefix.len()..);
+    }
+}

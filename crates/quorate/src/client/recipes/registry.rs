@@ -1,0 +1,301 @@
+//! A service registry: the live instances of each service and their addresses.
+
+mod instance;
+mod instances;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::{Compare, KvError, PutRequest, PutResponse, TxnResponse};
+use quorate_types::mutant;
+
+use super::RecipeError;
+use super::follow::{Follower, Keys};
+use super::making::{Making, TakeBack};
+use super::session::{Held, Session};
+use crate::client::Client;
+use crate::client::background::{POLL_INTERVAL, in_background, persist};
+use crate::client::lazy_request::LazyRequest;
+use crate::client::pending::Pending;
+use crate::client::request::{Range, create_revision, delete, lease, put};
+use crate::error::Error;
+use instance::Record;
+
+pub use instance::Instance;
+pub use instances::{InstanceChange, Instances};
+
+/// Services by name, each with its instances, which are registered as long as their sessions live.
+///
+/// An instance is the key `PREFIX/SERVICE/NAME`, attached to the lease of a session. Its value is a
+/// protobuf message with the address as field 1 and the metadata, a map of strings to strings, as
+/// field 2. Keys with other values are ignored.
+///
+/// ```
+/// use quorate::recipes::{Instance, InstanceChange, ServiceRegistry, Session};
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let session = Session::open(&node, 5).wait()?;
+/// let services = ServiceRegistry::new("services");
+/// let mut changes = services.watch(&node, "search")?;
+/// let instance = Instance::new("a", "10.0.0.1:80").with("zone", "north");
+/// let registered = services.register(&session, "search", &instance).wait()?;
+/// assert_eq!(changes.next().unwrap()?, InstanceChange::Joined(instance.clone()));
+/// assert_eq!(services.instances(&node, "search").wait()?, [instance]);
+/// registered.deregister().wait()?;
+/// assert!(matches!(changes.next().unwrap()?, InstanceChange::Left(_)));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServiceRegistry {
+    prefix: String,
+}
+
+impl ServiceRegistry {
+    /// Creates a registry below `prefix`, which has no slash at its end.
+    pub fn new(prefix: impl Into<String>) -> Self {
+        Self { prefix: prefix.into() }
+    }
+
+    /// Registers an instance until the registration is dropped or the session ends. An existing
+    /// instance of the same name is replaced, because it may be an earlier incarnation of this one.
+    /// If the handle is dropped halfway, the instance is removed again.
+    ///
+    /// When the session is lost (see [`Registration::lost`]), register the instance again with a
+    /// new session.
+    ///
+    /// # Errors
+    ///
+    /// The instance is not registered after an error.
+    ///
+    /// - [`RecipeError::InvalidName`] if the name of the service or the instance is empty or
+    ///   contains a slash.
+    /// - [`RecipeError::SessionLost`] if the session has ended.
+    /// - [`RecipeError::AlreadyHeld`] if the same session has already registered that name.
+    /// - Otherwise the [errors of every request](crate::Client#errors).
+    pub fn register(
+        &self,
+        session: &Session,
+        service: &str,
+        instance: &Instance,
+    ) -> LazyRequest<Registration> {
+        let key = match self.key(service, &instance.name) {
+            Ok(key) => key,
+            Err(error) => return LazyRequest::ready(Err(error)),
+        };
+        let (session, instance) = (session.clone(), instance.clone());
+        LazyRequest::new(session.client().seam(), async move {
+            session.check()?;
+            let held = session.hold(&key)?;
+            // A late deletion of an earlier registration would also remove this one.
+            while session.is_doubtful(&key) {
+                session.client().after(POLL_INTERVAL).await?;
+            }
+            let put = session.client().put_with(PutRequest {
+                lease: session.lease(),
+                prev_kv: true,
+                ..PutRequest::new(key.clone(), Record::of(&instance).encode_to_vec())
+            });
+            let (name, lost) = (instance.name, session.lost_error());
+            let registration =
+                Registration { session, key, name, revision: 0, is_kept: true, _held: held };
+            let made = Making::new(registration, put).await;
+            let (mut registration, put) = made.map_err(|error| match error {
+                Error::Refused(KvError::LeaseNotFound { .. }) => lost,
+                other => other,
+            })?;
+            let revision = put.header.revision;
+            registration.revision = put.prev_kv.map_or(revision, |before| before.create_revision);
+            Ok(registration)
+        })
+    }
+
+    /// Returns the live instances of a service, sorted by name.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::InvalidName`] if the name is empty or contains a slash, and the [errors of
+    /// every request](crate::Client#errors).
+    pub fn instances(&self, client: &Client, service: &str) -> Pending<Vec<Instance>> {
+        let prefix = match self.service_prefix(service) {
+            Ok(prefix) => prefix,
+            Err(error) => return Pending::ready(Err(error)),
+        };
+        client.range(Range::prefix(prefix.clone())).then(move |found| {
+            Ok(found.kvs.iter().filter_map(|kv| Instance::of(&prefix, kv)).collect())
+        })
+    }
+
+    /// Watches the instances of a service: returns the instances that are live when the iterator is
+    /// first polled, then every change.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::InvalidName`] if the name is empty or contains a slash.
+    pub fn watch(&self, client: &Client, service: &str) -> Result<Instances, Error> {
+        let prefix = self.service_prefix(service)?;
+        let follower = Follower::new(client, Keys::Prefix(prefix.clone().into()));
+        Ok(Instances::new(client, prefix, follower))
+    }
+
+    fn service_prefix(&self, service: &str) -> Result<String, Error> {
+        check_name(service)?;
+        Ok(format!("{}/{service}/", self.prefix))
+    }
+
+    fn key(&self, service: &str, name: &str) -> Result<String, Error> {
+        check_name(name)?;
+        Ok(self.service_prefix(service)? + name)
+    }
+}
+
+/// Rejects names with a slash, which would belong to another service.
+fn check_name(name: &str) -> Result<(), Error> {
+    if name.is_empty() || name.contains('/') {
+        return Err(RecipeError::InvalidName { name: name.to_owned() }.into());
+    }
+    Ok(())
+}
+
+/// The registration of an instance. Dropping it removes the instance in the background.
+#[must_use = "dropping this removes the instance"]
+pub struct Registration {
+    session: Session,
+    key: String,
+    name: String,
+    /// The create revision of the key.
+    revision: i64,
+    /// Whether the key is deleted when this is dropped.
+    is_kept: bool,
+    _held: Held,
+}
+
+impl Registration {
+    /// Returns the key of the instance.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// Returns whether the registration may be lost because the session ended; see
+    /// [`Session::is_lost`].
+    pub fn is_lost(&self) -> bool {
+        self.session.is_lost()
+    }
+
+    /// Returns a future that completes when the registration is lost because the session ended.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::recipes::{Instance, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 5).wait()?;
+    /// let instance = Instance::new("a", "host:80");
+    /// let registered = ServiceRegistry::new("services").register(&session, "search", &instance);
+    /// let registered = registered.wait()?;
+    /// assert_eq!(registered.key(), "services/search/a");
+    /// assert!(!registered.is_lost() && registered.lost().wait_timeout(Duration::ZERO).is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// None: the loss is the result.
+    pub fn lost(&self) -> Pending<()> {
+        self.session.lost()
+    }
+
+    /// Changes the address or the metadata of the instance. The name must stay the same.
+    ///
+    /// ```
+    /// use quorate::recipes::{Instance, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 5).wait()?;
+    /// let services = ServiceRegistry::new("services");
+    /// let instance = Instance::new("a", "host:80");
+    /// let registration = services.register(&session, "search", &instance).wait()?;
+    /// registration.update(&Instance::new("a", "host:81")).wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// - [`RecipeError::InvalidName`] if the name differs.
+    /// - [`RecipeError::TakenOver`] if another session has registered the name since, or the
+    ///   session has ended.
+    /// - Otherwise the [errors of every request](crate::Client#errors).
+    pub fn update(&self, instance: &Instance) -> Pending<()> {
+        if instance.name != self.name {
+            let name = instance.name.clone();
+            return Pending::ready(Err(RecipeError::InvalidName { name }.into()));
+        }
+        let value: Bytes = Record::of(instance).encode_to_vec().into();
+        let (key, lease) = (self.key.clone(), self.session.lease());
+        let put = put(key.clone(), value).lease(lease);
+        // In case this is delayed until after the session has registered the name again.
+        let is_same = create_revision(key.clone()).equals(self.revision);
+        let txn = self.session.client().txn().when(is_of(&self.key, lease)).when(is_same);
+        txn.then(put).commit().then(move |txn| {
+            let taken_over = || RecipeError::TakenOver { key, lease }.into();
+            if txn.succeeded { Ok(()) } else { Err(taken_over()) }
+        })
+    }
+
+    /// Removes the instance and waits until that is done. If the request fails or the handle is
+    /// dropped, the removal is retried in the background until the session ends.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn deregister(mut self) -> LazyRequest<()> {
+        LazyRequest::new(self.session.client().seam(), async move {
+            remove(self.session.client(), &self.key, self.session.lease()).await?;
+            self.leave();
+            Ok(())
+        })
+    }
+
+    /// Marks the key as deleted.
+    fn leave(&mut self) {
+        self.is_kept = false;
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        // The key of a lost session is deleted with the lease.
+        if self.is_kept && !self.session.is_lost() {
+            self.take_back(None);
+        }
+    }
+}
+
+impl TakeBack<PutResponse> for Registration {
+    fn take_back(&mut self, making: Option<Pending<PutResponse>>) {
+        self.is_kept = false;
+        let (client, lease) = (self.session.client().clone(), self.session.lease());
+        let (key, doubt) = (self.key.clone(), self.session.doubt(&self.key));
+        in_background(self.session.client(), async move {
+            if let Some(making) = mutant!(M118, making, None) {
+                // Whatever the outcome was, the key is deleted now.
+                let _ended = making.await;
+            }
+            persist(&client, || remove(&client, &key, lease)).await;
+            drop(doubt);
+        });
+    }
+}
+
+/// Deletes the key of an instance, unless another session has registered the name.
+fn remove(client: &Client, key: &str, lease: i64) -> Pending<TxnResponse> {
+    client.txn().when(is_of(key, lease)).then(delete(key.to_owned())).commit()
+}
+
+/// Returns a comparison that holds while no other session has registered the name.
+fn is_of(key: &str, owner: i64) -> Compare {
+    lease(key.to_owned()).equals(owner)
+}
+
+impl std::fmt::Debug for Registration {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Registration({})", self.key)
+    }
+}

@@ -1,0 +1,167 @@
+//! A lock for many readers or one writer.
+
+use std::time::Duration;
+
+use quorate_types::mutant;
+
+use super::guard::Guard;
+use super::limit::Limit;
+use super::place::Place;
+use super::session::Session;
+use crate::client::lazy_request::LazyRequest;
+use crate::error::Error;
+
+/// A lock that many readers or one writer hold at a time, acquired in the order of the calls: a
+/// reader waits for the writers before it, a writer waits for all readers and writers before it. So
+/// neither can starve the other.
+///
+/// Each call acquires the lock independently, even within one session: a session may hold the lock
+/// several times for reading, and a writer also waits for the readers of its own session.
+///
+/// ```
+/// use quorate::recipes::{RwLock, Session};
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let lock = RwLock::new(&Session::open(&node, 5).wait()?, "locks/catalog");
+/// let (one, other) = (lock.read().wait()?, lock.read().wait()?);
+/// assert!(lock.try_write().wait()?.is_none());
+/// one.unlock().wait()?;
+/// other.unlock().wait()?;
+/// assert!(lock.try_write().wait()?.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct RwLock {
+    session: Session,
+    name: String,
+}
+
+impl RwLock {
+    /// Creates a lock with this name. Nothing is sent yet.
+    pub fn new(session: &Session, name: impl Into<String>) -> Self {
+        Self { session: session.clone(), name: name.into() }
+    }
+
+    /// Acquires the lock for reading, and waits for it as long as necessary. Dropping the handle
+    /// halfway leaves no keys behind.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::SessionLost`](super::RecipeError::SessionLost) if the session has ended, and
+    /// the [errors of every request](crate::Client#errors). The lock is not held then, and no keys
+    /// are left behind.
+    pub fn read(&self) -> LazyRequest<Guard> {
+        self.wait_for(Access::Read)
+    }
+
+    /// Acquires the lock for writing, and waits for it as long as necessary.
+    ///
+    /// ```
+    /// use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lock = RwLock::new(&Session::open(&node, 5).wait()?, "locks/catalog");
+    /// let guard = lock.write().wait()?;
+    /// assert!(lock.try_read().wait()?.is_none());
+    /// guard.unlock().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn write(&self) -> LazyRequest<Guard> {
+        self.wait_for(Access::Write)
+    }
+
+    /// Acquires the lock for reading, or returns `None` if that takes longer than `timeout`. The
+    /// call may take longer by the duration of its requests: when it returns `None`, its place in
+    /// the queue was removed.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lock = RwLock::new(&Session::open(&node, 5).wait()?, "locks/catalog");
+    /// let _reader = lock.read_timeout(Duration::from_secs(1)).wait()?.expect("it is free");
+    /// assert!(lock.write_timeout(Duration::from_millis(1)).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
+        self.take(Access::Read, Some(timeout))
+    }
+
+    /// Acquires the lock for writing, or returns `None` if that takes longer than `timeout`; see
+    /// [`Self::read_timeout`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn write_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
+        self.take(Access::Write, Some(timeout))
+    }
+
+    /// Acquires the lock for reading if no writer holds it or waits for it; otherwise returns
+    /// `None`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn try_read(&self) -> LazyRequest<Option<Guard>> {
+        self.read_timeout(Duration::ZERO)
+    }
+
+    /// Acquires the lock for writing if it is free and has no waiters; otherwise returns `None`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn try_write(&self) -> LazyRequest<Option<Guard>> {
+        self.write_timeout(Duration::ZERO)
+    }
+
+    fn wait_for(&self, access: Access) -> LazyRequest<Guard> {
+        self.take(access, None).then(|guard| Ok(guard.expect("there is no time limit")))
+    }
+
+    fn take(&self, access: Access, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
+        let lock = self.clone();
+        LazyRequest::new(self.session.client().seam(), async move {
+            let limit = Limit::new(lock.session.client(), timeout);
+            let place = lock.take_place(access).await?;
+            let served = place.served(&lock.in_the_way(access), 1, limit).await?;
+            Ok(served.map(Guard::new))
+        })
+    }
+
+    async fn take_place(&self, access: Access) -> Result<Place, Error> {
+        let prefix = match access {
+            Access::Read => format!("{}/read/", self.name),
+            Access::Write => format!("{}/write/", self.name),
+        };
+        let place = Place::take_another(&self.session, &prefix, Vec::new()).await?;
+        Ok(place.expect("there is no condition"))
+    }
+
+    /// Returns the prefix of the keys that take precedence.
+    fn in_the_way(&self, access: Access) -> String {
+        match access {
+            Access::Read => {
+                mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name))
+            }
+            Access::Write => {
+                mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name))
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Access {
+    Read,
+    Write,
+}

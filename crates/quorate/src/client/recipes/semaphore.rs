@@ -1,0 +1,118 @@
+//! Semaphores.
+
+use std::time::Duration;
+
+use quorate_types::mutant;
+
+use super::RecipeError;
+use super::agreement::Agreement;
+use super::guard::Guard;
+use super::limit::Limit;
+use super::place::Place;
+use super::session::Session;
+use crate::client::lazy_request::LazyRequest;
+use crate::error::Error;
+
+/// A semaphore. Permits are granted in the order of the calls. Each is held until its guard is
+/// dropped or its session ends. A session may hold several permits.
+///
+/// All users of a semaphore must give the same number of permits. A different number is rejected
+/// with [`RecipeError::CountsDiffer`] while a permit is held or waited for. An unused semaphore
+/// accepts a new number.
+///
+/// When a permit is released, every member with waiters notices it without a request; only the next
+/// waiter sends requests.
+///
+/// ```
+/// use quorate::recipes::{Semaphore, Session};
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let uploads = Semaphore::new(&Session::open(&node, 5).wait()?, "uploads", 2);
+/// let (_one, _other) = (uploads.acquire().wait()?, uploads.acquire().wait()?);
+/// assert!(uploads.try_acquire().wait()?.is_none());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Semaphore {
+    session: Session,
+    name: String,
+    permits: u32,
+}
+
+impl Semaphore {
+    /// Creates a semaphore with this name. Nothing is sent yet.
+    pub fn new(session: &Session, name: impl Into<String>, permits: u32) -> Self {
+        Self { session: session.clone(), name: name.into(), permits }
+    }
+
+    /// Acquires a permit, and waits for it as long as necessary. Dropping the handle halfway leaves
+    /// no keys behind.
+    ///
+    /// # Errors
+    ///
+    /// No permit is held after an error, and no keys are left behind.
+    ///
+    /// - [`RecipeError::SessionLost`] if the session has ended.
+    /// - [`RecipeError::CountsDiffer`] if the semaphore is in use with another number of permits.
+    /// - [`RecipeError::ZeroCount`] if the number of permits is 0.
+    /// - Otherwise the [errors of every request](crate::Client#errors).
+    pub fn acquire(&self) -> LazyRequest<Guard> {
+        self.take(None).then(|guard| Ok(guard.expect("there is no time limit")))
+    }
+
+    /// Acquires a permit, or returns `None` if that takes longer than `timeout`. The call may take
+    /// longer by the duration of its requests: when it returns `None`, its place in the queue was
+    /// removed.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::recipes::{Semaphore, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let uploads = Semaphore::new(&Session::open(&node, 5).wait()?, "uploads", 2);
+    /// assert!(uploads.acquire_timeout(Duration::from_secs(1)).wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::acquire`].
+    pub fn acquire_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
+        self.take(Some(timeout))
+    }
+
+    /// Acquires a permit if one is free and has no waiters; otherwise returns `None`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::acquire`].
+    pub fn try_acquire(&self) -> LazyRequest<Option<Guard>> {
+        self.acquire_timeout(Duration::ZERO)
+    }
+
+    fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
+        let semaphore = self.clone();
+        LazyRequest::new(self.session.client().seam(), async move {
+            let limit = Limit::new(semaphore.session.client(), timeout);
+            let (place, prefix) = semaphore.take_place().await?;
+            let permits = mutant!(M104, semaphore.permits, semaphore.permits + 1) as usize;
+            let served = place.served(&prefix, permits, limit).await?;
+            Ok(served.map(Guard::new))
+        })
+    }
+
+    /// Takes a place in the queue, and returns it with the prefix of the queue's keys.
+    async fn take_place(&self) -> Result<(Place, String), Error> {
+        if self.permits == 0 {
+            return Err(RecipeError::ZeroCount { name: self.name.clone() }.into());
+        }
+        let agreement = Agreement::new(&format!("{}/", self.name), self.permits);
+        let (prefix, conditions) = (agreement.prefix(), agreement.conditions());
+        let place = Place::take_another(&self.session, &prefix, conditions).await?;
+        let place = place.ok_or_else(|| RecipeError::CountsDiffer {
+            name: self.name.clone(),
+            count: self.permits,
+        })?;
+        Ok((place, prefix))
+    }
+}

@@ -1,0 +1,492 @@
+//! etcd's v2 store: a tree of directories and files beside the keys.
+
+use std::iter::FusedIterator;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::{KvError, check_tree_path};
+pub use quorate_kv_api::{
+    TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeResponse,
+    TreeTtl, TreeWait, tree_path,
+};
+pub use quorate_mvcc::TreeNews;
+
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::request::Range;
+use crate::client::seam::{Request, Response, Seam, WatchPermit};
+use crate::client::streamed::Streamed;
+use crate::client::watch::IDLE_MAX;
+use crate::error::Error;
+
+impl Client {
+    /// Returns a handle to the v2 store, a tree of directories and files beside the keys.
+    pub fn tree(&self) -> Tree {
+        Tree { client: self.clone() }
+    }
+}
+
+/// A tree of directories and files with the semantics of etcd's v2 API. It is replicated, durable
+/// and included in backups, as the keys are, but separate from them. It has its own index, which
+/// grows by one with each change.
+///
+/// New applications should use keys, which have transactions, leases and a readable history. The
+/// tree is for applications written for etcd's v2 API and for those that share data with them.
+///
+/// Paths are normalized as by [`tree_path`]. Nodes with a name that begins with `_` are hidden from
+/// listings. The tree is not available in a [namespace](Client::namespaced).
+///
+/// ```
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let tree = node.tree();
+/// tree.set("/hosts/a", "10.0.0.1").wait()?;
+/// tree.set("/hosts/b", "10.0.0.2").wait()?;
+/// let hosts = tree.list("/hosts").wait()?.event.node.nodes;
+/// assert_eq!(hosts.len(), 2);
+///
+/// let swap = tree.compare_and_swap("/hosts/a", "10.0.0.9", "10.0.0.3").wait();
+/// assert_eq!(swap.unwrap_err().to_string(), "Compare failed: [10.0.0.9 != 10.0.0.1]");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Errors
+///
+/// Requests fail with [`KvError::Tree`] and a [`TreeErrorKind`], which is etcd's error code, or
+/// with the [errors of every request](crate::Client#errors). The methods name the most important
+/// kinds.
+#[derive(Clone)]
+pub struct Tree {
+    client: Client,
+}
+
+impl std::fmt::Debug for Tree {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tree").finish_non_exhaustive()
+    }
+}
+
+impl Tree {
+    /// Reads a node. For a directory, the response includes its direct children.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().set("/hosts/a", "10.0.0.1").wait()?;
+    /// assert_eq!(node.tree().get("/hosts").wait()?.event.node.nodes.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`TreeErrorKind::NotFound`] if the node does not exist, and the [errors of the
+    /// tree](Tree#errors).
+    pub fn get(&self, path: &str) -> Pending<TreeResponse> {
+        self.read(TreeRead { path: tree_path(path), recursive: false, serializable: false })
+    }
+
+    /// Reads a node with all its descendants.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::get`].
+    pub fn list(&self, path: &str) -> Pending<TreeResponse> {
+        self.read(TreeRead { path: tree_path(path), recursive: true, serializable: false })
+    }
+
+    /// Reads a node with all options of a read request.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::get`].
+    pub fn read(&self, read: TreeRead) -> Pending<TreeResponse> {
+        if let Err(refused) = check_tree_path(&read.path) {
+            return Pending::ready(Err(refused.into()));
+        }
+        self.client.submit(Request::Tree(read), Response::into_command)
+    }
+
+    /// Creates or replaces a file. Missing parent directories are created. The file does not
+    /// expire, even if an existing one did.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of the tree](Tree#errors), for example if there is a directory at the path.
+    pub fn set(&self, path: &str, value: impl Into<Bytes>) -> Pending<TreeResponse> {
+        self.change(TreeRequest { value: value.into(), ..request(TreeAction::Set, path) })
+    }
+
+    /// Creates or replaces a file as [`Self::set`] does. It expires after `ttl_seconds` unless it
+    /// is set again: never earlier, and about half a second later at most, or more while there is
+    /// no leader.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().set_for("/hosts/a", "10.0.0.1", 60).wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::set`].
+    pub fn set_for(
+        &self,
+        path: &str,
+        value: impl Into<Bytes>,
+        ttl_seconds: u64,
+    ) -> Pending<TreeResponse> {
+        let ttl = Some(ttl_seconds);
+        self.change(TreeRequest { value: value.into(), ttl, ..request(TreeAction::Set, path) })
+    }
+
+    /// Creates a file if there is nothing at its path.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().create("/hosts/a", "10.0.0.1").wait()?;
+    /// assert!(node.tree().create("/hosts/a", "10.0.0.2").wait().is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of the tree](Tree#errors), for example if the path exists.
+    pub fn create(&self, path: &str, value: impl Into<Bytes>) -> Pending<TreeResponse> {
+        self.change(TreeRequest { value: value.into(), ..request(TreeAction::Create, path) })
+    }
+
+    /// Creates a file in `directory` with a generated name, which sorts after all names generated
+    /// before.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().create_in_order("/jobs", "first").wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of the tree](Tree#errors).
+    pub fn create_in_order(
+        &self,
+        directory: &str,
+        value: impl Into<Bytes>,
+    ) -> Pending<TreeResponse> {
+        let create = request(TreeAction::Create, directory);
+        self.change(TreeRequest { value: value.into(), in_order: true, ..create })
+    }
+
+    /// Creates a directory if there is nothing at its path.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().create_directory("/jobs").wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::create`].
+    pub fn create_directory(&self, path: &str) -> Pending<TreeResponse> {
+        self.change(TreeRequest { is_dir: true, ..request(TreeAction::Create, path) })
+    }
+
+    /// Replaces the value of a file if it is `expected`, which must not be empty.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of the tree](Tree#errors), for example if the file has another value or does not
+    /// exist.
+    pub fn compare_and_swap(
+        &self,
+        path: &str,
+        expected: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Pending<TreeResponse> {
+        let swap = request(TreeAction::CompareAndSwap, path);
+        self.change(TreeRequest { prev_value: expected.into(), value: value.into(), ..swap })
+    }
+
+    /// Deletes a file.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().set("/hosts/a", "10.0.0.1").wait()?;
+    /// node.tree().delete("/hosts/a").wait()?;
+    /// node.tree().delete_all("/hosts").wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`TreeErrorKind::NotFound`] if the file does not exist, and the [errors of the
+    /// tree](Tree#errors).
+    pub fn delete(&self, path: &str) -> Pending<TreeResponse> {
+        self.change(request(TreeAction::Delete, path))
+    }
+
+    /// Deletes a file, or a directory with all its descendants.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::delete`].
+    pub fn delete_all(&self, path: &str) -> Pending<TreeResponse> {
+        self.change(TreeRequest { recursive: true, ..request(TreeAction::Delete, path) })
+    }
+
+    /// Changes the tree with all options of a change request.
+    ///
+    /// ```
+    /// use quorate::tree::{TreeAction, TreeRequest};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let set = TreeRequest::new(TreeAction::Set, "/hosts/a");
+    /// node.tree().change(TreeRequest { value: "10.0.0.1".into(), ..set }).wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::NotKnownToAll`] if it is not certain within five seconds that all members of the
+    /// cluster support the tree, which can happen right after bootstrap, and the [errors of the
+    /// tree](Tree#errors).
+    pub fn change(&self, request: TreeRequest) -> Pending<TreeResponse> {
+        let first = self.client.write::<TreeResponse>(request.clone().into());
+        let client = self.client.clone();
+        Pending::steps(client.seam(), async move {
+            let until = client.now() + client.timeout().min(KNOWN_WITHIN);
+            let mut answer = first.await;
+            while let Err(Error::Refused(KvError::NotKnownToAll)) = &answer
+                && client.now() < until
+            {
+                client.after(RETRY_INTERVAL).await?;
+                answer = client.write(request.clone().into()).await;
+            }
+            answer
+        })
+    }
+
+    /// Watches a node and all its descendants from now on. See [`TreeWatcher`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::watch_from`], and the [errors of every request](crate::Client#errors).
+    pub fn watch(&self, path: &str) -> Pending<TreeWatcher> {
+        let (tree, path) = (self.clone(), tree_path(path));
+        // Changes that were acknowledged before the call must not be delivered.
+        let now = self.client.range(Range::key(&b"\0"[..]).count_only());
+        Pending::steps(self.client.seam(), async move {
+            now.await?;
+            let ahead = TreeWait { path: path.clone(), recursive: false, index: u64::MAX };
+            let index = tree.peek(ahead).await?.index + 1;
+            tree.watch_from(TreeWait { path, recursive: true, index })
+        })
+    }
+
+    /// Returns what is available to a watcher without waiting: the first event, if there is one
+    /// among the next few thousand, the index at which to continue, and the newest index of this
+    /// member.
+    ///
+    /// ```
+    /// use quorate::tree::TreeWait;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().set("/hosts/a", "10.0.0.1").wait()?;
+    /// let wait = TreeWait { path: "/hosts".to_owned(), recursive: true, index: 1 };
+    /// assert!(node.tree().peek(wait).wait()?.event.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`TreeErrorKind::HistoryCleared`] if events since that index may have been dropped, and the
+    /// [errors of the tree](Tree#errors).
+    pub fn peek(&self, wait: TreeWait) -> Pending<TreeNews> {
+        if let Err(refused) = check_tree_path(&wait.path) {
+            return Pending::ready(Err(refused.into()));
+        }
+        let client = self.client.with_timeout(Duration::ZERO);
+        client.submit(Request::TreeWait(wait), |response| match response {
+            Response::TreeNews(news) => Some(news),
+            _ => None,
+        })
+    }
+
+    /// Watches with all options of a wait request.
+    ///
+    /// ```
+    /// use quorate::tree::TreeWait;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().set("/hosts/a", "10.0.0.1").wait()?;
+    /// let wait = TreeWait { path: "/hosts".to_owned(), recursive: true, index: 1 };
+    /// let mut watcher = node.tree().watch_from(wait)?;
+    /// watcher.next().expect("a watch goes on")?;
+    /// assert!(watcher.next_index() > 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::Tree`] for a path that is not normalized, and [`KvError::TooManyWatches`].
+    pub fn watch_from(&self, wait: TreeWait) -> Result<TreeWatcher, Error> {
+        check_tree_path(&wait.path)?;
+        let seam = self.client.seam();
+        let place = seam.begin_watch()?;
+        Ok(TreeWatcher { seam, _place: place, wait, pending: None, has_ended: false })
+    }
+}
+
+fn request(action: TreeAction, path: &str) -> TreeRequest {
+    TreeRequest::new(action, path)
+}
+
+/// A running watch of the tree: a blocking iterator of events, or a stream through
+/// [`Self::stream`]. Dropping it ends the watch.
+///
+/// Every event is delivered exactly once and in order. The deletion of a directory is one event,
+/// which is also delivered to watchers of its descendants. Undelivered events stay in the history
+/// of the tree. If they are dropped from there (see
+/// [`Config::tree_history`](crate::Config::tree_history)), the watch ends with
+/// [`TreeErrorKind::HistoryCleared`]. It also ends with any other error.
+///
+/// ```
+/// use quorate::{Config, MemoryData, Node, tree::TreeAction};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let tree = node.tree();
+/// let mut watcher = tree.watch("/hosts").wait()?;
+/// tree.set_for("/hosts/a", "10.0.0.1", 1).wait()?;
+/// let actions: Vec<_> = watcher.by_ref().take(2).map(|event| event.unwrap().action()).collect();
+/// assert_eq!(actions, [TreeAction::Set, TreeAction::Expire]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct TreeWatcher {
+    seam: Arc<dyn Seam>,
+    /// Held only to be dropped with the watch.
+    _place: WatchPermit,
+    wait: TreeWait,
+    pending: Option<Pending<Response>>,
+    has_ended: bool,
+}
+
+impl TreeWatcher {
+    /// Returns the first index that was not delivered yet, at which another watch can resume.
+    pub fn next_index(&self) -> u64 {
+        self.wait.index
+    }
+
+    /// Blocks until the next event, for at most `timeout`. Returns `None` on timeout, and the watch
+    /// continues; also `None` once the watch has ended.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.tree().watch("/hosts").wait()?;
+    /// assert!(watcher.next_timeout(Duration::from_millis(1)).is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`TreeWatcher`].
+    pub fn next_timeout(&mut self, timeout: Duration) -> Option<Result<TreeEvent, Error>> {
+        let deadline = self.seam.now() + timeout;
+        loop {
+            let left = deadline.saturating_since(self.seam.now());
+            let answer = self.pending()?.wait_timeout(left)?;
+            if let Some(event) = self.accept(answer) {
+                return Some(event);
+            }
+        }
+    }
+
+    /// Returns the request in flight, after sending it if necessary; `None` if the watch has ended.
+    fn pending(&mut self) -> Option<&mut Pending<Response>> {
+        if self.has_ended {
+            return None;
+        }
+        let (seam, wait) = (&self.seam, &self.wait);
+        let submit = || seam.submit(Request::TreeWait(wait.clone()), IDLE_MAX);
+        Some(self.pending.get_or_insert_with(submit))
+    }
+
+    /// Accepts a response; `None` if it has no event.
+    fn accept(&mut self, answer: Result<Response, Error>) -> Option<Result<TreeEvent, Error>> {
+        self.pending = None;
+        match answer {
+            Ok(Response::TreeNews(news)) => {
+                assert!(news.next >= self.wait.index, "a watch never goes back");
+                self.wait.index = news.next;
+                news.event.map(Ok)
+            }
+            Ok(_) => unreachable!("a request is answered in kind"),
+            Err(error) => {
+                self.has_ended = true;
+                Some(Err(error))
+            }
+        }
+    }
+}
+
+impl Iterator for TreeWatcher {
+    type Item = Result<TreeEvent, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            self.pending()?;
+            let answer = self.pending.take()?.wait();
+            if let Some(event) = self.accept(answer) {
+                return Some(event);
+            }
+        }
+    }
+}
+
+impl FusedIterator for TreeWatcher {}
+
+impl TreeWatcher {
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.tree().watch("/hosts").wait()?;
+    /// node.tree().set("/hosts/a", "10.0.0.1").wait()?;
+    /// let next = std::future::poll_fn(|context| watcher.poll_next(context));
+    /// pollster::block_on(next).expect("a watch goes on")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`TreeWatcher`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<TreeEvent, Error>>> {
+        loop {
+            let Some(pending) = self.pending() else { return Poll::Ready(None) };
+            let answer = ready!(Pin::new(pending).poll(context));
+            if let Some(event) = self.accept(answer) {
+                return Poll::Ready(Some(event));
+            }
+        }
+    }
+
+    /// Converts the watcher into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+}
+
+impl std::fmt::Debug for TreeWatcher {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TreeWatcher").field("wait", &self.wait).finish_non_exhaustive()
+    }
+}
+
+/// Members check several times a second whether they have something to announce to the cluster.
+const KNOWN_WITHIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -1,0 +1,152 @@
+//! A builder of transactions.
+
+use std::task::{Context, Poll, Waker};
+
+use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
+use quorate_types::mutant;
+
+use crate::client::Client;
+use crate::client::background::in_background;
+use crate::client::pending::Pending;
+use crate::client::request::{Range, TxnOp};
+use crate::client::seam::{Request, Response};
+
+impl Client {
+    /// Starts a transaction. Nothing is sent before [`Txn::commit`].
+    pub fn txn(&self) -> Txn {
+        Txn { client: self.clone(), request: TxnRequest::default(), at_least: None }
+    }
+
+    /// Carries out a transaction: evaluates the comparisons, then applies all operations of one
+    /// branch at one revision, or none of them. [`Self::txn`] builds the request step by step.
+    ///
+    /// ```
+    /// use quorate::api::{PutRequest, TxnRequest};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let success = vec![PutRequest::new("k", "v").into()];
+    /// let request = TxnRequest { success, ..Default::default() };
+    /// assert!(node.txn_with(request).wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Txn::commit`](crate::Txn::commit).
+    pub fn txn_with(&self, request: TxnRequest) -> Pending<TxnResponse> {
+        if request.is_read_only() {
+            return self.read_txn(request);
+        }
+        self.write(request.into())
+    }
+
+    fn read_txn(&self, request: TxnRequest) -> Pending<TxnResponse> {
+        match request.validate(self.seam.limits()) {
+            Ok(()) => self.submit(Request::ReadTxn(request), Response::into_command),
+            Err(refused) => Pending::ready(Err(refused.into())),
+        }
+    }
+}
+
+/// A transaction under construction; see [`Client::txn`].
+///
+/// ```
+/// use quorate::{nested, put, value, version};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let create = node.txn().when(version("owner").equals(0)).then(put("owner", "a"));
+/// let claimed = create.or_else(nested(node.txn().when(value("owner").equals("a"))));
+/// assert!(claimed.commit().wait()?.succeeded);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[must_use = "a transaction does nothing until it is committed"]
+pub struct Txn {
+    client: Client,
+    pub(crate) request: TxnRequest,
+    /// The minimum revision of the member's own state before the transaction starts.
+    pub(crate) at_least: Option<i64>,
+}
+
+impl std::fmt::Debug for Txn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Txn").field("request", &self.request).finish_non_exhaustive()
+    }
+}
+
+impl Txn {
+    /// Adds a comparison. The `then` branch runs if all comparisons hold, or if there are none.
+    pub fn when(mut self, compare: Compare) -> Self {
+        self.request.compare.push(compare);
+        self
+    }
+
+    /// Adds an operation to the branch that runs if all comparisons hold.
+    pub fn then(mut self, op: impl Into<TxnOp>) -> Self {
+        let op = self.take(op.into());
+        self.request.success.push(op);
+        self
+    }
+
+    /// Adds an operation to the branch that runs if a comparison fails.
+    pub fn or_else(mut self, op: impl Into<TxnOp>) -> Self {
+        let op = self.take(op.into());
+        self.request.failure.push(op);
+        self
+    }
+
+    fn take(&mut self, op: TxnOp) -> RequestOp {
+        self.at_least = self.at_least.max(op.at_least);
+        op.request
+    }
+
+    /// Sends the transaction. All operations of one branch take effect at one revision, or none
+    /// does.
+    ///
+    /// If the transaction has a read with [`Range::at_least`], it is sent once the member has
+    /// reached that revision, even if the returned handle is dropped before.
+    ///
+    /// # Errors
+    ///
+    /// - [`KvError::TooManyOperations`](crate::error::KvError::TooManyOperations),
+    ///   [`KvError::TooDeep`](crate::error::KvError::TooDeep) and
+    ///   [`KvError::DuplicateKey`](crate::error::KvError::DuplicateKey) for a transaction that is
+    ///   too large, is nested too deeply or writes a key twice.
+    /// - [`Error::TimedOut`](crate::Error::TimedOut) if the member does not reach the revision of
+    ///   [`Range::at_least`] in time; nothing is written then.
+    /// - The errors of its operations, and the [errors of every request](crate::Client#errors).
+    pub fn commit(self) -> Pending<TxnResponse> {
+        let Self { client, request, at_least } = self;
+        let Some(revision) = mutant!(M113, at_least, None) else {
+            return client.txn_with(request);
+        };
+        let deadline = client.now() + client.timeout();
+        let mut reached = client.range(Range::key(&b"\0"[..]).count_only().at_least(revision));
+        match reached.poll_result(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(_)) => return client.txn_with(request),
+            Poll::Ready(Err(error)) => return Pending::ready(Err(error)),
+            Poll::Pending => {}
+        }
+        let (promise, pending) = client.seam().promise();
+        let sender = client.clone();
+        in_background(&client, async move {
+            let answer = match reached.await {
+                Ok(_) => {
+                    let left = deadline.saturating_since(sender.now());
+                    sender.with_timeout(left).txn_with(request).await
+                }
+                Err(error) => Err(error),
+            };
+            promise.keep(answer.map(Response::from));
+        });
+        pending.then(|answer| Ok(answer.into_command().expect("a request is answered in kind")))
+    }
+}
+
+impl From<Txn> for TxnOp {
+    fn from(txn: Txn) -> Self {
+        Self { request: txn.request.into(), at_least: txn.at_least }
+    }
+}
+
+/// Nests a transaction in another one, as one of its operations.
+pub fn nested(txn: Txn) -> TxnOp {
+    txn.into()
+}

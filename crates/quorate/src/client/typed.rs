@@ -1,0 +1,314 @@
+//! Values of the application's own types, stored below a common prefix.
+
+mod changes;
+mod encoding;
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_kv_api::{Compare, DeleteRangeRequest, KeyValue, PutRequest, PutResponse};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use changes::{Change, Changes};
+pub use encoding::{Encoding, Json, Malformed};
+
+use crate::client::Client;
+use crate::client::lazy_request::LazyRequest;
+use crate::client::pending::Pending;
+use crate::client::recipes::LiveConfig;
+use crate::client::request::{Range, mod_revision, version};
+use crate::client::watch::Watch;
+use crate::error::Error;
+
+impl Client {
+    /// Returns a handle to the values of type `T` below `prefix`; see [`Typed`]. The values are
+    /// stored as JSON unless [`Typed::encoded`] sets another encoding.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// sizes.put("pool", &8).wait()?;
+    /// assert_eq!(&node.get("sizes/pool").wait()?.unwrap().value[..], b"8");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn typed<T>(&self, prefix: impl Into<String>) -> Typed<T> {
+        let (client, prefix) = (self.clone(), prefix.into());
+        Typed { client, prefix, encoding: Json, values: PhantomData }
+    }
+}
+
+/// Values of one type that `serde` can serialize and deserialize. Each value has a name below a
+/// common prefix.
+///
+/// A stored value that cannot be decoded is never skipped: it causes [`Error::Malformed`] with its
+/// key and revision.
+///
+/// ```
+/// use quorate::{Config, MemoryData, Node};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+/// struct Limits {
+///     requests: u32,
+/// }
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let limits = node.typed::<Limits>("limits/");
+/// limits.put("search", &Limits { requests: 100 }).wait()?;
+///
+/// let found = limits.get("search").wait()?.expect("it was put");
+/// let raised = Limits { requests: found.value.requests * 2 };
+/// // Only if it has not changed in the meantime:
+/// let txn = node.txn().when(limits.unchanged(&found)).then(limits.putting("search", &raised)?);
+/// assert!(txn.commit().wait()?.succeeded);
+/// # assert_eq!(limits.get("search").wait()?.unwrap().value, raised);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct Typed<T, E = Json> {
+    client: Client,
+    prefix: String,
+    encoding: E,
+    values: PhantomData<fn(T) -> T>,
+}
+
+/// A value with its name and revision.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Entry<T> {
+    /// The name: the key without the prefix.
+    pub name: String,
+    /// The value.
+    pub value: T,
+    /// The revision of its last put.
+    pub revision: i64,
+}
+
+impl<T, E> Typed<T, E> {
+    /// Returns a handle to the same values in another encoding. See [`Encoding`] for an example of
+    /// one.
+    ///
+    /// ```
+    /// use quorate::typed::Json;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/").encoded(Json);
+    /// assert_eq!(sizes.key("pool"), "sizes/pool");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn encoded<F: Encoding>(self, encoding: F) -> Typed<T, F> {
+        let Self { client, prefix, .. } = self;
+        Typed { client, prefix, encoding, values: PhantomData }
+    }
+
+    /// Returns the key of the value called `name`.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert_eq!(node.typed::<u64>("sizes/").key("pool"), "sizes/pool");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// Deletes a value. Returns whether it existed.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert!(!node.typed::<u64>("sizes/").delete("pool").wait()?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn delete(&self, name: &str) -> Pending<bool> {
+        self.client.delete(self.key(name)).then(|deleted| Ok(deleted.deleted > 0))
+    }
+
+    /// Returns a request that deletes a value, for a transaction.
+    pub fn deleting(&self, name: &str) -> DeleteRangeRequest {
+        DeleteRangeRequest::key(self.key(name))
+    }
+
+    /// Returns a comparison for a transaction: the value was neither put nor deleted since `entry`
+    /// was read.
+    pub fn unchanged(&self, entry: &Entry<T>) -> Compare {
+        mod_revision(self.key(&entry.name)).equals(entry.revision)
+    }
+
+    /// Returns a comparison for a transaction: there is no value called `name`.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// let create = node.txn().when(sizes.absent("pool")).then(sizes.putting("pool", &8)?);
+    /// assert!(create.or_else(sizes.deleting("pool")).commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn absent(&self, name: &str) -> Compare {
+        version(self.key(name)).equals(0)
+    }
+}
+
+impl<T: Serialize, E: Encoding> Typed<T, E> {
+    /// Stores a value.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.typed::<u64>("sizes/").put("pool", &8).wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Malformed`] with revision 0 if the value cannot be encoded, and the errors of
+    /// [`Client::put`].
+    pub fn put(&self, name: &str, value: &T) -> Pending<PutResponse> {
+        match self.putting(name, value) {
+            Ok(put) => self.client.put_with(put),
+            Err(error) => Pending::ready(Err(error)),
+        }
+    }
+
+    /// Returns a request that stores a value, for a transaction or to attach a lease.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Malformed`] with revision 0 if the value cannot be encoded.
+    pub fn putting(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
+        let key = self.key(name);
+        match self.encoding.encode(value) {
+            Ok(value) => Ok(PutRequest::new(key, value)),
+            Err(cause) => Err(malformed(key.into(), 0, cause)),
+        }
+    }
+}
+
+impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
+    /// Reads a value; `None` if there is no value called `name`.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// sizes.put("pool", &8).wait()?;
+    /// assert_eq!(sizes.get("pool").wait()?.unwrap().value, 8);
+    /// assert!(sizes.get("cache").wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Malformed`] if the stored value cannot be decoded, and the errors of
+    /// [`Client::get`].
+    pub fn get(&self, name: &str) -> Pending<Option<Entry<T>>> {
+        let reader = self.reader();
+        self.client
+            .get(self.key(name))
+            .then(move |found| found.map(|kv| reader.read(kv)).transpose())
+    }
+
+    /// Reads all values, sorted by name. They must fit into memory.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// sizes.put("pool", &8).wait()?;
+    /// assert_eq!(sizes.list().wait()?.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Malformed`] if one of the stored values cannot be decoded, and the errors of
+    /// [`Client::list`].
+    pub fn list(&self) -> Pending<Vec<Entry<T>>> {
+        let reader = self.reader();
+        self.client
+            .list(Range::prefix(self.prefix.clone()))
+            .then(move |found| found.into_iter().map(|kv| reader.read(kv)).collect())
+    }
+
+    /// Watches all values from now on; see [`Changes`].
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// let mut changes = sizes.watch().wait()?;
+    /// sizes.put("pool", &8).wait()?;
+    /// assert!(changes.next().expect("a watch goes on").is_ok());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::watch`].
+    pub fn watch(&self) -> Pending<Changes<T, E>> {
+        let reader = self.reader();
+        let watcher = self.client.watch(Watch::prefix(self.prefix.clone()));
+        watcher.then(|watcher| Ok(Changes::new(watcher.into_events(), reader)))
+    }
+
+    fn reader(&self) -> Reader<E> {
+        Reader { prefix: self.prefix.len(), encoding: self.encoding.clone() }
+    }
+}
+
+impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
+    /// Returns a local copy of a value that is updated in the background; see [`LiveConfig`].
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert_eq!(*node.typed::<u64>("sizes/").live("pool", 8).wait()?.get(), 8);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`LiveConfig::open`].
+    pub fn live(&self, name: &str, default: T) -> LazyRequest<LiveConfig<T>> {
+        let encoding = self.encoding.clone();
+        LiveConfig::open(&self.client, self.key(name), default, move |value| encoding.decode(value))
+    }
+}
+
+/// Decodes stored values.
+#[derive(Clone)]
+struct Reader<E> {
+    /// The length of the prefix in bytes.
+    prefix: usize,
+    encoding: E,
+}
+
+impl<E: Encoding> Reader<E> {
+    fn name(&self, key: &Bytes, revision: i64) -> Result<String, Error> {
+        String::from_utf8(key[self.prefix..].to_vec())
+            .map_err(|cause| malformed(key.clone(), revision, cause.into()))
+    }
+
+    fn read<T: DeserializeOwned>(&self, kv: KeyValue) -> Result<Entry<T>, Error> {
+        let revision = kv.mod_revision;
+        let name = self.name(&kv.key, revision)?;
+        match self.encoding.decode(&kv.value) {
+            Ok(value) => Ok(Entry { name, value, revision }),
+            Err(cause) => Err(malformed(kv.key, revision, cause)),
+        }
+    }
+}
+
+fn malformed(key: Bytes, revision: i64, cause: Malformed) -> Error {
+    Error::Malformed { key, revision, cause: Arc::from(cause) }
+}
+
+impl<T, E: Clone> Clone for Typed<T, E> {
+    fn clone(&self) -> Self {
+        let (client, prefix) = (self.client.clone(), self.prefix.clone());
+        Self { client, prefix, encoding: self.encoding.clone(), values: PhantomData }
+    }
+}
+
+impl<T, E> std::fmt::Debug for Typed<T, E> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Typed").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
+}

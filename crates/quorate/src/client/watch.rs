@@ -1,0 +1,600 @@
+//! Watches: all changes since a given revision, in order, without loss or repetition.
+
+use std::borrow::BorrowMut;
+use std::iter::FusedIterator;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::{Event, KeySpan, KvError, ResponseHeader, prefix_end};
+use quorate_mvcc::{WatchPosition, WatchQuery};
+use quorate_types::ByteSize;
+
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::request::Range;
+use crate::client::seam::{Request, Response, Seam, WatchAnswer, WatchPermit};
+use crate::client::streamed::Streamed;
+use crate::error::Error;
+
+impl Client {
+    /// Starts a watch of one or more keys. The watcher receives every change after this call has
+    /// completed, or every change since [`Watch::from_revision`]. See [`Watcher`].
+    ///
+    /// A watch without a start revision asks a quorum for the current one: changes that were
+    /// acknowledged before the call are not delivered.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(quorate::Watch::prefix("job/")).wait()?;
+    /// node.put("job/1", "begun").wait()?;
+    /// let response = watcher.next().expect("a watch goes on")?;
+    /// assert_eq!(&response.events[0].kv.key[..], b"job/1");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// - [`KvError::EmptyWatchRange`] if the range cannot contain any key.
+    /// - [`KvError::TooManyWatches`] if the member has as many watchers as it allows.
+    /// - [`KvError::Compacted`] for a negative start revision. If another start revision was
+    ///   compacted, the watcher reports it as its first item.
+    /// - Otherwise the [errors of every request](crate::Client#errors).
+    pub fn watch(&self, watch: Watch) -> Pending<Watcher> {
+        if let Err(refused) = watch.validate() {
+            return Pending::ready(Err(refused.into()));
+        }
+        let (seam, timeout) = (self.seam(), self.timeout());
+        let place = match seam.begin_watch() {
+            Ok(place) => place,
+            Err(refused) => return Pending::ready(Err(refused.into())),
+        };
+        if let Some(revision) = watch.start() {
+            return Pending::ready(Ok(Watcher::new(seam, place, &watch, revision, timeout)));
+        }
+        let now = Range::key(&b"\0"[..]).count_only();
+        self.range(now).then(move |now| {
+            let revision = now.header.revision + 1;
+            Ok(Watcher::new(seam, place, &watch, revision, timeout))
+        })
+    }
+}
+
+/// The keys to watch, the start revision and the form of the events.
+///
+/// ```
+/// use quorate::Watch;
+/// let jobs = Watch::prefix("job/").prev_kv();
+/// let again = Watch::key("job/7").from_revision(42).without_deletes();
+/// # let _ = (jobs, again);
+/// ```
+///
+/// The effect of the options:
+///
+/// ```
+/// use std::time::Duration;
+/// use quorate::{ByteSize, Error, Watch, api::WatchResponse};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let revision = node.put("job/1", "a").wait()?.header.revision;
+/// node.delete("job/1").wait()?;
+/// let first = |watch: Watch| -> Result<WatchResponse, Error> {
+///     let mut watcher = node.watch(watch.from_revision(revision)).wait()?;
+///     watcher.next().expect("a watch goes on")
+/// };
+/// assert!(first(Watch::all().without_deletes())?.events[0].is_create());
+/// assert!(first(Watch::between("a", "z").without_puts())?.events[0].is_delete());
+/// assert!(first(Watch::all().without_puts().prev_kv())?.events[0].prev_kv.is_some());
+/// assert!(!first(Watch::all().fragmented(ByteSize::kib(1)))?.fragment);
+/// assert!(first(Watch::key("absent").progress_notify(Duration::from_millis(1)))?.is_progress());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq)]
+pub struct Watch {
+    key: Bytes,
+    range_end: Bytes,
+    from_revision: Option<i64>,
+    puts: bool,
+    deletes: bool,
+    prev_kv: bool,
+    fragment_size: Option<ByteSize>,
+    progress_interval: Option<Duration>,
+}
+
+impl Watch {
+    /// Watches one key; an empty one stands for the first possible key.
+    pub fn key(key: impl Into<Bytes>) -> Self {
+        Self {
+            key: key.into(),
+            range_end: Bytes::new(),
+            from_revision: None,
+            puts: true,
+            deletes: true,
+            prev_kv: false,
+            fragment_size: None,
+            progress_interval: None,
+        }
+    }
+
+    /// Watches all keys that start with `prefix`; an empty prefix means all keys.
+    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
+        let prefix = prefix.into();
+        let end = prefix_end(&prefix);
+        Self::between(prefix, end)
+    }
+
+    /// Watches the keys from `start` (included) to `end` (excluded).
+    pub fn between(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
+        Self { range_end: end.into(), ..Self::key(start) }
+    }
+
+    /// Watches all keys.
+    pub fn all() -> Self {
+        Self::prefix(Bytes::new())
+    }
+
+    /// Starts the watch at `revision`, included. It may lie in the future, or in the past unless it
+    /// was compacted. Zero means from now on, which is the default; a negative revision counts as
+    /// compacted.
+    #[must_use]
+    pub fn from_revision(mut self, revision: i64) -> Self {
+        self.from_revision = (revision != 0).then_some(revision);
+        self
+    }
+
+    /// Omits puts.
+    #[must_use]
+    pub fn without_puts(mut self) -> Self {
+        self.puts = false;
+        self
+    }
+
+    /// Omits deletions.
+    #[must_use]
+    pub fn without_deletes(mut self) -> Self {
+        self.deletes = false;
+        self
+    }
+
+    /// Adds the previous value of the key to each event, unless it was compacted.
+    #[must_use]
+    pub fn prev_kv(mut self) -> Self {
+        self.prev_kv = true;
+        self
+    }
+
+    /// Splits a revision into several responses, between events, if its keys and values take more
+    /// than `size`. By default, all events of one revision come in one response, unless there are
+    /// more than 100,000 of them or they take more than 64 MiB. In either case,
+    /// [`WatchResponse::fragment`] says that more events follow.
+    #[must_use]
+    pub fn fragmented(mut self, size: ByteSize) -> Self {
+        self.fragment_size = Some(size);
+        self
+    }
+
+    /// Requests a progress notification, a response without events, whenever nothing was delivered
+    /// for `interval`. It says up to which revision all events were delivered.
+    #[must_use]
+    pub fn progress_notify(mut self, interval: Duration) -> Self {
+        self.progress_interval = Some(interval);
+        self
+    }
+
+    /// The former name of [`Self::progress_notify`].
+    #[deprecated(since = "0.2.0", note = "use `progress_notify`")]
+    pub fn progress_every(self, interval: Duration) -> Self {
+        self.progress_notify(interval)
+    }
+
+    /// The first key. Unlike `key`, it must not be empty in a query.
+    fn first_key(&self) -> Bytes {
+        if self.key.is_empty() { Bytes::from_static(b"\0") } else { self.key.clone() }
+    }
+
+    /// The watched keys.
+    pub(crate) fn span(&self) -> KeySpan {
+        KeySpan::new(&self.first_key(), &self.range_end)
+    }
+
+    pub(crate) fn start(&self) -> Option<i64> {
+        self.from_revision
+    }
+
+    /// Checks the range and the start revision.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::EmptyWatchRange`]; [`KvError::Compacted`] for a negative revision.
+    pub(crate) fn validate(&self) -> Result<(), KvError> {
+        if self.span().is_empty() {
+            return Err(KvError::EmptyWatchRange);
+        }
+        match self.from_revision {
+            Some(requested) if requested < 0 => {
+                Err(KvError::Compacted { requested, compact_revision: 0 })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn query(&self, revision: i64) -> WatchQuery {
+        WatchQuery {
+            span: self.span(),
+            from: WatchPosition { revision, event: 0 },
+            puts: self.puts,
+            deletes: self.deletes,
+            prev_kv: self.prev_kv,
+            fragment_bytes: self.fragment_size.map(ByteSize::bytes),
+        }
+    }
+}
+
+/// An item of a [`Watcher`]: the events of one or more whole revisions, in order.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WatchResponse {
+    /// The header that every response has. Its revision is that of the store when this was read.
+    pub header: ResponseHeader,
+    /// The events, by revision, and within a revision in the order of the writes. Empty in a
+    /// progress notification: all events up to the header's revision were delivered.
+    pub events: Vec<Event>,
+    /// Whether the next response has more events of the last revision.
+    pub fragment: bool,
+}
+
+impl WatchResponse {
+    /// Returns whether this is a progress notification, which has no events.
+    pub fn is_progress(&self) -> bool {
+        self.events.is_empty()
+    }
+}
+
+/// A running watch: a blocking iterator of responses, or a stream through [`Self::stream`].
+/// Dropping it ends the watch.
+///
+/// Every change of the watched keys is delivered exactly once and in order, beginning with the
+/// start revision: also to a slow reader, after a change of the leader, and after the member
+/// received a snapshot. Undelivered events stay in the store and take no memory. Only a compaction
+/// can overtake a slow reader; the watch then ends with [`KvError::Compacted`].
+///
+/// A watch ends with its first error. To resume it, on this member after a restart or on another
+/// member, start a new watch at [`Self::next_revision`].
+///
+/// ```
+/// use quorate::{Config, MemoryData, Node, Watch};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let mut watcher = node.watch(Watch::prefix("color/")).wait()?;
+/// node.put("color/sky", "blue").wait()?;
+/// node.delete("color/sky").wait()?;
+/// let events: Vec<_> = watcher.by_ref().events().take(2).collect::<Result<_, _>>()?;
+/// assert!(events[0].is_create() && events[1].is_delete());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Errors
+///
+/// The last item is [`KvError::Compacted`] if the next revision was compacted, [`Error::Stopped`]
+/// if the member has stopped, or [`Error::Store`] if its state could not be read.
+pub struct Watcher {
+    seam: Arc<dyn Seam>,
+    /// Held only to be dropped with the watch.
+    _place: WatchPermit,
+    query: WatchQuery,
+    progress_interval: Option<Duration>,
+    timeout: Duration,
+    /// The request for the next events, if it is in flight.
+    pending: Option<Pending<Response>>,
+    /// The rest of a response that is returned event by event, in reverse order.
+    begun: Option<WatchResponse>,
+    ended: bool,
+}
+
+impl Watcher {
+    /// Creates a watch that starts at `revision`.
+    pub(crate) fn new(
+        seam: Arc<dyn Seam>,
+        place: WatchPermit,
+        watch: &Watch,
+        revision: i64,
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            seam,
+            _place: place,
+            query: watch.query(revision),
+            progress_interval: watch.progress_interval,
+            timeout,
+            pending: None,
+            begun: None,
+            ended: false,
+        }
+    }
+
+    /// Returns the first revision that was not delivered yet, at which a new watch can resume. If
+    /// the last response was a fragment, this is its revision; a new watch then repeats the events
+    /// of that revision.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(quorate::Watch::all()).wait()?;
+    /// let revision = node.put("k", "v").wait()?.header.revision;
+    /// watcher.next().expect("a watch goes on")?;
+    /// assert_eq!(watcher.next_revision(), revision + 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn next_revision(&self) -> i64 {
+        let begun = self.begun.as_ref().and_then(|response| response.events.last());
+        begun.map_or(self.query.from.revision, Event::revision)
+    }
+
+    /// Blocks until the next response, a progress notification included, for at most `timeout`.
+    /// Returns `None` on timeout, and the watch continues; also `None` once the watch has ended.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(quorate::Watch::all()).wait()?;
+    /// assert!(watcher.next_timeout(Duration::from_millis(1)).is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`Watcher`].
+    pub fn next_timeout(&mut self, timeout: Duration) -> Option<Result<WatchResponse, Error>> {
+        if let Some(begun) = self.take_begun() {
+            return Some(Ok(begun));
+        }
+        let deadline = self.seam.now() + timeout;
+        loop {
+            let left = deadline.saturating_since(self.seam.now());
+            let answer = self.pending()?.wait_timeout(left)?;
+            if let Some(response) = self.accept(answer) {
+                return Some(response);
+            }
+        }
+    }
+
+    /// Checks whether all events were delivered. Returns `Some(revision)` if nothing is undelivered
+    /// up to that revision, the newest one of this member. Returns `None` if events are waiting to
+    /// be read, or if the watch starts in the future.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("k", "v").wait()?.header.revision;
+    /// let mut watcher = node.watch(quorate::Watch::all().from_revision(revision)).wait()?;
+    /// assert_eq!(watcher.progress().wait()?, None);
+    /// watcher.next().expect("a watch goes on")?;
+    /// assert_eq!(watcher.progress().wait()?, Some(revision));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::Compacted`] if the next revision was compacted, and the [errors of every
+    /// request](crate::Client#errors).
+    pub fn progress(&self) -> Pending<Option<i64>> {
+        if self.begun.is_some() {
+            return Pending::ready(Ok(None));
+        }
+        let from = self.query.from.revision;
+        let pending = self.seam.submit(Request::WatchNow(self.query.clone()), self.timeout);
+        pending.then(move |response| {
+            let Response::Watch(WatchAnswer { batch, .. }) = response else {
+                unreachable!("a request is answered in kind")
+            };
+            let is_done = batch.events.is_empty() && from <= batch.revision + 1;
+            Ok(is_done.then_some(batch.revision))
+        })
+    }
+
+    /// Returns an iterator of single events, without progress notifications. If it is dropped in
+    /// the middle of a response, the watcher returns the rest of that response next.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(quorate::Watch::all()).wait()?;
+    /// node.put("k", "v").wait()?;
+    /// let event = watcher.events().next().expect("a watch goes on")?;
+    /// assert_eq!(&event.kv.value[..], b"v");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn events(&mut self) -> Events<&mut Self> {
+        Events(self)
+    }
+
+    /// Converts the watcher into an iterator of single events.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut events = node.watch(quorate::Watch::all()).wait()?.into_events();
+    /// node.put("k", "v").wait()?;
+    /// assert!(events.next().expect("a watch goes on")?.is_create());
+    /// let _watcher = events.into_inner();
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn into_events(self) -> Events {
+        Events(self)
+    }
+
+    /// Takes the rest of a response that was returned event by event.
+    fn take_begun(&mut self) -> Option<WatchResponse> {
+        let mut begun = self.begun.take()?;
+        begun.events.reverse();
+        Some(begun)
+    }
+
+    /// Returns the request in flight, after sending it if necessary; `None` if the watch has ended.
+    fn pending(&mut self) -> Option<&mut Pending<Response>> {
+        if self.ended {
+            return None;
+        }
+        let (seam, query) = (&self.seam, &self.query);
+        let timeout = self.progress_interval.unwrap_or(IDLE_MAX);
+        Some(
+            self.pending.get_or_insert_with(|| seam.submit(Request::Watch(query.clone()), timeout)),
+        )
+    }
+
+    /// Accepts a response; `None` if there is nothing to deliver.
+    fn accept(&mut self, answer: Result<Response, Error>) -> Option<Result<WatchResponse, Error>> {
+        self.pending = None;
+        let WatchAnswer { header, batch } = match answer {
+            Ok(Response::Watch(answer)) => answer,
+            Ok(_) => unreachable!("a request is answered in kind"),
+            Err(error) => {
+                self.ended = true;
+                return Some(Err(error));
+            }
+        };
+        assert!(batch.next >= self.query.from, "a watch never goes back");
+        self.query.from = batch.next;
+        let is_wanted = !batch.events.is_empty() || self.progress_interval.is_some();
+        let response = WatchResponse { header, events: batch.events, fragment: batch.fragment };
+        is_wanted.then_some(Ok(response))
+    }
+}
+
+impl Iterator for Watcher {
+    type Item = Result<WatchResponse, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(begun) = self.take_begun() {
+            return Some(Ok(begun));
+        }
+        loop {
+            self.pending()?;
+            let answer = self.pending.take()?.wait();
+            if let Some(response) = self.accept(answer) {
+                return Some(response);
+            }
+        }
+    }
+}
+
+impl FusedIterator for Watcher {}
+
+impl Watcher {
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(quorate::Watch::all()).wait()?;
+    /// node.put("k", "v").wait()?;
+    /// let next = std::future::poll_fn(|context| watcher.poll_next(context));
+    /// assert_eq!(pollster::block_on(next).expect("a watch goes on")?.events.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`Watcher`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<WatchResponse, Error>>> {
+        if let Some(begun) = self.take_begun() {
+            return Poll::Ready(Some(Ok(begun)));
+        }
+        loop {
+            let Some(pending) = self.pending() else { return Poll::Ready(None) };
+            let answer = ready!(Pin::new(pending).poll(context));
+            if let Some(response) = self.accept(answer) {
+                return Poll::Ready(Some(response));
+            }
+        }
+    }
+
+    /// Converts the watcher into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+}
+
+impl std::fmt::Debug for Watcher {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Watcher").field("query", &self.query).finish_non_exhaustive()
+    }
+}
+
+/// The single events of a [`Watcher`]: a blocking iterator, or a stream through [`Self::stream`].
+/// See [`Watcher::events`] and [`Watcher::into_events`].
+#[derive(Debug)]
+pub struct Events<W = Watcher>(W);
+
+impl<W: BorrowMut<Watcher>> Events<W> {
+    /// Takes the next event of the current response; `None` if there is none.
+    fn of_begun(&mut self) -> Option<Event> {
+        let begun = &mut self.0.borrow_mut().begun;
+        let response = begun.as_mut()?;
+        let event = response.events.pop();
+        if response.events.is_empty() {
+            *begun = None;
+        }
+        event
+    }
+
+    /// Accepts the next response, to be returned event by event.
+    fn begin(&mut self, mut response: WatchResponse) {
+        response.events.reverse();
+        self.0.borrow_mut().begun = (!response.events.is_empty()).then_some(response);
+    }
+
+    /// Looks for the next event without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`Watcher`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Event, Error>>> {
+        loop {
+            if let Some(event) = self.of_begun() {
+                return Poll::Ready(Some(Ok(event)));
+            }
+            match ready!(self.0.borrow_mut().poll_next(context)) {
+                Some(Ok(response)) => self.begin(response),
+                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                None => return Poll::Ready(None),
+            }
+        }
+    }
+
+    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+}
+
+impl Events {
+    /// Converts this back into a watcher of whole responses, which continues with the next event.
+    pub fn into_inner(self) -> Watcher {
+        self.0
+    }
+}
+
+impl<W: BorrowMut<Watcher>> Iterator for Events<W> {
+    type Item = Result<Event, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some(event) = self.of_begun() {
+                return Some(Ok(event));
+            }
+            match self.0.borrow_mut().next()? {
+                Ok(response) => self.begin(response),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+    }
+}
+
+impl<W: BorrowMut<Watcher>> FusedIterator for Events<W> {}
+
+/// The timeout of a single request for events. The watcher then sends the next request, unnoticed
+/// by its user.
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(3_600);

@@ -1,0 +1,90 @@
+//! Leadership transfer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_types::{Instant, MemberId};
+
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::seam::Task;
+use crate::error::Error;
+use crate::member::Member;
+
+/// Starts a transfer of leadership to `to`, and waits until there is a new leader; see
+/// [`Node::transfer_leader`](crate::Node::transfer_leader).
+pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> Pending<MemberId> {
+    let before = member.driver.probe();
+    if !before.members.contains(&to) {
+        return Pending::ready(Err(Error::NoSuchMember { member: to }));
+    }
+    if before.leader == Some(to) {
+        return Pending::ready(Ok(to));
+    }
+    member.driver.transfer_leader(to);
+    let deadline = client.now() + member.election_timeout;
+    let member = member.clone();
+    let client = client.clone();
+    Pending::steps(client.seam(), async move {
+        loop {
+            if let Some(cause) = member.driver.stop_cause() {
+                return Err(Error::Stopped(cause));
+            }
+            match member.driver.probe().leader {
+                Some(leader) if before.leader != Some(leader) => return Ok(leader),
+                _ if client.now() >= deadline => return Err(Error::NotTransferred { to }),
+                _ => client.after(POLL_INTERVAL).await?,
+            }
+        }
+    })
+}
+
+/// Transfers leadership to any other member if this one is the leader, and then stops this member.
+///
+/// Each candidate has an equal share of an election timeout to take over, so that members that are
+/// offline do not delay the shutdown for long.
+pub(crate) struct HandOver {
+    member: Arc<Member>,
+    /// The candidates that were not tried yet.
+    others: Vec<MemberId>,
+    /// The time that each candidate has.
+    part: Duration,
+    /// The time to try the next candidate.
+    next: Instant,
+}
+
+impl HandOver {
+    pub(crate) fn new(member: Arc<Member>) -> Self {
+        let (me, probe) = (member.member_id, member.driver.probe());
+        let leads = probe.leader == Some(me);
+        let others: Vec<_> =
+            probe.membership.voters().filter(|voter| leads && *voter != me).collect();
+        let part = member.election_timeout / u32::try_from(others.len().max(1)).unwrap_or(u32::MAX);
+        Self { member, others, part, next: Instant::ZERO }
+    }
+}
+
+impl Task for HandOver {
+    fn step(&mut self, now: Instant) -> Option<Instant> {
+        let driver = &self.member.driver;
+        let leader = driver.probe().leader;
+        let is_over = leader.is_some_and(|leader| leader != self.member.member_id);
+        if !is_over && now < self.next {
+            return Some(now + POLL_INTERVAL);
+        }
+        match self.others.pop() {
+            Some(other) if !is_over => {
+                driver.transfer_leader(other);
+                self.next = now + self.part;
+                Some(now + POLL_INTERVAL)
+            }
+            _ => {
+                driver.halt();
+                None
+            }
+        }
+    }
+}
+
+/// A transfer takes a few round trips.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -1,0 +1,238 @@
+//! The key-value store as the state machine of consensus.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::{Command, CommandResponse, KvError, Member};
+use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
+use quorate_raft_node::core::IsUrgent;
+use quorate_raft_node::{
+    BootstrapCommand, BootstrapMember, Flusher, MachineError, Origin, RemovedPeer, SnapshotSource,
+    Staged, Stager, StateMachine, TargetMember, TargetMembership,
+};
+use quorate_storage::{Engine, StorageError};
+use quorate_types::{
+    CommandId, CommittedEntry, DataId, LogIndex, LogPosition, MemberId, SnapshotPart, mutant,
+};
+
+use crate::address;
+use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::member::maintenance::membership::registration;
+
+/// Connects two crates that do not depend on each other: the store and consensus.
+pub struct KvMachine {
+    store: Store,
+    outcomes: Vec<Outcome>,
+    /// The members in the store, and the form in which consensus gets them.
+    roster: Option<(Arc<Members>, Arc<TargetMembership>)>,
+    bootstrap: Option<BootstrapCommand>,
+    /// The configured addresses of members, in addition to those in the store.
+    given: Option<Arc<GivenAddresses>>,
+}
+
+impl std::fmt::Debug for KvMachine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KvMachine").finish_non_exhaustive()
+    }
+}
+
+impl KvMachine {
+    /// Creates the state machine of a store.
+    pub fn new(store: Store) -> Self {
+        let (outcomes, roster) = (Vec::new(), None);
+        let mut machine = Self { store, outcomes, roster, bootstrap: None, given: None };
+        machine.look_at_members();
+        machine
+    }
+
+    /// Makes the first leader of a new cluster register these bootstrap members. Pass none if the
+    /// member joined later.
+    #[must_use]
+    pub fn bootstrapping(self, members: Vec<Member>) -> Self {
+        let command = move |told: &[BootstrapMember]| {
+            registration(&members, told).map(|command| command.encode_to_vec().into())
+        };
+        Self { bootstrap: Some(Arc::new(command)), ..self }
+    }
+
+    /// Adds configured addresses to those in the store.
+    #[must_use]
+    pub fn with_given_addresses(mut self, given: Arc<GivenAddresses>) -> Self {
+        (self.given, self.roster) = (Some(given), None);
+        self.look_at_members();
+        self
+    }
+
+    /// Updates the roster if the members have changed.
+    fn look_at_members(&mut self) {
+        let members = self.store.reader().members();
+        let is_known = self.roster.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, &members));
+        if !is_known && members.are_kept() {
+            self.given.iter().for_each(|given| given.look(&members));
+            let roster = Arc::new(roster_of(&members, self.given.as_deref()));
+            self.roster = Some((members, roster));
+        }
+    }
+
+    /// Returns the store, for reading.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+}
+
+impl StateMachine for KvMachine {
+    type Response = Result<CommandResponse, KvError>;
+
+    fn applied(&self) -> LogPosition {
+        self.store.applied()
+    }
+
+    fn membership(&self) -> Bytes {
+        self.store.membership()
+    }
+
+    fn roster(&self) -> Option<Arc<TargetMembership>> {
+        self.roster.as_ref().map(|(_, roster)| roster.clone())
+    }
+
+    fn bootstrap(&self) -> Option<BootstrapCommand> {
+        self.bootstrap.clone()
+    }
+
+    fn is_urgent(&self) -> IsUrgent {
+        Command::is_urgent
+    }
+
+    fn apply(
+        &mut self,
+        entries: &[CommittedEntry],
+        responses: &mut Vec<(CommandId, Self::Response)>,
+    ) -> Result<(), MachineError> {
+        self.store.apply(entries, &mut self.outcomes).map_err(MachineError::new)?;
+        self.look_at_members();
+        responses.extend(self.outcomes.drain(..).map(|outcome| (outcome.id, outcome.result)));
+        Ok(())
+    }
+
+    fn flusher(&self) -> Arc<dyn Flusher> {
+        Arc::new(EngineHandle(self.store.engine().clone()))
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
+        let reader = self.store.snapshot().map_err(MachineError::new)?;
+        Ok(Box::new(Source(reader)))
+    }
+
+    fn stager(&self) -> Arc<dyn Stager> {
+        Arc::new(EngineHandle(self.store.engine().clone()))
+    }
+
+    fn install(&mut self, staged: Box<dyn Staged>) -> Result<(), MachineError> {
+        let staged: Box<StagedBlocks> =
+            staged.into_any().downcast().expect("staged by this machine's own stager");
+        self.store.install(staged.0).map_err(MachineError::new)?;
+        self.look_at_members();
+        Ok(())
+    }
+
+    fn is_over(&self, id: CommandId) -> bool {
+        mutant!(M123, self.store.is_over(id), true)
+    }
+}
+
+/// Converts the members into the form that consensus uses.
+fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembership {
+    let origin = |data_id: u64, life: u64, birth: u64| {
+        Some(Origin { data: DataId::from_u64(data_id)?, life, birth })
+    };
+    let listed = members.list().filter_map(|member| {
+        let origin = origin(member.data_id, member.life, member.birth);
+        let id = MemberId::from_u64(member.id)?;
+        let address = given.map_or_else(|| member.peer_urls.join(","), |given| given.of(member));
+        let address = address::for_tcp(&address);
+        Some(TargetMember { id, address, votes: !member.is_learner, origin })
+    });
+    let removed = members.removed().iter().filter_map(|removed| {
+        let id = MemberId::from_u64(removed.id)?;
+        let urls = &removed.peer_urls;
+        let address = || given.map_or_else(|| urls.join(","), |it| it.of_removed(removed.id, urls));
+        let address = removed.is_told.then(|| address::for_tcp(&address()));
+        let origin = origin(removed.data_id, removed.life, removed.birth);
+        Some(RemovedPeer { id, address, origin })
+    });
+    TargetMembership {
+        changed: LogIndex::new(members.changed()),
+        members: listed.collect(),
+        removed: removed.collect(),
+    }
+}
+
+struct EngineHandle(Arc<dyn Engine>);
+
+impl Flusher for EngineHandle {
+    fn flush(&self) -> Result<(), StorageError> {
+        mutant!(M59, self.0.flush(), Ok(()))
+    }
+
+    fn flush_size(&self) -> u64 {
+        self.0.flush_size()
+    }
+}
+
+impl Stager for EngineHandle {
+    fn begin(&self) -> Result<Box<dyn Staged>, MachineError> {
+        let staged = StagedSnapshot::begin(&self.0).map_err(MachineError::new)?;
+        Ok(Box::new(StagedBlocks(staged)))
+    }
+}
+
+struct Source(SnapshotReader);
+
+impl SnapshotSource for Source {
+    fn position(&self) -> LogPosition {
+        self.0.position()
+    }
+
+    fn membership(&self) -> Bytes {
+        self.0.membership()
+    }
+
+    fn size_max(&self) -> Result<u64, MachineError> {
+        self.0.size_max().map_err(MachineError::new)
+    }
+
+    fn next_block(&mut self) -> Result<Option<Bytes>, MachineError> {
+        self.0.next_block().map_err(MachineError::new)
+    }
+
+    fn part(&self) -> SnapshotPart {
+        self.0.part()
+    }
+
+    fn go_back(&mut self, blocks: u64) {
+        self.0.go_back(blocks);
+    }
+}
+
+struct StagedBlocks(StagedSnapshot);
+
+impl Staged for StagedBlocks {
+    fn push(&mut self, block: &[u8]) -> Result<(), MachineError> {
+        self.0.push_block(block).map_err(MachineError::new)
+    }
+
+    fn part(&self) -> SnapshotPart {
+        self.0.part()
+    }
+
+    fn finish(&mut self) -> Result<LogPosition, MachineError> {
+        self.0.finish().map_err(MachineError::new)?;
+        Ok(self.0.position())
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}

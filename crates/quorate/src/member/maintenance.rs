@@ -1,0 +1,222 @@
+//! Background maintenance of a member: it revokes expired leases, compacts, removes compacted data,
+//! and runs the tasks of its handles.
+
+pub(crate) mod auto_compaction;
+pub(crate) mod certificate;
+pub(crate) mod damage_alarm;
+pub(crate) mod hash_check;
+pub(crate) mod membership;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::{Command, CompactionRequest};
+use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
+use quorate_raft_node::MachineError;
+use quorate_raft_node::core::HealthReport;
+use quorate_raft_node::driver::{Leadership, StopCause};
+use quorate_types::{Instant, MemberId};
+
+use crate::bootstrap::data::HeldData;
+use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::member::Member;
+use crate::member::maintenance::auto_compaction::{AutoCompaction, AutoCompactor};
+use crate::member::maintenance::certificate::ExpiryWatch;
+use crate::member::maintenance::damage_alarm::DamageAlarm;
+use crate::member::maintenance::hash_check::Comparer;
+use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
+use crate::operation::problems::LoggedAlarms;
+
+/// The background maintenance of a member as a function of the time, without a thread or a clock.
+/// [`Self::step`] is called by a thread of the member, or by a simulator.
+pub struct Maintenance {
+    reader: Reader,
+    /// Measure the time to live of leases and of the nodes of the v2 store.
+    lessors: [Lessor; 2],
+    sweeper: GarbageCollector,
+    sweep_records_max: usize,
+    compactor: AutoCompactor,
+    /// The time of the next check of the leases.
+    next_lease_tick: Instant,
+    comparer: Comparer,
+    damage_alarm: DamageAlarm,
+    membership: Option<MembershipMaintenance>,
+}
+
+impl std::fmt::Debug for Maintenance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Maintenance").finish_non_exhaustive()
+    }
+}
+
+/// Settings of a [`Maintenance`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MaintenanceConfig {
+    /// The timing of leases.
+    pub leases: LessorTiming,
+    /// When a leader compacts automatically.
+    pub auto_compaction: AutoCompaction,
+    /// How often the number of revisions is checked, if the compaction keeps a number of them.
+    pub revisions_interval: Duration,
+    /// The number of history records that one step of garbage collection examines.
+    pub sweep_records_max: usize,
+    /// The id of the member.
+    pub member: MemberId,
+    /// How often a leader has the members compare their hashes; `None` for never.
+    pub hash_check_interval: Option<Duration>,
+}
+
+/// The results of a step of a [`Maintenance`].
+#[derive(Debug)]
+pub struct MaintenanceWork {
+    /// The commands to be proposed. Their responses can be ignored; a lost command is proposed
+    /// again.
+    pub commands: Vec<Command>,
+    /// The latest time of the next call.
+    pub next: Instant,
+    /// Whether garbage collection after a compaction has just finished. The removed data takes
+    /// space until the state is flushed.
+    pub has_swept: bool,
+    /// Whether leases were checked. The time to live of leases that are new or were renewed counts
+    /// from now.
+    pub has_looked_at_leases: bool,
+    /// The revision up to which the store is hashed, and the one up to which it has to be; `None`
+    /// if there is no hash in progress.
+    pub hashing: Option<(i64, i64)>,
+}
+
+impl Maintenance {
+    /// Creates the background maintenance of a member with this store.
+    pub fn new(store: &Store, config: MaintenanceConfig) -> Self {
+        let lessors = [store.lessor(), store.node_lessor()];
+        for lessor in &lessors {
+            lessor.configure(config.leases);
+        }
+        Self {
+            reader: store.reader(),
+            lessors,
+            sweeper: store.sweeper(),
+            sweep_records_max: config.sweep_records_max,
+            compactor: AutoCompactor::new(config.auto_compaction, config.revisions_interval),
+            next_lease_tick: Instant::ZERO,
+            damage_alarm: DamageAlarm::new(store.reader(), config.member),
+            comparer: Comparer::new(store.reader(), config.member, config.hash_check_interval),
+            membership: None,
+        }
+    }
+
+    /// Adds the maintenance of the membership.
+    #[must_use]
+    pub fn keeping_members(self, facts: MemberFacts) -> Self {
+        let keeper = MembershipMaintenance::new(self.reader.clone(), facts);
+        Self { membership: Some(keeper), ..self }
+    }
+
+    /// Adds the publication of the member's address if it is new. Call this after
+    /// [`Self::keeping_members`].
+    #[must_use]
+    pub fn with_given_addresses(mut self, given: Arc<GivenAddresses>) -> Self {
+        if let Some(keeper) = &mut self.membership {
+            keeper.given = Some(given);
+        }
+        self
+    }
+
+    /// Carries out the work that is due. `survey` is the latest health report of the leader.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError`] if the state cannot be read or written; the member must stop.
+    pub fn step(
+        &mut self,
+        now: Instant,
+        leadership: Leadership,
+        survey: Option<&HealthReport>,
+    ) -> Result<MaintenanceWork, StoreError> {
+        let mut commands = Vec::new();
+        let has_looked_at_leases = now >= self.next_lease_tick;
+        if has_looked_at_leases {
+            let Leadership { term, leads, .. } = leadership;
+            commands.extend(self.lessors.iter().flat_map(|lessor| lessor.tick(now, term, leads)));
+            let is_due = |lessor: &Lessor| lessor.next().is_some_and(|next| next <= now);
+            let has_more = leads && self.lessors.iter().any(is_due);
+            let pause = if has_more { LEASE_BURST_PAUSE } else { LEASE_TICK_INTERVAL };
+            self.next_lease_tick = now + pause;
+        }
+        let head = (self.reader.revision(), self.reader.compact_revision());
+        if let Some(revision) = self.compactor.look(now, head.0, head.1)
+            && leadership.leads
+        {
+            commands.push(CompactionRequest { revision, physical: false }.into());
+        }
+        commands.extend(self.damage_alarm.step(now));
+        let next_comparison = self.comparer.step(now, leadership.leads, &mut commands)?;
+        let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
+        if let Some(keeper) = &mut self.membership {
+            next = next.min(keeper.step(now, leadership.leads, survey, &mut commands));
+        }
+        let before = self.sweeper.swept();
+        let is_sweeping = self.sweeper.step(self.sweep_records_max)?;
+        if is_sweeping {
+            next = next.min(now + SWEEP_PAUSE);
+        }
+        let has_swept = !is_sweeping && self.sweeper.swept() > before;
+        let hashing = self.comparer.progress();
+        Ok(MaintenanceWork { commands, next, has_swept, has_looked_at_leases, hashing })
+    }
+}
+
+/// Runs the background maintenance on a thread of the member until the member stops.
+pub(crate) fn run(
+    member: &Member,
+    mut maintenance: Maintenance,
+    place: &HeldData,
+) -> Result<(), StopCause> {
+    let (driver, timers) = (&member.driver, &member.timers);
+    let mut told_alarms = LoggedAlarms::default();
+    let mut certificate = ExpiryWatch::default();
+    while driver.stop_cause().is_none() {
+        let now = driver.now();
+        let (known, own) = (maintenance.reader.life(), driver.incarnation());
+        if known > own {
+            return Err(StopCause::DataLost { known, own });
+        }
+        told_alarms.look(member);
+        certificate.look(member, now);
+        member.given.remember(place);
+        let work = maintenance
+            .step(now, driver.leadership(), driver.probe().survey.as_deref())
+            .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
+        *member.hashing.lock() = work.hashing;
+        for command in work.commands {
+            // The response is ignored: a lost command is proposed again.
+            let _abandoned = member.propose(&command, CHORE_TIMEOUT);
+        }
+        if work.has_swept && member.is_short_of_space() {
+            // The result is ignored: a failed flush stops the member.
+            let _abandoned = driver.flush();
+        }
+        if timers.wait(timers.run_due(now).min(work.next)) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// How often leases are checked. A lease expires late by at most this, plus the time that the
+/// command takes.
+const LEASE_TICK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The interval while more leases have expired than one check revokes. The log can handle this rate
+/// beside all other work.
+const LEASE_BURST_PAUSE: Duration = Duration::from_millis(50);
+
+/// The number of history records that one step of garbage collection examines, which takes a
+/// millisecond or two.
+pub(crate) const SWEEP_RECORDS_MAX: usize = 1_000;
+
+/// The pause between two steps of garbage collection, which leaves disk bandwidth to other work.
+const SWEEP_PAUSE: Duration = Duration::from_millis(1);
+
+/// The timeout of commands proposed by the background maintenance.
+const CHORE_TIMEOUT: Duration = Duration::from_secs(3);

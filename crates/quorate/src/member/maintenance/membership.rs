@@ -1,0 +1,157 @@
+//! Automatic maintenance of the membership: each member publishes its own data. The leader records
+//! the bootstrap members, promotes learners that have caught up, and raises the cluster version.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::{
+    COMMANDS_VERSION, Command, Member, MemberChangeKind, MemberPublishRequest,
+    MembersChangeRequest, MembersFoundRequest, VersionRequest,
+};
+use quorate_mvcc::{Members, Reader};
+use quorate_raft_node::BootstrapMember;
+use quorate_raft_node::core::HealthReport;
+use quorate_types::{Instant, MemberId, mutant};
+
+use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::operation::liveness::Liveness;
+
+/// What a member knows about itself and the bootstrap members.
+#[derive(Clone, PartialEq, Debug)]
+pub struct MemberFacts {
+    /// The data that it publishes: id, name, client URLs, data folder, incarnation, version.
+    pub own: Member,
+    /// The bootstrap members with ids, names and addresses; empty if this member joined later.
+    pub founders: Vec<Member>,
+}
+
+/// Checks periodically whether the membership needs an update.
+pub(crate) struct MembershipMaintenance {
+    reader: Reader,
+    facts: MemberFacts,
+    /// Says whether this member has moved.
+    pub(crate) given: Option<Arc<GivenAddresses>>,
+    next: Instant,
+    /// The earliest time to publish the member's data again if the last attempt was lost.
+    next_publication: Instant,
+    /// The time of the first check.
+    began: Option<Instant>,
+}
+
+impl MembershipMaintenance {
+    pub(crate) fn new(reader: Reader, facts: MemberFacts) -> Self {
+        let (next, next_publication) = (Instant::ZERO, Instant::ZERO);
+        Self { reader, facts, given: None, next, next_publication, began: None }
+    }
+
+    /// Adds the commands that are due. Returns the time of the next call.
+    pub(crate) fn step(
+        &mut self,
+        now: Instant,
+        leads: bool,
+        survey: Option<&HealthReport>,
+        commands: &mut Vec<Command>,
+    ) -> Instant {
+        let began = *self.began.get_or_insert(now);
+        if now < self.next {
+            return self.next;
+        }
+        self.next = now + INTERVAL;
+        let members = self.reader.members();
+        let moved = self.given.as_ref().and_then(|given| given.publication(&members));
+        let publications: Vec<Command> = self.publish(&members).into_iter().chain(moved).collect();
+        if !publications.is_empty() || !members.are_kept() {
+            // Clients or other members cannot find this one yet.
+            self.next = now + BEGINNING_INTERVAL;
+        }
+        if !publications.is_empty() && now >= self.next_publication {
+            self.next_publication = now + INTERVAL;
+            commands.extend(publications);
+        }
+        let Some(survey) = survey.filter(|_| leads) else { return self.next };
+        if !members.are_kept() {
+            commands.extend(self.found(survey, now.saturating_since(began)));
+            return self.next;
+        }
+        commands.extend(promote(&members, &Liveness::of(survey, now)));
+        commands.extend(raise_version(&members));
+        self.next
+    }
+
+    /// Returns the command that publishes this member's data, unless the cluster has them.
+    fn publish(&self, members: &Members) -> Option<Command> {
+        let own = &self.facts.own;
+        let known = members.get(own.id)?;
+        let is_known = (known.data_id, known.birth, known.version)
+            == (own.data_id, own.birth, own.version)
+            && (&known.name, &known.client_urls) == (&own.name, &own.client_urls);
+        let is_published = mutant!(M130, is_known, known.data_id != 0);
+        (!is_published).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
+    }
+
+    /// Returns the command that records the bootstrap members, once all of them support membership
+    /// changes. It does not wait for members that have been offline for long.
+    fn found(&self, survey: &HealthReport, running: Duration) -> Option<Command> {
+        let known = |founder: &Member| {
+            let told = MemberId::from_u64(founder.id).and_then(|id| survey.get(id));
+            match told {
+                Some(reported) if reported.silent < AWAY => Some(reported.version),
+                _ => (running >= AWAY).then_some(COMMANDS_VERSION),
+            }
+        };
+        let members = &self.facts.founders;
+        let versions = members.iter().map(known).collect::<Option<Vec<u32>>>()?;
+        let version = versions.into_iter().min()?.min(COMMANDS_VERSION);
+        (version > 0).then(|| MembersFoundRequest { members: members.clone(), version }.into())
+    }
+}
+
+/// Returns the command with which a new cluster records its bootstrap members, with the data folder
+/// of each member that has reported one; the others publish theirs later. `None` if one of them
+/// runs a version that does not support membership changes.
+pub(crate) fn registration(members: &[Member], told: &[BootstrapMember]) -> Option<Command> {
+    let mut version = COMMANDS_VERSION;
+    let register = |member: &Member| {
+        let told = told.iter().find(|told| told.id.get() == member.id);
+        version = version.min(told.and_then(|told| told.version).unwrap_or(RELEASED_VERSION));
+        let Some(BootstrapMember { version: Some(known), origin: Some(origin), .. }) = told else {
+            return member.clone();
+        };
+        let (data_id, life, birth) = (origin.data.get(), origin.life, origin.birth);
+        Member { data_id, life, birth, version: *known, ..member.clone() }
+    };
+    let members: Vec<Member> = members.iter().map(register).collect();
+    (version > 0 && !members.is_empty()).then(|| MembersFoundRequest { members, version }.into())
+}
+
+/// Promotes the first learner that has caught up, if that is safe.
+fn promote(members: &Members, health: &Liveness) -> Option<Command> {
+    let joining = members.list().filter(|member| member.is_joining);
+    let joining = joining.take(mutant!(M154, usize::MAX, 1));
+    let mut ready = joining.map(|member| MemberChangeKind::Promote(member.id)).filter(|change| {
+        let all: Vec<Member> = members.list().cloned().collect();
+        health.check(&all, std::slice::from_ref(change)).is_ok()
+    });
+    let changes = vec![ready.next()?.into()];
+    Some(MembersChangeRequest { after: members.changed(), changes }.into())
+}
+
+/// Raises the cluster version to the highest one that all members support.
+fn raise_version(members: &Members) -> Option<Command> {
+    let version = members.list().map(|member| member.version).min()?;
+    (version > members.version()).then(|| VersionRequest { version }.into())
+}
+
+/// The minimum version that every released program supports. It is assumed for bootstrap members
+/// that have not reported theirs.
+const RELEASED_VERSION: u32 = 2;
+
+/// The interval between two checks.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The interval until the cluster has recorded the client URLs of this member, which is not ready
+/// before.
+const BEGINNING_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Members that have been silent for this long are assumed to support the version of the others.
+const AWAY: Duration = Duration::from_secs(30);

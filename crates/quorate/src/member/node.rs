@@ -1,0 +1,359 @@
+//! A member of a cluster, running in this process.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+
+use parking_lot::Mutex;
+use quorate_kv_api::{COMMANDS_VERSION, Member as MemberRecord};
+use quorate_mvcc::Members;
+use quorate_raft_node::driver::{Driver, DriverConfig, Duty};
+use quorate_transport::tcp::{TcpConfig, TcpTransport};
+use quorate_transport::{PeerAddress, Transport};
+use quorate_types::{ClusterId, DataId, MemberId};
+
+use crate::address;
+use crate::bootstrap::config::{Config, Network};
+use crate::bootstrap::data::{OpenData, draw_number};
+use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::bootstrap::identity::Identity;
+use crate::bootstrap::join;
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::seam::Wait as _;
+use crate::error::OpenError;
+use crate::member::Member;
+use crate::member::foreign_tasks::ForeignTasks;
+use crate::member::leadership::HandOver;
+use crate::member::machine::KvMachine;
+use crate::member::maintenance::Maintenance;
+use crate::member::maintenance::membership::MemberFacts;
+use crate::member::no_network::NoNetwork;
+use crate::member::open_store::OpenStore;
+use crate::member::requests::MemberSeam;
+use crate::member::shutdown::{self, Owner};
+use crate::member::space_quota::SpaceQuota;
+use crate::operation::operator::Operator;
+use crate::operation::problems::Problem;
+
+/// A member of a cluster, running in this process. Dropping it stops the member.
+///
+/// A node dereferences to a [`Client`], so it has all methods of one. Clients that outlive the node
+/// get [`Error::Stopped`](crate::Error::Stopped).
+///
+/// Dropping the node blocks until its threads have ended, its state is durable and its data folder
+/// is released. Asynchronous applications should await [`Self::close`] before. There is one
+/// exception: a drop on a thread of a member, where wakers run, does not block, and the folder is
+/// released a little later.
+///
+/// ```
+/// # let folder = tempfile::tempdir().unwrap();
+/// # let folder = folder.path();
+/// use quorate::{Config, Node};
+///
+/// let node = Node::open(Config::new(folder.join("data")))?;
+/// node.put("greeting", "hello").wait()?;
+/// let found = node.get("greeting").wait()?;
+/// assert_eq!(&found.unwrap().value[..], b"hello");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct Node {
+    /// Implements every method that does not own the member.
+    pub(crate) operator: Operator,
+    owner: Owner,
+}
+
+impl Node {
+    /// Opens a member and starts its threads. The first time, the member bootstraps or joins its
+    /// cluster as configured. Later it continues where it stopped, whether it was closed or killed.
+    ///
+    /// The call returns without waiting for the other members of a bootstrapped cluster. Requests
+    /// wait for a quorum until their timeout.
+    ///
+    /// ```
+    /// use quorate::{Config, MemoryData, Node};
+    /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// No member runs after an error. The data folder is unchanged, or contains the data of a new
+    /// member.
+    ///
+    /// - [`OpenError::Config`] if a setting is invalid.
+    /// - [`OpenError::ForeignData`], [`OpenError::Unfinished`], [`OpenError::Refused`] or
+    ///   [`OpenError::NewerFormat`] if the data cannot be used by this member.
+    /// - [`OpenError::Storage`] or [`OpenError::Store`] if the data cannot be read or written, or
+    ///   are in use.
+    /// - [`OpenError::Transport`] if the network address cannot be used.
+    /// - [`OpenError::NotTakenIn`] or `OpenError::Discovery` if the member cannot join or discover
+    ///   its cluster.
+    /// - [`OpenError::Start`] if the recovery or the start of a thread fails.
+    pub fn open(config: Config) -> Result<Self, OpenError> {
+        config.validate()?;
+        let data = OpenData::open(&config)?;
+        let store = data.open_store()?.answering_only(data.identity.member_id);
+        let store = store.with_tree_history(config.tree_history);
+        let OpenData { identity, data_id, log, place, is_disk_full, quota_default, .. } = data;
+        let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
+        let members = store.reader().members();
+        given.warn_of_unknown(&members, &identity);
+        let peers = given.first_peers(&identity);
+        let own = own_address(&config, &identity, &members);
+        let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
+        let (limits, birth) = (config.effective_limits(), draw_number());
+        let maintenance = Maintenance::new(&store, config.housekeeping(identity.member_id));
+        let machine = KvMachine::new(store)
+            .bootstrapping(identity.founders())
+            .with_given_addresses(given.clone());
+        let reader = machine.store().reader();
+        let driver_config = DriverConfig {
+            slow_request: config.slow_request,
+            cluster: identity.cluster_id,
+            member: identity.member_id,
+            data: data_id,
+            version: COMMANDS_VERSION,
+            initial_membership: identity.membership(),
+            contacts: peers,
+            via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
+            seed: birth,
+            tuning: config.tuning(),
+        };
+        let driver = Driver::start(driver_config, log, machine, transport)?;
+        let mut facts = facts(&identity, data_id, driver.incarnation(), birth);
+        facts.own.client_urls = config.client_urls.clone();
+        let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
+        let timers = driver.timers().clone();
+        let member = Member {
+            name: identity.name.clone(),
+            cluster_id: identity.cluster_id,
+            member_id: identity.member_id,
+            client_urls: config.client_urls,
+            is_published: AtomicBool::new(false),
+            election_timeout: config.election_timeout,
+            driver,
+            tcp,
+            given,
+            store: OpenStore::new(reader),
+            limits,
+            space_quota: SpaceQuota::new(config.space_quota.or(quota_default)),
+            is_disk_full,
+            timers,
+            foreign_tasks: ForeignTasks::default(),
+            hashing: Mutex::default(),
+            watches: AtomicU32::new(0),
+            birth,
+            uniques: AtomicU64::new(0),
+        };
+        let member = Arc::new(member);
+        member.driver.receive_strangers(join::join_handler(&member));
+        let owner = shutdown::start(member.clone(), maintenance, place)?;
+        let client = Client::new(Arc::new(MemberSeam(member.clone())), config.request_timeout);
+        Ok(Self { operator: Operator { member, client }, owner })
+    }
+
+    /// Returns a handle that can be cloned and sent to other threads.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let client = node.client();
+    /// std::thread::spawn(move || client.put("k", "v").wait()).join().unwrap()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn client(&self) -> Client {
+        self.operator.client.clone()
+    }
+
+    /// Returns a handle for administration, which can be cloned and sent to other threads.
+    pub fn operator(&self) -> Operator {
+        self.operator.clone()
+    }
+
+    pub(crate) fn member(&self) -> &Arc<Member> {
+        &self.operator.member
+    }
+
+    /// Returns the problems that keep the member from serving normally, the worst first; empty if
+    /// it is healthy. The `Display` of each is a readable description.
+    ///
+    /// ```
+    /// let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// assert!(node.problems().is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn problems(&self) -> Vec<Problem> {
+        self.operator.problems()
+    }
+
+    /// Returns the id of the member's cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.operator.cluster_id()
+    }
+
+    /// Returns the id of the member.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let header = node.put("k", "v").wait()?.header;
+    /// assert_eq!(header.member_id, node.member_id().get());
+    /// assert_eq!(header.cluster_id, node.cluster_id().get());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn member_id(&self) -> MemberId {
+        self.operator.member_id()
+    }
+
+    /// Transfers leadership to another member. The call completes as soon as this member knows a
+    /// new leader, and returns it; usually it is `to`. Dropping the handle does not cancel the
+    /// transfer.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// assert_eq!(node.transfer_leader(node.member_id()).wait()?, node.member_id());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::NoSuchMember`](crate::Error::NoSuchMember) if `to` is not a member.
+    /// - [`Error::NotTransferred`](crate::Error::NotTransferred) if there is no new leader after an
+    ///   election timeout: `to` is offline or too far behind, or this member knows no leader that
+    ///   it could ask.
+    /// - [`Error::Stopped`](crate::Error::Stopped) if this member has stopped.
+    pub fn transfer_leader(&self, to: MemberId) -> Pending<MemberId> {
+        self.operator.transfer_leader(to)
+    }
+
+    /// Shuts the member down: transfers its leadership if it leads other members, stops its
+    /// threads, makes its state durable and releases the data folder. Pending requests fail with
+    /// [`Error::Stopped`](crate::Error::Stopped).
+    ///
+    /// The shutdown continues even if the returned handle is dropped. The handle completes when the
+    /// folder can be opened again.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.close().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`](crate::Error::Stopped) if the member had already stopped, or if its state
+    /// could not be made durable. The folder is released in any case, and no acknowledged write is
+    /// lost.
+    pub fn close(mut self) -> Pending<()> {
+        let ending = self.owner.end(true).expect("a node ends once");
+        self.member().timers.spawn(Box::new(HandOver::new(self.member().clone())));
+        Pending::waiting(Box::new(ending))
+    }
+
+    /// Stops the member immediately, as a crash of the process would, except that the operating
+    /// system keeps what was written. Use it to test recovery. It blocks as dropping the node does.
+    ///
+    /// ```
+    /// use quorate::{Config, MemoryData, Node};
+    /// let data = MemoryData::new();
+    /// let node = Node::open(Config::in_memory(&data))?;
+    /// node.put("k", "v").wait()?;
+    /// node.kill();
+    /// let node = Node::open(Config::in_memory(&data))?;
+    /// assert!(node.get("k").wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn kill(mut self) {
+        self.end(false);
+    }
+
+    /// Stops the member, unless that has begun already.
+    fn end(&mut self, flushes: bool) {
+        let Some(ending) = self.owner.end(flushes) else { return };
+        self.member().driver.halt();
+        if Duty::of_this_thread() == Duty::None {
+            // Callers that need the result use `close`.
+            let _ended = Box::new(ending).wait();
+        }
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.end(true);
+    }
+}
+
+impl Deref for Node {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.operator
+    }
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Node({:?}, {})", self.member().name, self.member_id())
+    }
+}
+
+/// The transport to the other members; for TCP also in its own type, which has statistics.
+type Ways = (Arc<dyn Transport>, Option<Arc<TcpTransport>>);
+
+/// Returns the address at which the other members reach a member that is being opened: the
+/// configured one, else the one in its state, else the one with which it joined its cluster. If
+/// there is none, its name.
+fn own_address(config: &Config, identity: &Identity, members: &Members) -> String {
+    let known = members.get(identity.member_id.get()).map(|member| member.peer_urls.join(","));
+    let all = [
+        config.given_address().map(str::to_owned),
+        known,
+        identity.own_address().map(str::to_owned),
+    ];
+    let mut all = all.into_iter().flatten().filter(|address| !address.is_empty());
+    all.next().unwrap_or_else(|| config.name.clone())
+}
+
+/// Opens the transport to `peers` for a member that they reach at `own`.
+fn open_transport(
+    config: &Config,
+    identity: &Identity,
+    own: &str,
+    peers: &[PeerAddress],
+) -> Result<Ways, OpenError> {
+    let (cluster, member) = (identity.cluster_id, identity.member_id);
+    let transport: Arc<dyn Transport> = match &config.network {
+        Network::None => Arc::new(NoNetwork),
+        Network::Hub(hub) => {
+            hub.join_as(own, cluster, member, peers.iter().map(|peer| peer.member))
+        }
+        Network::Custom(make) => make(cluster, member),
+        Network::Tcp(security) => {
+            let listen = config.listen.clone().unwrap_or_else(|| address::for_tcp(own));
+            let mut tcp = TcpConfig::new(cluster, member, listen, security.clone());
+            tcp.tuning = config.tcp.clone();
+            tcp.seed = draw_number();
+            tcp.peers = peers.iter().map(|peer| (peer.member, peer.address.clone())).collect();
+            let tcp = Arc::new(TcpTransport::bind(tcp).map_err(OpenError::Transport)?);
+            return Ok((tcp.clone(), Some(tcp)));
+        }
+    };
+    Ok((transport, None))
+}
+
+/// Returns what the member announces to its cluster about itself and the bootstrap members.
+fn facts(identity: &Identity, data: DataId, life: u64, birth: u64) -> MemberFacts {
+    let own = MemberRecord {
+        id: identity.member_id.get(),
+        name: identity.name.clone(),
+        data_id: data.get(),
+        life,
+        birth,
+        version: COMMANDS_VERSION,
+        ..MemberRecord::default()
+    };
+    MemberFacts { own, founders: identity.founders() }
+}

@@ -1,0 +1,98 @@
+//! The state of a member while it is open.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::{
+    MappedRecursiveRwLockReadGuard, Mutex, RecursiveRwLock, RecursiveRwLockReadGuard,
+};
+use quorate_mvcc::{Reader, RequestError};
+
+use crate::client::seam::Response;
+
+/// A read in progress. Each call carries out one step; `None` means that it has to be called again.
+pub(crate) type Work = Box<dyn FnMut() -> Result<Option<Response>, RequestError> + Send>;
+
+/// The state of a member. Clients that outlive the member do not keep it open.
+pub(crate) struct OpenStore {
+    /// `None` once it is closed. This kind of lock admits readers that already hold it.
+    reader: RecursiveRwLock<Option<Reader>>,
+    /// Set first, so that new readers cannot delay closing forever.
+    is_closing: AtomicBool,
+    loans: Arc<Mutex<Loans>>,
+}
+
+/// Reads that hold the state between two steps, by number.
+#[derive(Default)]
+struct Loans {
+    works: BTreeMap<u64, Arc<dyn Lent>>,
+    count: u64,
+}
+
+/// A holder of the state.
+trait Lent: Send + Sync {
+    fn take_away(&self);
+}
+
+impl<W: Send> Lent for Mutex<Option<W>> {
+    fn take_away(&self) {
+        let taken = self.lock().take();
+        drop(taken);
+    }
+}
+
+impl OpenStore {
+    pub(crate) fn new(reader: Reader) -> Self {
+        let reader = RecursiveRwLock::new(Some(reader));
+        Self { reader, is_closing: AtomicBool::new(false), loans: Arc::default() }
+    }
+
+    /// Returns the state, unless it is being closed. It stays open until the guard is dropped.
+    pub(crate) fn read(&self) -> Option<MappedRecursiveRwLockReadGuard<'_, Reader>> {
+        if self.is_closing.load(Ordering::Relaxed) {
+            return None;
+        }
+        RecursiveRwLockReadGuard::try_map(self.reader.read(), Option::as_ref).ok()
+    }
+
+    /// Keeps a read between two steps. The read may never continue, so it is cancelled when the
+    /// state is closed. Call this while holding the state.
+    pub(crate) fn lend<W: Send + 'static>(&self, work: W) -> Loan<W> {
+        let mut loans = self.loans.lock();
+        loans.count += 1;
+        let (number, work) = (loans.count, Arc::new(Mutex::new(Some(work))));
+        loans.works.insert(number, work.clone());
+        Loan { loans: self.loans.clone(), number, work }
+    }
+
+    /// Closes the state once there are no more readers.
+    pub(crate) fn close(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+        let reader = self.reader.write().take();
+        drop(reader);
+        let works = std::mem::take(&mut self.loans.lock().works);
+        works.into_values().for_each(|work| work.take_away());
+    }
+}
+
+/// A read between two steps. Dropping it cancels the read.
+pub(crate) struct Loan<W> {
+    loans: Arc<Mutex<Loans>>,
+    number: u64,
+    work: Arc<Mutex<Option<W>>>,
+}
+
+impl<W> Loan<W> {
+    /// Carries out the next step; `None` if the state was closed.
+    pub(crate) fn step<R>(&self, step: impl FnOnce(&mut W) -> R) -> Option<R> {
+        self.work.lock().as_mut().map(step)
+    }
+}
+
+impl<W> Drop for Loan<W> {
+    fn drop(&mut self) {
+        let work = self.loans.lock().works.remove(&self.number);
+        drop(work);
+    }
+}

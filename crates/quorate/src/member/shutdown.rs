@@ -1,0 +1,97 @@
+//! The thread of a member that runs the background maintenance and closes the member at the end.
+//!
+//! It outlives all other threads of the member. So a member can be stopped from any thread without
+//! waiting: this thread joins the others, closes the store and then releases the data folder.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_raft_node::driver::{
+    Abandoned, Completer, Completion, Duty, StartError, StopCause, completion, spawn,
+};
+use tracing::warn;
+
+use crate::bootstrap::data::HeldData;
+use crate::bootstrap::data::seal::Seal;
+use crate::client::seam::Wait;
+use crate::error::Error;
+use crate::member::Member;
+use crate::member::maintenance::{self, Maintenance};
+
+/// The request to stop a member.
+struct Order {
+    /// Whether the state is flushed first.
+    flushes: bool,
+    done: Completer<Result<(), StopCause>>,
+}
+
+/// The owner's handle to stop a member. Dropping it closes the member.
+pub(crate) struct Owner(Option<Completer<Order>>);
+
+/// Starts the thread. It holds the data folder until the member has stopped.
+pub(crate) fn start(
+    member: Arc<Member>,
+    maintenance: Maintenance,
+    place: HeldData,
+) -> Result<Owner, StartError> {
+    let (order, mut ordered) = completion::<Order>();
+    let body = move || {
+        member.driver.guard(THREAD, || maintenance::run(&member, maintenance, &place));
+        if member.driver.stop_cause().is_some_and(|cause| cause.is_data_lost())
+            && let Err(error) = place.seal(Some(Seal::Refused))
+        {
+            warn!(%error, "cannot mark the data as rejected by the cluster");
+        }
+        // A member that has failed keeps its folder until its owner has seen the cause.
+        let Ok(Order { flushes, done }) = ordered.wait() else { return };
+        let ended = if flushes {
+            member.driver.stop()
+        } else {
+            member.driver.kill();
+            Ok(())
+        };
+        member.store.close();
+        drop((member, place));
+        done.complete(ended);
+    };
+    spawn(THREAD, Duty::Background, body)?;
+    Ok(Owner(Some(order)))
+}
+
+impl Owner {
+    /// Closes the member as soon as it has stopped. Call this once.
+    pub(crate) fn end(&mut self, flushes: bool) -> Option<Ending> {
+        let order = self.0.take()?;
+        let (done, ended) = completion();
+        order.complete(Order { flushes, done });
+        Some(Ending(ended))
+    }
+}
+
+/// A member that is stopping. It completes when the data folder is released.
+pub(crate) struct Ending(Completion<Result<(), StopCause>>);
+
+impl Ending {
+    fn finish(result: Result<Result<(), StopCause>, Abandoned>) -> Result<(), Error> {
+        let message = "the shutdown was interrupted".to_owned();
+        let panicked = |Abandoned| StopCause::Panic { thread: THREAD, message };
+        result.map_err(panicked).flatten().map_err(Error::Stopped)
+    }
+}
+
+impl Wait<()> for Ending {
+    fn wait(mut self: Box<Self>) -> Result<(), Error> {
+        Self::finish(self.0.wait())
+    }
+
+    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<(), Error>> {
+        self.0.wait_timeout(timeout).map(Self::finish)
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        std::pin::Pin::new(&mut self.0).poll(context).map(Self::finish)
+    }
+}
+
+const THREAD: &str = "quorate-housekeeping";

@@ -1,0 +1,12 @@
+//! What operators use: membership changes, health, metrics, backups and repair.
+
+pub mod backup;
+pub(crate) mod change_stream;
+pub(crate) mod health;
+pub(crate) mod liveness;
+pub mod members;
+pub(crate) mod metrics;
+pub(crate) mod operator;
+pub(crate) mod problems;
+pub(crate) mod readiness;
+pub mod repair;

@@ -1,0 +1,83 @@
+//! The data of a member that is not running.
+
+use quorate_mvcc::Store;
+use quorate_raft_node::{committed_entry, recover};
+use quorate_storage::{EntryKind, LogEntry, LogStore};
+use quorate_types::{ByteSize, LogIndex, LogPosition};
+
+use super::RepairError;
+use crate::bootstrap::config::Config;
+use crate::bootstrap::data::OpenData;
+
+/// The data of one member, with log and state reconciled as when the member is opened.
+pub(crate) struct Survivor {
+    pub(crate) data: OpenData,
+    pub(crate) store: Store,
+    /// The last entry that is known to be committed, according to the member's disk. The only voter
+    /// of a cluster has committed its whole log.
+    pub(crate) commit: LogIndex,
+    /// The position before the log, and the first entry of each term in it.
+    pub(crate) terms: Vec<LogPosition>,
+    /// The last entry.
+    pub(crate) last: LogPosition,
+}
+
+impl Survivor {
+    pub(crate) fn open(config: &Config) -> Result<Self, RepairError> {
+        let mut data = OpenData::open_for_repair(config)?;
+        let store = data.open_store()?.answering_only(data.identity.member_id);
+        let applied = store.applied();
+        let found = recover(&mut *data.log, applied, &store.membership(), &config.tuning())?;
+        let membership = found.membership.unwrap_or_else(|| data.identity.membership());
+        let is_alone = membership.voters().eq([data.identity.member_id]) && !membership.is_joint();
+        let mut commit = found.log.hard_state.commit.max(applied.index);
+        let start = data.log.state().start;
+        let (mut terms, mut last, mut changed) = (vec![start], start, false);
+        for_each_run(&*data.log, start.index, |entries| {
+            for LogEntry { position, kind, .. } in entries {
+                if position.term != last.term {
+                    terms.push(position);
+                }
+                last = position;
+                changed |= kind == EntryKind::Membership && position.index > applied.index;
+                if is_alone && !changed {
+                    commit = commit.max(position.index);
+                }
+            }
+            Ok(())
+        })?;
+        Ok(Self { data, store, commit, terms, last })
+    }
+
+    /// Applies the log up to `last`, included, committed or not.
+    pub(crate) fn apply_through(&mut self, last: LogIndex) -> Result<(), RepairError> {
+        let Self { data, store, .. } = self;
+        for_each_run(&*data.log, store.applied().index, |entries| {
+            let entries = entries.into_iter().filter(|entry| entry.position.index <= last);
+            let entries = entries.map(committed_entry).collect::<Result<Vec<_>, _>>();
+            let entries = entries.map_err(|detail| RepairError::DamagedEntry { detail })?;
+            // The responses are not needed.
+            store.apply(&entries, &mut Vec::new())?;
+            Ok(())
+        })
+    }
+}
+
+/// Reads the log after an index, in runs of several entries.
+pub(super) fn for_each_run(
+    log: &dyn LogStore,
+    after: LogIndex,
+    mut take: impl FnMut(Vec<LogEntry>) -> Result<(), RepairError>,
+) -> Result<(), RepairError> {
+    let (reader, end) = (log.reader(), log.state().last.next());
+    let mut next = after.next();
+    while next < end {
+        let entries = reader.entries(next, end, RUN_SIZE.bytes())?;
+        next = entries.last().map_or(end, |entry| entry.position.index.next());
+        take(entries)?;
+    }
+    Ok(())
+}
+
+/// The size that a member applies at once.
+const RUN_SIZE: ByteSize = ByteSize::mib(4);

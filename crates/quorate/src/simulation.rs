@@ -1,0 +1,9 @@
+//! The parts of a member that a simulator runs without threads. Applications do not need them.
+
+pub use quorate_mvcc::LessorTiming;
+
+pub use crate::bootstrap::given_addresses::GivenAddresses;
+pub use crate::member::machine::KvMachine;
+pub use crate::member::maintenance::membership::MemberFacts;
+pub use crate::member::maintenance::{Maintenance, MaintenanceConfig, MaintenanceWork};
+pub use crate::member::space_quota::SpaceQuota;
