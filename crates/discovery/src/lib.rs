@@ -17,7 +17,7 @@ mod dns;
 mod dns_query;
 mod error;
 mod http;
-mod members;
+mod registration;
 mod token;
 mod url;
 

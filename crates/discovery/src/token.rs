@@ -15,7 +15,7 @@ use crate::course::Course;
 use crate::discovery::Newcomer;
 use crate::error::DiscoveryError;
 use crate::http::{self, Answer, Failure, Request, WAIT_TIMEOUT};
-use crate::members::{self, Registered};
+use crate::registration::{self, Registered};
 
 /// The location of a token.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl Token {
         let mut registry = Registry { token: self, prefix, agent, course, api: 0, endpoint: 0 };
         registry.members(&newcomer)?;
         // Writing the same value again is harmless, so no record of the registration is needed.
-        let value = members::describe(newcomer.name, newcomer.urls);
+        let value = registration::describe(newcomer.name, newcomer.urls);
         let own = format!("{}/members/{}", registry.prefix, newcomer.id);
         let put = json!({ "key": BASE64.encode(own), "value": BASE64.encode(value) });
         registry.ask("kv/put", &put)?;
@@ -52,7 +52,7 @@ impl Token {
                 registry.course.back_off(trouble)?;
             }
         }
-        members::cluster(&listing.members)
+        registration::cluster(&listing.members)
     }
 
     fn check(&self) -> Result<(), DiscoveryError> {
@@ -94,7 +94,7 @@ impl Registry<'_> {
         let key = format!("{}/_config/size", self.prefix);
         let size = self.ask("kv/range", &json!({ "key": BASE64.encode(&key) }))?;
         let size = size.kvs.first().ok_or(DiscoveryError::SizeNotFound { key })?;
-        let size = members::read_size(&size.value, newcomer.size_max)?;
+        let size = registration::read_size(&size.value, newcomer.size_max)?;
         let Answered { header, kvs } = self.ask("kv/range", &self.span())?;
         let members = kvs.into_iter().filter(|member| member.value.contains('='));
         let member = |kv: KeyValue| Registered {
@@ -104,7 +104,7 @@ impl Registry<'_> {
         };
         let mut members: Vec<Registered> = members.map(member).collect();
         self.course.found(members.len().min(size), size);
-        members::order(&mut members, size, &newcomer.id)?;
+        registration::order(&mut members, size, &newcomer.id)?;
         Ok(Listing { size, members, revision: header.revision })
     }
 

@@ -10,7 +10,7 @@ use crate::course::Course;
 use crate::discovery::Newcomer;
 use crate::error::DiscoveryError;
 use crate::http::{self, Answer, Failure, Request, WAIT_TIMEOUT};
-use crate::members::{self, Registered};
+use crate::registration::{self, Registered};
 
 /// Registers in the directory at `url`, and waits until all other members have registered.
 pub(crate) fn find(
@@ -31,7 +31,7 @@ pub(crate) fn find(
     loop {
         let listing = registry.check()?;
         if let Some(members) = registry.wait(listing)? {
-            return members::cluster(&members);
+            return registration::cluster(&members);
         }
     }
 }
@@ -68,7 +68,7 @@ impl Registry<'_, '_> {
             match self.list() {
                 Ok(mut listing) => {
                     self.course.found(listing.members.len().min(listing.size), listing.size);
-                    members::order(&mut listing.members, listing.size, &self.newcomer.id)?;
+                    registration::order(&mut listing.members, listing.size, &self.newcomer.id)?;
                     return Ok(listing);
                 }
                 Err(Problem::Passing(trouble)) => self.course.back_off(trouble)?,
@@ -85,7 +85,8 @@ impl Registry<'_, '_> {
             }
             answer => answer?.0.value,
         };
-        let size = members::read_size(&size, self.newcomer.size_max).map_err(Problem::Final)?;
+        let size =
+            registration::read_size(&size, self.newcomer.size_max).map_err(Problem::Final)?;
         let (directory, index) = self.ask(Request::get(format!("{}{PLAIN}", self.directory)))?;
         let members = directory.nodes.into_iter().filter(Node::is_member);
         Ok(Listing { size, members: members.map(Node::into_member).collect(), index })
@@ -95,7 +96,7 @@ impl Registry<'_, '_> {
     fn register(&mut self, before: &Listing) -> Result<(), DiscoveryError> {
         let Newcomer { name, urls, id, registration, .. } = &mut self.newcomer;
         let key = format!("{}/{id}", self.directory);
-        let value = members::describe(name, urls);
+        let value = registration::describe(name, urls);
         let put = Request {
             method: "PUT",
             headers: vec![("content-type", "application/x-www-form-urlencoded".to_owned())],

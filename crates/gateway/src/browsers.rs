@@ -9,7 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::header::{HOST, HeaderName, ORIGIN};
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::connection::Encrypted;
+use crate::settings::Encrypted;
 
 /// The accepted hosts and origins.
 #[derive(Clone, Default, Debug)]

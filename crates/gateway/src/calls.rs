@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::{founding, refusal};
+use crate::{publication, refusal};
 
 /// Signals that the server is shutting down.
 #[derive(Clone, Debug)]
@@ -133,7 +133,7 @@ impl Supervision {
     /// Waits until a call may start. Calls about the member itself start immediately.
     async fn begin(&self, path: &str, wants_leader: bool) -> Result<(), Status> {
         if !self.operator.is_published() && !OF_THE_MEMBER.contains(&path) {
-            founding::published(&self.operator).await;
+            publication::published(&self.operator).await;
         }
         if wants_leader { self.led().await } else { Ok(()) }
     }

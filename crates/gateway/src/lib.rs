@@ -17,46 +17,30 @@
 
 #![warn(missing_debug_implementations)]
 
-mod access;
-mod auth;
-mod authority;
 mod browsers;
 mod builder;
 mod calls;
-mod cluster;
-mod connection;
-mod election;
-mod founding;
-mod health;
 mod json;
-mod kv;
-mod lease;
-mod lock;
-mod maintenance;
-mod operations;
 mod pages;
-mod place;
-mod process;
 mod proto;
+mod publication;
 mod refusal;
 mod server;
 mod services;
-mod snapshot;
-mod socket;
-mod tls;
+mod settings;
 mod urls;
 mod v2;
 mod version;
-mod watch;
 
-pub use builder::{Builder, ClientLimits, ServiceSet};
+pub use builder::Builder;
 pub use server::Gateway;
-pub use socket::ListenError;
-pub use tls::Tls;
+pub use server::socket::ListenError;
+pub use server::tls::Tls;
+pub use settings::{ClientLimits, ServiceSet};
 
 /// The former name of [`ServiceSet`]. It is no type alias, whose variants could not be imported.
 #[doc(hidden)]
-pub use builder::ServiceSet as Offer;
+pub use settings::ServiceSet as Offer;
 
 /// The former name of [`ClientLimits`].
 #[deprecated(since = "0.2.0", note = "use `ClientLimits`")]

@@ -1,5 +1,7 @@
 //! etcd's HTTP pages: version, health and metrics.
 
+pub(crate) mod process;
+
 use axum::Router;
 use axum::extract::{Path, RawQuery, State};
 use axum::response::{IntoResponse, Response};
@@ -10,8 +12,8 @@ use quorate::api::{AlarmMember, AlarmType};
 use quorate::{Operator, Range};
 use serde_json::json;
 
-use crate::maintenance::alarms;
-use crate::{process, version};
+use crate::services::maintenance::alarms;
+use crate::version;
 
 /// Returns all pages of a member.
 pub(crate) fn all(operator: Operator) -> Router {

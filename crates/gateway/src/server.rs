@@ -1,5 +1,10 @@
 //! The gateway as a separate server.
 
+pub(crate) mod authority;
+pub(crate) mod connection;
+pub(crate) mod socket;
+pub(crate) mod tls;
+
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -14,11 +19,12 @@ use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
-use crate::builder::{Builder, ClientLimits};
+use crate::builder::Builder;
 use crate::calls::{Close, Closing};
-use crate::connection::{self, Offered};
-use crate::socket::{ListenError, Listener, Socket, SocketFile};
-use crate::tls::Credentials;
+use crate::server::connection::Offered;
+use crate::server::socket::{ListenError, Listener, Socket, SocketFile};
+use crate::server::tls::Credentials;
+use crate::settings::ClientLimits;
 
 /// A server for clients of etcd. Dropping it shuts it down like [`Self::close`].
 ///

@@ -1,5 +1,19 @@
 //! The gRPC services and their routing.
 
+pub(crate) mod access;
+pub(crate) mod auth;
+pub(crate) mod cluster;
+pub(crate) mod election;
+pub(crate) mod health;
+pub(crate) mod kv;
+pub(crate) mod lease;
+pub(crate) mod lock;
+pub(crate) mod maintenance;
+pub(crate) mod queue;
+pub(crate) mod snapshot;
+pub(crate) mod txn_limits;
+pub(crate) mod watch;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,10 +26,7 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{BoxError, Service};
 
-use crate::access::Access;
 use crate::calls::Supervision;
-use crate::health::Serving;
-use crate::operations::TxnLimits;
 use crate::proto;
 use crate::proto::etcdserverpb::auth_server::AuthServer;
 use crate::proto::etcdserverpb::cluster_server::ClusterServer;
@@ -26,6 +37,9 @@ use crate::proto::etcdserverpb::watch_server::WatchServer;
 use crate::proto::health::health_server::HealthServer;
 use crate::proto::v3electionpb::election_server::ElectionServer;
 use crate::proto::v3lockpb::lock_server::LockServer;
+use crate::services::access::Access;
+use crate::services::health::Serving;
+use crate::services::txn_limits::TxnLimits;
 
 /// The handler of gRPC calls.
 #[derive(Clone)]

@@ -24,7 +24,7 @@ use http::{HeaderValue, Method, StatusCode};
 use quorate::Operator;
 
 use crate::calls::Closing;
-use crate::founding;
+use crate::publication;
 use stats::Terms;
 
 /// The handler of v2 requests. It does not authorize callers. All its handlers access the member
@@ -63,7 +63,7 @@ pub(crate) fn router(operator: Operator, closing: Closing, message_size_max: usi
 /// Delays requests until the member's client addresses are published.
 async fn begin(State(operator): State<Operator>, request: Request, next: Next) -> Response {
     if !operator.is_published() {
-        founding::published(&operator).await;
+        publication::published(&operator).await;
     }
     next.run(request).await
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::answer::line;
 use super::{V2, wrong_method};
-use crate::{founding, urls};
+use crate::{publication, urls};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -97,7 +97,7 @@ impl V2 {
 
     /// Waits until all members have published their addresses after a start.
     async fn founded(&self) -> Result<(), Refused> {
-        founding::over(&self.operator).await.map_err(|_| failed())
+        publication::over(&self.operator).await.map_err(|_| failed())
     }
 
     async fn leader(&self) -> Result<Response, Refused> {

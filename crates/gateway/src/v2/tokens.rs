@@ -11,8 +11,8 @@ use quorate::tree::{TreeAction, TreeErrorKind, TreeRequest};
 
 use super::form::Form;
 use super::{V2, wrong_method};
-use crate::connection::Encrypted;
-use crate::tls;
+use crate::server::tls;
+use crate::settings::Encrypted;
 
 /// Creates a token for a cluster with `size` members, by default three, and returns the discovery
 /// URL for these members.

@@ -63,7 +63,7 @@ pub(super) fn open(
         .map_err(|error| unreachable(peer, error))?;
     let mut sink = TcpSink {
         shared: Arc::clone(shared),
-        writer: FrameWriter::new(Paced::new(connection, &shared.config)),
+        writer: FrameWriter::new(Paced::new(connection, shared.config.pace())),
         peer,
         allowance: Allowance::new(size_max),
         chunk: Vec::new(),

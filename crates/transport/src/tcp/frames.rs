@@ -24,7 +24,7 @@ pub(super) struct FrameReader<R> {
 
 impl<R: Read> FrameReader<R> {
     pub(super) fn new(stream: R, config: &TcpConfig) -> Self {
-        Self { reader: BufReader::with_capacity(BUFFER_SIZE, Paced::new(stream, config)) }
+        Self { reader: BufReader::with_capacity(BUFFER_SIZE, Paced::new(stream, config.pace())) }
     }
 
     /// Does the same as [`FrameReader::read`] while no frame is due: the first byte may take until

@@ -5,8 +5,6 @@ use std::time::{Duration, Instant};
 
 use quorate_types::ByteSize;
 
-use super::config::TcpConfig;
-
 /// A time budget for waiting while bytes are due.
 ///
 /// Waiting uses up the budget, and received or sent bytes restore it at the lowest allowed rate. So
@@ -51,8 +49,8 @@ impl Pace {
 }
 
 impl<S> Paced<S> {
-    pub(super) fn new(stream: S, config: &TcpConfig) -> Self {
-        Self { stream, pace: config.pace(), idle: false }
+    pub(super) fn new(stream: S, pace: Pace) -> Self {
+        Self { stream, pace, idle: false }
     }
 
     pub(super) fn get_ref(&self) -> &S {

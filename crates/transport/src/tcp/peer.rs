@@ -197,7 +197,7 @@ impl Peer {
     fn write(&self, shared: &Endpoint, link: &Link) -> Result<(), io::Error> {
         let config = &shared.config;
         link.connection.set_write_timeout(config.tuning.write_timeout)?;
-        let mut writer = FrameWriter::new(Paced::new(&link.connection, config));
+        let mut writer = FrameWriter::new(Paced::new(&link.connection, config.pace()));
         let mut batch = Batch::default();
         let mut keep_alive = Instant::now() + config.tuning.keep_alive_interval;
         loop {

@@ -7,14 +7,14 @@ use quorate::{Client, MemberId, Operator};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
-use crate::access::Access;
 use crate::proto::etcdserverpb::cluster_server::Cluster;
 use crate::proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
-use crate::{founding, refusal, urls};
+use crate::services::access::Access;
+use crate::{publication, refusal, urls};
 
 #[tonic::async_trait]
 impl Cluster for Access {
@@ -24,7 +24,7 @@ impl Cluster for Access {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (client, request) = self.admit_operator(request)?;
         check_urls(&request.peer_ur_ls)?;
-        founding::over(&client).await?;
+        publication::over(&client).await?;
         // Several addresses of one member are separated by commas.
         let member = NewMember::at(request.peer_ur_ls.join(","));
         let member = if request.is_learner { member.learner() } else { member };
@@ -60,7 +60,7 @@ impl Cluster for Access {
         // `linearizable` is ignored: the list is current while there is a leader. Without one,
         // `etcdctl` 3.5 could otherwise not retrieve the list, which an operator then needs.
         let (client, _) = self.admit_operator(request)?;
-        founding::over(&client).await?;
+        publication::over(&client).await?;
         let known = client.known_members().await.map_err(refusal::status)?;
         let header = header(&known);
         let is_current = known.is_current;
@@ -95,7 +95,7 @@ async fn change(
     change: impl FnOnce(MemberId) -> MemberChange,
 ) -> Result<MembersResponse, Status> {
     let member = MemberId::from_u64(member).ok_or_else(refusal::no_member)?;
-    founding::over(client).await?;
+    publication::over(client).await?;
     client.change_members([change(member)]).await.map_err(refusal::status)
 }
 

@@ -5,9 +5,7 @@ use std::ops::Deref;
 use quorate::{Client, Operator};
 use tonic::{Extensions, Request, Status};
 
-use crate::builder::ClientLimits;
-use crate::connection::WatchPermits;
-use crate::watch::WatchSettings;
+use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
 
 /// The services' access to the member. Every gRPC or JSON call for data passes through
 /// [`Self::admit`]; requests of the v2 API are handled by [`V2`](crate::v2::V2).

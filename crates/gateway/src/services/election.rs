@@ -9,14 +9,14 @@ use quorate::error::KvError;
 use quorate::{Client, Error, Streamed, Watch, Watcher, create_revision, delete};
 use tonic::{Request, Response, Status};
 
-use crate::access::Access;
-use crate::auth::header;
-use crate::place::{self, Place, below, first, raw, wait_for};
 use crate::proto::v3electionpb::election_server::Election;
 use crate::proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
+use crate::services::access::Access;
+use crate::services::auth::header;
+use crate::services::queue::{self, Place, below, first, raw, wait_for};
 
 #[tonic::async_trait]
 impl Election for Access {
@@ -38,7 +38,7 @@ impl Election for Access {
     ) -> Result<Response<ProclaimResponse>, Status> {
         let (client, ProclaimRequest { leader, value }) = self.admit(request)?;
         let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(no_leader_given)?;
-        if !place::set(&client, (&key, rev), value, lease).await? {
+        if !queue::set(&client, (&key, rev), value, lease).await? {
             return Err(Status::unknown("election: not leader"));
         }
         Ok(Response::new(ProclaimResponse { header: Some(header(&client).await?) }))

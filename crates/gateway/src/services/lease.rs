@@ -10,11 +10,11 @@ use quorate::seam::{Request as SeamRequest, Response as SeamResponse};
 use quorate_kv_api::{LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::access::Access;
-use crate::kv::answer;
 use crate::proto::etcdserverpb::LeaseLeasesRequest;
 use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::refusal;
+use crate::services::access::Access;
+use crate::services::kv::answer;
 
 #[tonic::async_trait]
 impl Lease for Access {

@@ -9,10 +9,10 @@ use quorate::api::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::access::Access;
 use crate::proto::etcdserverpb::RangeStreamResponse;
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::refusal;
+use crate::services::access::Access;
 
 #[tonic::async_trait]
 impl Kv for Access {

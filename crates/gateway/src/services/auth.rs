@@ -5,13 +5,13 @@ use quorate::api::ResponseHeader;
 use quorate::{Client, Range};
 use tonic::{Request, Response, Status};
 
-use crate::access::Access;
 use crate::proto::etcdserverpb::auth_server::Auth;
 use crate::proto::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthStatusRequest, AuthStatusResponse,
     AuthenticateRequest, AuthenticateResponse,
 };
 use crate::refusal;
+use crate::services::access::Access;
 
 #[tonic::async_trait]
 impl Auth for Access {

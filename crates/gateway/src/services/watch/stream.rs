@@ -9,14 +9,14 @@ use quorate::{ByteSize, Client, Error, Watch};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Status, Streaming};
 
-use super::WatchSettings;
 use super::round::{Reached, Round};
 use super::watches::{Told, Watches};
-use crate::auth::header;
 use crate::proto::etcdserverpb::watch_create_request::FilterType;
 use crate::proto::etcdserverpb::watch_request::RequestUnion;
 use crate::proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::refusal;
+use crate::services::auth::header;
+use crate::settings::WatchSettings;
 
 /// A stream of watches. Nothing is prepared before [`Self::next`] is called.
 pub(super) struct WatchStream {

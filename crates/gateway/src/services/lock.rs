@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
-use crate::access::Access;
-use crate::place::{Place, raw};
 use crate::proto::v3lockpb::lock_server::Lock;
 use crate::proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use crate::services::access::Access;
+use crate::services::queue::{Place, raw};
 
 #[tonic::async_trait]
 impl Lock for Access {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::tls::Credentials;
+use crate::server::tls::Credentials;
 
 /// The reason why a gateway could not start.
 #[derive(Debug, Error)]

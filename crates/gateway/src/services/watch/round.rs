@@ -7,8 +7,8 @@ use quorate::{Client, Range};
 use tonic::Status;
 
 use super::watches::Watches;
-use crate::auth::header;
 use crate::refusal;
+use crate::services::auth::header;
 
 /// Finds a revision up to which all watches of a stream have received all events.
 ///

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::Arc;
 
 use axum::Router;
 use axum::response::Response;
@@ -13,28 +12,13 @@ use hyper::service::Service;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Semaphore;
 use tower::Service as _;
 use tracing::debug;
 
-use crate::authority::Mended;
-use crate::builder::ClientLimits;
 use crate::calls::{self, Closing};
+use crate::server::authority::Repaired;
 use crate::services::Services;
-
-/// Marks a request as received over an encrypted connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Encrypted;
-
-/// The remaining watches allowed on a connection.
-#[derive(Clone, Debug)]
-pub(crate) struct WatchPermits(pub(crate) Arc<Semaphore>);
-
-impl WatchPermits {
-    pub(crate) fn new(limits: &ClientLimits) -> Self {
-        Self(Arc::new(Semaphore::new(limits.watches_max as usize)))
-    }
-}
+use crate::settings::{ClientLimits, Encrypted, WatchPermits};
 
 /// The services offered at an address.
 #[derive(Clone)]
@@ -60,7 +44,8 @@ pub(crate) async fn serve(
     let builder = builder(&limits);
     let service = Requests { offered, places: WatchPermits::new(&limits), is_encrypted };
     let mut connection = pin!(
-        builder.serve_connection(TokioIo::new(Mended::new(io, limits.handshake_timeout)), service)
+        builder
+            .serve_connection(TokioIo::new(Repaired::new(io, limits.handshake_timeout)), service)
     );
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 /// A connection with the authority of its first request corrected.
-pub(crate) struct Mended<Io> {
+pub(crate) struct Repaired<Io> {
     io: Io,
     /// The received bytes that have not been returned yet.
     held: Vec<u8>,
@@ -36,7 +36,7 @@ enum Stage {
     Through,
 }
 
-impl<Io> Mended<Io> {
+impl<Io> Repaired<Io> {
     /// Wraps a connection. The client must show within `patience` which protocol it speaks.
     pub(crate) fn new(io: Io, patience: Duration) -> Self {
         let patience = Some(Box::pin(tokio::time::sleep(patience)));
@@ -99,7 +99,7 @@ fn mend(headers: &mut [u8]) {
     }
 }
 
-impl<Io: AsyncRead + Unpin> AsyncRead for Mended<Io> {
+impl<Io: AsyncRead + Unpin> AsyncRead for Repaired<Io> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -136,7 +136,7 @@ impl<Io: AsyncRead + Unpin> AsyncRead for Mended<Io> {
     }
 }
 
-impl<Io: AsyncWrite + Unpin> AsyncWrite for Mended<Io> {
+impl<Io: AsyncWrite + Unpin> AsyncWrite for Repaired<Io> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -203,7 +203,7 @@ mod tests {
         for size in [1, 7, sent.len()] {
             let mut read = Vec::new();
             let reading = async {
-                let mut pieces = Mended::new(Pieces { sent, size }, Duration::from_secs(3_600));
+                let mut pieces = Repaired::new(Pieces { sent, size }, Duration::from_secs(3_600));
                 pieces.read_to_end(&mut read).await
             };
             runtime.block_on(reading).expect("nothing fails");

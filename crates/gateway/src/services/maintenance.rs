@@ -10,9 +10,6 @@ use quorate::{Client, MemberId, Operator};
 use quorate_kv_api::{HashKvRequest, HashKvResponse};
 use tonic::{Request, Response, Status};
 
-use crate::access::Access;
-use crate::auth::header;
-use crate::kv::answer;
 use crate::proto::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::proto::etcdserverpb::maintenance_server::Maintenance;
 use crate::proto::etcdserverpb::{
@@ -20,7 +17,11 @@ use crate::proto::etcdserverpb::{
     HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest,
     SnapshotResponse, StatusRequest, StatusResponse,
 };
-use crate::{refusal, snapshot, version};
+use crate::services::access::Access;
+use crate::services::auth::header;
+use crate::services::kv::answer;
+use crate::services::snapshot;
+use crate::{refusal, version};
 
 #[tonic::async_trait]
 impl Maintenance for Access {

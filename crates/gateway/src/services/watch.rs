@@ -4,27 +4,14 @@ mod round;
 mod stream;
 mod watches;
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
-use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::access::Access;
 use crate::proto::etcdserverpb::watch_server::Watch;
 use crate::proto::etcdserverpb::{WatchRequest, WatchResponse};
+use crate::services::access::Access;
 use stream::WatchStream;
-
-/// The settings for a stream of watches.
-#[derive(Clone, Debug)]
-pub(crate) struct WatchSettings {
-    /// The interval of progress notifications for watches that request them.
-    pub(crate) progress_interval: Duration,
-    /// The remaining watches allowed on the connection.
-    pub(crate) places: Arc<Semaphore>,
-}
 
 #[tonic::async_trait]
 impl Watch for Access {
