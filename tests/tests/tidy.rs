@@ -13,6 +13,11 @@ fn crates_depend_only_on_lower_layers() {
 }
 
 #[test]
+fn the_client_uses_no_other_part_of_its_crate() {
+    check(tidy::client_imports);
+}
+
+#[test]
 fn functions_fit_on_a_screen() {
     check(tidy::function_lengths);
 }

@@ -14,7 +14,7 @@ use quorate::seam::{Request, Response};
 use quorate_types::Instant;
 
 use crate::actors::record::{CallRecord, RunHistory};
-use crate::checkers::history::may_be_stale;
+use crate::oracle::history::may_be_stale;
 use quorate_kv_api::CommandResponse;
 
 pub use self::handed_out::queue;

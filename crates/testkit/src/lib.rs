@@ -22,34 +22,26 @@
 
 mod actors;
 pub mod check;
-mod checkers;
+mod cluster_size;
 mod counts;
 pub mod coverage;
 mod early_loss;
-mod effect;
 pub mod export;
-pub mod linear;
 mod live;
-mod machine;
 mod member;
-mod members;
-mod mirror;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 mod network;
-mod peek;
+mod oracle;
 pub mod plan;
-mod queue;
 pub mod recipes;
-pub mod record;
 mod report;
+mod response;
 pub mod rng;
-mod run;
+mod runner;
 mod sabotage;
-mod seat;
 pub mod shrink;
 mod sim;
-mod state;
 pub mod timeline;
 mod trace;
 mod violation;
@@ -57,13 +49,15 @@ mod world;
 
 pub use actors::actor::{Actor, ActorError};
 pub use actors::record::{CallRecord, Note, Notes, RunHistory};
+pub use cluster_size::{MembersRange, MembersRangeError};
 pub use counts::{Counts, FaultKind};
 pub use live::Live;
-pub use members::{MembersRange, MembersRangeError};
 pub use plan::{FaultClass, Faults, Level, Plan, PlanError};
 pub use quorate::Instant;
+#[doc(inline)]
+pub use quorate_linear::{self as linear, record};
 pub use report::{Failure, Report};
-pub use run::{Options, run_plan, run_seed};
+pub use runner::{Options, run_plan, run_seed};
 pub use sabotage::Sabotage;
 pub use sim::{Found, Manual, Nemesis, Nodes, Shape, Sim, Summary, Workload, manual, millis, secs};
 pub use timeline::Timeline;

@@ -5,13 +5,13 @@
 //! not visible. Its purpose is to show that the simulation omits nothing.
 
 mod cluster;
+mod execution;
 mod nemesis;
-mod run;
 mod scene;
 
 use std::path::PathBuf;
 
-pub(crate) use self::run::run_live;
+pub(crate) use self::execution::run_live;
 
 /// Storage of the members of a live run.
 #[derive(Clone, Debug)]

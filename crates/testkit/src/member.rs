@@ -1,5 +1,8 @@
 //! One simulated member: its disk, its clock, and the threads of its present incarnation.
 
+pub(crate) mod enrollment;
+pub(crate) mod machine;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +13,16 @@ use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_storage::{LogBatch, LogEntry};
 use quorate_types::{Instant, LogPosition, MemberId};
 
-use crate::checkers::consensus::LastSeen;
-use crate::checkers::flush::Flushes;
-use crate::checkers::logged::Logged;
-use crate::effect::{Answer, Seen};
-use crate::machine::{Machine, new_engine};
+use crate::member::enrollment::{Addresses, Enrollment};
+use crate::member::machine::{Machine, new_engine};
+use crate::oracle::consensus::LastSeen;
+use crate::oracle::flush::Flushes;
+use crate::oracle::logged::Logged;
 use crate::plan::{ClockRate, DiskOperation, Step};
-use crate::queue::Event;
+use crate::response::{Answer, Seen};
 use crate::rng::MILLION;
-use crate::seat::{Addresses, Seat};
 use crate::world::MaintenanceThread;
+use crate::world::queue::Event;
 
 /// Position of a call in the history.
 pub(crate) type Ticket = usize;
@@ -61,7 +64,7 @@ pub(crate) struct Member {
     /// The newest revisions that clients of this member have observed.
     pub(crate) seen: Seen,
     /// Its part in the cluster.
-    pub(crate) seat: Seat,
+    pub(crate) enrollment: Enrollment,
 }
 
 /// Counters of a member's streams of noise.
@@ -180,7 +183,7 @@ impl Member {
             disk_failures: Vec::new(),
             noise: Noise::default(),
             seen: Seen::default(),
-            seat: Seat::vacant(usize::try_from(id.get() - 1).unwrap_or(usize::MAX)),
+            enrollment: Enrollment::vacant(usize::try_from(id.get() - 1).unwrap_or(usize::MAX)),
         }
     }
 

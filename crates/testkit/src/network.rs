@@ -1,5 +1,7 @@
 //! The network between members: delay, loss, duplicates, cuts, and delayed messages.
 
+pub(crate) mod raft_fields;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -288,7 +290,7 @@ const SECOND: u128 = 1_000_000_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::Options;
+    use crate::runner::Options;
 
     fn plan() -> Plan {
         let mut plan = Plan::from_seed(3, &Options { members: Some(3), ..Options::default() });

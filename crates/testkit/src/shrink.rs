@@ -11,15 +11,15 @@
 //! it and the run still breaks the same promise.
 
 mod actors;
+mod cluster_size;
 mod lists;
-mod members;
 mod noise;
 mod values;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::checkers::consensus::hash_bytes;
+use crate::oracle::consensus::hash_bytes;
 use crate::plan::Plan;
 use crate::report::{Failure, Report};
 
@@ -194,5 +194,4 @@ fn without_digits(text: &str) -> String {
 }
 
 #[cfg(test)]
-#[path = "shrink/tests.rs"]
 mod tests;

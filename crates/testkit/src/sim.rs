@@ -4,7 +4,7 @@ mod builder;
 mod environment;
 mod manual;
 mod outcome;
-mod run;
+mod seeds;
 mod traits;
 
 pub use self::builder::{Nodes, Sim, millis, secs};

@@ -7,14 +7,15 @@ mod clients;
 mod consensus;
 mod faults;
 mod finish;
-mod housekeeping;
 mod introductions;
 mod lost_disks;
+mod maintenance;
 mod manual;
 mod memberships;
+mod open_snapshots;
 mod parked;
-mod pictures;
 mod process;
+pub(crate) mod queue;
 mod space;
 mod steps;
 mod storage;
@@ -33,30 +34,30 @@ use quorate_types::{Instant, MemberId};
 
 use crate::actors::cast::Cast;
 use crate::actors::stage::Stage;
-use crate::checkers::applied::AppliedLog;
-use crate::checkers::consensus::{Consensus, Holdings, hash_bytes};
-use crate::checkers::history::Record;
-use crate::checkers::invariants::{ReadFloors, Revisions};
 use crate::counts::{Counts, FaultKind};
 use crate::member::{Member, Running, Ticket};
 #[cfg(feature = "mutants")]
 use crate::mutants::run_as;
 use crate::network::Links;
+use crate::oracle::applied::AppliedLog;
+use crate::oracle::consensus::{Consensus, Holdings, hash_bytes};
+use crate::oracle::history::Record;
+use crate::oracle::invariants::{ReadFloors, Revisions};
 use crate::plan::{ClockRate, Plan, Step, Work};
-use crate::queue::{Event, Queue};
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::sabotage::Sabotage;
 use crate::timeline::Recorder;
 use crate::trace::Trace;
 use crate::violation::Violation;
+use crate::world::queue::{Event, Queue};
 
 use self::actors::{Caller, Players};
 use self::administration::Administration;
 use self::bulk::Transfer;
 use self::faults::{Lasting, kind_of_step};
 use self::finish::Recovery;
-use self::housekeeping::LeaseTimes;
-pub(crate) use self::housekeeping::MaintenanceThread;
+use self::maintenance::LeaseTimes;
+pub(crate) use self::maintenance::MaintenanceThread;
 use self::memberships::place_of;
 use self::parked::Parked;
 use self::watchers::Watchers;
@@ -371,7 +372,7 @@ impl<'a> World<'a> {
     }
 
     /// Adds an input to the inbox of a member's consensus thread, if the member runs.
-    fn tell(&mut self, place: usize, input: Input<Ticket, crate::effect::Answer>) {
+    fn tell(&mut self, place: usize, input: Input<Ticket, crate::response::Answer>) {
         let Some(running) = &mut self.members[place].running else { return };
         if let Input::Read { ticket, .. } = &input {
             self.read_floors.called(*ticket, self.consensus.commit());
@@ -428,7 +429,7 @@ impl<'a> World<'a> {
 fn describe(event: &Event) -> String {
     match event {
         Event::Message { from, to, bytes } => {
-            let what = crate::peek::peek(bytes);
+            let what = crate::network::raft_fields::raft_fields(bytes);
             format!("message {} -> {}: {what:?}", from + 1, to + 1)
         }
         other => format!("{other:?}"),

@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn unfinished_and_careless_code_is_forbidden() {
         let check = |text: &str, lines: &[usize], word: &str| {
-            check(forbidden_calls, "crates/quorate/src/node.rs", text, lines, word);
+            check(forbidden_calls, "crates/quorate/src/member/node.rs", text, lines, word);
         };
         check("fn f() {\ntodo!() }", &[2], "`todo!`");
         check("fn f() {\nunimplemented!(\"later\") }", &[2], "`unimplemented!`");

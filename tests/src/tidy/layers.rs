@@ -164,11 +164,12 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 10] = [
+const LAYERS: [Layer; 11] = [
     Layer { folder: "types", package: "quorate-types", may_import: &[] },
     Layer { folder: "storage", package: "quorate-storage", may_import: &["quorate-types"] },
     Layer { folder: "transport", package: "quorate-transport", may_import: &["quorate-types"] },
     Layer { folder: "discovery", package: "quorate-discovery", may_import: &[] },
+    Layer { folder: "linear", package: "quorate-linear", may_import: &["quorate-types"] },
     Layer { folder: "kv-api", package: "quorate-kv-api", may_import: &["quorate-types"] },
     Layer {
         folder: "mvcc",
@@ -208,6 +209,7 @@ const LAYERS: [Layer; 10] = [
             "quorate-kv-api",
             "quorate-mvcc",
             "quorate-raft-node",
+            "quorate-linear",
             "quorate",
         ],
     },

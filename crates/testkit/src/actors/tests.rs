@@ -9,7 +9,7 @@ use super::script::{Body, Script};
 use crate::check;
 use crate::plan::{Faults, Plan};
 use crate::report::{Failure, Report};
-use crate::run::{Options, run_script};
+use crate::runner::{Options, run_script};
 
 fn plan(seed: u64) -> Plan {
     let duration = Some(Duration::from_secs(5));

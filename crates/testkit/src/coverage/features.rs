@@ -9,7 +9,7 @@ use quorate_kv_api::{
 };
 use quorate_mvcc::WatchQuery;
 
-use crate::checkers::history::Call;
+use crate::oracle::history::Call;
 
 /// Returns the names of all features of a call; some names may occur twice.
 pub(crate) fn features_of(call: &Call) -> Vec<&'static str> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::seam::{KvMachine, Maintenance, MemberFacts};
+use quorate::simulation::{KvMachine, Maintenance, MemberFacts};
 use quorate_kv_api::{
     COMMANDS_VERSION, Command, CommandResponse, KvError, Member as MemberRecord, RangeRequest,
 };
@@ -17,7 +17,7 @@ use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_types::{ClusterId, DataId, Instant, LogIndex, MemberId, Term};
 
 use super::{MEMBERS, id_of};
-use crate::machine::new_engine;
+use crate::member::machine::new_engine;
 use crate::plan::{Housekeeping, Limits};
 use crate::violation::Violation;
 

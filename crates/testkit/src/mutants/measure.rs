@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_types::mutants::{Selection, select};
 
 use super::Row;
-use crate::run::Options;
+use crate::runner::Options;
 
 /// Result of the searches for a bug.
 #[derive(Clone, Debug)]

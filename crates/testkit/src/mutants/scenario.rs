@@ -3,7 +3,7 @@
 use crate::plan::{FaultClass, Level, Plan};
 use crate::recipes;
 use crate::report::{Failure, Report};
-use crate::run::{Options, run_plan};
+use crate::runner::{Options, run_plan};
 use crate::sim::Sim;
 
 /// Scenario that is run to find a bug.

@@ -29,7 +29,7 @@ impl Plan {
 mod tests {
     use super::*;
     use crate::plan::Faults;
-    use crate::run::Options;
+    use crate::runner::Options;
 
     #[test]
     fn many_runs_with_faults_keep_rates_and_many_do_not() {

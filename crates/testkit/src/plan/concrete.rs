@@ -11,8 +11,8 @@ use quorate_kv_api::{
 
 use super::request;
 use super::{Given, Op, Request, Revision, TreeChange, TreeGet, TreeNext, Value};
-use crate::checkers::history::Call;
-use crate::effect::Seen;
+use crate::oracle::history::Call;
+use crate::response::Seen;
 
 impl Request {
     /// Returns the call with this number, by a client that has observed `seen`.

@@ -12,7 +12,7 @@ use super::validate::MEMBERS_MAX;
 use super::watches::watches;
 use super::{ClockRate, DelayShape, Disk, Limits, Network, Plan, Work};
 use crate::rng::{MILLION, Purpose, Stream};
-use crate::run::Options;
+use crate::runner::Options;
 
 impl Plan {
     /// Creates the plan of a seed. The options can override some choices of the seed: members,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::seam::MaintenanceConfig;
 use quorate::settings::AutoCompaction;
+use quorate::simulation::MaintenanceConfig;
 use quorate_mvcc::LessorTiming;
 use quorate_types::MemberId;
 use serde::{Deserialize, Serialize};

@@ -287,7 +287,7 @@ pub(super) mod moment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::Options;
+    use crate::runner::Options;
 
     fn plan() -> Plan {
         Plan::from_seed(3, &Options::default())

@@ -284,7 +284,7 @@ mod tests {
 
     use super::*;
     use crate::plan::{ClockRate, CutMode, PlannedWatch, TimedFault};
-    use crate::run::Options;
+    use crate::runner::Options;
 
     /// Checks that a change of a plan makes this field invalid.
     fn check(field: &str, change: impl FnOnce(&mut Plan)) {

@@ -160,7 +160,7 @@ const PATIENCE_MAX: Duration = Duration::from_secs(1);
 mod tests {
     use super::*;
     use crate::plan::Plan;
-    use crate::run::Options;
+    use crate::runner::Options;
 
     #[test]
     fn all_kinds_of_watches_are_generated() {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::Search;
 use super::values::{from_value, to_value};
 use crate::plan::{Faults, Limits, Plan};
-use crate::run::Options;
+use crate::runner::Options;
 
 impl Search<'_> {
     /// Removes all noise at once, or else from one section of the plan after another.

@@ -2,7 +2,7 @@ use quorate_types::Instant as VirtualTime;
 
 use super::*;
 use crate::plan::Fault;
-use crate::run::Options;
+use crate::runner::Options;
 use crate::violation::Violation;
 
 fn failure(checker: &'static str, detail: &str, at: VirtualTime) -> Box<Failure> {
@@ -16,7 +16,7 @@ fn plan() -> Plan {
 }
 
 fn report() -> Report {
-    crate::run::run_plan(
+    crate::runner::run_plan(
         &Plan { faults: Vec::new(), operations: Vec::new(), ..plan() },
         &Options::default(),
     )

@@ -12,8 +12,8 @@ use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::actors::script::Script;
 use crate::check::Checker;
+use crate::cluster_size::MembersRange;
 use crate::live::Live;
-use crate::members::MembersRange;
 use crate::plan::Faults;
 
 /// A test of application code on simulated clusters under faults.

@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_saved_plan_is_read_from_its_file() {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
-        let plan = Plan::from_seed(7, &crate::run::Options::default());
+        let plan = Plan::from_seed(7, &crate::runner::Options::default());
         std::fs::write(file.path(), plan.to_json()).expect("the file can be written");
         let path = file.path().to_str().expect("its name is text");
         assert_eq!(parse("QUORATE_PLAN", path).map(|wishes| wishes.plan), Ok(Some(plan)));

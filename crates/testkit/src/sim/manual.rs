@@ -9,7 +9,7 @@ use quorate_raft_node::core::Probe;
 use quorate_types::Instant;
 
 use crate::plan::{CutMode, Fault, Plan, Step, Target};
-use crate::run::Options;
+use crate::runner::Options;
 use crate::violation::Violation;
 use crate::world::World;
 

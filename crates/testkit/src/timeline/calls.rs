@@ -7,8 +7,8 @@ use quorate_kv_api::{
 };
 
 use super::{Outcome, words};
-use crate::checkers::history::{Call, Ending, Record};
-use crate::effect::Found;
+use crate::oracle::history::{Call, Ending, Record};
+use crate::response::Found;
 
 /// Returns the text of a call and its outcome.
 pub(crate) fn describe_record(record: &Record) -> String {

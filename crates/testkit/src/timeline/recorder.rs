@@ -10,8 +10,8 @@ use super::{
     CallSpan, CutSpan, FaultSpan, Mark, MarkKind, Outcome, StateKind, StateSpan, Timeline, calls,
     number, words,
 };
-use crate::checkers::history::{Call, Ending};
-use crate::peek::{REQUEST_VOTE_RESPONSE, RaftPeek};
+use crate::network::raft_fields::{REQUEST_VOTE_RESPONSE, RaftFields};
+use crate::oracle::history::{Call, Ending};
 use crate::violation::Violation;
 
 /// Records a run, or does nothing if it is turned off.
@@ -113,7 +113,7 @@ impl Recorder {
     }
 
     /// Records a message if it grants a vote; other messages explain little.
-    pub(crate) fn sent(&mut self, now: Instant, place: usize, message: &RaftPeek) {
+    pub(crate) fn sent(&mut self, now: Instant, place: usize, message: &RaftFields) {
         let Some(notes) = &mut self.0 else { return };
         if message.kind == REQUEST_VOTE_RESPONSE && !message.reject {
             let text = format!("votes for member {} in term {}", message.to, message.term);
@@ -412,10 +412,11 @@ mod tests {
     fn votes_snapshots_and_compactions_are_recorded_and_no_other_messages() {
         let at = Instant::from_nanos;
         let mut recorder = Recorder::new(true, 1, 3);
-        let vote = RaftPeek { kind: REQUEST_VOTE_RESPONSE, to: 3, term: 7, ..RaftPeek::default() };
+        let vote =
+            RaftFields { kind: REQUEST_VOTE_RESPONSE, to: 3, term: 7, ..RaftFields::default() };
         recorder.sent(at(1), 0, &vote);
-        recorder.sent(at(2), 0, &RaftPeek { reject: true, ..vote });
-        recorder.sent(at(3), 0, &RaftPeek { kind: REQUEST_VOTE_RESPONSE + 1, ..vote });
+        recorder.sent(at(2), 0, &RaftFields { reject: true, ..vote });
+        recorder.sent(at(3), 0, &RaftFields { kind: REQUEST_VOTE_RESPONSE + 1, ..vote });
         recorder.snapshot_sent(at(4), 2, 1, 9);
         for (nanos, compacted, swept) in [(5, -1, -1), (6, 4, -1), (6, 4, 2), (7, 4, 4), (8, 4, 4)]
         {

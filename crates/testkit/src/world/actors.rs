@@ -16,13 +16,13 @@ use super::memberships::name_of;
 use crate::actors::cast::Cast;
 use crate::actors::script::Ended;
 use crate::actors::stage::{Ask, Seen, Stuck};
-use crate::checkers::history::{Call, Ending};
-use crate::effect::Found;
 use crate::member::Ticket;
+use crate::oracle::history::{Call, Ending};
 use crate::plan::Work;
-use crate::queue::Event;
+use crate::response::Found;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// The state of a run's actors.
 pub(super) struct Players {

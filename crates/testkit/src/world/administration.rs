@@ -18,10 +18,10 @@ use quorate_types::{Instant, MemberId};
 use super::World;
 use super::memberships::{name_of, place_of};
 use crate::actors::seam::SimulatedMember;
+use crate::member::enrollment::{address_of, next_address};
 use crate::plan::{MemberStep, Target};
-use crate::queue::Event;
-use crate::seat::{address_of, next_address};
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// Membership changes in progress.
 #[derive(Default)]
@@ -116,7 +116,7 @@ impl World<'_> {
                 counts.member_changes_refused += u64::from(result.is_err());
                 for member in result.iter().flat_map(|changed| &changed.members) {
                     let address = member.peer_urls.first().map_or("", String::as_str);
-                    members[place_of(member.id)].seat.settle_at(address);
+                    members[place_of(member.id)].enrollment.settle_at(address);
                 }
             }
             polled.is_pending()
@@ -160,7 +160,7 @@ impl World<'_> {
             MemberStep::Move(target) => {
                 let member = chosen(target, &[true, false])?;
                 let place = place_of(member.get());
-                let address = next_address(place, self.members[place].seat.address());
+                let address = next_address(place, self.members[place].enrollment.address());
                 MemberChange::Move(member, vec![address])
             }
         })
@@ -174,7 +174,7 @@ impl World<'_> {
     pub(super) fn seat_newcomers(&self, request: &mut Request) -> Result<(), KvError> {
         let Request::Write(command) = request else { return Ok(()) };
         let Some(CommandKind::MembersChange(change)) = &mut command.kind else { return Ok(()) };
-        let vacant = |place: &usize| !self.members[*place].seat.has_begun;
+        let vacant = |place: &usize| !self.members[*place].enrollment.has_begun;
         let mut vacant = (0..self.members.len()).filter(vacant);
         for step in &mut change.changes {
             let Some(MemberChangeKind::Add(member)) = &mut step.kind else { continue };

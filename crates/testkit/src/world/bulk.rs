@@ -13,9 +13,9 @@ use super::memberships::place_of;
 use crate::counts::FaultKind;
 use crate::member::{Opened, Received};
 use crate::plan::Step;
-use crate::queue::Event;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// A snapshot in transfer.
 pub(super) struct Transfer {

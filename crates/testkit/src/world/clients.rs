@@ -14,14 +14,14 @@ use quorate_raft_node::core::{Input, ProposeError};
 
 use super::World;
 use super::steps::Steps;
-use crate::checkers::history::{Call, Ending, Record};
 use crate::coverage::{features_of, refusal_name};
-use crate::effect::{Answer, Found};
 use crate::member::Ticket;
-use crate::queue::Event;
+use crate::oracle::history::{Call, Ending, Record};
+use crate::response::{Answer, Found};
 use crate::sabotage::Sabotage;
 use crate::timeline::describe_record;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 impl World<'_> {
     /// Makes the call of a planned operation.
@@ -63,7 +63,7 @@ impl World<'_> {
             return Ok(ticket);
         }
         let member = &self.members[place];
-        if member.running.is_none() || member.seat.is_lost {
+        if member.running.is_none() || member.enrollment.is_lost {
             // Responses of a member that has lost its data have no guarantees.
             self.end_call(ticket, Ending::Failed);
             return Ok(ticket);

@@ -5,17 +5,17 @@ use quorate_raft_node::core::{Append, Input, Outbound, Outputs, SnapshotOrder};
 use quorate_types::{Instant, LogIndex};
 
 use super::World;
-use crate::checkers::consensus::Holdings;
-use crate::checkers::invariants::{
+use crate::member::{ApplyTask, LogTask, Ticket};
+use crate::oracle::consensus::Holdings;
+use crate::oracle::invariants::{
     check_append_only, check_bounds, check_open, check_positions, check_purge, check_runs,
     check_stalled,
 };
-use crate::effect::Answer;
-use crate::member::{ApplyTask, LogTask, Ticket};
 use crate::plan::Step;
-use crate::queue::Event;
+use crate::response::Answer;
 use crate::sabotage::Sabotage;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 impl World<'_> {
     pub(super) fn timer(&mut self, place: usize) {
@@ -214,7 +214,9 @@ impl World<'_> {
     }
 
     fn check_message(&mut self, place: usize, outbound: &Outbound) -> Result<(), Violation> {
-        let Some(peeked) = crate::peek::peek(&outbound.message) else { return Ok(()) };
+        let Some(peeked) = crate::network::raft_fields::raft_fields(&outbound.message) else {
+            return Ok(());
+        };
         self.recorder.sent(self.now, place, &peeked);
         let own: &Holdings = &self.holdings[place];
         self.consensus.sent(place as u64 + 1, &peeked, own)

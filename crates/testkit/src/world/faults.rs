@@ -10,9 +10,9 @@ use super::World;
 use super::usurpation::is_usurpation;
 use crate::counts::FaultKind;
 use crate::plan::{CutLinks, CutMode, DiskOperation, Fault, Step};
-use crate::queue::Event;
 use crate::rng::{MILLION, Purpose, Stream, nanos};
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// Effect of a fault that is undone at its end.
 pub(super) enum Lasting {

@@ -12,16 +12,16 @@ use quorate_types::Instant;
 
 use super::World;
 use super::memberships::place_of;
-use crate::checkers::history::{self, Call, Ending, Record};
-use crate::checkers::watch;
 use crate::counts::FaultKind;
 use crate::member::Ticket;
 use crate::network::SLOW_MAX;
+use crate::oracle::history::{self, Call, Ending, Record};
+use crate::oracle::watch;
 use crate::plan::{CutMode, Work};
-use crate::queue::Event;
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::timeline::difference;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// Progress of the cluster since faults ended.
 pub(super) struct Recovery {

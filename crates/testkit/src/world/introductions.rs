@@ -9,8 +9,8 @@ use quorate_raft_node::core::OutboundIntroduction;
 use quorate_types::{Instant, MemberId};
 
 use super::World;
-use crate::queue::Event;
 use crate::rng::{Purpose, Stream};
+use crate::world::queue::Event;
 
 impl World<'_> {
     /// Returns the members that a member knows when it is opened, while its own state contains
@@ -20,22 +20,22 @@ impl World<'_> {
             member: MemberId::new(*place as u64 + 1),
             address: address.clone(),
         };
-        self.members[place].seat.contacts.iter().map(contact).collect()
+        self.members[place].enrollment.contacts.iter().map(contact).collect()
     }
 
     /// Gives a new member the address of a present member.
     pub(super) fn note_via(&mut self, place: usize) {
         if place >= self.plan.members {
             let via = self.present().into_iter().find(|other| *other != place);
-            self.members[place].seat.via =
-                via.map(|via| self.members[via].seat.address().to_owned());
+            self.members[place].enrollment.via =
+                via.map(|via| self.members[via].enrollment.address().to_owned());
         }
     }
 
     /// Sends a member's join request to the member at an address.
     pub(super) fn introduce(&mut self, from: usize, introduction: OutboundIntroduction) {
         let OutboundIntroduction { to, address, request } = introduction;
-        let is_there = |place: &usize| self.members[*place].seat.is_at(&address);
+        let is_there = |place: &usize| self.members[*place].enrollment.is_at(&address);
         let receiver = (0..self.members.len()).find(is_there).filter(|place| *place != from);
         // Without new members all members know each other.
         let Some(receiver) = receiver.filter(|_| self.plan.newcomers > 0) else { return };
@@ -78,8 +78,9 @@ impl World<'_> {
     /// Returns whether a member has the address of a present member, even if its own state contains
     /// none.
     pub(super) fn has_somebody_to_ask(&self, place: usize) -> bool {
-        let via = self.members[place].seat.via.as_ref();
-        let is_via = |other: usize| via.is_some_and(|via| self.members[other].seat.is_at(via));
+        let via = self.members[place].enrollment.via.as_ref();
+        let is_via =
+            |other: usize| via.is_some_and(|via| self.members[other].enrollment.is_at(via));
         self.present().into_iter().any(|other| other != place && is_via(other))
     }
 }

@@ -11,11 +11,11 @@ use super::World;
 use super::faults::Lasting;
 use super::memberships::place_of;
 use crate::counts::FaultKind;
-use crate::machine::new_engine;
+use crate::member::enrollment::DiskCopy;
+use crate::member::machine::new_engine;
 use crate::plan::Fault;
-use crate::queue::Event;
-use crate::seat::DiskCopy;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 impl World<'_> {
     /// Copies the disk of a member before it is opened, if it may restart with that copy.
@@ -25,7 +25,7 @@ impl World<'_> {
         };
         if self.plan.newcomers > 0 && self.plan.faults.iter().any(copies) {
             let member = &mut self.members[place];
-            member.seat.copy = DiskCopy::of(&member.log, &member.engine).ok();
+            member.enrollment.copy = DiskCopy::of(&member.log, &member.engine).ok();
         }
     }
 
@@ -37,17 +37,17 @@ impl World<'_> {
         self.crash(place, down, FaultKind::Crash);
         self.holdings[place].lose();
         let member = &mut self.members[place];
-        let data = DataId::new(member.seat.data.get() + DISKS_MAX);
-        let kept = member.seat.copy.take().filter(|_| copy);
+        let data = DataId::new(member.enrollment.data.get() + DISKS_MAX);
+        let kept = member.enrollment.copy.take().filter(|_| copy);
         (member.log, member.engine) = match kept {
             Some(DiskCopy { log, engine }) => (log, engine),
             None => {
-                member.seat.data = data;
+                member.enrollment.data = data;
                 (MemoryLog::new(), new_engine())
             }
         };
-        member.seat.is_lost = true;
-        member.seat.last_life = copy.then_some(member.life);
+        member.enrollment.is_lost = true;
+        member.enrollment.last_life = copy.then_some(member.life);
         self.counts.note(if copy { FaultKind::DiskSetBack } else { FaultKind::DiskLost });
         self.administration.quiet_until = self.now + QUIET;
         self.lasting.insert(index, Lasting::Disk(place));
@@ -70,23 +70,24 @@ impl World<'_> {
         let Some(known) = cluster.members.iter().find(|member| member.id == id) else {
             return false;
         };
-        let seat = &self.members[place].seat;
-        let life = seat.copy.as_ref().map(|copy| copy.log.state().incarnation + 1);
-        let is_told = known.data_id == seat.data.get()
+        let enrollment = &self.members[place].enrollment;
+        let life = enrollment.copy.as_ref().map(|copy| copy.log.state().incarnation + 1);
+        let is_told = known.data_id == enrollment.data.get()
             && (!copy || life.is_some_and(|life| life <= known.life));
         let told_at = cluster.told_at.get(&id).copied().unwrap_or(u64::MAX);
         let known_at = told_at.max(self.consensus.memberships.last_index());
         let others = cluster.members.iter().map(|member| place_of(member.id));
         let mut others =
-            others.filter(|other| *other != place && self.members[*other].seat.is_sound());
+            others.filter(|other| *other != place && self.members[*other].enrollment.is_sound());
         let is_known = others.all(|other| self.holdings[other].durable_applied >= known_at);
         let is_listed = |id: u64| cluster.members.iter().any(|member| member.id == id);
         let mut seats = (1..).zip(&self.members);
-        let is_known_to_all = seats.all(|(id, member)| is_listed(id) || !member.seat.is_sound());
+        let is_known_to_all =
+            seats.all(|(id, member)| is_listed(id) || !member.enrollment.is_sound());
         let is_settled = self.administration.is_idle() && self.members_left().is_none();
-        let keeps = |other: usize| other != place && self.members[other].seat.is_sound();
+        let keeps = |other: usize| other != place && self.members[other].enrollment.is_sound();
         let is_survived = self.can_decide(keeps) && !self.would_found_again(place);
-        seat.is_sound() && is_told && is_known && is_known_to_all && is_settled && is_survived
+        enrollment.is_sound() && is_told && is_known && is_known_to_all && is_settled && is_survived
     }
 
     /// Returns whether a majority of the bootstrap members would have no data or old data if this
@@ -95,8 +96,8 @@ impl World<'_> {
     fn would_found_again(&self, place: usize) -> bool {
         let founders = self.plan.members;
         let is_empty = |other: &usize| {
-            let seat = &self.members[*other].seat;
-            *other == place || seat.is_lost && !seat.is_dismissed
+            let enrollment = &self.members[*other].enrollment;
+            *other == place || enrollment.is_lost && !enrollment.is_dismissed
         };
         (0..founders).filter(is_empty).count() > founders / 2
     }
@@ -117,7 +118,8 @@ impl World<'_> {
     /// Removes all members that have lost their data, at the end of the run.
     pub(super) fn remove_lost(&mut self) -> Result<(), Violation> {
         let cluster = self.applied.model().cluster();
-        let lost = cluster.members.iter().filter(|it| self.members[place_of(it.id)].seat.is_lost);
+        let lost =
+            cluster.members.iter().filter(|it| self.members[place_of(it.id)].enrollment.is_lost);
         let gone: Vec<MemberChange> =
             lost.filter_map(|it| MemberId::from_u64(it.id)).map(MemberChange::Remove).collect();
         if gone.is_empty() || !self.administration.is_idle() {

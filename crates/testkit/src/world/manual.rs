@@ -9,8 +9,8 @@ use quorate_types::Instant;
 
 use super::World;
 use super::actors::{call_of, result_of};
-use crate::checkers::history::Ending;
 use crate::member::Ticket;
+use crate::oracle::history::Ending;
 use crate::plan::{CutMode, Fault};
 use crate::violation::Violation;
 

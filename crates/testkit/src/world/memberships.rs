@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate::seam::{GivenAddresses, MemberFacts};
+use quorate::simulation::{GivenAddresses, MemberFacts};
 use quorate::transport::PeerAddress;
 use quorate_kv_api::{COMMANDS_VERSION, Command, CommandKind, Member as MemberRecord};
 use quorate_raft_node::core::{Append, CoreError, Probe, Role};
@@ -15,14 +15,14 @@ use quorate_storage::EntryKind;
 use quorate_types::{CommittedEntry, LogIndex, MemberId, Term};
 
 use super::World;
-use crate::checkers::history::Call;
 use crate::member::Member;
+use crate::member::enrollment::{Addresses, address_of, next_address};
+use crate::oracle::history::Call;
 use crate::plan::Target;
-use crate::queue::Event;
 use crate::rng::{MILLION, Purpose, Stream, rng};
-use crate::seat::{Addresses, address_of, next_address};
 use crate::timeline::describe_call;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 impl World<'_> {
     /// Returns the present members in order; the plan refers to them by position.
@@ -32,7 +32,7 @@ impl World<'_> {
             return (0..self.plan.members).collect();
         }
         let places = cluster.members.iter().map(|member| place_of(member.id));
-        places.filter(|place| self.members[*place].seat.is_sound()).collect()
+        places.filter(|place| self.members[*place].enrollment.is_sound()).collect()
     }
 
     /// Returns the member at a position of the plan.
@@ -55,7 +55,7 @@ impl World<'_> {
     /// Returns the facts that a member has about itself and about the bootstrap members.
     pub(super) fn facts(&self, place: usize, life: u64, birth: u64) -> MemberFacts {
         let own = MemberRecord {
-            data_id: self.members[place].seat.data.get(),
+            data_id: self.members[place].enrollment.data.get(),
             life,
             birth,
             version: COMMANDS_VERSION,
@@ -74,8 +74,8 @@ impl World<'_> {
 
     /// Returns the addresses that a member is given when it is opened.
     pub(super) fn given_addresses(&self, place: usize) -> GivenAddresses {
-        let Member { id, seat, .. } = &self.members[place];
-        GivenAddresses::new(*id, seat.told.clone(), seat.moved_to.clone())
+        let Member { id, enrollment, .. } = &self.members[place];
+        GivenAddresses::new(*id, enrollment.told.clone(), enrollment.moved_to.clone())
     }
 
     /// Moves all members to new addresses, in half of the cases when all of them have lost power;
@@ -90,27 +90,27 @@ impl World<'_> {
         self.counts.moves_of_all += 1;
         let mut told = BTreeMap::new();
         for place in present {
-            let seat = &mut self.members[*place].seat;
-            let address = next_address(*place, seat.address());
+            let enrollment = &mut self.members[*place].enrollment;
+            let address = next_address(*place, enrollment.address());
             told.insert(name_of(*place), address.clone());
-            seat.return_at(address);
+            enrollment.return_at(address);
         }
         for place in present {
-            self.members[*place].seat.told = told.clone();
+            self.members[*place].enrollment.told = told.clone();
         }
     }
 
     /// Returns the peers of a member that was just opened.
     pub(super) fn first_peers(&self, place: usize) -> Addresses {
-        let seat = &self.members[place].seat;
+        let enrollment = &self.members[place].enrollment;
         if place < self.plan.members {
-            let address = |place: usize| match seat.told.get(&name_of(place)) {
+            let address = |place: usize| match enrollment.told.get(&name_of(place)) {
                 Some(told) => format!("{},{told}", address_of(place, 0)),
                 None => address_of(place, 0),
             };
             return (0..self.plan.members).map(|place| (place, address(place))).collect();
         }
-        seat.contacts.clone()
+        enrollment.contacts.clone()
     }
 
     /// Sets the peers that a member communicates with from now on.
@@ -131,7 +131,7 @@ impl World<'_> {
     pub(super) fn reaches(&self, from: usize, to: usize) -> bool {
         self.plan.newcomers == 0
             || self.members[from].running.as_ref().is_some_and(|running| {
-                running.peers.get(&to).is_some_and(|at| self.members[to].seat.is_at(at))
+                running.peers.get(&to).is_some_and(|at| self.members[to].enrollment.is_at(at))
             })
     }
 
@@ -154,11 +154,11 @@ impl World<'_> {
         };
         let addresses: Addresses = cluster.members.iter().map(address).collect();
         for (place, address) in &addresses {
-            let seat = &mut self.members[*place].seat;
-            seat.move_to(address);
-            if !seat.has_begun {
-                seat.has_begun = true;
-                seat.contacts = addresses.clone();
+            let enrollment = &mut self.members[*place].enrollment;
+            enrollment.move_to(address);
+            if !enrollment.has_begun {
+                enrollment.has_begun = true;
+                enrollment.contacts = addresses.clone();
                 self.begin_newcomer(*place);
             }
         }
@@ -258,8 +258,10 @@ impl World<'_> {
     /// removal. A member with an old copy of its disk is not opened twice either: its cluster would
     /// consider it a later incarnation of the recorded one.
     pub(super) fn is_absent(&self, place: usize) -> bool {
-        let Member { seat, life, .. } = &self.members[place];
-        !seat.has_begun || seat.is_dismissed || seat.last_life.is_some_and(|last| *life > last)
+        let Member { enrollment, life, .. } = &self.members[place];
+        !enrollment.has_begun
+            || enrollment.is_dismissed
+            || enrollment.last_life.is_some_and(|last| *life > last)
     }
 
     /// Handles a core that stopped its member. That is only right if the member was removed, or if
@@ -270,7 +272,7 @@ impl World<'_> {
         error: &CoreError,
     ) -> Result<(), Violation> {
         let id = place as u64 + 1;
-        let seat = &self.members[place].seat;
+        let enrollment = &self.members[place].enrollment;
         let was_removed = self.applied.model().cluster().removed.contains(&id);
         let is_due = match error {
             CoreError::Removed => was_removed,
@@ -278,7 +280,7 @@ impl World<'_> {
             | CoreError::LogLost { .. }
             | CoreError::HistoryContradicted { .. }
             | CoreError::HistoryLost { .. }
-            | CoreError::LeaderLostData { .. } => seat.is_lost,
+            | CoreError::LeaderLostData { .. } => enrollment.is_lost,
             _ => false,
         };
         Violation::unless(is_due, "core-error", || format!("member {id}: {error}"))?;
@@ -290,7 +292,7 @@ impl World<'_> {
         self.trace.line(self.now, || format!("member {id} stopped for good: {cause}"));
         self.recorder.stopped(self.now, place, &cause);
         self.end_life(place);
-        self.members[place].seat.is_dismissed = true;
+        self.members[place].enrollment.is_dismissed = true;
         Ok(())
     }
 
@@ -340,7 +342,7 @@ impl World<'_> {
                 continue;
             }
             let known = cluster.members.iter().find(|known| place_of(known.id) == place);
-            let Some(known) = known.filter(|_| !member.seat.is_lost) else {
+            let Some(known) = known.filter(|_| !member.enrollment.is_lost) else {
                 if self.can_be_dismissed(place, &running.core.probe()) {
                     return Some(format!("member {} does not know about its removal", place + 1));
                 }

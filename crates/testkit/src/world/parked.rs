@@ -13,12 +13,12 @@ use quorate_types::Instant;
 use super::World;
 use super::steps::note_limits;
 use super::tree_waits::TreePlace;
-use crate::checkers::history::{Call, Ending};
-use crate::effect::Found;
 use crate::member::Ticket;
-use crate::queue::Event;
+use crate::oracle::history::{Call, Ending};
+use crate::response::Found;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// Waiting calls and tasks of all members.
 #[derive(Default)]

@@ -12,20 +12,20 @@ use quorate_types::{ClusterId, Instant, MemberId};
 
 use super::World;
 use super::faults::{failed_operation, kind_of_failure};
-use super::housekeeping::MaintenanceThread;
-use crate::checkers::consensus::LastSeen;
-use crate::checkers::flush::Flushes;
-use crate::checkers::invariants::{check_log_kept, check_vote_kept};
-use crate::checkers::logged::Logged;
+use super::maintenance::MaintenanceThread;
 use crate::counts::FaultKind;
-use crate::machine::Machine;
 use crate::member::Running;
-use crate::mirror::LogMirror;
+use crate::member::machine::Machine;
+use crate::oracle::consensus::LastSeen;
+use crate::oracle::flush::Flushes;
+use crate::oracle::invariants::{check_log_kept, check_vote_kept};
+use crate::oracle::log_terms::LogTerms;
+use crate::oracle::logged::Logged;
 use crate::plan::Step;
-use crate::queue::Event;
 use crate::rng::{Purpose, Stream, rng};
 use crate::sabotage::Sabotage;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 impl World<'_> {
     /// Opens a member with the content of its disk.
@@ -49,7 +49,7 @@ impl World<'_> {
                 let member = &mut self.members[place];
                 member.last = LastSeen { term, applied, ..LastSeen::default() };
                 member.running = Some(running);
-                member.seat.has_begun = true;
+                member.enrollment.has_begun = true;
                 let life = member.life;
                 self.trace
                     .line(self.now, || format!("member {} opened, incarnation {life}", place + 1));
@@ -102,7 +102,7 @@ impl World<'_> {
         let mut found = recover(&mut log, machine.kv.applied(), &machine.kv.membership(), &tuning)
             .map_err(|e| e.to_string())?;
         let birth = rng(self.plan.seed, Purpose::Core, place as u64, member.life);
-        let incarnation = begin(&mut log, member.seat.data).map_err(|e| e.to_string())?;
+        let incarnation = begin(&mut log, member.enrollment.data).map_err(|e| e.to_string())?;
         if self.sabotage == Some(Sabotage::ForgetVote) {
             found.log.hard_state.vote = 0;
         }
@@ -114,9 +114,9 @@ impl World<'_> {
             incarnation,
             initial_membership: Membership::of_voters(voters),
             contacts,
-            via: member.seat.via.clone(),
+            via: member.enrollment.via.clone(),
             roster: machine.kv.roster(),
-            data: Some(member.seat.data),
+            data: Some(member.enrollment.data),
             version: COMMANDS_VERSION,
             seed: birth,
             tuning,
@@ -155,7 +155,7 @@ impl World<'_> {
     }
 
     /// Returns the log of a member; all of it is persisted once it was opened.
-    fn read_log(&mut self, place: usize) -> Result<LogMirror, Violation> {
+    fn read_log(&mut self, place: usize) -> Result<LogTerms, Violation> {
         let log = &self.members[place].log;
         let state = log.state();
         let (first, end) = (state.start.index.next(), state.last.next());
@@ -169,7 +169,7 @@ impl World<'_> {
         if entries.len() > 1 && size > self.plan.limits.log_read_size {
             self.counts.logs_read_in_parts += 1;
         }
-        let mut mirror = LogMirror::starting(&state);
+        let mut mirror = LogTerms::starting(&state);
         let batch = LogBatch { entries, ..LogBatch::default() };
         self.consensus.appended(place as u64 + 1, &batch, &mirror)?;
         mirror.append(&batch);

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use prost::Message;
-use quorate::seam::SpaceQuota;
+use quorate::simulation::SpaceQuota;
 use quorate_kv_api::{Command, CompactionRequest, DeleteRangeRequest, KvError, Limits};
 use quorate_types::ByteSize;
 
 use super::World;
 use super::clients::refusal;
-use crate::checkers::history::{Call, Ending};
-use crate::checkers::model::takes_space;
 use crate::member::Ticket;
+use crate::oracle::history::{Call, Ending};
+use crate::oracle::model::takes_space;
 use crate::violation::Violation;
 
 impl World<'_> {

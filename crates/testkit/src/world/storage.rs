@@ -8,14 +8,14 @@ use quorate_storage::{LogBatch, LogEntry, LogStore, StorageError};
 use quorate_types::{CommittedEntry, LogIndex, LogPosition};
 
 use super::World;
-use crate::checkers::consensus::hash_entry;
-use crate::effect::Answer;
 use crate::member::{ApplyTask, LogTask, Opened, Ticket, Writing};
+use crate::oracle::consensus::hash_entry;
 use crate::plan::Step;
-use crate::queue::Event;
+use crate::response::Answer;
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::sabotage::Sabotage;
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 impl World<'_> {
     // The log thread.

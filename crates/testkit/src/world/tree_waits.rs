@@ -7,8 +7,8 @@ use quorate_kv_api::TreeWait;
 use quorate_mvcc::TreeSubscription;
 
 use super::World;
-use crate::effect::Found;
 use crate::member::Ticket;
+use crate::response::Found;
 use crate::timeline::describe_record;
 use crate::violation::Violation;
 

@@ -10,10 +10,10 @@ use quorate_raft_node::core::Input;
 
 use super::World;
 use super::faults::Lasting;
-use crate::checkers::history::Call;
 use crate::counts::FaultKind;
+use crate::oracle::history::Call;
 use crate::plan::{CutMode, Fault};
-use crate::queue::Event;
+use crate::world::queue::Event;
 
 impl World<'_> {
     /// Leaves the leader a bare quorum that includes `witness`, which reaches both sides. Clients

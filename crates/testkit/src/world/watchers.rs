@@ -8,14 +8,14 @@ use quorate_mvcc::{WatchPosition, WatchQuery};
 use quorate_types::Instant;
 
 use super::World;
-use crate::checkers::history::{Call, Ending};
-use crate::checkers::watch::Chain;
-use crate::effect::Found;
 use crate::member::Ticket;
+use crate::oracle::history::{Call, Ending};
+use crate::oracle::watch::Chain;
 use crate::plan::{Plan, WatchStart};
-use crate::queue::Event;
+use crate::response::Found;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
+use crate::world::queue::Event;
 
 /// The watchers of a run.
 #[derive(Default)]

@@ -1,0 +1,128 @@
+//! The state machine of a simulated member: the production one, with bugs if requested.
+
+use std::sync::Arc;
+
+use quorate::simulation::{GivenAddresses, KvMachine};
+use quorate_kv_api::Member;
+use quorate_mvcc::{Store, TABLES, TreeHistory};
+use quorate_raft_node::{MachineError, StateMachine, TargetMembership};
+use quorate_storage::StorageError;
+use quorate_storage::memory::MemoryEngine;
+use quorate_types::{ByteSize, CommandId, CommittedEntry};
+
+use crate::oracle::model::TREE_EVENTS_MAX;
+use crate::oracle::state_hash::logical_hash;
+use crate::plan::Limits;
+use crate::response::Answer;
+use crate::sabotage::Sabotage;
+
+/// Returns an engine with the tables of the store.
+pub(crate) fn new_engine() -> MemoryEngine {
+    MemoryEngine::new(TABLES)
+}
+
+/// The state machine of one incarnation of a member.
+pub(crate) struct Machine {
+    pub(crate) kv: KvMachine,
+    /// The members that consensus was last notified of.
+    told: Option<Arc<TargetMembership>>,
+    place: usize,
+    sabotage: Option<Sabotage>,
+}
+
+impl Machine {
+    pub(crate) fn open(
+        engine: &MemoryEngine,
+        place: usize,
+        limits: &Limits,
+        given: Arc<GivenAddresses>,
+        sabotage: Option<Sabotage>,
+    ) -> Result<Self, MachineError> {
+        let store = Store::open(Arc::new(engine.clone())).map_err(MachineError::new)?;
+        let recent_events_size = ByteSize::new(limits.recent_events_size);
+        let store = store.with_recent_events_size(recent_events_size);
+        // Both limits are low, so that many runs use several parts.
+        let store = store.with_part_size(recent_events_size);
+        let store = store.with_read_limits(limits.read_limits());
+        let history = TreeHistory { events_max: TREE_EVENTS_MAX, ..TreeHistory::default() };
+        let store = store.with_tree_history(history);
+        let kv = KvMachine::new(store).with_given_addresses(given);
+        Ok(Self { told: kv.roster(), kv, place, sabotage })
+    }
+
+    /// Lets the member begin the log of its cluster.
+    pub(crate) fn bootstrapping(self, members: Vec<Member>) -> Self {
+        Self { kv: self.kv.bootstrapping(members), ..self }
+    }
+
+    /// Returns the members, if consensus has not been notified of them.
+    pub(crate) fn news(&mut self) -> Option<Arc<TargetMembership>> {
+        let roster = self.kv.roster()?;
+        let is_known = self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &roster));
+        (!is_known).then(|| self.told.insert(roster).clone())
+    }
+
+    /// Applies a run of entries; returns the responses to the commands that were applied now.
+    pub(crate) fn apply(&mut self, run: &[CommittedEntry]) -> Result<Vec<Answer>, MachineError> {
+        let mut responses = Vec::new();
+        let tampered = self.tamper(run);
+        self.kv.apply(tampered.as_deref().unwrap_or(run), &mut responses)?;
+        let mut commands = run.iter().flat_map(|entry| {
+            entry.commands.iter().map(move |command| (entry.position.index, command.id))
+        });
+        let renamed = self.sabotage == Some(Sabotage::SkipDeduplication);
+        let mut answers = Vec::with_capacity(responses.len());
+        for (answered, result) in responses {
+            if !renamed && answered.sequence >= EXTRA {
+                continue;
+            }
+            // Responses come in the order of the commands, but not every command has one.
+            let Some((index, id)) = commands.find(|(_, id)| renamed || *id == answered) else {
+                let detail = std::io::Error::other(format!(
+                    "a response to {answered:?}, which was never requested"
+                ));
+                return Err(MachineError::new(detail));
+            };
+            answers.push(Answer { id, index, result });
+        }
+        Ok(answers)
+    }
+
+    /// Returns the run as changed by an injected bug.
+    fn tamper(&self, run: &[CommittedEntry]) -> Option<Vec<CommittedEntry>> {
+        let mut run = match self.sabotage? {
+            Sabotage::SkipDeduplication => run.to_vec(),
+            Sabotage::ApplyTwice | Sabotage::SkipApply if self.place == 0 => run.to_vec(),
+            _ => return None,
+        };
+        for entry in &mut run {
+            let index = entry.position.index.get();
+            match self.sabotage {
+                Some(Sabotage::SkipDeduplication) => {
+                    for (sequence, command) in (index << 20..).zip(&mut entry.commands) {
+                        let incarnation = CommandId::LIVES_SKIPPED_MAX;
+                        command.id = CommandId { incarnation, sequence, ..command.id };
+                        command.floor = 0;
+                    }
+                }
+                Some(Sabotage::ApplyTwice) if index.is_multiple_of(16) => {
+                    let Some(mut command) = entry.commands.last().cloned() else { continue };
+                    command.id.sequence += EXTRA;
+                    entry.commands.push(command);
+                }
+                Some(Sabotage::SkipApply) if index.is_multiple_of(16) => entry.commands.clear(),
+                _ => {}
+            }
+        }
+        Some(run)
+    }
+
+    /// Returns a hash of the whole state: everything that a snapshot contains and no garbage
+    /// collection would remove.
+    pub(crate) fn state_hash(&self) -> Result<u64, StorageError> {
+        logical_hash(&**self.kv.store().engine())
+    }
+}
+
+/// Greater than every sequence number of a run.
+const EXTRA: u64 = 2 * CommandId::FIRST_SEQUENCE_MAX;

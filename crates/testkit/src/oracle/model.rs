@@ -1,0 +1,451 @@
+//! A simple model of the key-value store: the state that the applied log must lead to.
+//!
+//! It follows etcd's rules and is independent of the store under test: all versions of all keys in
+//! one map, a chain of hashes, and the rule that a command is applied once. It produces complete
+//! responses, so that they are compared field by field.
+//!
+//! State that does not depend on the revision, such as leases, is kept with all its earlier values,
+//! by moments of the log: a response must be right at one of the moments at which the store had the
+//! reported revision.
+
+mod alarms;
+mod changes;
+mod compact;
+mod compare;
+mod comparison;
+mod hash;
+mod leases;
+mod members;
+mod shape;
+mod standing;
+mod times;
+mod tree;
+mod versions;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_kv_api::{
+    AlarmMember, Command, CommandKind, CommandResponse, DeleteRangeRequest, DeleteRangeResponse,
+    KeyValue, KvError, MemberPublishRequest, OpRequest, OpResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    VersionRequest,
+};
+use quorate_mvcc::StoreHash;
+use quorate_types::CommandId;
+
+pub(crate) use self::alarms::takes_space;
+pub(crate) use self::changes::Change;
+use self::compact::check_revision;
+use self::comparison::Comparison;
+use self::hash::HashChain;
+use self::leases::Leases;
+pub(crate) use self::members::Cluster;
+pub(crate) use self::shape::{check_command, check_path, check_range, check_txn};
+use self::standing::Standing;
+pub(crate) use self::standing::{Moment, Moments};
+pub(crate) use self::times::Renewal;
+pub(crate) use self::tree::TREE_EVENTS_MAX;
+use self::tree::Tree;
+use self::versions::Versions;
+
+/// The state that a log leads to, and every state before it.
+#[derive(Debug)]
+pub(crate) struct Model {
+    /// Newest revision of a command that was completely applied.
+    revision: i64,
+    /// The revision at each moment.
+    heads: Vec<i64>,
+    versions: Versions,
+    hashes: HashChain,
+    /// All changes, in order.
+    history: Vec<Change>,
+    compacted: Standing<i64>,
+    leases: Leases,
+    alarms: Standing<Vec<AlarmMember>>,
+    members: Standing<Cluster>,
+    tree: Tree,
+    comparison: Comparison,
+    /// Members that differ according to comparisons of hashes.
+    suspects: Vec<u64>,
+    /// Log index of the present command.
+    index: u64,
+    /// Number of changes that the present command has made.
+    changes: i64,
+    sessions: BTreeMap<u64, Session>,
+}
+
+/// State of the commands of one member.
+#[derive(Debug, Default)]
+struct Session {
+    incarnation: u64,
+    floor: u64,
+    seen: BTreeSet<u64>,
+}
+
+/// The effect of a command.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Outcome {
+    /// The response that its caller must get.
+    pub(crate) result: Result<CommandResponse, KvError>,
+    /// Whether it made a revision.
+    pub(crate) changed: bool,
+}
+
+impl Model {
+    pub(crate) fn new() -> Self {
+        Self {
+            revision: 1,
+            heads: vec![1],
+            versions: Versions::default(),
+            hashes: HashChain::new(),
+            history: Vec::new(),
+            compacted: Standing::new(-1),
+            leases: Leases::new(),
+            alarms: Standing::new(Vec::new()),
+            members: Standing::new(Cluster::default()),
+            tree: Tree::new(),
+            comparison: Comparison::default(),
+            suspects: Vec::new(),
+            index: 0,
+            changes: 0,
+            sessions: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Returns all moments until now.
+    pub(crate) fn moments(&self) -> Moments {
+        Moments { first: 0, last: self.heads.len() - 1 }
+    }
+
+    /// Returns the moments at which the store had a revision; `None` if the revision does not
+    /// exist.
+    pub(crate) fn moments_at(&self, revision: i64) -> Option<Moments> {
+        let first = self.heads.partition_point(|head| *head < revision);
+        let end = self.heads.partition_point(|head| *head <= revision);
+        (first < end).then(|| Moments { first, last: end - 1 })
+    }
+
+    /// Returns the revision of the store at a moment.
+    pub(crate) fn head_at(&self, moment: Moment) -> i64 {
+        self.heads[moment]
+    }
+
+    /// Returns the moment that begins when the present command ends.
+    fn next_moment(&self) -> Moment {
+        self.heads.len()
+    }
+
+    /// Returns all changes, in the order of the writes.
+    pub(crate) fn history(&self) -> &[Change] {
+        &self.history
+    }
+
+    /// Returns the present keys.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &KeyValue> {
+        self.versions.all(self.revision)
+    }
+
+    /// Applies a command of the log entry at `index`, unless it is a duplicate or below the floor
+    /// of its member.
+    pub(crate) fn apply(
+        &mut self,
+        index: u64,
+        id: CommandId,
+        floor: u64,
+        payload: &Bytes,
+    ) -> Option<Outcome> {
+        self.index = index;
+        let outcome = self.admit(id, floor).then(|| match Command::from_payload(payload.clone()) {
+            Ok(command) => self.execute(&command, id),
+            Err(_) => Outcome { result: Err(KvError::MalformedCommand), changed: false },
+        });
+        self.heads.push(self.revision);
+        outcome
+    }
+
+    fn admit(&mut self, id: CommandId, floor: u64) -> bool {
+        let session = self.sessions.entry(id.origin.get()).or_default();
+        if id.incarnation < session.incarnation {
+            return false;
+        }
+        if id.incarnation > session.incarnation {
+            *session = Session { incarnation: id.incarnation, ..Session::default() };
+        }
+        let fresh = id.sequence >= session.floor && session.seen.insert(id.sequence);
+        if floor > session.floor {
+            session.floor = floor;
+            session.seen = session.seen.split_off(&floor);
+        }
+        fresh
+    }
+
+    // Writing.
+
+    /// Applies a command: all of it at one revision, or nothing.
+    fn execute(&mut self, command: &Command, id: CommandId) -> Outcome {
+        self.changes = 0;
+        let result = match &command.kind {
+            None => Err(KvError::MalformedCommand),
+            Some(kind) => self
+                .check_known(kind)
+                .and_then(|()| self.check_alarms(kind))
+                .and_then(|()| self.carry_out(kind, id)),
+        };
+        let changed = self.changes > 0;
+        self.revision = self.present();
+        self.leases.note(self.next_moment());
+        Outcome { result, changed }
+    }
+
+    fn carry_out(
+        &mut self,
+        command: &CommandKind,
+        id: CommandId,
+    ) -> Result<CommandResponse, KvError> {
+        Ok(match command {
+            CommandKind::Put(put) => {
+                self.check_lease(put)?;
+                self.check_kept(put, false)?;
+                CommandResponse::Put(self.put(put))
+            }
+            CommandKind::DeleteRange(delete) => {
+                CommandResponse::DeleteRange(self.delete_range(delete))
+            }
+            CommandKind::Txn(txn) => CommandResponse::Txn(self.txn(txn)?),
+            CommandKind::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
+            CommandKind::LeaseGrant(request) => {
+                CommandResponse::LeaseGrant(self.lease_grant(request, id)?)
+            }
+            CommandKind::LeaseRevoke(request) => {
+                CommandResponse::LeaseRevoke(self.lease_revoke(request.id)?)
+            }
+            CommandKind::LeaseKeepAlive(request) => {
+                CommandResponse::LeaseKeepAlive(self.lease_keep_alive(request.id))
+            }
+            CommandKind::LeaseExpire(request) => CommandResponse::Chore(self.lease_expire(request)),
+            CommandKind::LeaseCheckpoint(request) => {
+                CommandResponse::Chore(self.lease_checkpoint(request))
+            }
+            CommandKind::Alarm(request) => CommandResponse::Alarm(self.alarm(request)?),
+            CommandKind::HashMark(_) => CommandResponse::Chore(self.hash_mark()),
+            CommandKind::HashReport(report) => CommandResponse::Chore(self.hash_report(report)),
+            CommandKind::MembersFound(request) => {
+                self.members_found(request);
+                CommandResponse::Chore(ResponseHeader::at(self.revision))
+            }
+            CommandKind::MembersChange(request) => {
+                CommandResponse::Members(self.members_change(request)?)
+            }
+            CommandKind::MemberPublish(MemberPublishRequest { member }) => {
+                let told = member.as_ref().ok_or(KvError::InvalidMember)?;
+                self.member_publish(told, id.origin.get())?;
+                CommandResponse::Chore(ResponseHeader::at(self.revision))
+            }
+            CommandKind::Tree(request) => CommandResponse::Tree(self.tree_change(request)?),
+            CommandKind::Version(VersionRequest { version }) => {
+                self.raise_version(*version);
+                CommandResponse::Chore(ResponseHeader::at(self.revision))
+            }
+        })
+    }
+
+    /// Returns the revision that the present command reads.
+    fn present(&self) -> i64 {
+        self.revision + i64::from(self.changes > 0)
+    }
+
+    fn record(&mut self, key: &Bytes, now: Option<KeyValue>) {
+        let main = self.revision + 1;
+        let before = self.versions.get(key, self.revision).cloned();
+        self.history.push(Change::new((main, self.changes), key, now.clone(), before));
+        self.hashes.add((main, self.changes), key, now.as_ref());
+        self.versions.add(key, main, now);
+        self.changes += 1;
+    }
+
+    fn put(&mut self, put: &PutRequest) -> PutResponse {
+        let revision = self.revision + 1;
+        let old = self.versions.get(&put.key, revision).cloned();
+        let mut now = KeyValue {
+            key: put.key.clone(),
+            create_revision: revision,
+            mod_revision: revision,
+            version: 1,
+            value: put.value.clone(),
+            lease: put.lease,
+        };
+        if let Some(old) = &old {
+            now.create_revision = old.create_revision;
+            now.version = old.version + 1;
+            if put.ignore_value {
+                now.value = old.value.clone();
+            }
+            if put.ignore_lease {
+                now.lease = old.lease;
+            }
+        }
+        self.record(&put.key, Some(now));
+        PutResponse { header: header(revision), prev_kv: old.filter(|_| put.prev_kv) }
+    }
+
+    fn delete_range(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
+        let present = self.present();
+        let span = self.versions.span(&delete.key, &delete.range_end, present);
+        let gone: Vec<KeyValue> = span.cloned().collect();
+        for kv in &gone {
+            self.record(&kv.key, None);
+        }
+        DeleteRangeResponse {
+            header: header(self.present()),
+            deleted: gone.len() as i64,
+            prev_kvs: if delete.prev_kv { gone } else { Vec::new() },
+        }
+    }
+
+    fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, KvError> {
+        self.check_puts(txn, &mut Vec::new())?;
+        self.check_ranges(txn, self.revision, self.compact_revision())?;
+        let mut response = self.branch(txn);
+        response.header = header(self.present());
+        Ok(response)
+    }
+
+    /// Applies the branch taken; the header of a nested transaction stays empty.
+    fn branch(&mut self, txn: &TxnRequest) -> TxnResponse {
+        let (succeeded, ops) = self.taken(txn, self.revision);
+        let responses = ops.iter().map(|op| ResponseOp { response: self.op(op) }).collect();
+        TxnResponse { header: ResponseHeader::default(), succeeded, responses }
+    }
+
+    fn op(&mut self, op: &RequestOp) -> Option<OpResponse> {
+        Some(match op.request.as_ref()? {
+            OpRequest::Put(put) => OpResponse::Put(self.put(put)),
+            OpRequest::DeleteRange(delete) => OpResponse::DeleteRange(self.delete_range(delete)),
+            OpRequest::Range(range) => {
+                OpResponse::Range(self.versions.select(range, self.present()))
+            }
+            OpRequest::Txn(txn) => OpResponse::Txn(self.branch(txn)),
+        })
+    }
+
+    // Checks before anything is written.
+
+    /// Returns whether the compares hold at `head`, and the branch taken. Nested transactions are
+    /// evaluated on the state before the outermost transaction, too.
+    fn taken<'a>(&self, txn: &'a TxnRequest, head: i64) -> (bool, &'a [RequestOp]) {
+        let succeeded = txn.compare.iter().all(|one| compare::holds(&self.versions, one, head));
+        (succeeded, if succeeded { &txn.success } else { &txn.failure })
+    }
+
+    /// Rejects a put that keeps the value or the lease of a missing key.
+    fn check_kept(&self, put: &PutRequest, taken_away: bool) -> Result<(), KvError> {
+        let keeps = put.ignore_value || put.ignore_lease;
+        let exists = !taken_away && self.versions.get(&put.key, self.revision).is_some();
+        if keeps && !exists { Err(KvError::KeyNotFound) } else { Ok(()) }
+    }
+
+    /// Checks the puts on the branches taken. `from` has the starts of earlier deletions without an
+    /// end, the only ones that the validation of requests permits before a put of their keys.
+    fn check_puts(&self, txn: &TxnRequest, from: &mut Vec<Bytes>) -> Result<(), KvError> {
+        for op in self.taken(txn, self.revision).1 {
+            match &op.request {
+                Some(OpRequest::Put(put)) => {
+                    let taken_away = from.iter().any(|start| put.key >= *start);
+                    self.check_kept(put, taken_away)?;
+                    self.check_lease(put)?;
+                }
+                Some(OpRequest::DeleteRange(delete)) if delete.range_end[..] == [0] => {
+                    from.push(delete.key.clone());
+                }
+                Some(OpRequest::Txn(nested)) => self.check_puts(nested, from)?,
+                Some(OpRequest::DeleteRange(_) | OpRequest::Range(_)) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the revisions of the ranges on the branches taken.
+    fn check_ranges(&self, txn: &TxnRequest, head: i64, compacted: i64) -> Result<(), KvError> {
+        for op in self.taken(txn, head).1 {
+            match &op.request {
+                Some(OpRequest::Range(range)) => check_revision(range.revision, head, compacted)?,
+                Some(OpRequest::Txn(nested)) => self.check_ranges(nested, head, compacted)?,
+                Some(OpRequest::Put(_) | OpRequest::DeleteRange(_)) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    // Reads from a store at revision `head`, which must exist, with this compact revision.
+
+    /// Returns the result of a range.
+    pub(crate) fn range(
+        &self,
+        request: &RangeRequest,
+        head: i64,
+        compacted: i64,
+    ) -> Result<RangeResponse, KvError> {
+        check_revision(request.revision.max(0), head, compacted)?;
+        Ok(self.versions.select(request, head))
+    }
+
+    /// Returns the result of a transaction that contains only ranges.
+    pub(crate) fn read_txn(
+        &self,
+        txn: &TxnRequest,
+        head: i64,
+        compacted: i64,
+    ) -> Result<TxnResponse, KvError> {
+        self.check_ranges(txn, head, compacted)?;
+        let (succeeded, ops) = self.taken(txn, head);
+        let responses = ops
+            .iter()
+            .map(|op| match &op.request {
+                Some(OpRequest::Range(range)) => {
+                    Ok(OpResponse::Range(self.versions.select(range, head)).into())
+                }
+                _ => Err(KvError::NotReadOnly),
+            })
+            .collect::<Result<_, _>>()?;
+        Ok(TxnResponse { header: header(head), succeeded, responses })
+    }
+
+    /// Returns the hash over the history up to a revision. Of the compacted part it covers what was
+    /// still in force at that revision or, if there were no keys then, at the compact revision.
+    pub(crate) fn hash(
+        &self,
+        requested: i64,
+        head: i64,
+        compact_revision: i64,
+    ) -> Result<StoreHash, KvError> {
+        let revision = if requested == 0 { head } else { requested };
+        // A negative revision covers nothing, whatever was compacted.
+        if revision >= 0 && revision < compact_revision {
+            return Err(KvError::Compacted { requested, compact_revision });
+        }
+        if revision > head {
+            return Err(KvError::FutureRevision { requested, current: head });
+        }
+        let hash = match compact_revision {
+            -1 => self.hashes.at(revision),
+            _ => {
+                let is_empty = self.versions.all(revision).next().is_none();
+                let in_force_at = if is_empty { compact_revision } else { revision };
+                self.hashes.compacted_at(revision, compact_revision, in_force_at)
+            }
+        };
+        Ok(StoreHash { hash, revision, compact_revision })
+    }
+}
+
+fn header(revision: i64) -> ResponseHeader {
+    ResponseHeader::at(revision)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,263 @@
+//! Background maintenance of members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message;
+use quorate::simulation::{GivenAddresses, Maintenance, MaintenanceConfig, MemberFacts};
+use quorate_kv_api::{AlarmAction, AlarmRequest, Command, LeaseTimeToLiveResponse, Limits};
+use quorate_mvcc::Store;
+use quorate_raft_node::StateMachine;
+use quorate_raft_node::driver::Leadership;
+use quorate_types::{Instant, LogIndex, Term};
+
+use super::World;
+use crate::member::Ticket;
+use crate::member::machine::Machine;
+use crate::oracle::history::Call;
+use crate::oracle::lease_times::Looks;
+use crate::oracle::maintenance::{Progress, Proposer, Rules};
+use crate::oracle::state_hash;
+use crate::rng::{Purpose, Stream};
+use crate::violation::Violation;
+use crate::world::queue::Event;
+
+/// The background maintenance of one incarnation of a member.
+pub(crate) struct MaintenanceThread {
+    keeper: Maintenance,
+    given: Arc<GivenAddresses>,
+    /// Term of the last step, and the time and the applied index of the first step in it.
+    term: Option<(Term, Instant, LogIndex)>,
+    pub(super) looks: Looks,
+}
+
+impl MaintenanceThread {
+    pub(super) fn new(
+        store: &Store,
+        config: MaintenanceConfig,
+        facts: MemberFacts,
+        given: Arc<GivenAddresses>,
+    ) -> Self {
+        let keeper = Maintenance::new(store, config).keeping_members(facts);
+        let keeper = keeper.with_given_addresses(given.clone());
+        Self { keeper, given, term: None, looks: Looks::default() }
+    }
+}
+
+/// Times of the log's entries, and work of the recovery that depends on them.
+#[derive(Debug, Default)]
+pub(super) struct LeaseTimes {
+    progress: Progress,
+    /// Calls of the recovery that clear alarms.
+    clearing: Vec<Ticket>,
+    /// Counts the steps of the maintenance; selects the noise.
+    steps: BTreeMap<usize, u64>,
+}
+
+impl World<'_> {
+    /// Returns the configuration of the maintenance for a new incarnation of a member.
+    pub(super) fn housekeeping(&self, place: usize) -> MaintenanceConfig {
+        let mut plan = self.plan.housekeeping.clone();
+        if self.players.is_some() {
+            (plan.retention, plan.revisions_kept) = (Duration::ZERO, 0);
+        }
+        plan.config(self.members[place].id, self.plan.limits.election_timeout)
+    }
+
+    /// Begins the maintenance of a member.
+    pub(super) fn begin_chores(&mut self, place: usize) {
+        self.next_chores(place, self.now);
+    }
+
+    /// Schedules the next step at a time or a little later, as with real threads.
+    fn next_chores(&mut self, place: usize, at: Instant) {
+        let counter = self.lease_times.steps.entry(place).or_default();
+        *counter += 1;
+        let mut noise = Stream::new(self.plan.seed, Purpose::Chores, place as u64, *counter);
+        let late = match noise.below(8) {
+            0 => noise.duration(STEP_MIN, LATE_MAX),
+            _ => noise.duration(STEP_MIN, STEP_MIN * 4),
+        };
+        let member = &self.members[place];
+        let event = Event::Chores { member: place, life: member.life };
+        self.queue.push(at.max(self.now) + member.slowed(late), event);
+    }
+
+    /// Runs the maintenance of a member that is due.
+    pub(super) fn chores(&mut self, place: usize) -> Result<(), Violation> {
+        let member = &mut self.members[place];
+        let local = member.local_time(self.now);
+        let Some(running) = &mut member.running else { return Ok(()) };
+        let leadership = Leadership { term: running.core.term(), leads: running.core.leads() };
+        let revision = running.machine.kv.store().reader().revision();
+        let applied = running.machine.kv.applied().index;
+        let survey = running.core.probe().survey;
+        let chores = &mut running.chores;
+        let since = match chores.term {
+            Some((term, since, applied)) if term == leadership.term => (since, applied),
+            _ => (self.now, applied),
+        };
+        chores.term = Some((leadership.term, since.0, since.1));
+        let left = match chores.keeper.step(local, leadership, survey.as_deref()) {
+            Ok(left) => left,
+            Err(error) => return self.storage_failed(place, &error.to_string()),
+        };
+        if chores.given.take_published().is_some() {
+            member.enrollment.moved_to = None;
+            self.counts.moves_published += 1;
+        }
+        if left.has_looked_at_leases {
+            chores.looks.add(local, leadership.term, applied);
+        }
+        let next = member.true_time(left.next);
+        self.note_compaction(place);
+        self.next_chores(place, next);
+        let member = place as u64 + 1;
+        let proposer = Proposer { member, leads: leadership.leads, revision, since };
+        for command in left.commands {
+            let rules = Rules {
+                plan: self.plan,
+                model: self.applied.model(),
+                progress: &self.lease_times.progress,
+                now: self.now,
+            };
+            command.kind.as_ref().map_or(Ok(()), |kind| rules.check(&proposer, kind))?;
+            let call = Call::write(command);
+            self.call(place, call, Limits::default(), CHORE_TIMEOUT)?;
+        }
+        Ok(())
+    }
+
+    /// Records how far a member has compacted and collected garbage.
+    pub(super) fn note_compaction(&mut self, place: usize) {
+        let Some(running) = &self.members[place].running else { return };
+        let store = running.machine.kv.store();
+        let look = || (store.reader().compact_revision(), store.sweeper().swept());
+        self.recorder.compaction(self.now, place, look);
+    }
+
+    /// Records entries that were applied for the first time by any member.
+    pub(super) fn note_applied(&mut self) {
+        self.note_members();
+        let (index, model) = (self.applied.last(), self.applied.model());
+        self.lease_times.progress.note(self.now, index, model.revision());
+        if let Some(players) = &self.players {
+            players.cast.notebook().note_expired(self.now, model.expired());
+        }
+    }
+
+    /// Checks the remaining time of a lease, which a member measures by its own clock.
+    pub(super) fn check_time_left(
+        &self,
+        place: usize,
+        found: &LeaseTimeToLiveResponse,
+    ) -> Result<(), Violation> {
+        let member = &self.members[place];
+        let Some(running) = &member.running else { return Ok(()) };
+        let applied = running.machine.kv.applied().index.get();
+        let renewal = self.applied.model().last_renewal(found.id, applied);
+        let Some(renewal) = renewal.filter(|_| found.ttl >= 0) else { return Ok(()) };
+        let (now, looks) = (member.local_time(self.now), &running.chores.looks);
+        let fits = looks.may_be_left(now, renewal, self.plan.limits.election_timeout, found.ttl);
+        Violation::unless(fits, "lease-time", || {
+            format!(
+                "member {} at {now:?} returns {found:?} after {renewal:?}: {looks:?}",
+                place + 1
+            )
+        })
+    }
+
+    // The recovery.
+
+    /// Clears the alarms that faults have raised: under them the cluster cannot show that it has
+    /// recovered.
+    pub(super) fn clear_alarms(&mut self, who: &[usize]) -> Result<(), Violation> {
+        if self.players.is_some() {
+            return Ok(());
+        }
+        let Self { lease_times, history, .. } = self;
+        lease_times.clearing.retain(|ticket| history[*ticket].ended.is_none());
+        if !lease_times.clearing.is_empty() {
+            return Ok(());
+        }
+        let raised = self.applied.model().alarms().to_vec();
+        for (alarm, place) in raised.into_iter().zip(who.iter().cycle()) {
+            let request = AlarmRequest {
+                action: AlarmAction::Deactivate.into(),
+                member_id: alarm.member_id,
+                alarm: alarm.alarm,
+            };
+            let call = Call::Write(Command::from(request).encode_to_vec().into());
+            let ticket = self.call(*place, call, Limits::default(), CHORE_TIMEOUT)?;
+            self.lease_times.clearing.push(ticket);
+        }
+        Ok(())
+    }
+
+    /// Returns maintenance work that is left after everything is healed; `None` if all is done:
+    /// alarms are cleared, leases without renewals have expired, garbage collection is complete.
+    pub(super) fn chores_left(&self) -> Option<String> {
+        let model = self.applied.model();
+        if self.players.is_none() {
+            if !model.alarms().is_empty() {
+                return Some(format!("alarms {:?} are raised", model.alarms()));
+            }
+            let short = model.lease_times().filter(|ttl| *ttl <= TTL_AWAITED).count();
+            if short > 0 {
+                return Some(format!("{short} leases or nodes have not expired"));
+            }
+        }
+        let store = |member: &crate::member::Member| {
+            let store = member.running.as_ref()?.machine.kv.store();
+            Some((store.sweeper().swept(), store.reader().compact_revision()))
+        };
+        let behind = self.members.iter().filter_map(store).find(|(swept, target)| swept < target);
+        behind.map(|(swept, target)| format!("garbage collection is at {swept}, not at {target}"))
+    }
+
+    /// Checks at the end that members store the same rows, byte for byte, and exactly the history
+    /// that the model retains after the last compaction; `known` has the hashes by log index.
+    pub(super) fn check_rows(
+        &self,
+        place: usize,
+        machine: &Machine,
+        known: &mut BTreeMap<u64, u64>,
+    ) -> Result<(), Violation> {
+        let store = machine.kv.store();
+        if store.sweeper().swept() < store.reader().compact_revision() {
+            return Ok(());
+        }
+        let failed = |error: quorate_storage::StorageError| {
+            Violation::new("state-readable", format!("member {}: {error}", place + 1))
+        };
+        let index = machine.kv.applied().index.get();
+        let hash = state_hash::full_hash(&**store.engine()).map_err(failed)?;
+        let same = *known.entry(index).or_insert(hash) == hash;
+        Violation::unless(same, "state-agreement", || {
+            format!("member {} ends with different rows than others at index {index}", place + 1)
+        })?;
+        let changes = state_hash::changes(&**store.engine()).map_err(failed)?;
+        let expected = self.applied.model().left_by_sweeps();
+        Violation::unless(index != self.applied.last() || changes == expected, "swept", || {
+            let compacted = self.applied.model().compact_revision();
+            format!(
+                "member {}, compacted at {compacted}, keeps the changes {changes:?} instead of \
+                 {expected:?}",
+                place + 1
+            )
+        })
+    }
+}
+
+/// Time must pass between two steps of the maintenance.
+const STEP_MIN: Duration = Duration::from_micros(50);
+
+/// Largest delay of a maintenance step on a member that is not slow.
+const LATE_MAX: Duration = Duration::from_millis(200);
+
+/// As in a real member: a proposal that is not applied by then is abandoned.
+const CHORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The recovery waits for the expiry of leases with at most this time to live, in seconds.
+const TTL_AWAITED: i64 = 5;
