@@ -72,14 +72,16 @@ impl Recorded for Queue {
 
 /// Runs four threads that use one queue. Each event is recorded when it happens.
 fn record() -> Result<History, Box<dyn Error>> {
-    let (queue, history) = (Mutex::new(VecDeque::new()), Mutex::new(History::new()));
+    let queue = Mutex::new(VecDeque::new());
+    let history = Mutex::new(History::new());
     let note = |process, kind, function: &str, value: Value| {
         let mut history = history.lock().expect("no thread panics");
         history.push(HistoryEvent::new(process, kind, function, value));
     };
     std::thread::scope(|scope| {
         for process in 0..4 {
-            let (queue, note) = (&queue, &note);
+            let queue = &queue;
+            let note = &note;
             scope.spawn(move || {
                 for number in (0..250).map(|number| 1_000 * process + number) {
                     note(process, Kind::Invoke, "push", number.into());

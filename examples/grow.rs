@@ -27,7 +27,8 @@ fn main() -> Outcome {
         .cluster(cluster)
         .over_tcp(Security::Insecure);
     let mut nodes = vec![Node::open(first)?];
-    let (client, ends) = (Mutex::new(nodes[0].client()), AtomicBool::new(false));
+    let client = Mutex::new(nodes[0].client());
+    let ends = AtomicBool::new(false);
     std::thread::scope(|scope| -> Outcome {
         let writer = scope.spawn(|| write(&client, &ends));
         let changed = change(&mut nodes, &client, &addresses, folder.path());
@@ -50,7 +51,8 @@ fn change(
     folder: &Path,
 ) -> Outcome {
     for number in 2..=8 {
-        let (name, address) = (number.to_string(), &addresses[number - 1]);
+        let name = number.to_string();
+        let address = &addresses[number - 1];
         let config = Config::new(folder.join(&name)).named(name).at(address).join(&addresses[0]);
         nodes.push(Node::open(config.over_tcp(Security::Insecure))?);
         wait_for(&nodes[0], number)?;
@@ -86,7 +88,8 @@ fn wait_for(node: &Node, voters: usize) -> Outcome {
 /// Puts one key after the other, through the current member; returns their number, and the longest
 /// time that one took.
 fn write(client: &Mutex<Client>, ends: &AtomicBool) -> Outcome<(i64, Duration)> {
-    let (mut count, mut longest) = (0, Duration::ZERO);
+    let mut count = 0;
+    let mut longest = Duration::ZERO;
     while !ends.load(Ordering::Relaxed) {
         let started = Instant::now();
         let client = client.lock().clone();

@@ -15,7 +15,8 @@ use quorate::{Client, Cluster, Config, Node, put};
 fn main() -> Result<(), Box<dyn Error>> {
     // Three members in this process; an application has one in each of its processes.
     let folder = tempfile::tempdir()?;
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("leader-election", names);
     let mut nodes = Vec::new();
     for name in names {
@@ -35,7 +36,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (elected, elections) = mpsc::channel();
     let others: Vec<_> = [1, 2]
         .map(|i| {
-            let (client, elected) = (nodes[i].client(), elected.clone());
+            let client = nodes[i].client();
+            let elected = elected.clone();
             std::thread::spawn(move || stand(&client, names[i], &elected))
         })
         .into();

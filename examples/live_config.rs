@@ -21,7 +21,8 @@ struct Throttle {
 fn main() -> Result<(), Box<dyn Error>> {
     // Three members in this process; an application has one in each of its processes.
     let folder = tempfile::tempdir()?;
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("live-config", names);
     let open = |name| {
         let config = Config::new(folder.path().join(name)).named(name);

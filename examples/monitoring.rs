@@ -15,7 +15,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Members log their events through `tracing`; any subscriber works.
     tracing_subscriber::fmt().init();
 
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("orders", names);
     let open = |name| {
         let config = Config::in_memory(&MemoryData::new()).named(name).cluster(cluster.clone());

@@ -23,7 +23,8 @@ const PORTION: u32 = 10;
 fn main() -> Result<(), Box<dyn Error>> {
     // Three members in this process; an application has one in each of its processes.
     let folder = tempfile::tempdir()?;
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("rate-limiter", names);
     let open = |name| {
         let config = Config::new(folder.path().join(name)).named(name);
@@ -35,7 +36,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let serve = |node: &Node| {
         let mut limiter = RateLimiter::new(node.client(), "limits/search");
         thread::spawn(move || -> Result<BTreeMap<u64, u32>, quorate::Error> {
-            let (begun, mut passed) = (Instant::now(), BTreeMap::new());
+            let begun = Instant::now();
+            let mut passed = BTreeMap::new();
             while begun.elapsed() < Duration::from_secs(3) {
                 match limiter.permit()? {
                     Some(second) => *passed.entry(second).or_default() += 1,

@@ -15,7 +15,8 @@ use quorate::{Cluster, Config, Node};
 fn main() -> Result<(), Box<dyn Error>> {
     // Three members in this process; an application has one in each of its processes.
     let folder = tempfile::tempdir()?;
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("service-registry", names);
     let open = |name| {
         let config = Config::new(folder.path().join(name))
@@ -24,11 +25,14 @@ fn main() -> Result<(), Box<dyn Error>> {
             .election_timeout(Duration::from_millis(200));
         Node::open(config.cluster(cluster.clone()).in_process(&hub))
     };
-    let (a, b, c) = (open("a")?, open("b")?, open("c")?);
+    let a = open("a")?;
+    let b = open("b")?;
+    let c = open("c")?;
 
     // Two processes offer a service. Each is registered as long as its session lives.
     let services = ServiceRegistry::new("services");
-    let (session_a, session_b) = (Session::open(&a, 2).wait()?, Session::open(&b, 2).wait()?);
+    let session_a = Session::open(&a, 2).wait()?;
+    let session_b = Session::open(&b, 2).wait()?;
     let at_a = Instance::new("a", "10.0.0.1:8080").with("zone", "north");
     let at_b = Instance::new("b", "10.0.0.2:8080").with("zone", "south");
     let registered_a = services.register(&session_a, "search", &at_a).wait()?;

@@ -18,7 +18,8 @@ fn main() -> Outcome {
     let size = std::env::args().skip(1).find_map(|argument| argument.parse::<u64>().ok());
     let size = size.unwrap_or(1_024) << 20;
     let folder = tempfile::tempdir()?;
-    let (path, copy) = (folder.path().join("backup"), folder.path().join("copy"));
+    let path = folder.path().join("backup");
+    let copy = folder.path().join("copy");
     let node = Node::open(Config::new(folder.path().join("data")))?;
     fill_size(&node, size)?;
 

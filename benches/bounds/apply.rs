@@ -184,7 +184,8 @@ impl Staged for Collected {
 }
 
 pub(crate) fn measure(folder: &Path, scale: f64) -> Result<Vec<Figure>, BenchError> {
-    let (hub, gates) = (Hub::new(), [(); 3].map(|()| Arc::new(Gate::default())));
+    let hub = Hub::new();
+    let gates = [(); 3].map(|()| Arc::new(Gate::default()));
     let members: Vec<Driver<()>> =
         (0..3).map(|place| open(folder, &hub, place, gates[place].clone())).collect();
     let leads = |member: &Driver<()>| member.leadership().leads;
@@ -194,7 +195,8 @@ pub(crate) fn measure(folder: &Path, scale: f64) -> Result<Vec<Figure>, BenchErr
     let leader = members.iter().position(leads).unwrap_or_default();
     let time = Duration::from_secs(30).mul_f64(scale);
     let usual = load(&members[leader], time);
-    let (before, most) = (resident_size(None), mebibytes(resident_peak()));
+    let before = resident_size(None);
+    let most = mebibytes(resident_peak());
     reset_resident_peak();
     let slow = &gates[(leader + 1) % 3];
     slow.set(true);
@@ -235,7 +237,9 @@ fn open(folder: &Path, hub: &Hub, place: usize, gate: Arc<Gate>) -> Driver<()> {
 /// per second.
 fn load(leader: &Driver<()>, time: Duration) -> f64 {
     let payload = value(1, 1 << 10);
-    let (start, mut answered, mut waiting) = (Instant::now(), 0, VecDeque::new());
+    let start = Instant::now();
+    let mut answered = 0;
+    let mut waiting = VecDeque::new();
     while start.elapsed() < time {
         waiting.push_back(leader.propose("bench", payload.clone(), time));
         if waiting.len() >= UNDER_WAY {

@@ -43,7 +43,8 @@ impl Request {
 pub(crate) fn run(options: &Options) -> Outcome {
     println!("| request | instructions |\n|---|---|");
     for request in Request::ALL {
-        let (few, many) = (count(request, FEW, options)?, count(request, MANY, options)?);
+        let few = count(request, FEW, options)?;
+        let many = count(request, MANY, options)?;
         let each = many.saturating_sub(few) / (MANY - FEW);
         println!("| {} | {each} |", request.name());
     }

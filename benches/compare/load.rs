@@ -69,7 +69,8 @@ pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<Measured
         let taken = runtime.block_on(call(workers, load, start));
         (taken, cpu.join())
     });
-    let (taken, cpu) = (taken?, cpu.map_err(|_| "the clock panicked")?);
+    let taken = taken?;
+    let cpu = cpu.map_err(|_| "the clock panicked")?;
     let answered = u32::try_from(taken.len())?.max(1);
     let rate = f64::from(answered) / load.time.as_secs_f64();
     Ok(Measured { rate, taken, cpu: cpu.map(|cpu| cpu / answered) })
@@ -94,7 +95,8 @@ fn cpu_time_between(subject: &Subject, start: Instant, end: Instant) -> Option<D
         thread::sleep(time.saturating_duration_since(Instant::now()));
         subject.cpu_time()
     };
-    let (before, after) = (at(start)?, at(end)?);
+    let before = at(start)?;
+    let after = at(end)?;
     Some(after.saturating_sub(before))
 }
 
@@ -138,7 +140,8 @@ impl Worker {
     }
 
     async fn run(mut self, load: Load, start: Instant) -> Outcome<Latencies> {
-        let (mut taken, end) = (latencies(), start + load.time);
+        let mut taken = latencies();
+        let end = start + load.time;
         let pause = load.rate.map(|rate| Duration::from_secs_f64(load.callers as f64 / rate));
         let mut next = Instant::now();
         loop {

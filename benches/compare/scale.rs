@@ -96,7 +96,8 @@ fn write(node: &Node, count: u64, path: &Path, time: Duration) -> Outcome {
     show("compaction, until its garbage is gone", seconds(begun));
 
     let backup = path.with_extension("backup");
-    let (begun, file) = (Instant::now(), File::create(&backup)?);
+    let begun = Instant::now();
+    let file = File::create(&backup)?;
     node.backup(&file)?;
     let size = file.metadata()?.len();
     let rate = size as f64 / (1 << 20) as f64 / begun.elapsed().as_secs_f64();
@@ -118,7 +119,8 @@ fn rate(
     time: Duration,
     mut ask: impl FnMut(&Client) -> Result<(), quorate::Error>,
 ) -> Outcome<f64> {
-    let (begun, mut done) = (Instant::now(), 0_u32);
+    let begun = Instant::now();
+    let mut done = 0_u32;
     while begun.elapsed() < time {
         ask(client)?;
         done += 1;

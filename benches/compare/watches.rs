@@ -26,9 +26,11 @@ pub(crate) fn run(
     runtime(subject, watchers + writers)?.block_on(async {
         let seen = Arc::new(AtomicU64::new(0));
         let mut watching = begin(subject, watchers, &seen).await?;
-        let (mut writing, ends) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
+        let mut writing = JoinSet::new();
+        let ends = Arc::new(AtomicBool::new(false));
         for writer in 0..writers {
-            let (mut caller, ends) = (subject.caller(writer).await?, Arc::clone(&ends));
+            let mut caller = subject.caller(writer).await?;
+            let ends = Arc::clone(&ends);
             let value = value(writer as u64, VALUE_SIZE);
             writing.spawn(async move {
                 for number in (writer as u64..).step_by(writers) {

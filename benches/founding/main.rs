@@ -103,8 +103,10 @@ fn listed(members: Members) -> Times {
 }
 
 fn joining(members: Members) -> Times {
-    let (began, door) = (Instant::now(), &members.addresses[0]);
-    let (mut nodes, mut times) = (Vec::new(), Vec::new());
+    let began = Instant::now();
+    let door = &members.addresses[0];
+    let mut nodes = Vec::new();
+    let mut times = Vec::new();
     for config in members.configs.clone() {
         let config = if nodes.is_empty() {
             config.cluster(Cluster::new("founding").member(NAMES[0], door.as_str()))

@@ -61,7 +61,8 @@ fn compare(
     for program in programs {
         let servers = Servers::start(program, members, Path::new("."))?;
         let taken = tree::measure(servers.urls(), call, clients, time)?;
-        let (rate, [_, median, ..]) = (taken.len() as f64 / time.as_secs_f64(), micros(&taken));
+        let rate = taken.len() as f64 / time.as_secs_f64();
+        let [_, median, ..] = micros(&taken);
         print!(" {rate:8.0} {median:6.0}");
         rates.push(rate);
     }

@@ -42,12 +42,14 @@ pub(crate) fn measure(
     for number in 0..KEYS {
         connect(0)?.put(number)?;
     }
-    let (start, ends) = (Instant::now() + WARM_UP, AtomicBool::new(false));
+    let start = Instant::now() + WARM_UP;
+    let ends = AtomicBool::new(false);
     thread::scope(|scope| {
         let writers = if kind == Call::Wait { WRITERS } else { 0 };
         let writing: Vec<_> = (0..writers)
             .map(|writer| {
-                let (mut connection, ends) = (connect(writer)?, &ends);
+                let mut connection = connect(writer)?;
+                let ends = &ends;
                 Outcome::Ok(scope.spawn(move || {
                     for number in (writer..).step_by(WRITERS) {
                         if ends.load(Ordering::Relaxed) {
@@ -89,7 +91,8 @@ fn call(
     start: Instant,
     time: Duration,
 ) -> Outcome<Latencies> {
-    let (mut taken, mut next) = (latencies(), 0);
+    let mut taken = latencies();
+    let mut next = 0;
     for number in (client * 7_919..).step_by(104_729) {
         let called = Instant::now();
         match kind {

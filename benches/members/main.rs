@@ -26,7 +26,8 @@ fn main() -> Outcome {
     let mut numbers = std::env::args().filter_map(|argument| argument.parse::<u64>().ok());
     let size = numbers.next().unwrap_or(1_024) << 20;
     let rate = numbers.next().map(ByteSize::mib);
-    let (folder, hub) = (tempfile::tempdir()?, Hub::new());
+    let folder = tempfile::tempdir()?;
+    let hub = Hub::new();
     let open = |name: &str, joins: bool| {
         let mut config = Config::new(folder.path().join(name))
             .named(name)
@@ -42,10 +43,13 @@ fn main() -> Outcome {
         NAMES.into_iter().map(|name| open(name, false)).collect::<Result<_, _>>()?;
     fill_size(&nodes[0], size)?;
     println!("three members have {} MiB", size >> 20);
-    let (written, ends) = (AtomicU64::new(0), AtomicBool::new(false));
+    let written = AtomicU64::new(0);
+    let ends = AtomicBool::new(false);
     std::thread::scope(|scope| -> Outcome {
         for caller in 0..CALLERS {
-            let (client, written, ends) = (nodes[caller % 3].client(), &written, &ends);
+            let client = nodes[caller % 3].client();
+            let written = &written;
+            let ends = &ends;
             scope.spawn(move || write(&client, caller, written, ends));
         }
         let measured = join(&nodes[0], &written, || open("d", true));

@@ -15,7 +15,8 @@ use crate::table::Table;
 
 pub(crate) fn run(bench: &Bench<'_>) -> Result<(), BenchError> {
     let options = bench.options;
-    let (many, few) = (options.scaled(MANY_COUNT), options.scaled(FEW_COUNT));
+    let many = options.scaled(MANY_COUNT);
+    let few = options.scaled(FEW_COUNT);
     bench.settings(&format!(
         "physical compactions at the newest revision. First {many} keys are put once, in \
          transactions of {FILL_TXN_COUNT}, then {few} of them again, one by one. On other members \
@@ -45,7 +46,8 @@ fn many_keys(bench: &Bench<'_>, engine: EngineKind, table: &Table) -> Result<(),
     let members = bench.members(engine, 1)?;
     let client = members.leader();
     let failed = |error| bench.failed(error);
-    let (many, few) = (bench.options.scaled(MANY_COUNT), bench.options.scaled(FEW_COUNT));
+    let many = bench.options.scaled(MANY_COUNT);
+    let few = bench.options.scaled(FEW_COUNT);
     let puts = Puts::new(&client, many);
     let name = format!("{}, {many} keys", engine.name());
     let loaded = puts.fill().map_err(failed)?;
@@ -68,7 +70,8 @@ fn many_versions(
     let members = bench.members(engine, 1)?;
     let client = members.leader();
     let failed = |error| bench.failed(error);
-    let (many, few) = (bench.options.scaled(MANY_COUNT), bench.options.scaled(FEW_COUNT));
+    let many = bench.options.scaled(MANY_COUNT);
+    let few = bench.options.scaled(FEW_COUNT);
     let puts = Puts::new(&client, few);
     let put = |number| puts.put(number);
     let loaded = Flow::count(UNDER_WAY_MANY, many, put).map_err(failed)?;
@@ -85,7 +88,8 @@ fn many_versions(
         });
         (compaction.join().expect("the thread does not panic"), during)
     });
-    let (taken, during) = (taken.map_err(failed)?, during.map_err(failed)?);
+    let taken = taken.map_err(failed)?;
+    let during = during.map_err(failed)?;
     let count = many + before.latencies.len();
     let name = format!("{}, {few} keys", engine.name());
     table.row(row(&name, taken, count, &loaded));

@@ -15,7 +15,8 @@ use crate::table::Table;
 
 pub(crate) fn run(bench: &Bench<'_>) -> Result<(), BenchError> {
     let options = bench.options;
-    let (keys, seconds) = (options.scaled(KEYS_COUNT), options.seconds);
+    let keys = options.scaled(KEYS_COUNT);
+    let seconds = options.seconds;
     bench.settings(&format!(
         "{UNDER_WAY_LOAD} requests under way for {seconds:?}: puts of {keys} keys, each attached \
          to one of the leases; renewals of {SPREAD_COUNT} leases in turn"
@@ -130,7 +131,8 @@ fn end_together(bench: &Bench<'_>, engine: EngineKind, count: u64) -> Result<End
         client.put_with(PutRequest { lease: ids[number as usize], ..request })
     };
     Flow::count(UNDER_WAY_LOAD, count, attach).map_err(failed)?;
-    let (has_begun, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
+    let has_begun = AtomicBool::new(false);
+    let is_over = AtomicBool::new(false);
     let put_until = |flag: &AtomicBool| {
         Flow::run(UNDER_WAY, |number| (!flag.load(Ordering::Relaxed)).then(|| puts.put(number)))
     };
@@ -143,7 +145,8 @@ fn end_together(bench: &Bench<'_>, engine: EngineKind, count: u64) -> Result<End
             is_over.store(true, Ordering::Relaxed);
             Ok::<_, Error>((first?, last?))
         });
-        let (before, during) = (put_until(&has_begun), put_until(&is_over));
+        let before = put_until(&has_begun);
+        let during = put_until(&is_over);
         (gone.join().expect("the thread does not panic"), before, during)
     });
     members.discard();
@@ -152,7 +155,8 @@ fn end_together(bench: &Bench<'_>, engine: EngineKind, count: u64) -> Result<End
         Some(late) => late.as_secs_f64(),
         None => -(due - time).as_secs_f64(),
     };
-    let (before, during) = (before.map_err(failed)?, during.map_err(failed)?);
+    let before = before.map_err(failed)?;
+    let during = during.map_err(failed)?;
     Ok(Ending { before, during, first: after(first), last: after(last) })
 }
 

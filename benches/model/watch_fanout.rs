@@ -179,7 +179,8 @@ async fn follow(
     latencies: Option<&std::cell::RefCell<Latencies>>,
     shared: &Shared,
 ) {
-    let (mut expected, mut responses) = (shared.first, watcher.stream());
+    let mut expected = shared.first;
+    let mut responses = watcher.stream();
     while let Some(Ok(response)) = executor::next(&mut responses).await {
         let now = shared.nanos();
         for event in &response.events {

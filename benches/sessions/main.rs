@@ -46,13 +46,17 @@ fn measure(at: At, load: Load, time: Duration, data: &Path) -> Outcome {
         .iter()
         .map(|client| Session::open(client, TTL).wait())
         .collect::<Result<_, _>>()?;
-    let (written, failed, ends) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let written = AtomicU64::new(0);
+    let failed = AtomicU64::new(0);
+    let ends = AtomicBool::new(false);
     let [mut leader, mut followers] = [latencies(), latencies()];
     let begun = Instant::now();
     std::thread::scope(|scope| -> Outcome {
         let clients = members.clients(at);
         for (caller, client) in (0..load.callers).zip(clients.into_iter().cycle()) {
-            let (written, failed, ends) = (&written, &failed, &ends);
+            let written = &written;
+            let failed = &failed;
+            let ends = &ends;
             scope.spawn(move || {
                 for number in (0..KEYS).cycle().take_while(|_| !ends.load(Ordering::Relaxed)) {
                     let put = client.put(format!("{caller}/{number}"), vec![0; load.size]).wait();

@@ -35,8 +35,8 @@ impl Servers {
         let named = |(place, url)| format!("m{place}={url}");
         let cluster: Vec<String> = peers.iter().enumerate().map(named).collect();
         for (place, peer) in peers.iter().enumerate() {
-            let (own, url) =
-                (servers._folder.path().join(format!("m{place}")), &servers.urls[place]);
+            let own = servers._folder.path().join(format!("m{place}"));
+            let url = &servers.urls[place];
             let mut command = Command::new(program);
             command.arg(format!("--name=m{place}")).arg("--data-dir").arg(&own);
             command.args(["--listen-client-urls", url, "--advertise-client-urls", url]);
@@ -52,7 +52,8 @@ impl Servers {
             servers.children.push(command.spawn()?);
         }
         for url in &servers.urls {
-            let (mut wire, end) = (Wire::new(url)?, Instant::now() + START_TIMEOUT);
+            let mut wire = Wire::new(url)?;
+            let end = Instant::now() + START_TIMEOUT;
             while let Err(cause) = wire.check() {
                 if Instant::now() > end {
                     return Err(format!("{} does not serve: {cause}", servers.name).into());

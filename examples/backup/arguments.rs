@@ -72,7 +72,8 @@ pub(crate) fn parse(arguments: impl Iterator<Item = String>) -> Result<Request, 
         ("save", [data, file]) => Ok(Request::Save { data: data.clone(), file: file.clone() }),
         ("verify", [file]) => Ok(Request::Verify { file: file.clone() }),
         ("restore", [file, data]) => {
-            let (file, data) = (file.clone(), data.clone());
+            let file = file.clone();
+            let data = data.clone();
             let cluster = given.cluster()?;
             let name = given.name.unwrap_or_else(|| "default".to_owned());
             let bump_revision = given.bump_revision;
@@ -80,7 +81,8 @@ pub(crate) fn parse(arguments: impl Iterator<Item = String>) -> Result<Request, 
         }
         ("compare", [_, ..]) => Ok(Request::Compare { folders: given.places }),
         ("force-new-cluster", [data]) => {
-            let (is_sure, asks_others) = (given.is_sure, !given.asks_nothing);
+            let is_sure = given.is_sure;
+            let asks_others = !given.asks_nothing;
             Ok(Request::ForceNewCluster { data: data.clone(), is_sure, asks_others })
         }
         ("convert-engine", [data, engine]) => {
@@ -187,7 +189,8 @@ mod tests {
         assert_eq!(parsed(line), Ok(restore));
         assert_eq!(parsed("save d f"), Ok(Request::Save { data: "d".into(), file: "f".into() }));
         assert_eq!(parsed("save --help"), Ok(Request::Help));
-        let (data, engine) = ("d".into(), Engine::Checkpoint);
+        let data = "d".into();
+        let engine = Engine::Checkpoint;
         assert_eq!(
             parsed("convert-engine d checkpoint"),
             Ok(Request::ConvertEngine { data, engine })

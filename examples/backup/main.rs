@@ -32,7 +32,8 @@ fn main() -> ExitCode {
     match carry_out(request) {
         Ok(is_good) => ExitCode::from(u8::from(!is_good)),
         Err(failure) => {
-            let (mut text, mut cause) = (failure.to_string(), failure.source());
+            let mut text = failure.to_string();
+            let mut cause = failure.source();
             while let Some(error) = cause {
                 text += &format!(": {error}");
                 cause = error.source();

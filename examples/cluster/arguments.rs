@@ -72,7 +72,10 @@ pub(crate) fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Request
 }
 
 fn parse_load(mut rest: impl Iterator<Item = OsString>) -> Result<Arguments, Failure> {
-    let (mut source, mut data, mut tcp, mut options_end) = (None, None, false, false);
+    let mut source = None;
+    let mut data = None;
+    let mut tcp = false;
+    let mut options_end = false;
     while let Some(argument) = rest.next() {
         let text = argument.to_str().unwrap_or_default();
         if options_end || text == "-" || !text.starts_with('-') {

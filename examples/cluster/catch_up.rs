@@ -40,7 +40,8 @@ pub(crate) fn bring_back(members: &mut Members, lost: usize) -> Result<CatchUp, 
     let mut missed_count = None;
     while opened.elapsed() < CATCH_UP_TIME_MAX {
         if let (Some(own), Some(leader)) = (members.consensus(lost), members.consensus(leader)) {
-            let (target, log_last) = (leader.applied.index.get(), own.log_last.get());
+            let target = leader.applied.index.get();
+            let log_last = own.log_last.get();
             let missed_count = *missed_count.get_or_insert(target.saturating_sub(log_last));
             if own.applied.index.get() >= target {
                 return Ok(CatchUp {

@@ -78,11 +78,13 @@ impl Folder {
         let path = path.to_owned();
         match (addresses.iter().all(|address| !address.is_empty()), tcp) {
             (true, false) => {
-                let (found, advice) = ("of members that communicate over TCP", "add --tcp");
+                let found = "of members that communicate over TCP";
+                let advice = "add --tcp";
                 return Err(Failure::OtherNetwork { path, found, advice });
             }
             (false, true) => {
-                let (found, advice) = ("of members in one process", "omit --tcp");
+                let found = "of members in one process";
+                let advice = "omit --tcp";
                 return Err(Failure::OtherNetwork { path, found, advice });
             }
             (true, true) | (false, false) => {}
@@ -161,7 +163,8 @@ mod tests {
     fn a_folder_remembers_its_cluster() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("new");
-        let (first, again) = (open(&path, true).unwrap(), open(&path, true).unwrap());
+        let first = open(&path, true).unwrap();
+        let again = open(&path, true).unwrap();
         assert!(!first.is_reused && again.is_reused && again.is_tcp());
         assert_eq!((&first.cluster, &first.addresses), (&again.cluster, &again.addresses));
         let refusal = open(&path, false).unwrap_err();

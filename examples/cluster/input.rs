@@ -69,7 +69,8 @@ impl Input {
         };
         match input.bad.first() {
             Some(bad) if input.entries.is_empty() => {
-                let (count, reason) = (input.bad_count, bad.reason.to_string());
+                let count = input.bad_count;
+                let reason = bad.reason.to_string();
                 Err(Failure::NothingUsable { name, count, reason })
             }
             _ => Ok(input),
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn json_lines_and_text_have_the_same_entries() {
-        let (sample, full) = (data("sample.jsonl"), data("config-entries.txt"));
+        let sample = data("sample.jsonl");
+        let full = data("config-entries.txt");
         assert_eq!((sample.entries.len(), sample.bad_count, sample.line_count), (200, 0, 200));
         for (key, value) in &sample.entries {
             assert_eq!(full.entries.get(key), Some(value), "{key:?}");

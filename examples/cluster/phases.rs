@@ -73,7 +73,8 @@ impl Run {
     /// Adds the data of earlier runs in the folder to the expected content.
     fn adopt(mut self) -> Result<Self, Failure> {
         let (revision, entries) = verify::read_all(&self.members.running())?;
-        let (count, at) = (text::grouped(entries.len() as u64), text::grouped(revision as u64));
+        let count = text::grouped(entries.len() as u64);
+        let at = text::grouped(revision as u64);
         say(format_args!(
             "  note: the folder already contains a cluster, {count} entries at revision"
         ));
@@ -120,7 +121,8 @@ impl Run {
         let running = self.members.running();
         let status = running.first().and_then(|(_, member)| member.status().wait().ok());
         let revision = status.map_or(0, |status| status.revision);
-        let (threads, name) = (failover::THREAD_COUNT, NAMES[lost]);
+        let threads = failover::THREAD_COUNT;
+        let name = NAMES[lost];
         say(format_args!("Writing from {threads} threads while leader {name} is killed"));
         // No earlier run on the same data can have begun at the same revision.
         let prefix = format!("/cluster-example/{revision}");

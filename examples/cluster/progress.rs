@@ -47,7 +47,8 @@ impl Progress {
     /// Prints a line for each mark that was passed.
     fn tell(&self, before: u64, after: u64) {
         let Some(mark) = passed(self.total, before, after) else { return };
-        let (done, total) = (text::grouped(after), text::grouped(self.total));
+        let done = text::grouped(after);
+        let total = text::grouped(self.total);
         text::say(format_args!("  {mark:>3} %  {done} of {total} {}", self.unit));
     }
 }

@@ -56,7 +56,8 @@ impl Report {
 
     fn load_rows(&self) -> Vec<String> {
         let load = &self.load;
-        let (entries, transactions) = (load.entry_count, load.transaction_count);
+        let entries = load.entry_count;
+        let transactions = load.transaction_count;
         let retries = match load.retry_count {
             0 => String::new(),
             count => format!(", {} retries", grouped(count)),
@@ -118,7 +119,8 @@ impl Report {
                 Some(first) if hashes.iter().all(|hash| hash == first) => format!("{first:08x}"),
                 _ => "differs".to_owned(),
             };
-            let (entries, revision) = (grouped(check.entry_count), grouped(check.revision as u64));
+            let entries = grouped(check.entry_count);
+            let revision = grouped(check.revision as u64);
             let cells = [format!("  {}", check.moment), entries, revision, hash];
             rows.push(check_row(cells, check.found.each_ref().map(|found| state(found.as_ref()))));
         }
@@ -141,7 +143,8 @@ fn row(title: &str, text: &str) -> String {
 
 fn latency(latencies: &Histogram<u64>) -> String {
     let at = |micros| duration(Duration::from_micros(micros));
-    let (p50, p99) = (latencies.value_at_quantile(0.5), latencies.value_at_quantile(0.99));
+    let p50 = latencies.value_at_quantile(0.5);
+    let p99 = latencies.value_at_quantile(0.99);
     format!("p50 {}, p99 {}, max {}", at(p50), at(p99), at(latencies.max()))
 }
 
@@ -215,7 +218,8 @@ mod tests {
             uncertain: write,
             latencies,
         };
-        let (time, open_time) = (Duration::from_millis(1_234), Duration::from_millis(80));
+        let time = Duration::from_millis(1_234);
+        let open_time = Duration::from_millis(80);
         let moment = "the loss of the leader";
         let check = Check { moment, revision: 3_450_000, entry_count: 12_345_678, found };
         Report {

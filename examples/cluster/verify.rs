@@ -218,7 +218,8 @@ mod tests {
     }
 
     fn check(expected: &str, uncertain: &str, found: &str) -> (u64, u64, u64) {
-        let (expected, uncertain) = (entries(expected), entries(uncertain));
+        let expected = entries(expected);
+        let uncertain = entries(uncertain);
         let differences = Differences::default();
         let mut comparison =
             Comparison { expected: expected.iter().peekable(), uncertain: &uncertain, differences };

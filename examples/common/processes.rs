@@ -17,7 +17,9 @@ pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Returns the name and the member configuration of this process, if it was started as an instance.
 pub(crate) fn instance() -> Option<(String, Config)> {
     let mut arguments = std::env::args().skip(1);
-    let (name, folder, addresses) = (arguments.next()?, arguments.next()?, arguments.next()?);
+    let name = arguments.next()?;
+    let folder = arguments.next()?;
+    let addresses = arguments.next()?;
     let members = NAMES.into_iter().zip(addresses.split(','));
     let cluster =
         members.fold(Cluster::new("example"), |cluster, (name, at)| cluster.member(name, at));
@@ -45,7 +47,8 @@ impl Instances {
             command.arg(name).arg(folder.path().join(name)).arg(&addresses).arg(extra(place));
             let mut child = command.stdout(Stdio::piped()).spawn()?;
             let output = child.stdout.take().ok_or("its output is piped")?;
-            let (name, sender) = (name.to_owned(), sender.clone());
+            let name = name.to_owned();
+            let sender = sender.clone();
             running.push((name.clone(), child));
             thread::spawn(move || pass_on(&name, BufReader::new(output), &sender));
         }

@@ -13,7 +13,8 @@ use quorate::{Cluster, Config, Node, put};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = tempfile::tempdir()?;
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("locks", names);
     let open = |name| {
         let config = Config::new(folder.path().join(name)).named(name).cluster(cluster.clone());

@@ -33,7 +33,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // Reading several keys, in order.
     for entry in node.list(Range::prefix("greet")).wait()? {
-        let (key, value) = (String::from_utf8_lossy(&entry.key), &entry.value);
+        let key = String::from_utf8_lossy(&entry.key);
+        let value = &entry.value;
         println!("{key} = {} (version {})", String::from_utf8_lossy(value), entry.version);
     }
 

@@ -33,7 +33,8 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new() -> Arc<Self> {
         let (going, cancelled) = channel::bounded(0);
-        let (progress, going) = (Mutex::default(), Mutex::new(Some(going)));
+        let progress = Mutex::default();
+        let going = Mutex::new(Some(going));
         Arc::new(Self { progress, going, cancelled })
     }
 

@@ -41,7 +41,8 @@ impl Records {
         course: &mut Course,
         newcomer: &Newcomer<'_>,
     ) -> Result<String, DiscoveryError> {
-        let (records, urls) = (self.clone(), newcomer.urls.to_vec());
+        let records = self.clone();
+        let urls = newcomer.urls.to_vec();
         let (found, own) = course.run(move || (records.look_up(), addresses_of(&urls)))?;
         let found = one_for_each_member(found?, newcomer.urls);
         let members = describe(&found, &own, newcomer)?;
@@ -58,7 +59,8 @@ impl Records {
     fn look_up(&self) -> Result<Vec<Record>, DiscoveryError> {
         let services = [("https", "etcd-server-ssl"), ("http", "etcd-server")]
             .map(|(scheme, service)| (scheme, self.service(service)));
-        let (mut records, mut trouble) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut trouble = Vec::new();
         for (scheme, service) in &services {
             let targets = dns_query::look_up(service, &self.servers).unwrap_or_else(|error| {
                 trouble.push(error);
@@ -145,7 +147,9 @@ fn describe(
     own: &[(String, SocketAddr)],
     newcomer: &Newcomer<'_>,
 ) -> Result<String, DiscoveryError> {
-    let (mut number, mut members, mut own_count) = (0, Vec::new(), 0);
+    let mut number = 0;
+    let mut members = Vec::new();
+    let mut own_count = 0;
     let urls: Vec<String> =
         records.iter().map(|record| format!("{}://{}", record.scheme, record.place)).collect();
     for (record, url) in records.iter().zip(&urls) {
@@ -164,7 +168,8 @@ fn describe(
     if own_count == 1 {
         return Ok(members.join(","));
     }
-    let (name, own) = (newcomer.name.to_owned(), newcomer.urls.join(", "));
+    let name = newcomer.name.to_owned();
+    let own = newcomer.urls.join(", ");
     Err(DiscoveryError::NotAmongRecords { name, urls: own, members: urls.join(", ") })
 }
 

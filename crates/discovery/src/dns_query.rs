@@ -76,7 +76,8 @@ fn ask_by_udp(question: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(server)?;
     socket.send(question)?;
-    let (deadline, mut answer) = (Instant::now() + TIMEOUT, vec![0; ANSWER_SIZE_MAX]);
+    let deadline = Instant::now() + TIMEOUT;
+    let mut answer = vec![0; ANSWER_SIZE_MAX];
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -99,7 +100,8 @@ fn ask_by_tcp(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     stream.set_write_timeout(Some(TIMEOUT))?;
     let size = u16::try_from(question.len()).map_err(|_| invalid("the name is too long"))?;
     stream.write_all(&[&size.to_be_bytes(), question].concat())?;
-    let (mut answer, mut part) = (Vec::new(), vec![0; ANSWER_SIZE_MAX]);
+    let mut answer = Vec::new();
+    let mut part = vec![0; ANSWER_SIZE_MAX];
     loop {
         if let Some((size, content)) = answer.split_first_chunk::<2>() {
             let size = usize::from(u16::from_be_bytes(*size));

@@ -44,7 +44,8 @@ pub(crate) enum Failure {
 
 impl Request {
     pub(crate) fn get(url: String) -> Self {
-        let (headers, body) = (Vec::new(), String::new());
+        let headers = Vec::new();
+        let body = String::new();
         Self { method: "GET", url, headers, body, timeout: TIMEOUT, is_enough: |_| false }
     }
 }
@@ -124,7 +125,8 @@ fn send_once(agent: &Agent, request: &Request) -> Result<Step, Failure> {
     }
     let etcd_index = header("x-etcd-index").and_then(|index| index.parse().ok());
     let mut reader = response.body_mut().as_reader();
-    let (mut body, mut part) = (Vec::new(), vec![0; PART_SIZE]);
+    let mut body = Vec::new();
+    let mut part = vec![0; PART_SIZE];
     while !(request.is_enough)(&body) {
         let count = reader.read(&mut part).map_err(|error| failed(ureq::Error::from(error)))?;
         if count == 0 {

@@ -44,7 +44,8 @@ impl Token {
         registry.ask("kv/put", &put)?;
         let mut listing = registry.members(&newcomer)?;
         while listing.members.len() < listing.size {
-            let (is_written, known) = (registry.wait(listing.revision)?, listing.members.len());
+            let is_written = registry.wait(listing.revision)?;
+            let known = listing.members.len();
             listing = registry.members(&newcomer)?;
             if is_written && listing.members.len() <= known {
                 // The backoff limits the rate of requests if the server reports many changes.
@@ -110,8 +111,8 @@ impl Registry<'_> {
 
     /// Returns the key range of the members.
     fn span(&self) -> Value {
-        let (first, end) =
-            (format!("{}/members/", self.prefix), format!("{}/members0", self.prefix));
+        let first = format!("{}/members/", self.prefix);
+        let end = format!("{}/members0", self.prefix);
         json!({ "key": BASE64.encode(first), "range_end": BASE64.encode(end) })
     }
 

@@ -273,7 +273,8 @@ fn read(answer: Result<Answer, Failure>) -> Result<(Node, u64), Problem> {
         Failure::Broken(detail) => Problem::Passing(detail),
     })?;
     if answer.status >= 500 || answer.body.is_empty() {
-        let (status, size) = (answer.status, answer.body.len());
+        let status = answer.status;
+        let size = answer.body.len();
         let text = format!("the discovery service returned status {status} with {size} bytes");
         return Err(Problem::Passing(text));
     }

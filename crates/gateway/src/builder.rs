@@ -114,7 +114,8 @@ impl Builder {
         let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
         let offers: Vec<ServiceSet> = self.addresses.iter().map(|(_, offer)| *offer).collect();
         let (close, closing) = Closing::new();
-        let (limits, routers) = (self.limits, self.routers(closing.clone()));
+        let limits = self.limits;
+        let routers = self.routers(closing.clone());
         let offered = offers.into_iter().map(|offer| routers.of(offer));
         let sockets = sockets.into_iter().zip(offered).collect();
         Gateway::start(sockets, limits, (close, closing))
@@ -160,7 +161,8 @@ struct Routers {
 
 impl Routers {
     fn of(&self, offer: ServiceSet) -> Offered {
-        let (grpc, http) = (self.grpc.clone(), self.http.clone());
+        let grpc = self.grpc.clone();
+        let http = self.http.clone();
         let (http, grpc) = match offer {
             ServiceSet::Everything => (http.fallback_service(grpc.clone()), Some(grpc)),
             ServiceSet::Grpc => (Router::new().fallback_service(grpc.clone()), Some(grpc)),

@@ -83,7 +83,8 @@ fn explained(response: Response<Body>, method: &str) -> Response<Body> {
         }
         Code::OutOfRange if status.message().contains("message length too large") => {
             let mut sizes = status.message().split(' ').filter_map(|it| it.parse::<u64>().ok());
-            let (size, limit) = (sizes.next().unwrap_or(0), sizes.next().unwrap_or(0));
+            let size = sizes.next().unwrap_or(0);
+            let limit = sizes.next().unwrap_or(0);
             let text = format!("grpc: received message larger than max ({size} vs. {limit})");
             Status::resource_exhausted(text).into_http()
         }
@@ -142,7 +143,8 @@ impl Supervision {
     /// permanently if they are told that there is no leader.
     async fn led(&self) -> Result<(), Status> {
         let operator = &self.operator;
-        let (patience, arrived) = (operator.timeout(), operator.now());
+        let patience = operator.timeout();
+        let arrived = operator.now();
         while let Some(leaderless) = operator.leaderless_for() {
             if operator.has_been_led() && leaderless >= patience {
                 return Err(refusal::no_leader());

@@ -44,7 +44,8 @@ impl Json {
         let limit = self.txn_parts_max;
         let count = body.iter().filter(|byte| **byte == b'{').count() / 2;
         if count > limit {
-            let (count, limit) = (count as u64, u32::try_from(limit).unwrap_or(u32::MAX));
+            let count = count as u64;
+            let limit = u32::try_from(limit).unwrap_or(u32::MAX);
             return Err(refusal::status(KvError::TooManyOperations { count, limit }.into()));
         }
         Ok(())

@@ -188,7 +188,8 @@ impl Server {
             };
             match connected {
                 Ok(io) => {
-                    let (server, credentials) = (self.clone(), entrance.credentials.clone());
+                    let server = self.clone();
+                    let credentials = entrance.credentials.clone();
                     let offered = entrance.offered.clone();
                     tokio::spawn(async move {
                         server.serve(io, credentials, offered).await;

@@ -21,7 +21,8 @@ pub struct LeaseGrantRequest {
 
 impl CommandRequest for LeaseGrantRequest {
     fn check(&self, _limits: &Limits) -> Result<(), KvError> {
-        let (ttl, limit) = (self.ttl, Limits::LEASE_TTL_MAX);
+        let ttl = self.ttl;
+        let limit = Limits::LEASE_TTL_MAX;
         if ttl > limit { Err(KvError::LeaseTtlTooLarge { ttl, limit }) } else { Ok(()) }
     }
 

@@ -106,12 +106,14 @@ impl CommandRequest for TreeRequest {
     fn check(&self, limits: &Limits) -> Result<(), KvError> {
         check_tree_path(&self.path)?;
         if let Some(ttl) = self.ttl {
-            let (ttl, limit) = (i64::try_from(ttl).unwrap_or(i64::MAX), Limits::LEASE_TTL_MAX);
+            let ttl = i64::try_from(ttl).unwrap_or(i64::MAX);
+            let limit = Limits::LEASE_TTL_MAX;
             if ttl > limit {
                 return Err(KvError::LeaseTtlTooLarge { ttl, limit });
             }
         }
-        let (size, limit) = (self.value.len() as u64, limits.value_bytes_max);
+        let size = self.value.len() as u64;
+        let limit = limits.value_bytes_max;
         if size > u64::from(limit) {
             return Err(KvError::ValueTooLarge { size, limit });
         }

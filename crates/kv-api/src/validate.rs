@@ -32,7 +32,8 @@ impl TxnRequest {
     /// - [`KvError::DuplicateKey`] if one branch puts a key twice, or puts and deletes it.
     pub fn validate(&self, limits: &Limits) -> Result<(), KvError> {
         check_txn(self, limits, limits.txn_ops_max, Limits::TXN_DEPTH_MAX)?;
-        let (count, limit) = (parts(self), limits.txn_parts_max());
+        let count = parts(self);
+        let limit = limits.txn_parts_max();
         if count > u64::from(limit) {
             return Err(KvError::TooManyOperations { count, limit });
         }

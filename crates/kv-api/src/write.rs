@@ -69,7 +69,8 @@ impl PutRequest {
 impl CommandRequest for PutRequest {
     fn check(&self, limits: &Limits) -> Result<(), KvError> {
         check_key(&self.key)?;
-        let (key, value) = (self.key.len() as u64, self.value.len() as u64);
+        let key = self.key.len() as u64;
+        let value = self.value.len() as u64;
         if key > u64::from(limits.key_bytes_max) {
             return Err(KvError::KeyTooLarge { size: key, limit: limits.key_bytes_max });
         }

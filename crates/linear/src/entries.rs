@@ -149,13 +149,15 @@ impl Links {
     }
 
     pub(super) fn take_out(&mut self, number: u32) {
-        let (next, previous) = (self.next[number as usize], self.previous[number as usize]);
+        let next = self.next[number as usize];
+        let previous = self.previous[number as usize];
         self.next[previous as usize] = next;
         self.previous[next as usize] = previous;
     }
 
     pub(super) fn put_back(&mut self, number: u32) {
-        let (next, previous) = (self.next[number as usize], self.previous[number as usize]);
+        let next = self.next[number as usize];
+        let previous = self.previous[number as usize];
         self.next[previous as usize] = number;
         self.previous[next as usize] = number;
     }

@@ -18,7 +18,8 @@ impl Counterexample {
         let mut lines = Vec::new();
         let of_key = self.key.as_ref().map_or(String::new(), |key| format!(" of key {key:?}"));
         let placed = self.prefix.iter().filter(|place| history[**place].output().is_some());
-        let (placed, answered) = (placed.count(), self.answered);
+        let placed = placed.count();
+        let answered = self.answered;
         lines.push(format!(
             "{placed} of {answered} completed operations{of_key} have a valid order."
         ));
@@ -51,7 +52,8 @@ impl Counterexample {
 /// Returns the text of an operation with its process and times.
 fn in_words<M: Model>(model: &M, operation: &Operation<M::Input, M::Output>) -> String {
     let what = model.describe(operation.input(), operation.output());
-    let (process, called) = (operation.process(), operation.call_time());
+    let process = operation.process();
+    let called = operation.call_time();
     let what = shorten(&what, OPERATION_CHARS_MAX);
     match operation.return_time() {
         Some(returned) => format!("process {process}, from {called} to {returned}: {what}"),

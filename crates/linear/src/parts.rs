@@ -197,7 +197,8 @@ impl<'a, M: Model> Turns<'a, M> {
     /// Continues one search; a verdict ends the whole check.
     fn take(&mut self, turn: Turn<'a, M>, steps: u64) -> Option<Verdict> {
         let Turn { key, places, search } = turn;
-        let (model, history) = (self.model, self.history);
+        let model = self.model;
+        let history = self.history;
         let mut search = match search {
             Some(search) => {
                 self.held -= search.bytes();

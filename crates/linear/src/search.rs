@@ -119,7 +119,8 @@ impl<'a, M: Model> Search<'a, M> {
     ) -> Self {
         let entries = Entries::new(model, history, places);
         let open_count = entries.places.len() as u32 - entries.answered;
-        let (width, open_width) = (1 + words(entries.slot_count), words(open_count));
+        let width = 1 + words(entries.slot_count);
+        let open_width = words(open_count);
         let mut search = Self {
             model,
             history,
@@ -349,7 +350,8 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Places an operation, then all reads that fit.
     fn descend(&mut self, operation: u32, state: u32) {
-        let (placed, barrier) = (self.path.len(), self.barrier);
+        let placed = self.path.len();
+        let barrier = self.barrier;
         self.frames.push(Frame { placed, barrier, state: self.state });
         self.rows.extend_from_slice(&self.row);
         self.place(operation);

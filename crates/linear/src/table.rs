@@ -20,7 +20,8 @@ pub(super) struct Tried {
 
 impl Tried {
     pub(super) fn new(width: usize, set_width: usize) -> Self {
-        let (rows, places) = (Rows::new(width + set_width), Rows::new(width));
+        let rows = Rows::new(width + set_width);
+        let places = Rows::new(width);
         Self { width, rows, places, sets: Vec::new(), set_bytes: 0 }
     }
 

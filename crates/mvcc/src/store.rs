@@ -85,7 +85,8 @@ impl Store {
         meta::upgrade(&*engine)?;
         let mut derived = Derived::load(&*engine.view()?)?;
         derived.tree.take_back(&*engine)?;
-        let (lessor, board) = (Lessor::new(derived.leases.iter()), TreeBoard::new(&derived.tree));
+        let lessor = Lessor::new(derived.leases.iter());
+        let board = TreeBoard::new(&derived.tree);
         let shared = SharedState::new(engine, &derived.head, derived.swept, lessor, board);
         shared.publish_cluster(&derived.cluster);
         take_back_parts(&shared, &derived.head, &mut derived.leases)?;
@@ -274,7 +275,8 @@ impl Store {
         head.check_after(&self.head);
         let mut batch = WriteBatch::new();
         let changes = changeset.drain(&mut batch);
-        let (parted, moments) = (changeset.parted(), changeset.moments(changes));
+        let parted = changeset.parted();
+        let moments = changeset.moments(changes);
         if parted.is_some() {
             batch.delete(META, UNFINISHED_KEY);
         }

@@ -178,7 +178,8 @@ impl Member {
             commit: consensus.commit,
         });
         let sweeping = self.reader().ok().and_then(|reader| {
-            let (swept, target) = (reader.swept(), reader.compact_revision());
+            let swept = reader.swept();
+            let target = reader.compact_revision();
             (swept < target).then_some(Progress::Sweeping { swept, target })
         });
         let snapshots = self.driver.snapshots().into_iter().map(Progress::Snapshot);

@@ -85,7 +85,8 @@ fn stopped_member_can_be_backed_up_and_become_a_new_cluster() {
 
 #[test]
 fn older_copy_is_rejected_at_every_opening() {
-    let (base, hub) = (TempDir::new().expect("a temporary folder"), Hub::new());
+    let base = TempDir::new().expect("a temporary folder");
+    let hub = Hub::new();
     let config = |name: &str| {
         let cluster = Cluster::of_names("copies", ["a", "b", "c"]);
         let config = Config::new(base.path().join(name))
@@ -110,7 +111,8 @@ fn older_copy_is_rejected_at_every_opening() {
         node.close().wait().expect("closed");
     };
     live("first");
-    let (folder, copy) = (base.path().join("c"), base.path().join("copy"));
+    let folder = base.path().join("c");
+    let copy = base.path().join("copy");
     copy_folder(&folder, &copy);
     ["second", "third", "fourth"].into_iter().for_each(live);
     fs::remove_dir_all(&folder).expect("removed");
@@ -191,7 +193,8 @@ fn checkpoint_engine_has_a_quota_of_its_own() {
 #[test]
 fn repair_does_not_create_missing_folders() {
     let base = TempDir::new().expect("a temporary folder");
-    let (folder, missing) = (base.path().join("data"), base.path().join("missing"));
+    let folder = base.path().join("data");
+    let missing = base.path().join("missing");
     filled(&folder);
     let found = repair::compare([&*missing, &*folder]);
     assert_eq!(found.newest(), Some(1), "{found}");

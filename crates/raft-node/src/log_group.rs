@@ -25,7 +25,8 @@ impl LogGroup {
     pub fn of(appends: Vec<Append>) -> Option<Self> {
         let number = appends.last()?.number;
         let sync = appends.iter().any(|append| append.sync);
-        let (mut writes, mut messages) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut messages = Vec::new();
         let mut merged = LogBatch::default();
         for append in appends {
             messages.extend(append.then_send);

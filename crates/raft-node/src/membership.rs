@@ -118,8 +118,10 @@ impl Membership {
 
     /// Returns the first contradiction between the lists, which no membership change can produce.
     fn contradiction(&self) -> Option<&'static str> {
-        let (voters, outgoing) = (&self.voters, &self.voters_outgoing);
-        let (learners, next) = (&self.learners, &self.learners_next);
+        let voters = &self.voters;
+        let outgoing = &self.voters_outgoing;
+        let learners = &self.learners;
+        let next = &self.learners_next;
         let lists = [voters, learners, outgoing, next];
         if lists.iter().any(|list| list.contains(&0)) {
             return Some("the member id 0");

@@ -91,7 +91,8 @@ pub fn recover(
         let batch = LogBatch { hard_state: Some(hard_state), ..LogBatch::default() };
         log.append(&batch, true).map_err(RecoveryError::Log)?;
     }
-    let (start, last) = (log.state().start, log.state().last);
+    let start = log.state().start;
+    let last = log.state().last;
     assert!(tail.last() == last.get(), "read up to {} of {last}", tail.last());
     assert!(applied.index <= last, "the state stands at {applied}, the log after {start}");
     let membership = match membership.is_empty() {
@@ -138,7 +139,8 @@ fn read_tail(
     let state = log.state();
     let mut tail = Tail::new(state.start, applied);
     let reader = log.reader();
-    let (mut next, end) = (state.start.index.next(), state.last.next());
+    let mut next = state.start.index.next();
+    let end = state.last.next();
     while next < end {
         let chunk = match reader.entries(next, end, tuning.log_read_size.bytes()) {
             Ok(chunk) => chunk,

@@ -42,7 +42,8 @@ fn commands_from_any_member_are_applied_everywhere_and_answered_at_their_origin(
 fn a_follower_acknowledges_nothing_before_its_disk_has_it() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.elect();
-    let (slow, away) = ((leader + 1) % 3, (leader + 2) % 3);
+    let slow = (leader + 1) % 3;
+    let away = (leader + 2) % 3;
     cluster.cut(away);
     cluster.hold_disk(slow);
     cluster.propose(leader, "held");
@@ -72,7 +73,8 @@ fn a_single_member_acknowledges_nothing_before_its_disk_has_it() {
 fn a_repeated_read_request_does_not_confirm_newer_reads_of_a_deposed_leader() {
     let mut cluster = Cluster::new(3);
     let old = cluster.elect();
-    let (follower, other) = ((old + 1) % 3, (old + 2) % 3);
+    let follower = (old + 1) % 3;
+    let other = (old + 2) % 3;
     // A follower sends a read request. The leader sends heartbeats, and the responses stay in
     // flight.
     cluster.read(follower, "older");
@@ -121,7 +123,8 @@ fn a_read_is_permitted_once_everything_committed_before_is_applied() {
 fn reads_that_arrive_during_a_round_do_not_wait_for_a_heartbeat() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.elect();
-    let (follower, away) = ((leader + 1) % 3, (leader + 2) % 3);
+    let follower = (leader + 1) % 3;
+    let away = (leader + 2) % 3;
     // With one member away, nothing happens after the response that ends a round.
     cluster.cut(away);
     cluster.read(leader, "first");
@@ -176,7 +179,8 @@ fn a_new_leader_proposes_no_expired_commands() {
 fn a_follower_behind_the_purged_log_gets_a_snapshot() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.elect();
-    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let slow = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     cluster.cut(slow);
     for i in 0..60 {
         cluster.propose(leader, &format!("{i}"));
@@ -193,7 +197,8 @@ fn a_follower_behind_the_purged_log_gets_a_snapshot() {
 fn a_snapshot_is_accepted_only_if_needed_and_from_the_leader() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.elect();
-    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let slow = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     cluster.cut(slow);
     for i in 0..60 {
         cluster.propose(leader, &format!("{i}"));
@@ -319,7 +324,9 @@ fn members_with_contradicting_histories_do_not_continue_together() {
     let mut stopped = 0;
     for (before, afterwards) in [(1, 1), (1, 10), (1, 200), (5, 5), (100, 90), (100, 200)] {
         let mut cluster = Cluster::new(3);
-        let (first, leader, third) = (cluster.elect(), 1, 2);
+        let first = cluster.elect();
+        let leader = 1;
+        let third = 2;
         // Entries of different leaders differ by their term only, so it must not be that of a first
         // election.
         for next in [(first + 1) % 3, (first + 2) % 3, first, leader] {

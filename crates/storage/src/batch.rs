@@ -73,7 +73,8 @@ impl WriteBatch {
 
     /// Sets `key` to `value`.
     pub fn put(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         self.changes.push((table, Change::Put { key_len: key.len(), value_len: value.len() }));

@@ -432,7 +432,8 @@ impl Counts {
     pub fn add(&mut self, other: &Self) {
         let mut other = *other;
         for (_, merge, field) in FIELDS {
-            let (sum, value) = (field(self), *field(&mut other));
+            let sum = field(self);
+            let value = *field(&mut other);
             *sum = match merge {
                 Merge::Sum => *sum + value,
                 Merge::Max => (*sum).max(value),

@@ -173,7 +173,8 @@ impl Cluster {
         ticket: Option<String>,
         command: Command,
     ) -> Result<(), Violation> {
-        let (payload, deadline) = (command.encode_to_vec().into(), self.now + PATIENCE);
+        let payload = command.encode_to_vec().into();
+        let deadline = self.now + PATIENCE;
         self.input(place, Input::Propose { ticket, payload, deadline })
     }
 
@@ -248,7 +249,8 @@ impl Cluster {
         let Some(leader) = member.leader().filter(|leader| *leader != id_of(place)) else {
             return Ok(());
         };
-        let (committed, last) = (member.committed, self.members[place_of(leader)].last());
+        let committed = member.committed;
+        let last = self.members[place_of(leader)].last();
         Violation::unless(last.is_none_or(|last| committed <= last), "read-of-cluster", || {
             let place = place + 1;
             format!(

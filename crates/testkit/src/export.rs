@@ -33,7 +33,8 @@ pub fn history(run: &RunHistory) -> History {
     events.sort_unstable();
     let mut history = History::new();
     for (time, ends, place) in events {
-        let (call, process) = (&run.calls[place], processes[place]);
+        let call = &run.calls[place];
+        let process = processes[place];
         let mut event = if ends { end_of(call, process) } else { begin_of(call, process) };
         event.time = time;
         history.push(event);

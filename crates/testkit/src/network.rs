@@ -159,7 +159,8 @@ impl Links {
     /// connection.
     pub(crate) fn heal(&mut self, from: usize, to: usize) {
         let link = self.link(from, to);
-        let (sent, latest) = (link.sent, link.latest);
+        let sent = link.sent;
+        let latest = link.latest;
         *link = Link { sent, latest, healed: true, ..Link::default() };
     }
 }
@@ -263,7 +264,8 @@ impl Link {
 }
 
 fn delay(network: &Network, slow: bool, noise: &mut Stream) -> Duration {
-    let (first, last) = (network.delay_min, network.delay_max);
+    let first = network.delay_min;
+    let last = network.delay_max;
     if slow {
         return noise.duration(last, SLOW_MAX.max(last));
     }
@@ -300,7 +302,8 @@ mod tests {
     }
 
     fn routes(links: &mut Links, plan: &Plan, count: usize) -> (Vec<Fate>, Counts) {
-        let (bytes, mut counts) = (Bytes::from_static(b"message"), Counts::default());
+        let bytes = Bytes::from_static(b"message");
+        let mut counts = Counts::default();
         let mut route = |_| links.route(plan, (0, 1), &bytes, Instant::ZERO, &mut counts);
         ((0..count).map(&mut route).collect(), counts)
     }

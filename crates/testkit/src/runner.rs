@@ -77,7 +77,8 @@ pub(crate) fn run_script(
     checkers: &[Arc<dyn Checker>],
 ) -> (Result<Report, Box<Failure>>, RunHistory) {
     let failure = |violation, at, timeline| {
-        let (seed, lines) = (plan.origin(), Vec::new());
+        let seed = plan.origin();
+        let lines = Vec::new();
         Box::new(Failure { seed, violation, at, lines, timeline })
     };
     // This comes before the actors' threads start, because they inherit it.
@@ -111,7 +112,9 @@ pub(crate) fn run_script(
 fn run_world(plan: &Plan, options: &Options, cast: Option<Cast>) -> Result<Report, Box<Failure>> {
     if let Err(error) = plan.validate() {
         let violation = Violation::new("plan", error.to_string());
-        let (seed, at, lines) = (plan.origin(), Instant::ZERO, Vec::new());
+        let seed = plan.origin();
+        let at = Instant::ZERO;
+        let lines = Vec::new();
         return Err(Box::new(Failure { seed, violation, at, lines, timeline: None }));
     }
     let mut world = World::new(plan, options.sabotage, options.lines_max);

@@ -168,7 +168,8 @@ impl Search<'_> {
 
 /// Returns whether two failures are of the same kind.
 fn is_same(known: &Failure, found: &Failure) -> bool {
-    let (known, found) = (&known.violation, &found.violation);
+    let known = &known.violation;
+    let found = &found.violation;
     if (known.checker, known.place) != (found.checker, found.place) {
         return false;
     }

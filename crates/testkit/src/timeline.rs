@@ -199,8 +199,10 @@ pub struct Broken {
 impl Timeline {
     /// Returns this timeline with a violation at its end.
     pub(crate) fn broken_by(mut self: Box<Self>, violation: &Violation) -> Box<Self> {
-        let (checker, detail) = (violation.checker.to_owned(), violation.detail.clone());
-        let (at, headline) = (self.end, violation.headline().to_owned());
+        let checker = violation.checker.to_owned();
+        let detail = violation.detail.clone();
+        let at = self.end;
+        let headline = violation.headline().to_owned();
         self.violation = Some(Broken { at, headline, checker, detail });
         for call in &violation.calls {
             if let Some(span) = self.calls.get_mut(*call) {

@@ -116,7 +116,8 @@ fn a_violation_is_saved_shown_and_replayed() {
     );
     assert!(report[2].starts_with("Found by `real-time-order`, "), "{told}");
     assert!(report[3].starts_with("Run again with simulate replay "), "{told}");
-    let (small, full) = (read_plan(&file("plan.json")), read_plan(&file("plan-full.json")));
+    let small = read_plan(&file("plan.json"));
+    let full = read_plan(&file("plan-full.json"));
     assert!(small.operations.len() < full.operations.len());
     assert_eq!(small.origin(), full.seed);
     let timeline = std::fs::read_to_string(file("timeline.txt")).expect("it was written");
@@ -178,7 +179,8 @@ fn a_plan_is_shrunk_from_its_file() {
     let told = text(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{told}");
     assert!(told.contains(" were left after 200 runs, in "), "{told}");
-    let (full, small) = (read_plan(full.as_ref()), read_plan(small.as_ref()));
+    let full = read_plan(full.as_ref());
+    let small = read_plan(small.as_ref());
     assert!(small.operations.len() + small.faults.len() < full.operations.len());
     // A plan that does not fail cannot be shrunk.
     let sound = folder.path().join("plan.json").display().to_string();

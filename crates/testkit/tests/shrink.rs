@@ -28,7 +28,8 @@ fn shrink_sabotage(sabotage: Sabotage, runs_max: u64) -> (Plan, Shrunk) {
 fn check(sabotage: Sabotage, faults_max: usize, operations_max: usize) {
     let begun = Instant::now();
     let (plan, shrunk) = shrink_sabotage(sabotage, Budget::default().runs_max);
-    let (faults, operations) = (shrunk.plan.faults.len(), shrunk.plan.operations.len());
+    let faults = shrunk.plan.faults.len();
+    let operations = shrunk.plan.operations.len();
     let summary = format!(
         "{sabotage:?}: {} to {faults} faults, {} to {operations} operations, {} to {} members, \
          {} runs, {:.1} s, {}",

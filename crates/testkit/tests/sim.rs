@@ -10,7 +10,8 @@ use quorate_testkit::{
 
 /// Runs seeds on two threads and returns the sum of their counters.
 fn run(first: u64, count: u64, options: &Options) -> Counts {
-    let (next, counts) = (AtomicU64::new(first), Mutex::new(Counts::default()));
+    let next = AtomicU64::new(first);
+    let counts = Mutex::new(Counts::default());
     let work = || {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);

@@ -160,7 +160,8 @@ fn the_same_test_runs_on_live_members() {
 }
 
 fn quiet_plan() -> (Plan, Options) {
-    let (members, faults) = (Some(3), Faults::none());
+    let members = Some(3);
+    let faults = Faults::none();
     let options = Options { members, faults, ..Options::default() };
     let plan = Plan { operations: Vec::new(), ..Plan::from_seed(1, &options) };
     (plan, options)

@@ -19,7 +19,8 @@ impl Nemesis for KillEachInTurn {
         let mut at = Instant::ZERO + millis(500);
         let mut faults = Vec::new();
         while at < Instant::ZERO + shape.duration {
-            let (target, down) = (Target::Member(faults.len() % shape.nodes), millis(300));
+            let target = Target::Member(faults.len() % shape.nodes);
+            let down = millis(300);
             faults.push(TimedFault { at, fault: Fault::Crash { target, down } });
             at += stream.duration(millis(200), secs(1));
         }
@@ -71,7 +72,8 @@ fn single_events(watcher: &mut Watcher, _: &Actor) -> Result<Vec<Event>, Error> 
 /// Watches from the first revision until the last number has arrived. Each time the node stops, a
 /// new watch of the restarted node continues where the old one ended.
 fn watch(me: &Actor, take: Take) -> Result<(), ActorError> {
-    let (mut revision, mut last) = (1, None);
+    let mut revision = 1;
+    let mut last = None;
     let mut stops: u64 = 0;
     while last != Some(WRITES - 1) {
         let watch = Watch::prefix("num").from_revision(revision).prev_kv();

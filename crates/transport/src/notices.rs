@@ -38,8 +38,10 @@ mod tests {
 
     #[test]
     fn reports_each_peer_once_per_interval() {
-        let (limit, now) = (NoticeLimit::default(), Instant::now());
-        let (a, b) = (MemberId::new(1), MemberId::new(2));
+        let limit = NoticeLimit::default();
+        let now = Instant::now();
+        let a = MemberId::new(1);
+        let b = MemberId::new(2);
         assert!(limit.admits(a, now) && limit.admits(b, now));
         assert!(!limit.admits(a, now + UNREACHABLE_INTERVAL / 2));
         assert!(limit.admits(a, now + UNREACHABLE_INTERVAL));

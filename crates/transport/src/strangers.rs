@@ -54,7 +54,8 @@ pub(crate) fn check_request(request: &Bytes) -> Result<(), TransportError> {
     if size(request) <= INTRODUCTION_SIZE_MAX.bytes() {
         return Ok(());
     }
-    let (found, expected) = (format!("{} B", request.len()), "at most 64 KiB");
+    let found = format!("{} B", request.len());
+    let expected = "at most 64 KiB";
     Err(TransportError::InvalidConfig { field: "request", found, expected })
 }
 

@@ -123,7 +123,8 @@ mod tests {
         let first = turns.claim(1, 10, end_by(&ended, "first")).expect("the place is free");
         let other = turns.claim(2, 11, end_by(&ended, "other")).expect("it is another place");
         let claim = |name, number| {
-            let (turns, end) = (Arc::clone(&turns), end_by(&ended, name));
+            let turns = Arc::clone(&turns);
+            let end = end_by(&ended, name);
             thread::spawn(move || turns.claim(1, number, end).is_some())
         };
         let second = claim("second", 12);
@@ -144,7 +145,8 @@ mod tests {
         let turns = Arc::new(Turns::new());
         let (ended, told) = channel();
         let held = turns.claim(1, 1, end_by(&ended, "held")).expect("the place is free");
-        let (too, end) = (Arc::clone(&turns), end_by(&ended, "waiting"));
+        let too = Arc::clone(&turns);
+        let end = end_by(&ended, "waiting");
         let waiting = thread::spawn(move || too.claim(1, 2, end).is_some());
         assert_eq!(told.recv(), Ok("held"));
         turns.close();

@@ -35,7 +35,8 @@ impl Clients {
             ping_timeout: given.time("grpc-keepalive-timeout", second)?,
             ..ClientLimits::default()
         };
-        let (hosts, origins) = (unless_all(given, "host-whitelist"), unless_all(given, "cors"));
+        let hosts = unless_all(given, "host-whitelist");
+        let origins = unless_all(given, "cors");
         let has_v2 = given.parse("enable-v2")?;
         Ok(Self { addresses, tls, hosts, origins, bounds, has_v2 })
     }

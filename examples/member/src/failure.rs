@@ -35,7 +35,8 @@ pub(crate) enum Failure {
 impl Failure {
     /// Returns the error and its causes, in one line.
     pub(crate) fn describe(&self) -> String {
-        let (mut text, mut cause) = (self.to_string(), self.source());
+        let mut text = self.to_string();
+        let mut cause = self.source();
         while let Some(error) = cause {
             text += &format!(": {error}");
             cause = error.source();

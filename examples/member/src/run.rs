@@ -29,7 +29,8 @@ pub(crate) fn run(given: &Given) -> Result<(), Failure> {
     if let Err(error) = descriptors::raise_limit() {
         warn!(%error, "cannot raise the limit of open files");
     }
-    let (settings, clients) = (Settings::read(given)?, Clients::read(given)?);
+    let settings = Settings::read(given)?;
+    let clients = Clients::read(given)?;
     given.warnings.iter().for_each(|warning| warn!("{warning}"));
     let (sender, events) = mpsc::channel();
     // Installed before the member opens, so that no signal is lost during that time.

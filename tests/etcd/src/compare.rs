@@ -52,7 +52,8 @@ pub struct Context {
 
 /// Compares the responses of Quorate and of an etcd to one operation.
 pub fn compare(context: Context, operation: &Operation, ours: &Answer, theirs: &Answer) -> Verdict {
-    let (ours, mut theirs) = (normalise(operation, ours), normalise(operation, theirs));
+    let ours = normalise(operation, ours);
+    let mut theirs = normalise(operation, theirs);
     level_times(&ours, &mut theirs);
     if ours == theirs {
         return Verdict::Equal;
@@ -299,11 +300,14 @@ mod tests {
     #[test]
     fn equal_sort_values_may_have_any_order_but_must_be_complete() {
         let operation = by_version();
-        let (ours, theirs) = (vec![kv("a", 1), kv("b", 1)], vec![kv("b", 1), kv("a", 1)]);
+        let ours = vec![kv("a", 1), kv("b", 1)];
+        let theirs = vec![kv("b", 1), kv("a", 1)];
         check(OLD, &operation, versions(ours, false), versions(theirs, false), Verdict::Equal);
-        let (ours, theirs) = (vec![kv("a", 1), kv("b", 2)], vec![kv("b", 2), kv("a", 1)]);
+        let ours = vec![kv("a", 1), kv("b", 2)];
+        let theirs = vec![kv("b", 2), kv("a", 1)];
         check(OLD, &operation, versions(ours, false), versions(theirs, false), Verdict::Different);
-        let (ours, theirs) = (vec![kv("a", 1), kv("b", 2)], vec![kv("a", 1), kv("c", 2)]);
+        let ours = vec![kv("a", 1), kv("b", 2)];
+        let theirs = vec![kv("a", 1), kv("c", 2)];
         let cut = |kvs: &Vec<KeyValue>| versions(kvs.clone(), true);
         check(OLD, &operation, cut(&ours), cut(&theirs), Verdict::Equal);
         check(OLD, &operation, versions(ours, false), versions(theirs, false), Verdict::Different);
@@ -313,7 +317,8 @@ mod tests {
     fn rules_only_apply_to_their_versions_and_operations() {
         let mut request = RangeRequest::key("a");
         request.sort_order = 7;
-        let (operation, found) = (Operation::Range(request), versions(vec![kv("a", 1)], false));
+        let operation = Operation::Range(request);
+        let found = versions(vec![kv("a", 1)], false);
         let refused = refusal(&KvError::InvalidSortOption);
         let accepted = Verdict::Accepted(Rule::UnknownSortOrder);
         check(OLD, &operation, refused.clone(), found.clone(), accepted);
@@ -339,12 +344,15 @@ mod tests {
         };
         let saw = |events: &[Event]| Answer::Watched(Watched::Events(events.to_vec()));
         let operation = Operation::WatchEnd { number: 0, revision: 9 };
-        let (deleted, put) = (event(EventType::Delete, 5), event(EventType::Put, 9));
-        let (ours, theirs) = (saw(&[deleted, put.clone()]), saw(std::slice::from_ref(&put)));
+        let deleted = event(EventType::Delete, 5);
+        let put = event(EventType::Put, 9);
+        let ours = saw(&[deleted, put.clone()]);
+        let theirs = saw(std::slice::from_ref(&put));
         let accepted = Verdict::Accepted(Rule::TombstoneAtCompactRevision);
         check(OLD, &operation, ours.clone(), theirs.clone(), accepted);
         check(NEW, &operation, ours, theirs.clone(), Verdict::Different);
-        let (later, at) = (event(EventType::Delete, 6), event(EventType::Put, 5));
+        let later = event(EventType::Delete, 6);
+        let at = event(EventType::Put, 5);
         check(OLD, &operation, saw(&[later, put.clone()]), theirs.clone(), Verdict::Different);
         check(OLD, &operation, saw(&[at, put]), theirs, Verdict::Different);
     }

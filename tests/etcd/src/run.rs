@@ -150,7 +150,8 @@ fn run_round(
         recent: VecDeque::new(),
     };
     round.run(operations, summary).map_err(|cause| {
-        let (version, log) = (peer.version, etcd.log_end());
+        let version = peer.version;
+        let log = etcd.log_end();
         format!(
             "etcd {version}: {cause}\nrepeat with QUORATE_DIFFERENTIAL_SEED={seed} \
              QUORATE_DIFFERENTIAL_OPERATIONS={ROUND_OPERATIONS}\nlog of etcd:\n{log}"
@@ -230,7 +231,8 @@ impl Round<'_> {
                 return Err(self.report("no answer", &operation, &ours, &theirs));
             }
         };
-        let (version, compact_revision) = (self.version, self.outlook.compact_revision);
+        let version = self.version;
+        let compact_revision = self.outlook.compact_revision;
         let context = Context { version, compact_revision };
         match compare(context, &operation, &ours, &theirs) {
             Verdict::Equal => {}
@@ -260,7 +262,8 @@ impl Round<'_> {
         if self.recent.len() == RECENT {
             self.recent.pop_front();
         }
-        let (operation, answer) = (shortened(operation), shortened(answer));
+        let operation = shortened(operation);
+        let answer = shortened(answer);
         self.recent.push_back(format!("{}: {operation}\n  -> {answer}", self.number));
     }
 
@@ -273,7 +276,9 @@ impl Round<'_> {
     ) -> String {
         let recent = Vec::from(self.recent.clone()).join("\n");
         let number = self.number;
-        let (operation, ours, theirs) = (shortened(operation), shortened(ours), shortened(theirs));
+        let operation = shortened(operation);
+        let ours = shortened(ours);
+        let theirs = shortened(theirs);
         format!(
             "{what} at operation {number}\n{operation}\nours: {ours}\netcd: {theirs}\n\
              before (our responses):\n{recent}"

@@ -76,7 +76,8 @@ fn compare_round(peer: &Binary, operations: u64, seed: u64) -> Result<(), String
 fn compare_one(theirs: &Side, ours: &Side, asked: &Asked) -> Result<(), String> {
     let carry_out =
         |side: &Side| side.carry_out(asked).map_err(|cause| format!("{asked:?}: {cause}"));
-    let (theirs, ours) = (carry_out(theirs)?, carry_out(ours)?);
+    let theirs = carry_out(theirs)?;
+    let ours = carry_out(ours)?;
     if theirs == ours {
         return Ok(());
     }
@@ -146,7 +147,8 @@ impl Side {
     }
 
     fn lines(&self, mut waiting: Lines, count: u32) -> Result<Vec<Answer>, String> {
-        let (status, index) = (waiting.status(), header(waiting.headers(), "x-etcd-index"));
+        let status = waiting.status();
+        let index = header(waiting.headers(), "x-etcd-index");
         let mut answers = Vec::new();
         for _ in 0..count {
             let Some(line) = self.exchange.next(&mut waiting)? else { break };

@@ -19,7 +19,8 @@ fuzz_target!(|input: &[u8]| {
             ..entry
         })
         .collect();
-    let (together, apart) = (engine(), engine());
+    let together = engine();
+    let apart = engine();
     let mut outcomes = Vec::new();
     open(&together).apply(&entries, &mut outcomes).expect("memory does not fail");
     let mut others = Vec::new();

@@ -17,7 +17,8 @@ fuzz_target!(|input: &[u8]| {
     for row in pieces(input).chunks_exact(3) {
         let [table, key, value] = row else { continue };
         let table = usize::from(table.first().copied().unwrap_or(0)) % TABLES.len();
-        let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        let key = Bytes::copy_from_slice(key);
+        let value = Bytes::copy_from_slice(value);
         batch.put(TABLES[table], key, value);
     }
     engine.write(&batch).expect("memory does not fail");

@@ -61,9 +61,12 @@ fn write(folder: &Path, inputs: impl IntoIterator<Item = Vec<u8>>) -> io::Result
 }
 
 fn frames() -> Vec<Vec<u8>> {
-    let (cluster, from, to) = (ClusterId::new(7), MemberId::new(1), MemberId::new(2));
+    let cluster = ClusterId::new(7);
+    let from = MemberId::new(1);
+    let to = MemberId::new(2);
     let hello = wire::Hello { cluster, from, to, kind: wire::StreamKind::Message };
-    let (code, version) = (wire::AnswerCode::Welcome, wire::WIRE_VERSION);
+    let code = wire::AnswerCode::Welcome;
+    let version = wire::WIRE_VERSION;
     let answer = wire::Answer { code, version };
     let given = wire::IntroductionAnswer::Given(Bytes::from_static(b"answer"));
     let frame = |kind, payload: &[u8]| [&wire::frame_header(kind, payload), payload].concat();

@@ -17,8 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = gateway.join("src/generated");
     std::fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
     leave_out_users(&mut descriptors);
-    let mut builder =
-        tonic_prost_build::configure().build_client(false).bytes(".").out_dir(out);
+    let mut builder = tonic_prost_build::configure().build_client(false).bytes(".").out_dir(out);
     for message in KNOWN {
         let own = message.replace("KV", "Kv");
         let path = format!(".etcdserverpb.{message}");

@@ -17,7 +17,8 @@ fn a_folder_is_free_when_its_member_has_closed() {
     drop(node);
     for round in 0..12 {
         let node = Node::open(config.clone()).expect("the last member has given up the folder");
-        let (client, is_read) = (node.client(), AtomicBool::new(false));
+        let client = node.client();
+        let is_read = AtomicBool::new(false);
         std::thread::scope(|scope| {
             for _ in 0..3 {
                 // Each of these reads takes longer than closing.

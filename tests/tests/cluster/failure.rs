@@ -47,7 +47,8 @@ impl Transport for Faulty {
 
 #[test]
 fn a_panic_stops_one_member_and_notifies_its_callers() {
-    let (folder, hub) = (TempDir::new().expect("a temporary folder"), Hub::new());
+    let folder = TempDir::new().expect("a temporary folder");
+    let hub = Hub::new();
     let broken = Arc::new(AtomicBool::new(false));
     let open = |name: &str| {
         let mut config = Config::new(folder.path().join(name))
@@ -56,7 +57,8 @@ fn a_panic_stops_one_member_and_notifies_its_callers() {
             .cluster(Cluster::of_names("test", NAMES));
         config = quicken(config);
         if name == NAMES[0] {
-            let (hub, broken) = (hub.clone(), broken.clone());
+            let hub = hub.clone();
+            let broken = broken.clone();
             config = config.over(move |cluster, member| {
                 let description = Cluster::of_names("test", NAMES);
                 let peers = NAMES.iter().filter_map(|name| description.member_id(name));

@@ -76,7 +76,8 @@ fn an_older_copy_of_a_folder_is_refused() {
         members.iter().find(|member| member.id == id).map(|member| member.life)
     };
     let first_life = life(&known);
-    let (path, kept) = (group.path(2), group.path(2).with_extension("copy"));
+    let path = group.path(2);
+    let kept = group.path(2).with_extension("copy");
     group.take(2).close().wait().expect("closed");
     copy(&path, &kept);
     group.open(2);

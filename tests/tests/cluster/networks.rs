@@ -61,7 +61,8 @@ fn a_cluster_works_over_tcp() {
 
 #[test]
 fn five_members_survive_the_loss_of_two() {
-    let (folder, hub) = (TempDir::new().expect("a temporary folder"), Hub::new());
+    let folder = TempDir::new().expect("a temporary folder");
+    let hub = Hub::new();
     let names = ["a", "b", "c", "d", "e"];
     let open = |name: &str| {
         let mut config = Config::new(folder.path().join(name))
@@ -85,7 +86,8 @@ fn five_members_survive_the_loss_of_two() {
 
 #[test]
 fn a_bad_network_only_costs_time() {
-    let (folder, hub) = (TempDir::new().expect("a temporary folder"), Hub::with_seed(7));
+    let folder = TempDir::new().expect("a temporary folder");
+    let hub = Hub::with_seed(7);
     let open = |name: &str| {
         let mut config = Config::new(folder.path().join(name))
             .named(name)

@@ -157,7 +157,8 @@ fn one_member_returns_with_a_new_address_while_the_others_stay() {
 #[test]
 fn an_outdated_description_changes_nothing() {
     let mut town = Town::new();
-    let (first, [moved_to]) = (town.cluster(), free_addresses());
+    let first = town.cluster();
+    let [moved_to] = free_addresses();
     let moved = town.nodes[2].member_id();
     town.nodes.remove(2).close().wait().expect("closed");
     let change = MemberChange::Move(moved, vec![moved_to.clone()]);
@@ -248,7 +249,8 @@ fn new_members_get_an_error_if_they_could_not_reach_the_member() {
 
 #[test]
 fn members_on_a_hub_return_under_other_names() {
-    let (folder, hub) = (TempDir::new().expect("a temporary folder"), Hub::new());
+    let folder = TempDir::new().expect("a temporary folder");
+    let hub = Hub::new();
     let open = |name: &str, at: &str| {
         let config = Config::new(folder.path().join(name)).named(name).in_process(&hub).at(at);
         let addresses = NAMES.iter().fold(Cluster::new("hub"), |all, it| all.member(*it, *it));

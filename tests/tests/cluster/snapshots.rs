@@ -99,7 +99,9 @@ impl BulkSink for StuckSink {
 
 #[test]
 fn a_close_in_the_middle_of_a_snapshot_frees_the_folder() {
-    let (folder, hub, progress) = (TempDir::new().expect("a folder"), Hub::new(), Progress::new());
+    let folder = TempDir::new().expect("a folder");
+    let hub = Hub::new();
+    let progress = Progress::new();
     let open = |name: &str| {
         let mut config = Config::new(folder.path().join(name))
             .named(name)
@@ -107,7 +109,8 @@ fn a_close_in_the_middle_of_a_snapshot_frees_the_folder() {
             .log_keep_entries(0)
             .flush_after_size(ByteSize::kib(64));
         config = quicken(config);
-        let (hub, progress) = (hub.clone(), progress.clone());
+        let hub = hub.clone();
+        let progress = progress.clone();
         config = config.over(move |cluster, member| {
             let description = Cluster::of_names("test", NAMES);
             let peers = NAMES.iter().filter_map(|name| description.member_id(name));

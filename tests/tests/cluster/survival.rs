@@ -12,10 +12,12 @@ fn nothing_acknowledged_is_lost_with_the_leader() {
     let leader = group.leader();
     let survivors: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
     let clients: Vec<_> = survivors.iter().map(|index| group.node(*index).client()).collect();
-    let (stop, written) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let written = AtomicUsize::new(0);
     let victim = group.take(leader);
     let mut acknowledged: Vec<String> = std::thread::scope(|scope| {
-        let (stop, written) = (&stop, &written);
+        let stop = &stop;
+        let written = &written;
         let write = |client: quorate::Client, thread: usize| {
             let mut done = Vec::new();
             for i in 0.. {

@@ -47,8 +47,10 @@ fn amount(value: &[u8]) -> u64 {
 /// Transfers some money, unless one of the accounts changes in the meantime.
 fn transfer(me: &Actor) -> Result<(), ActorError> {
     let db = me.db();
-    let (from, to) = (me.random(0..ACCOUNTS), me.random(0..ACCOUNTS));
-    let (from, to) = (account_key(from), account_key(to));
+    let from = me.random(0..ACCOUNTS);
+    let to = me.random(0..ACCOUNTS);
+    let from = account_key(from);
+    let to = account_key(to);
     let (Some(giver), Some(taker)) = (db.get(from.clone()).wait()?, db.get(to.clone()).wait()?)
     else {
         return Err(ActorError::broken("an account is missing"));

@@ -92,7 +92,8 @@ fn a_failed_flush_is_final_and_flushed_data_is_found_after_opening() {
         let mut last = WriteBatch::new();
         last.put(LIVE, "last", "unflushed");
         engine.write(&last).expect("written");
-        let (present, hidden) = (generation(folder.path()), folder.path().join("hidden"));
+        let present = generation(folder.path());
+        let hidden = folder.path().join("hidden");
         fs::rename(&present, &hidden).expect("can be renamed");
         let failure = engine.flush().expect_err("the folder is gone");
         assert!(matches!(failure, StorageError::Io { .. }), "seed {seed}: {failure:?}");

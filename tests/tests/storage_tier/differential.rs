@@ -83,7 +83,8 @@ impl EnginePair {
     fn write(&mut self) {
         let mut batch = WriteBatch::new();
         for _ in 0..self.random.below(6) {
-            let (table, key) = (self.table(), self.key());
+            let table = self.table();
+            let key = self.key();
             match self.random.below(12) {
                 0..7 => batch.put(table, key, self.value()),
                 7..10 => batch.delete(table, key),
@@ -96,7 +97,8 @@ impl EnginePair {
     }
 
     fn get(&mut self) {
-        let (table, key) = (self.table(), self.key());
+        let table = self.table();
+        let key = self.key();
         let expected = self.memory.get(table, &key).expect("memory does not fail");
         let found = self.real().get(table, &key).expect("readable");
         assert_eq!(found, expected, "{}: {key:?} in {table:?}", self.context());
@@ -104,7 +106,8 @@ impl EnginePair {
 
     /// Scans some pairs in two views of the same time, or in new ones.
     fn scan(&mut self) {
-        let (table, range) = (self.table(), self.range());
+        let table = self.table();
+        let range = self.range();
         let direction =
             if self.random.below(2) == 0 { Direction::Forward } else { Direction::Backward };
         let limit = usize::try_from(self.random.below(60)).expect("a small number");
@@ -115,7 +118,8 @@ impl EnginePair {
             let scan = view.scan(table, &range, direction).take(limit);
             scan.collect::<Result<_, _>>().expect("readable")
         };
-        let (expected, found) = (pairs(&*views.0), pairs(&*views.1));
+        let expected = pairs(&*views.0);
+        let found = pairs(&*views.1);
         let context = self.context();
         assert!(found == expected, "{context}: {table:?} {range:?} {direction:?} {limit}");
         if let Some((key, _)) = expected.last() {
@@ -245,7 +249,8 @@ impl LogPair {
             970..995 => self.compare_all(),
             _ => self.reopen(),
         }
-        let (expected, found) = (self.memory.state(), self.real().state());
+        let expected = self.memory.state();
+        let found = self.real().state();
         assert_eq!(found, expected, "{}", self.context());
     }
 
@@ -260,7 +265,8 @@ impl LogPair {
         let mut batch = LogBatch::default();
         if self.random.below(4) == 0 {
             self.term += 1;
-            let (vote, commit) = (self.random.below(9), LogIndex::new(self.random.below(99)));
+            let vote = self.random.below(9);
+            let commit = LogIndex::new(self.random.below(99));
             batch.hard_state = Some(HardState { term: Term::new(self.term), vote, commit });
         }
         let count = self.random.below(6);
@@ -302,11 +308,13 @@ impl LogPair {
     /// Reads a random range, possibly outside of the log: the errors must be equal, too.
     fn read(&mut self) {
         let state = self.memory.state();
-        let (start, last) = (state.start.index.get(), state.last.get());
+        let start = state.start.index.get();
+        let last = state.last.get();
         let place = |random: &mut SplitMix64| {
             LogIndex::new((start + random.below(last - start + 4)).saturating_sub(1))
         };
-        let (first, end) = (place(&mut self.random), place(&mut self.random));
+        let first = place(&mut self.random);
+        let end = place(&mut self.random);
         let bytes_max = match self.random.below(4) {
             0 => self.random.below(100),
             1 => self.random.below(20_000),

@@ -36,7 +36,8 @@ impl Watched {
         failure: Option<&Failure>,
     ) -> Self {
         let place = folder_in_memory();
-        let (folder, journal) = (folder_in(&place), place.path().join("journal"));
+        let folder = folder_in(&place);
+        let journal = place.path().join("journal");
         std::fs::create_dir(&folder).expect("a new folder");
         start.write(&folder).expect("writable");
         let mut plan = plan.to_vec();
@@ -59,7 +60,8 @@ impl Watched {
     pub(crate) fn check_recording(&self) {
         let (found, _) = Tree::read(&self.folder()).expect("readable");
         let recorded = self.recording.end();
-        let (found, recorded) = (found.files(), recorded.files());
+        let found = found.files();
+        let recorded = recorded.files();
         assert!(found.keys().eq(recorded.keys()), "{:?} {:?}", found.keys(), recorded.keys());
         for (path, content) in found {
             // Its size is set without the C library; it has no content.

@@ -85,7 +85,8 @@ fn check_each_call(
     check: impl Fn(&Failure, bool, u64) -> Result<Outcome, String> + Sync,
 ) {
     let runs: Vec<_> = CALLS.iter().flat_map(|call| RUNS.map(|run| (*call, run))).collect();
-    let (next, outcomes) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    let next = AtomicUsize::new(0);
+    let outcomes = Mutex::new(BTreeMap::new());
     let findings = Mutex::new(Vec::new());
     let work = || {
         loop {

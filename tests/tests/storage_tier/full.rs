@@ -52,7 +52,8 @@ fn fill_again_and_again(disk: &Path) {
     }
     for call in ["begin", "append", "purge", "write", "flush", "restore"] {
         for _ in 0..ROUNDS {
-            let (seed, free) = (random.draw(), random.below(FREE_KIB_MAX));
+            let seed = random.draw();
+            let free = random.below(FREE_KIB_MAX);
             let error = fill_before(disk, call, seed, free);
             say(&format!("full before {call} but for {free} KiB: {error}"));
         }
@@ -127,7 +128,9 @@ fn fill_below_member(disk: &Path, free: u64) -> String {
     // It writes until the disk is full, however fast it is.
     plan.extend(solo::plan_until(Known::default(), u64::from(u32::MAX)));
     let mut child = Child::start(NAME, &plan, &Conditions::default());
-    let (mut known, mut ballast, mut error) = (Known::default(), None, None);
+    let mut known = Known::default();
+    let mut ballast = None;
+    let mut error = None;
     while let Some(line) = child.line() {
         known = known.note([line.as_str()]);
         if known.told == TOLD_BEFORE_FULL && ballast.is_none() {

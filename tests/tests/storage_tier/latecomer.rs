@@ -78,7 +78,8 @@ fn judge(folder: &Path, is_opened: bool) -> Result<(), String> {
     };
     let revision = found.header.revision;
     let hash = |node: &Node| node.hash(revision).wait().map_err(|error| format!("{error:?}"));
-    let (expected, hash) = (hash(&others[0])?, hash(&late)?);
+    let expected = hash(&others[0])?;
+    let hash = hash(&late)?;
     if found.count != i64::try_from(NUMBERS).expect("small") || hash.hash != expected.hash {
         return Err(format!("{} keys, {hash:?} instead of {expected:?}", found.count));
     }
@@ -89,8 +90,9 @@ fn judge(folder: &Path, is_opened: bool) -> Result<(), String> {
 /// joins.
 fn live() {
     end_after(LIFE_MAX);
-    let (folder, others, hub) =
-        (PathBuf::from(planned("FOLDER")), PathBuf::from(planned("OTHERS")), Hub::new());
+    let folder = PathBuf::from(planned("FOLDER"));
+    let others = PathBuf::from(planned("OTHERS"));
+    let hub = Hub::new();
     let others = OTHERS.map(|name| Node::open(config(&others, name, &hub)).expect("opens"));
     let write = |numbers: std::ops::Range<u64>| {
         for number in numbers {

@@ -20,7 +20,9 @@ use super::stores::Held;
 #[test]
 fn a_file_size_limit_stops_the_store_and_loses_nothing_acknowledged() {
     let mut random = SplitMix64::new(SEED);
-    let (mut of_log, mut of_engine, mut of_none) = (0, 0, 0);
+    let mut of_log = 0;
+    let mut of_engine = 0;
+    let mut of_none = 0;
     for _ in 0..FOLDERS {
         let folder = TempDir::new().expect("a temporary folder");
         let mut held = Held::default();
@@ -51,7 +53,8 @@ fn a_file_size_limit_stops_the_store_and_loses_nothing_acknowledged() {
 /// there was one.
 fn fill(plan: &Plan, size_max: u64) -> (usize, Option<String>) {
     let mut child = plan.start(&Conditions::file_size_max(size_max));
-    let (mut done, mut refused) = (0, 0);
+    let mut done = 0;
+    let mut refused = 0;
     let failure = loop {
         let line = child.line();
         let line = line.unwrap_or_else(|| panic!("seed {}: the child ended", plan.seed));
@@ -86,7 +89,10 @@ fn a_member_under_limits_loses_nothing_acknowledged() {
     let memory = (1..16).map(|part| format!("ulimit -v {}", part * MEMORY_STEP_KIB));
     let limits = files.chain(memory).map(|limit| (limit.clone(), Conditions::limited(limit)));
     let threads = (2..24).step_by(2).map(|first| {
-        let (call, part, count, error) = ("thread", "thread", 1 << 40, EAGAIN);
+        let call = "thread";
+        let part = "thread";
+        let count = 1 << 40;
+        let error = EAGAIN;
         let failure = Failure { call, part, first, count, error };
         let conditions = conditions(folder.path(), None, Some(&failure));
         (format!("{first} threads"), conditions)

@@ -210,11 +210,16 @@ fn every_damage_is_reported_or_has_no_effect() {
     }
     let cases: Vec<_> =
         files.iter().flat_map(|file| DAMAGES.map(|damage| (file, damage))).collect();
-    let (next, refused, wrong) = (AtomicUsize::new(0), AtomicUsize::new(0), mpsc::channel());
+    let next = AtomicUsize::new(0);
+    let refused = AtomicUsize::new(0);
+    let wrong = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..WORKERS {
             let report = wrong.0.clone();
-            let (cases, sample, next, refused) = (&cases, &sample, &next, &refused);
+            let cases = &cases;
+            let sample = &sample;
+            let next = &next;
+            let refused = &refused;
             scope.spawn(move || {
                 while let Some((file, damage)) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
                     match sample.judge(file, *damage) {

@@ -119,7 +119,8 @@ fn read_report(child: &mut Child, acknowledged: &mut Acknowledged) {
 /// Runs the child: opens the members, reports their content, and writes until it is killed.
 fn live() {
     end_after(CHILD_LIFE_MAX);
-    let (folder, hub) = (PathBuf::from(planned("FOLDER")), Hub::new());
+    let folder = PathBuf::from(planned("FOLDER"));
+    let hub = Hub::new();
     let nodes = NAMES.map(|name| Node::open(config(&folder, name, &hub)).expect("opens"));
     say("");
     let mut revision = 0;

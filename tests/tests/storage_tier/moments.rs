@@ -58,7 +58,8 @@ impl<T: Send> Findings<T> {
         moments: &[Moment],
         judge: impl Fn(&Moment) -> Result<T, String> + Sync,
     ) {
-        let (next, findings) = (AtomicUsize::new(0), Mutex::new(self));
+        let next = AtomicUsize::new(0);
+        let findings = Mutex::new(self);
         let work = || {
             while let Some(moment) = moments.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let found = judge(moment);

@@ -35,7 +35,8 @@ fn check_stores(test: &str) {
     let mut random = SplitMix64::new(SEED);
     let mut findings = Findings::new();
     for _ in 0..FOLDERS {
-        let (mut start, mut before) = (Tree::empty(), Held::default());
+        let mut start = Tree::empty();
+        let mut before = Held::default();
         for _ in 0..LIVES {
             let life = Life::record(test, random.draw(), &start, &before, None);
             let recording = &life.disk.recording;
@@ -62,7 +63,8 @@ fn table(findings: &Findings<Found>) -> String {
     }
     let mut table = format!("{} images were wrong\n", findings.bad.len());
     for (phase, (images, log, engine)) in phases {
-        let (log, engine) = (log.text(), engine.text());
+        let log = log.text();
+        let engine = engine.text();
         table += &format!("{phase:10} {images:4} images; log {log}; state {engine}\n");
     }
     table
@@ -88,7 +90,8 @@ fn check_member(test: &str) {
     let count = moments::count(IMAGES_OF_MEMBER) / LIVES;
     let mut random = SplitMix64::new(SEED);
     let mut findings = Findings::new();
-    let (mut start, mut before) = (Tree::empty(), Known::default());
+    let mut start = Tree::empty();
+    let mut before = Known::default();
     for _ in 0..LIVES {
         let disk = Watched::run(test, &solo::plan(before), &start, None);
         disk.check_recording();
@@ -132,7 +135,8 @@ fn no_checkpoint_counts_before_it_is_complete() {
 fn check_names(test: &str) {
     let mut random = SplitMix64::new(SEED);
     let life = Life::record(test, random.draw(), &Tree::empty(), &Held::default(), None);
-    let (recording, phases) = (&life.disk.recording, life.phases());
+    let recording = &life.disk.recording;
+    let phases = life.phases();
     let changes = recording.changes.iter().enumerate();
     let renamed = changes.filter(|(_, change)| matches!(change, Change::Move { .. }));
     let mut moments = Vec::new();
@@ -168,7 +172,8 @@ fn each_kind_of_sync_of_a_checkpoint_is_needed() {
 fn check_syncs(test: &str, synced: &[(&str, IsPlace)]) {
     let mut random = SplitMix64::new(SEED);
     let mut life = Life::record(test, random.draw(), &Tree::empty(), &Held::default(), None);
-    let (phases, honest) = (life.phases(), life.disk.recording.changes.clone());
+    let phases = life.phases();
+    let honest = life.disk.recording.changes.clone();
     for (place, is_place) in synced {
         let is_lie = |change: &Change| match change {
             Change::Synced { path, .. } => is_place(&format!("/{}", path.display())),

@@ -234,7 +234,8 @@ fn older_log_is_refused(folder: &Path) {
 fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a new folder");
     for entry in fs::read_dir(from).expect("a folder").flatten() {
-        let (path, target) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let target = to.join(entry.file_name());
         if path.is_dir() {
             copy_files(&path, &target);
         } else {

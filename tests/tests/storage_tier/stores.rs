@@ -47,7 +47,8 @@ pub(crate) struct Held {
 impl HeldLog {
     pub(crate) fn of(log: &dyn LogStore) -> Result<Self, StorageError> {
         let state = log.state();
-        let (first, end) = (state.start.index.next(), state.last.next());
+        let first = state.start.index.next();
+        let end = state.last.next();
         Ok(Self { state, entries: log.reader().entries(first, end, u64::MAX)? })
     }
 
@@ -171,7 +172,8 @@ pub(crate) fn is_for_checkpoints() -> bool {
 
 /// Opens both stores of the folder and reads their content.
 pub(crate) fn read_folder(folder: &Path) -> Result<Held, StorageError> {
-    let (log, engine) = (open_log(folder, None)?, open_any_engine(folder)?);
+    let log = open_log(folder, None)?;
+    let engine = open_any_engine(folder)?;
     Held::of(&log, &*engine)
 }
 

@@ -24,7 +24,8 @@ pub(crate) fn judge(
     let held = read_folder(folder).map_err(|error| format!("after {done} calls {error:?}"))?;
     let log = explain_log(&before.log, steps, done, &held.log);
     let engine = explain_content(&before.content, steps, done, &held.content);
-    let (start, applied) = (held.log.state.start, applied_in(&held.content));
+    let start = held.log.state.start;
+    let applied = applied_in(&held.content);
     let (Some(log), Some(engine)) = (log, engine) else {
         let next = steps.get(done).map_or("closing", Step::name);
         return Err(format!(

@@ -106,7 +106,8 @@ impl Cluster {
     fn write(&self) {
         while !self.ends.load(Ordering::Relaxed) {
             let number = self.count.fetch_add(1, Ordering::Relaxed);
-            let (key, value) = (format!("key/{number:08}"), "value");
+            let key = format!("key/{number:08}");
+            let value = "value";
             let node = self.nodes[number as usize % 3].lock().unwrap();
             let written = match &*node {
                 Some(Node::Earlier(node)) => node.put(key, value).wait().is_ok(),

@@ -16,10 +16,12 @@ use crate::member::{Disk, find};
 fn server(answer: impl Fn(usize, &mut TcpStream) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-    let (answer, count) = (Arc::new(answer), Arc::new(AtomicUsize::new(0)));
+    let answer = Arc::new(answer);
+    let count = Arc::new(AtomicUsize::new(0));
     thread::spawn(move || {
         for mut client in listener.incoming().flatten() {
-            let (answer, count) = (answer.clone(), count.clone());
+            let answer = answer.clone();
+            let count = count.clone();
             thread::spawn(move || {
                 let mut request = [0; 4096];
                 // A client that sends nothing gets an answer, too.

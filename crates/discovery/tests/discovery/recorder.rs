@@ -21,10 +21,12 @@ impl Recorder {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
         let own = format!("http://{}", listener.local_addr().expect("it is bound"));
         let recorder = Self { url: own, requests: Arc::default() };
-        let (found, server) = (recorder.clone(), url.trim_start_matches("http://").to_owned());
+        let found = recorder.clone();
+        let server = url.trim_start_matches("http://").to_owned();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (found, server) = (found.clone(), server.clone());
+                let found = found.clone();
+                let server = server.clone();
                 thread::spawn(move || found.hand_on(client, &server));
             }
         });
@@ -33,13 +35,15 @@ impl Recorder {
 
     fn hand_on(&self, mut client: TcpStream, server: &str) -> Option<()> {
         let mut server = TcpStream::connect(server).ok()?;
-        let (mut from, mut to) = (server.try_clone().ok()?, client.try_clone().ok()?);
+        let mut from = server.try_clone().ok()?;
+        let mut to = client.try_clone().ok()?;
         thread::spawn(move || {
             // If one side disconnects, both directions are closed.
             let _ = copy(&mut from, &mut to);
             let _ = to.shutdown(Shutdown::Both);
         });
-        let (mut waiting, mut part) = (Vec::new(), [0; 4096]);
+        let mut waiting = Vec::new();
+        let mut part = [0; 4096];
         loop {
             let count = client.read(&mut part).ok().filter(|count| *count > 0);
             let Some(count) = count else {

@@ -38,7 +38,8 @@ fn members_are_listed_in_the_order_of_registration() {
 #[test]
 fn a_killed_member_continues_unless_it_lost_its_record() {
     let Some(etcd) = Etcd::start() else { return };
-    let (url, mut disk) = (etcd.prepare("killed", "2"), Disk::default());
+    let url = etcd.prepare("killed", "2");
+    let mut disk = Disk::default();
     let first = Discovery::url(&url);
     thread::scope(|scope| {
         let search = scope.spawn(|| find(&first, "a", &mut disk));
@@ -132,7 +133,8 @@ fn the_requests_equal_those_of_etcd() {
         (peer, member)
     });
     let ours = record(&etcd, "ours", |url, count, recorder| {
-        let (name, place) = (format!("n{count}"), Discovery::url(url));
+        let name = format!("n{count}");
+        let place = Discovery::url(url);
         let url = url_of(&name);
         let search = thread::spawn(move || find(&place, &name, &mut Disk::default()));
         recorder.wait_for(if count == 0 { 7 } else { 6 });
@@ -158,7 +160,8 @@ fn record<R>(
     }
     let plain = |recorder: &Recorder, url: &str| -> Vec<String> {
         let url = url.replace(':', "%3A").replace('/', "%2F");
-        let (mut first_index, requests) = (None, recorder.requests());
+        let mut first_index = None;
+        let requests = recorder.requests();
         let plain = requests.iter().map(|request| {
             let request = request.replace(path, "").replace(&url, "URL");
             let mut parts: Vec<String> = request.split(['/', '?', ' ', '&']).map(hide_id).collect();

@@ -83,7 +83,8 @@ impl Answer {
 
     /// Returns an error with the fields of all etcd versions, because clients use different ones.
     fn error(&self, status: &Status) -> Value {
-        let (code, message) = (i32::from(status.code()), status.message());
+        let code = i32::from(status.code());
+        let message = status.message();
         if !self.0.is_streaming() {
             return json!({ "error": message, "code": code, "message": message, "details": [] });
         }

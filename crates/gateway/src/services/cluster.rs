@@ -30,7 +30,8 @@ impl Cluster for Access {
         let member = if request.is_learner { member.learner() } else { member };
         let member = client.add_member(member).await.map_err(refusal::status)?;
         let all = client.members().await.map_err(refusal::status)?;
-        let (header, member) = (header(&all), Some(told(member)));
+        let header = header(&all);
+        let member = Some(told(member));
         Ok(Response::new(MemberAddResponse { header, member, members: list(all) }))
     }
 

@@ -27,7 +27,8 @@ impl Election for Access {
         let (client, CampaignRequest { name, lease, value }) = self.admit(request)?;
         let place = Place::take(&client, &name, lease, value).await?;
         let header = Some(place.served().await?);
-        let (rev, lease) = (place.revision, place.lease);
+        let rev = place.revision;
+        let lease = place.lease;
         let leader = Some(LeaderKey { name, key: place.keep(), rev, lease });
         Ok(Response::new(CampaignResponse { header, leader }))
     }

@@ -127,7 +127,8 @@ impl Maintenance for Access {
 
 async fn status(operator: &Operator) -> Result<StatusResponse, Status> {
     let metrics = operator.metrics();
-    let (store, status) = (metrics.store.ok_or_else(refusal::stopped)?, metrics.status);
+    let store = metrics.store.ok_or_else(refusal::stopped)?;
+    let status = metrics.status;
     let consensus = status.consensus.map_err(|_| refusal::stopped())?;
     let alarms = alarms(operator);
     let no_leader = consensus.leader.is_none().then(|| "etcdserver: no leader".to_owned());

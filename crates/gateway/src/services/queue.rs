@@ -109,7 +109,9 @@ impl Drop for Place {
     fn drop(&mut self) {
         // Without a runtime, the key is deleted when its lease expires.
         let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_kept) else { return };
-        let (client, key, revision) = (self.client.clone(), self.key.clone(), self.revision);
+        let client = self.client.clone();
+        let key = self.key.clone();
+        let revision = self.revision;
         runtime.spawn(async move {
             for _ in 0..LEAVING_MAX {
                 let own = create_revision(key.clone()).equals(revision);

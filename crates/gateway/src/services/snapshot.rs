@@ -64,7 +64,9 @@ struct Parts {
 
 impl Parts {
     fn new(header: ResponseHeader, sender: Sender<Part>, runtime: Handle) -> Self {
-        let (begun, sum, expected) = (Vec::with_capacity(PART_SIZE), Sha256::new(), Arc::default());
+        let begun = Vec::with_capacity(PART_SIZE);
+        let sum = Sha256::new();
+        let expected = Arc::default();
         Self { header, sender, runtime, begun, sum, sent: 0, expected }
     }
 
@@ -82,7 +84,8 @@ impl Parts {
         let blob = Bytes::from(std::mem::replace(&mut self.begun, Vec::with_capacity(PART_SIZE)));
         self.sum.update(&blob);
         self.sent += blob.len() as u64;
-        let (header, version) = (Some(self.header), version::CLUSTER.to_owned());
+        let header = Some(self.header);
+        let version = version::CLUSTER.to_owned();
         self.send(Ok(SnapshotResponse { header, remaining_bytes, blob, version }))
     }
 

@@ -97,8 +97,10 @@ fn asked(method: &Method, path: &str, form: &Form) -> Result<(Asked, bool), Refu
     let wait_index = number(203, "waitIndex")?.unwrap_or(0);
     let recursive = quoted("recursive")?;
     quoted("sorted")?;
-    let (waits, is_dir) = (quoted("wait")?, quoted("dir")?);
-    let (quorum, goes_on) = (quoted("quorum")?, quoted("stream")?);
+    let waits = quoted("wait")?;
+    let is_dir = quoted("dir")?;
+    let quorum = quoted("quorum")?;
+    let goes_on = quoted("stream")?;
     if waits && method != Method::GET {
         return Err(Refusal::of_form(209, "\"wait\" can only be used with GET requests"));
     }
@@ -111,7 +113,8 @@ fn asked(method: &Method, path: &str, form: &Form) -> Result<(Asked, bool), Refu
     let ttl = if has_ttl { number(202, "ttl")? } else { None };
     let prev_exist = form.get("prevExist").map(|_| flag(form, "prevExist", "prevExist"));
     let prev_exist = prev_exist.transpose()?;
-    let (refresh, value) = (flag(form, "refresh", "refresh")?, form.bytes("value"));
+    let refresh = flag(form, "refresh", "refresh")?;
+    let value = form.bytes("value");
     if refresh && !value.is_empty() {
         return Err(Refusal::of_form(211, "A value was provided on a refresh"));
     }

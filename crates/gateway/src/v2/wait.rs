@@ -26,7 +26,8 @@ pub(super) struct Asked {
 /// Returns one event, or streams all events from the index on.
 pub(super) async fn answer(v2: &V2, asked: Asked) -> Result<Response, Refusal> {
     let Asked { path, recursive, index, goes_on } = asked;
-    let (tree, mut wait) = (v2.operator.tree(), TreeWait { path, recursive, index });
+    let tree = v2.operator.tree();
+    let mut wait = TreeWait { path, recursive, index };
     if index == 0 {
         // There are no events at that index; the call only returns the current one.
         let ahead = TreeWait { index: u64::MAX, ..wait.clone() };

@@ -81,7 +81,8 @@ fn json_requests_are_converted_to_calls() {
 
 #[test]
 fn compares_on_an_isolated_member_are_not_answered_from_stale_state() {
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let nodes = names.map(|name| {
         let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
         let config = config.cluster(Cluster::of_names("test", names));
@@ -105,7 +106,8 @@ fn compares_on_an_isolated_member_are_not_answered_from_stale_state() {
 #[test]
 fn removal_that_would_lose_the_quorum_is_refused() {
     let names = ["a", "b", "c"];
-    let (hub, cluster) = (Hub::new(), Cluster::of_names("members", names));
+    let hub = Hub::new();
+    let cluster = Cluster::of_names("members", names);
     let open = |name: &str| {
         let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
         Node::open(config.cluster(cluster.clone())).expect("memory is there")
@@ -132,7 +134,8 @@ fn pages_show_version_health_and_metrics() {
     assert!(get("/readyz?verbose").1.contains("[+]linearizable_read ok\n"));
     assert_eq!(get("/readyz/none").0, 404);
     assert_eq!(get("/none").0, 404);
-    let (member, corrupt) = (served.node.member_id(), quorate::api::AlarmType::Corrupt);
+    let member = served.node.member_id();
+    let corrupt = quorate::api::AlarmType::Corrupt;
     served.node.raise_alarm(member, corrupt).wait().expect("it is served");
     assert_eq!(get("/readyz/data_corruption").0, 503);
     assert!(get("/readyz").1.contains("[-]data_corruption failed"));

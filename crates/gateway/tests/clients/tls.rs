@@ -56,7 +56,8 @@ fn client_certificates_are_required_and_changed_certificates_are_reloaded() {
         let tls = Tls::new(file("server"), file("server.key")).clients_of(file("old"));
         let served = Served::with(|gateway| gateway.tls(tls).listen("https://127.0.0.1:0"));
         let etcdctl = Etcdctl { program, url: served.url().to_owned() };
-        let (cert, key) = (text("client"), text("client.key"));
+        let cert = text("client");
+        let key = text("client.key");
         let own = ["--cert", &cert, "--key", &key, "--cacert"];
         let get = |authority: &str, expected: &str| {
             etcdctl.check(&[&own[..], &[authority, "endpoint", "status"]].concat(), expected);
@@ -97,7 +98,8 @@ fn revoked_certificates_and_other_names_are_refused() {
     let own = authority(&file("authority"));
     certify(&own, "127.0.0.1", &file("server"), &file("server.key"));
     for (serial, name) in [(2, "known"), (3, "revoked"), (4, "stranger")] {
-        let (certificate, key) = (file(name), file(&format!("{name}.key")));
+        let certificate = file(name);
+        let key = file(&format!("{name}.key"));
         // The revoked certificate has an accepted name.
         let host = if name == "revoked" { "known" } else { name };
         certify_numbered(serial, &own, host, &certificate, &key);
@@ -110,7 +112,9 @@ fn revoked_certificates_and_other_names_are_refused() {
         let served = Served::with(|gateway| gateway.tls(tls).listen("https://127.0.0.1:0"));
         let etcdctl = Etcdctl { program, url: served.url().to_owned() };
         for (name, expected) in [("known", ", 3."), ("revoked", "Failed"), ("stranger", "Failed")] {
-            let (cert, key, ca) = (text(name), text(&format!("{name}.key")), text("authority"));
+            let cert = text(name);
+            let key = text(&format!("{name}.key"));
+            let ca = text("authority");
             let arguments = ["--cert", &cert, "--key", &key, "--cacert", &ca, "endpoint", "status"];
             etcdctl.check(&arguments, expected);
         }

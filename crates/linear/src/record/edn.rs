@@ -281,7 +281,8 @@ impl<'a> Parser<'a> {
     }
 
     fn atom(&mut self) -> Result<Edn, HistoryError> {
-        let (line, column) = (self.line, self.column);
+        let line = self.line;
+        let column = self.column;
         let token = self.token();
         let number = token.strip_prefix(['+', '-']).unwrap_or(token);
         let atom = match token {

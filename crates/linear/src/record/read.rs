@@ -22,9 +22,11 @@ impl History {
             Some((line, _)) => return Err(HistoryError::new(line, Problem::UnknownFormat)),
         };
         for (place, pair) in history.events().windows(2).enumerate() {
-            let (before, index) = (pair[0].index, pair[1].index);
+            let before = pair[0].index;
+            let index = pair[1].index;
             if index <= before {
-                let (line, problem) = (history.line(place + 1), Problem::Order { index, before });
+                let line = history.line(place + 1);
+                let problem = Problem::Order { index, before };
                 return Err(HistoryError { line, column: None, problem });
             }
         }

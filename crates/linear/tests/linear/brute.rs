@@ -94,7 +94,8 @@ fn history<I, O>(
     (0..random.between(1, 6))
         .map(|process| {
             let (input, output) = draw(random);
-            let (one, other) = (random.between(1, times), random.between(1, times));
+            let one = random.between(1, times);
+            let other = random.between(1, times);
             let operation = Operation::called(process, one.min(other), input);
             if random.chance(open_ppm) {
                 operation
@@ -109,7 +110,8 @@ fn compare<M: Model>(model: &M, seed: u64, draw: impl Fn(&mut Random) -> (M::Inp
 where
     M::State: Clone,
 {
-    let (mut good, mut bad) = (0, 0);
+    let mut good = 0;
+    let mut bad = 0;
     for number in 0..HISTORIES {
         let mut random = Random::new(seed, number);
         let history = history(&mut random, &draw);
@@ -153,7 +155,8 @@ fn registers_agree_with_brute_force() {
 #[test]
 fn compare_and_set_agrees_with_brute_force() {
     compare(&CasRegister::new(0), 2, |random| {
-        let (one, other) = (random.below(3), random.below(3));
+        let one = random.below(3);
+        let other = random.below(3);
         match random.below(4) {
             0 => (CasInput::Read, CasOutput::Value(one)),
             1 => (CasInput::Write(one), CasOutput::Done),

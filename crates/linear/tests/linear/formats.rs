@@ -38,7 +38,8 @@ fn event(random: &mut Random) -> HistoryEvent {
         _ => ["read", "write", "cas", "put-if", "a?"][random.place(5)].to_owned(),
     };
     let mut some = |chance| random.chance(chance).then(|| text(random));
-    let (key, error) = (some(300_000), some(200_000));
+    let key = some(300_000);
+    let error = some(200_000);
     HistoryEvent {
         index: 0,
         time: if random.chance(500_000) { 0 } else { random.draw() },
@@ -161,7 +162,8 @@ fn a_strict_cas_that_failed_with_an_error_observed_nothing() {
         let history = History::read(text).expect("this is EDN");
         operations(model, &history).expect("these are calls of a register")
     };
-    let (usual, strict) = (CasRegister::default(), CasRegister::default().strict());
+    let usual = CasRegister::default();
+    let strict = CasRegister::default().strict();
     assert!(read(&usual, &with("")).is_empty());
     assert_eq!(read(&strict, &with(""))[0].output(), Some(&CasOutput::Differs));
     assert!(read(&strict, &with(" :error :no-leader")).is_empty());

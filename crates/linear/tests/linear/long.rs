@@ -129,7 +129,8 @@ fn a_value_that_was_never_written_is_found() {
         let is_read =
             |operation: &Operation<_, _>| matches!(operation.output(), Some(CasOutput::Value(_)));
         let at = history.iter().rposition(is_read).expect("there are reads");
-        let (called, returned) = (history[at].call_time(), history[at].return_time());
+        let called = history[at].call_time();
+        let returned = history[at].return_time();
         history[at] = Operation::called(history[at].process(), called, CasInput::Read)
             .returned(returned.expect("it was answered"), CasOutput::Value(9));
         let verdict = check(&CasRegister::new(0), &history, &Limits::default());

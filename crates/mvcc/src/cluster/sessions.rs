@@ -205,7 +205,8 @@ impl Session {
         let mut applied = BTreeMap::new();
         let mut last = floor;
         for _ in 0..decoder.varint()? {
-            let (gap, count) = (decoder.varint()?, decoder.varint()?);
+            let gap = decoder.varint()?;
+            let count = decoder.varint()?;
             if gap == 0 || count == 0 {
                 return Err("range is empty or adjacent to another");
             }
@@ -279,7 +280,8 @@ mod tests {
     fn impossible_ids_do_not_block_a_member() {
         let mut sessions = Sessions::default();
         assert!(sessions.admit(id(1, 1), 1));
-        let (far, max) = (1 << 60, u64::MAX);
+        let far = 1 << 60;
+        let max = u64::MAX;
         for (forged, floor) in [
             (id(max, 1), 1),
             (id(max - 1, 1), 1),

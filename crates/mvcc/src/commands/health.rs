@@ -23,7 +23,8 @@ impl Execute for AlarmRequest {
 /// Starts a hash comparison at the log entry being applied.
 impl Execute for HashMarkRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        let (index, revision) = (execution.head.applied.index.get(), execution.head.revision);
+        let index = execution.head.applied.index.get();
+        let revision = execution.head.revision;
         execution.cluster.comparison.begin(HashMark { index, revision });
         Ok(ResponseHeader::at(revision).into())
     }

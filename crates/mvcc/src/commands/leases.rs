@@ -42,7 +42,8 @@ impl Execute for LeaseRevokeRequest {
 /// Renews a lease. As in etcd, a missing lease is not an error.
 impl Execute for LeaseKeepAliveRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        let (id, renewed_at) = (self.id, execution.index());
+        let id = self.id;
+        let renewed_at = execution.index();
         let mut ttl = 0;
         if let Some(lease) = execution.changeset.leases.get(id) {
             ttl = lease.granted_ttl;
@@ -78,7 +79,8 @@ impl Execute for LeaseExpireRequest {
 impl Execute for LeaseCheckpointRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         for checkpoint in &self.checkpoints {
-            let (id, remaining_ttl) = (checkpoint.id, checkpoint.remaining_ttl);
+            let id = checkpoint.id;
+            let remaining_ttl = checkpoint.remaining_ttl;
             let found = match self.of_nodes {
                 true => execution.tree.timers.get(id).map(|timer| timer.lease),
                 false => execution.changeset.leases.get(id),

@@ -7,7 +7,8 @@ use crate::commands::execute::{Execute, Execution};
 
 impl Execute for TreeRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        let (shared, log_index) = (execution.changeset.shared, execution.head.applied.index);
+        let shared = execution.changeset.shared;
+        let log_index = execution.head.applied.index;
         let changed = execution.tree.change(shared, self, log_index);
         shared.tree().count(self.action(), changed.is_err());
         let mut event = changed?;
@@ -15,7 +16,8 @@ impl Execute for TreeRequest {
             // No caller on this member waits for the response, and the event may be large.
             event = Default::default();
         }
-        let (header, index) = (execution.header(), execution.tree.head.index);
+        let header = execution.header();
+        let index = execution.tree.head.index;
         Ok(TreeResponse { header, index, event }.into())
     }
 }

@@ -136,7 +136,8 @@ impl KeyCounts {
 
     /// Adds the number of keys from `known.next` up to `end`, counted at `revision`.
     pub(crate) fn learn(&self, known: &Known, end: &Bytes, count: usize, revision: i64) {
-        let (mut counts, start) = (self.0.lock(), &known.next);
+        let mut counts = self.0.lock();
+        let start = &known.next;
         let is_too_late = revision < counts.forgotten || counts.stretches.len() >= STRETCHES_MAX;
         let next = counts.stretches.range::<Bytes, _>(start..).next();
         let overlaps = next.is_some_and(|(other, _)| other < end);

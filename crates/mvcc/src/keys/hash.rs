@@ -62,7 +62,9 @@ impl Hashing {
             return Err(KvError::FutureRevision { requested, current: head.revision }.into());
         }
         let search = Some(Walk::to_first_key(head, revision));
-        let (at, next, hash) = (revision, Revision::default(), crc32c::crc32c(b"key"));
+        let at = revision;
+        let next = Revision::default();
+        let hash = crc32c::crc32c(b"key");
         Ok(Self { source, revision, compact_revision, search, at, next, hash })
     }
 

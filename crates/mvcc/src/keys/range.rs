@@ -116,7 +116,8 @@ impl Walk {
         budget: &mut Budget,
     ) -> Result<bool, StoreError> {
         loop {
-            let (span, found) = (&self.span, &mut self.found);
+            let span = &self.span;
+            let found = &mut self.found;
             let rest = match self.at {
                 _ if found.only_counts() && !span.is_key() => self.count(source, budget)?,
                 None => collect_current(source, span, found, budget)?,

@@ -149,7 +149,8 @@ impl Timing {
         } else {
             self.stamp_new(now);
         }
-        let (stamped, all) = (self.expiries.len(), self.leases.len());
+        let stamped = self.expiries.len();
+        let all = self.leases.len();
         assert!(stamped == all, "{stamped} of {all} leases have an end");
         if mutant!(M97, !leads, false) {
             return Vec::new();

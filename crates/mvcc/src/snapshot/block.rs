@@ -138,7 +138,8 @@ pub(crate) fn decode(block: &[u8], number: u64) -> Result<Block<'_>, Malformed> 
     let decoded = match kind {
         KIND_HEAD => {
             let format = decoder.u32()?;
-            let (term, index) = (decoder.u64()?, decoder.u64()?);
+            let term = decoder.u64()?;
+            let index = decoder.u64()?;
             let position = LogPosition::new(Term::new(term), LogIndex::new(index));
             Block::Head(HeadBlock { format, position })
         }

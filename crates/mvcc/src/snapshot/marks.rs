@@ -38,7 +38,8 @@ impl Marks {
 
     /// Records that the stream has reached `place`, for the first time or again.
     pub(super) fn pass(&mut self, place: &Place) {
-        let (blocks, last) = (place.part.blocks, self.places.last());
+        let blocks = place.part.blocks;
+        let last = self.places.last();
         if last.is_some_and(|last| blocks <= last.part.blocks) || !place.is_small() {
             return;
         }

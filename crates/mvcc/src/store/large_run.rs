@@ -104,7 +104,8 @@ impl Changeset<'_> {
     /// Makes the version that a change superseded current again.
     fn undo(&mut self, at: Revision, change: &HistoryRecord) -> Result<(), StoreError> {
         // Copied, so that the key does not keep the value in memory, which is no longer counted.
-        let (key, superseded) = (&Bytes::copy_from_slice(change.key()), change.superseded);
+        let key = &Bytes::copy_from_slice(change.key());
+        let superseded = change.superseded;
         let lease = match change.change {
             Change::Put(attributes) => attributes.lease,
             Change::Delete => 0,

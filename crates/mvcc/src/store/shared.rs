@@ -158,7 +158,8 @@ impl SharedState {
 
     pub(crate) fn publish_cluster(&self, cluster: &ClusterState) {
         *self.comparison.lock() = cluster.comparison.clone();
-        let (members, alarms) = (cluster.members().clone(), cluster.alarms.list());
+        let members = cluster.members().clone();
+        let alarms = cluster.alarms.list();
         let members_before = std::mem::replace(&mut *self.members.lock(), members.clone());
         let alarms_before = std::mem::replace(&mut *self.alarms.lock(), alarms.clone());
         if alarms_before != alarms || !Arc::ptr_eq(&members_before, &members) {

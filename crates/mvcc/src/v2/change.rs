@@ -171,7 +171,8 @@ impl Tree {
         log_index: LogIndex,
     ) -> Result<TreeEvent, StoreError> {
         let Change { action, path, before, is_refresh } = change;
-        let (index, key) = (self.next_index(), node_key(&path));
+        let index = self.next_index();
+        let key = node_key(&path);
         let keeps_kind = matches!(action, TreeAction::Update | TreeAction::CompareAndSwap);
         let is_dir = match &before {
             Some(before) if keeps_kind => before.is_dir,

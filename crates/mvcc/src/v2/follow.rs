@@ -61,7 +61,8 @@ impl Reader {
         let (source, _) = self.picture()?;
         let head = TreeHead::load(source.view.get(META, TREE_KEY)?)?;
         if mutant!(M144, wait.index < head.oldest, false) {
-            let (oldest, requested) = (head.oldest, wait.index);
+            let oldest = head.oldest;
+            let requested = wait.index;
             let cause = format!("the requested history has been cleared [{oldest}/{requested}]");
             let kind = TreeErrorKind::HistoryCleared;
             return Err(KvError::from(TreeError { kind, cause, index: head.index }).into());

@@ -109,7 +109,8 @@ impl Timers {
     pub(crate) fn write_touched(&mut self, batch: &mut WriteBatch) -> Vec<(i64, Option<Lease>)> {
         let mut changes = Vec::with_capacity(self.touched.len());
         while let Some(id) = self.touched.pop_first() {
-            let (key, timer) = (lease_key(id), self.get(id));
+            let key = lease_key(id);
+            let timer = self.get(id);
             match timer {
                 Some(timer) => batch.put(NODE_TTLS, key, timer.encode()),
                 None => batch.delete(NODE_TTLS, key),
@@ -143,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_node_has_one_timer() {
-        let (mut timers, [a, b, c]) = (Timers::default(), ["/a", "/a/b", "/c"].map(node_key));
+        let mut timers = Timers::default();
+        let [a, b, c] = ["/a", "/a/b", "/c"].map(node_key);
         timers.set(&a, Some((1, lease(1))));
         timers.set(&a, Some((2, lease(2))));
         timers.set(&b, Some((3, lease(3))));

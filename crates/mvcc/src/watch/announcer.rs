@@ -125,7 +125,8 @@ impl Announcer {
             state.recent.clear();
         }
         for moment in moments {
-            let (last, next) = (state.revision, moment.revision);
+            let last = state.revision;
+            let next = moment.revision;
             assert!(next == last + 1, "revisions have no gaps: {next} comes after {last}");
             if !state.waiters.is_empty() {
                 for (_, record) in moment.events() {
@@ -135,7 +136,8 @@ impl Announcer {
             state.revision = next;
             state.recent.push(moment);
         }
-        let (told, revision) = (state.revision, head.revision);
+        let told = state.revision;
+        let revision = head.revision;
         assert!(told == revision, "events up to {told} do not make revision {revision}");
         state.compact_revision = head.compact_revision;
         state.take_reached(&mut wakes);
@@ -413,7 +415,8 @@ mod tests {
 
     #[test]
     fn waiter_position_follows_the_store_until_it_is_woken() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let subscription = wait(&announcer, &query("a", 2), &calls).unwrap();
         assert_eq!(subscription.position(), WatchPosition::at(2));
         publish(&announcer, &[(2, "b"), (3, "c")]);
@@ -425,7 +428,8 @@ mod tests {
 
     #[test]
     fn waiters_with_missed_events_are_not_registered() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         assert!(wait(&announcer, &query("a", 1), &calls).is_none());
         publish(&announcer, &[(2, "b")]);
         assert!(wait(&announcer, &query("a", 2), &calls).is_none());
@@ -434,7 +438,8 @@ mod tests {
 
     #[test]
     fn events_before_a_future_position_do_not_wake() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let from = WatchPosition { revision: 3, event: 2 };
         let subscription = wait(&announcer, &WatchQuery { from, ..query("a", 3) }, &calls).unwrap();
         publish(&announcer, &[(2, "a")]);
@@ -445,7 +450,8 @@ mod tests {
 
     #[test]
     fn dropped_subscriptions_are_not_woken() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         drop(wait(&announcer, &query("a", 2), &calls));
         drop(announcer.wait_for(Milestone::Revision(2), calls.wake()));
         publish(&announcer, &[(2, "a")]);
@@ -454,9 +460,11 @@ mod tests {
 
     #[test]
     fn callbacks_may_use_the_announcer() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let other = wait(&announcer, &query("b", 2), &calls);
-        let (inner, inner_calls) = (announcer.clone(), calls.clone());
+        let inner = announcer.clone();
+        let inner_calls = calls.clone();
         let wake = Box::new(move || {
             drop(other);
             assert!(wait(&inner, &query("a", 3), &inner_calls).is_some());
@@ -474,7 +482,8 @@ mod tests {
 
     #[test]
     fn callbacks_may_hold_other_subscriptions() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let inner = wait(&announcer, &query("b", 2), &calls);
         let first = query("a", 2);
         let waiter = Waiter::new(&first, first.from, Box::new(move || drop(inner)));
@@ -486,7 +495,8 @@ mod tests {
 
     #[test]
     fn compaction_does_not_affect_complete_waiters() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let subscription = wait(&announcer, &query("a", 2), &calls).unwrap();
         publish(&announcer, &[(2, "b"), (3, "b")]);
         announcer.publish(&Head { compact_revision: 3, ..head(3) }, None, Vec::new());
@@ -496,7 +506,8 @@ mod tests {
 
     #[test]
     fn reached_milestones_wake_their_waiters() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         assert!(announcer.wait_for(Milestone::Revision(1), calls.wake()).is_none());
         let tickets = [3, 2, 4].map(|r| announcer.wait_for(Milestone::Revision(r), calls.wake()));
         let swept = [3, 0].map(|r| announcer.wait_for(Milestone::Swept(r), calls.wake()));
@@ -514,7 +525,8 @@ mod tests {
 
     #[test]
     fn replacing_the_state_wakes_all_waiters_at_their_position() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let tickets = [2, 5, 50].map(|revision| wait(&announcer, &query("a", revision), &calls));
         publish(&announcer, &[(2, "b"), (3, "b")]);
         announcer.reset(&head(20));
@@ -526,7 +538,8 @@ mod tests {
 
     #[test]
     fn closing_wakes_all_waiters() {
-        let (announcer, calls) = (announcer(), Calls::default());
+        let announcer = announcer();
+        let calls = Calls::default();
         let first = query("a", 2);
         let subscription = wait(&announcer, &first, &calls).unwrap();
         let milestone = announcer.wait_for(Milestone::Revision(9), calls.wake());

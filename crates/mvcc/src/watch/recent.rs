@@ -103,7 +103,8 @@ impl Recent {
     /// If a revision is skipped.
     pub(crate) fn push(&mut self, moment: Arc<Moment>) {
         if let Some(last) = self.moments.back() {
-            let (last, next) = (last.revision, moment.revision);
+            let last = last.revision;
+            let next = moment.revision;
             assert!(next == last + 1, "revisions have no gaps: {next} comes after {last}");
         }
         self.size += moment.size;

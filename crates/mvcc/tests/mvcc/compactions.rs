@@ -54,7 +54,8 @@ struct Run {
 impl Run {
     fn new() -> Self {
         let (engine, calm_engine) = (engine(), engine());
-        let (store, calm) = (Some(open(&engine)), open(&calm_engine));
+        let store = Some(open(&engine));
+        let calm = open(&calm_engine);
         let model = Model::new();
         Self { model, engine, store, calm_engine, calm, log: vec![], results: vec![] }
     }
@@ -129,7 +130,8 @@ impl Run {
 
     /// Reads everything at every revision, including revisions that cannot be read.
     fn check(&mut self) {
-        let (compacted, current) = (self.model.compacted(), self.model.revision());
+        let compacted = self.model.compacted();
+        let current = self.model.revision();
         for revision in (compacted - 2).max(1)..=current + 1 {
             let all = RangeRequest { range_end: "\0".into(), revision, ..RangeRequest::key("\0") };
             let found = match self.store().reader().range(&all) {

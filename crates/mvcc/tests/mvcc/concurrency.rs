@@ -99,7 +99,8 @@ impl Engine for Meddling {
     }
 
     fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
-        let (inner, after_commit) = (self.inner.restore()?, self.after_commit.clone());
+        let inner = self.inner.restore()?;
+        let after_commit = self.after_commit.clone();
         Ok(Box::new(MeddlingRestore { inner, after_commit }))
     }
 

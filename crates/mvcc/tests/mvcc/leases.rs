@@ -116,7 +116,8 @@ fn check(engine: &MemoryEngine, store: &Store, model: &Model) {
         if table == "leases" {
             let mut bytes = value[1..].iter();
             let ttl = varint(&mut bytes) as i64;
-            let (renewed_at, remaining) = (varint(&mut bytes), varint(&mut bytes) as i64);
+            let renewed_at = varint(&mut bytes);
+            let remaining = varint(&mut bytes) as i64;
             leases.insert(id_of(&key), Lease { ttl, renewed_at, remaining });
         } else if table == "lease_keys" {
             assert_eq!(value, &b"\x01"[..]);

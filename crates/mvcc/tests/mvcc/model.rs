@@ -87,7 +87,8 @@ impl Model {
     }
 
     fn work(&self) -> Work<'_> {
-        let (state, leases) = (self.now().clone(), self.leases.clone());
+        let state = self.now().clone();
+        let leases = self.leases.clone();
         Work { model: self, state, events: Vec::new(), leases }
     }
 
@@ -101,7 +102,8 @@ impl Model {
     }
 
     fn compact(&mut self, revision: i64) -> Result<CommandResponse, KvError> {
-        let (current, compact_revision) = (self.revision(), self.compacted);
+        let current = self.revision();
+        let compact_revision = self.compacted;
         if revision <= compact_revision {
             return Err(KvError::Compacted { requested: revision, compact_revision });
         }
@@ -131,7 +133,8 @@ impl Model {
             Some(kind) => work.about_leases(kind),
         }?;
         let leases = work.leases;
-        let (state, mut events) = (work.state, work.events);
+        let state = work.state;
+        let mut events = work.events;
         if !events.is_empty() {
             self.states.push(state);
             self.events.append(&mut events);
@@ -238,7 +241,8 @@ impl Work<'_> {
     }
 
     fn event(&mut self, key: &Bytes, kv: Option<KeyValue>) {
-        let (main, sub) = (self.model.revision() + 1, self.events.len() as i64);
+        let main = self.model.revision() + 1;
+        let sub = self.events.len() as i64;
         self.events.push(Event { main, sub, key: key.clone(), kv });
     }
 
@@ -269,7 +273,8 @@ impl Work<'_> {
                 Ok(CommandResponse::LeaseRevoke(LeaseRevokeResponse { header: self.header() }))
             }
             CommandKind::LeaseKeepAlive(request) => {
-                let (header, id) = (self.header(), request.id);
+                let header = self.header();
+                let id = request.id;
                 let ttl = self.leases.get(&id).map_or(0, |lease| lease.ttl);
                 if let Some(lease) = self.leases.get_mut(&id) {
                     *lease = Lease { ttl, renewed_at, remaining: 0 };
@@ -493,7 +498,8 @@ impl Work<'_> {
         for op in self.branch(txn) {
             match &op.request {
                 Some(OpRequest::Range(range)) => {
-                    let (requested, current) = (range.revision, self.model.revision());
+                    let requested = range.revision;
+                    let current = self.model.revision();
                     if requested > current {
                         return Err(KvError::FutureRevision { requested, current });
                     }

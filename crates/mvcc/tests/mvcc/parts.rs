@@ -93,7 +93,8 @@ fn readers_never_see_a_part_of_a_command() {
     let reader: Arc<OnceLock<Reader>> = Arc::default();
     let seen: Arc<Mutex<Vec<_>>> = Arc::default();
     let tell = {
-        let (reader, seen) = (reader.clone(), seen.clone());
+        let reader = reader.clone();
+        let seen = seen.clone();
         Arc::new(move || seen.lock().extend(reader.get().map(look)))
     };
     let engine = Told { engine: engine(), tell };

@@ -157,7 +157,8 @@ proptest! {
     ) {
         let limits = ReadLimits { counted_keys: 2, ..ReadLimits::default() };
         let mut store = open(&engine()).with_read_limits(limits);
-        let (mut model, mut under_way) = (Model::new(), Vec::new());
+        let mut model = Model::new();
+        let mut under_way = Vec::new();
         let entries = pack(&commands, &[1]);
         let mut rest = &entries[..];
         for length in per_run.into_iter().cycle() {

@@ -49,8 +49,9 @@ proptest! {
             let _refused_or_not = from.apply(command);
         }
         let snapshot = from.store.snapshot().unwrap();
-        let (position, before, hash_before) =
-            (from.store.applied(), dump(&from.engine), hash(&from.store, 0));
+        let position = from.store.applied();
+        let before = dump(&from.engine);
+        let hash_before = hash(&from.store, 0);
         // Changes after the snapshot was taken are not part of it.
         for command in later {
             let _refused_or_not = from.apply(command);

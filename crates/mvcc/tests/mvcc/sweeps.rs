@@ -287,7 +287,8 @@ fn garbage_collection_with_concurrent_reads_writes_and_snapshots() {
     let mut single = Single::new();
     put(&mut single, "a", "2");
     put(&mut calm, "a", "2");
-    let (sweeper, reader) = (single.store.sweeper(), single.store.reader());
+    let sweeper = single.store.sweeper();
+    let reader = single.store.reader();
     let done = AtomicBool::new(false);
     let key = |number: usize| ["a", "b", "c"][number % 3];
     thread::scope(|scope| {

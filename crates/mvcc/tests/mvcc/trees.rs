@@ -195,7 +195,8 @@ fn nodes_expire() {
     change(&mut store, TreeRequest { ttl: Some(7), ..directory(Set, "/e") }).unwrap();
     change(&mut store, TreeRequest { path: "/e/f".into(), ..lived(8) }).unwrap();
     let lessor = store.store.node_lessor();
-    let (term, at) = (Term::new(1), |seconds| Instant::ZERO + Duration::from_secs(seconds));
+    let term = Term::new(1);
+    let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
     assert_eq!(lessor.tick(Instant::ZERO, term, true), []);
     // In the first term, nodes live longer by the election timeout, which is not shown.
     let left = read(&store, "/d/f", false).unwrap().ttl.map(|ttl| ttl.left);
@@ -320,7 +321,8 @@ proptest! {
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
         bounds in (1..20u64, 100..5_000u64),
     ) {
-        let (events_max, size_max) = (bounds.0, ByteSize::new(bounds.1));
+        let events_max = bounds.0;
+        let size_max = ByteSize::new(bounds.1);
         let bounds = TreeHistory { events_max, size_max };
         let mut single = founded();
         single.store = single.store.with_tree_history(bounds);
@@ -333,7 +335,9 @@ proptest! {
             .collect();
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(entries.len())).collect();
         cuts.sort_unstable();
-        let (engine, mut outcomes, mut start) = (engine(), Vec::new(), 0);
+        let engine = engine();
+        let mut outcomes = Vec::new();
+        let mut start = 0;
         for end in cuts.into_iter().chain([entries.len()]) {
             let mut store = open(&engine).with_tree_history(bounds);
             store.apply(&entries[start..end], &mut outcomes).unwrap();

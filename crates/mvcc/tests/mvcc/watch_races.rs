@@ -72,12 +72,14 @@ fn reads_during_the_installation_of_a_snapshot() {
             apply(&mut store, index, command);
         }
     }
-    let (reader, seen) = (store.reader(), Arc::new(Mutex::new(Vec::new())));
+    let reader = store.reader();
+    let seen = Arc::new(Mutex::new(Vec::new()));
     let Ok(Watching::Waiting(ticket)) = reader.watch(&query(4), Box::new(|| {})) else {
         panic!("there is nothing to tell");
     };
     let during = {
-        let (reader, seen) = (reader.clone(), seen.clone());
+        let reader = reader.clone();
+        let seen = seen.clone();
         // The tables contain the new state, but the store has not published it yet.
         move || {
             let batch = reader.watch_now(&query(3)).unwrap();

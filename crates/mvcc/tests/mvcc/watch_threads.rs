@@ -124,10 +124,12 @@ fn check(ring: u64, write: impl FnOnce(Store, &[CommittedEntry])) {
     thread::scope(|scope| {
         let mut followers = Vec::new();
         for query in queries() {
-            let (reader, asked) = (store.reader(), query.clone());
+            let reader = store.reader();
+            let asked = query.clone();
             followers.push((query, scope.spawn(move || follow(&reader, asked))));
         }
-        let (reader, last) = (store.reader(), model.revision());
+        let reader = store.reader();
+        let last = model.revision();
         scope.spawn(move || count_up(&reader, last));
         write(store, &pack(&commands, &[1]));
         for (query, follower) in followers {

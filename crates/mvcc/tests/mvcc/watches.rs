@@ -132,7 +132,8 @@ impl Watcher {
                 && (if event.is_delete() { query.deletes } else { query.puts })
         };
         let wanted: Vec<_> = events.iter().filter(wants).cloned().collect();
-        let (next, woken) = (query.from, Arc::default());
+        let next = query.from;
+        let woken = Arc::default();
         Self { query, wanted, told: 0, next, ticket: None, woken, is_refused: false }
     }
 
@@ -333,7 +334,8 @@ fn check(commands: &[Command], queries: Vec<WatchQuery>, steps: &[Step], ring: u
     }
     let events = model.events();
     let mut watchers: Vec<_> = queries.into_iter().map(|q| Watcher::new(q, &events)).collect();
-    let (engine, entries) = (engine(), pack(commands, &[1, 2]));
+    let engine = engine();
+    let entries = pack(commands, &[1, 2]);
     open(&engine);
     engine.flush().expect("memory does not fail");
     let mut world = World { engine, store: None, entries, ring };
@@ -371,8 +373,8 @@ proptest! {
 
 #[test]
 fn milestones_wake_their_waiters_once() {
-    let (engine, entries) =
-        (engine(), pack(&[quorate_kv_api::PutRequest::new("k", "v").into()], &[1]));
+    let engine = engine();
+    let entries = pack(&[quorate_kv_api::PutRequest::new("k", "v").into()], &[1]);
     let mut store = open(&engine);
     let calls = Arc::new(AtomicUsize::new(0));
     let wake = || {

@@ -387,9 +387,11 @@ impl Config {
         #[cfg(feature = "discovery")]
         self.validate_discovery()?;
         self.validate_client_urls()?;
-        let (millisecond, second) = (Duration::from_millis(1), Duration::from_secs(1));
+        let millisecond = Duration::from_millis(1);
+        let second = Duration::from_secs(1);
         within("heartbeat_interval", self.heartbeat_interval, millisecond, second * 10)?;
-        let (least, most) = (self.heartbeat_interval * 5, second * 50);
+        let least = self.heartbeat_interval * 5;
+        let most = second * 50;
         if !(least..=most).contains(&self.election_timeout) {
             let expected = format!("{least:?} (five heartbeat intervals) to {most:?}");
             return Err(wrong(

@@ -249,8 +249,10 @@ fn hold(data: &MemoryData) -> Result<HeldData, OpenError> {
 fn open_memory(data: &MemoryData, place: HeldData, identity: Identity) -> OpenData {
     data.engine.reopen();
     data.log.reopen();
-    let (engine, log) = (Arc::new(data.engine.clone()), Box::new(data.log.clone()));
-    let (is_disk_full, quota_default) = (false, None);
+    let engine = Arc::new(data.engine.clone());
+    let log = Box::new(data.log.clone());
+    let is_disk_full = false;
+    let quota_default = None;
     OpenData { identity, data_id: data.data_id, engine, log, place, is_disk_full, quota_default }
 }
 

@@ -57,7 +57,8 @@ fn find(
     config: &Config,
     place: &HeldData,
 ) -> Result<Cluster, DiscoveryError> {
-    let (token, urls) = (discovery.cluster_token(), config.own_urls());
+    let token = discovery.cluster_token();
+    let urls = config.own_urls();
     let own = Cluster::new(token).member(&config.name, urls.join(","));
     let newcomer = Newcomer {
         name: &config.name,
@@ -141,7 +142,8 @@ pub(crate) mod file {
         #[test]
         fn folder_remembers_only_its_own_registration() {
             let folder = tempfile::tempdir().expect("a temporary folder");
-            let (folder, id) = (folder.path(), "bcd202870c9a90a5");
+            let folder = folder.path();
+            let id = "bcd202870c9a90a5";
             note(folder, None).expect("there is nothing to remove");
             assert!(!has(folder, id));
             note(folder, Some(id)).expect("it can be written");

@@ -164,7 +164,8 @@ impl Config {
     /// Checks the addresses of a member of the cluster.
     pub(crate) fn validate_addresses(&self, addresses: &str) -> Result<(), ConfigError> {
         let field = "cluster (member address)";
-        let (count_max, size_max) = (Limits::MEMBER_URLS_MAX, Limits::MEMBER_TEXT_MAX);
+        let count_max = Limits::MEMBER_URLS_MAX;
+        let size_max = Limits::MEMBER_TEXT_MAX;
         let is_long = address::each(addresses).any(|address| address.len() > size_max);
         if is_long || addresses.contains(char::is_whitespace) {
             let expected = format!("an address without spaces of up to {size_max} bytes");
@@ -188,7 +189,8 @@ fn own_address<'a>(described: &'a Option<Cluster>, name: &str) -> Option<&'a Str
 
 /// Returns whether two texts name the same addresses, after resolving host names if necessary.
 pub(crate) fn are_same_places(one: &str, other: &str) -> bool {
-    let (one, other) = (address::for_tcp(one), address::for_tcp(other));
+    let one = address::for_tcp(one);
+    let other = address::for_tcp(other);
     if address::joined([one.as_str()]) == address::joined([other.as_str()]) {
         return true;
     }
@@ -197,7 +199,8 @@ pub(crate) fn are_same_places(one: &str, other: &str) -> bool {
             .map(|address| address.to_socket_addrs().map(Iterator::collect).unwrap_or_default());
         resolved.collect()
     };
-    let (one, other) = (resolve(&one), resolve(&other));
+    let one = resolve(&one);
+    let other = resolve(&other);
     let are_among = |places: &[BTreeSet<SocketAddr>], others: &[BTreeSet<SocketAddr>]| {
         places.iter().all(|place| others.iter().any(|other| !place.is_disjoint(other)))
     };

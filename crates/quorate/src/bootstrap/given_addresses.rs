@@ -238,7 +238,8 @@ mod tests {
     fn the_given_address_of_a_removed_member_is_remembered() {
         let others = BTreeMap::from([("b".to_owned(), "new:1".to_owned())]);
         let given = GivenAddresses::new(MemberId::new(1), others, None);
-        let (name, peer_urls) = ("b".to_owned(), vec!["old:1".to_owned()]);
+        let name = "b".to_owned();
+        let peer_urls = vec!["old:1".to_owned()];
         let member = Member { id: 2, name, peer_urls, ..Member::default() };
         assert_eq!(given.of_removed(2, &member.peer_urls), "old:1");
         assert_eq!(given.of(&member), "old:1,new:1");

@@ -50,7 +50,8 @@ impl Identity {
     /// Returns the identity of the bootstrap member called `name`; `None` if the cluster has no
     /// such member.
     pub(crate) fn founding(name: &str, cluster: Cluster) -> Option<Self> {
-        let (cluster_id, member_id) = (cluster.id()?, cluster.member_id(name)?);
+        let cluster_id = cluster.id()?;
+        let member_id = cluster.member_id(name)?;
         let beginning = Beginning::Founded(cluster);
         Some(Self { name: name.to_owned(), cluster_id, member_id, beginning })
     }

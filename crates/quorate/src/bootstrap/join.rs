@@ -236,7 +236,8 @@ fn take_in(client: &Client, request: JoinRequest) -> Result<(u64, MembersRespons
         new = new.learner();
     }
     let new = new.into_member(client.seam().unique());
-    let (id, mut changes) = (new.id, Vec::new());
+    let id = new.id;
+    let mut changes = Vec::new();
     if request.takes_over {
         changes.extend(before.map(|before| MemberChangeKind::Remove(before.id)));
     }

@@ -275,7 +275,8 @@ impl LeaseKeeper {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        let (shared, seam) = (self.shared.clone(), self.seam.clone());
+        let shared = self.shared.clone();
+        let seam = self.seam.clone();
         let number = shared.numbers.fetch_add(1, Ordering::Relaxed);
         Pending::waiting(Box::new(Loss { shared, seam, number }))
     }

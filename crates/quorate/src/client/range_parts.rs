@@ -79,7 +79,8 @@ impl RangeParts {
         if self.ended {
             return None;
         }
-        let (client, range) = (&self.client, &mut self.range);
+        let client = &self.client;
+        let range = &mut self.range;
         range.request.limit = self.left.map_or(self.part, |left| left.min(self.part));
         // Only the part that reaches the limit has to count the keys beyond it.
         let is_counted = self.left.is_some_and(|left| left <= self.part);

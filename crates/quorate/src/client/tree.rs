@@ -274,7 +274,8 @@ impl Tree {
     ///
     /// As [`Self::watch_from`], and the [errors of every request](crate::Client#errors).
     pub fn watch(&self, path: &str) -> Pending<TreeWatcher> {
-        let (tree, path) = (self.clone(), tree_path(path));
+        let tree = self.clone();
+        let path = tree_path(path);
         // Changes that were acknowledged before the call must not be delivered.
         let now = self.client.range(Range::key(&b"\0"[..]).count_only());
         Pending::steps(self.client.seam(), async move {
@@ -406,7 +407,8 @@ impl TreeWatcher {
         if self.has_ended {
             return None;
         }
-        let (seam, wait) = (&self.seam, &self.wait);
+        let seam = &self.seam;
+        let wait = &self.wait;
         let submit = || seam.submit(Request::TreeWait(wait.clone()), IDLE_MAX);
         Some(self.pending.get_or_insert_with(submit))
     }

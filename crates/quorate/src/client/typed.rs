@@ -34,7 +34,8 @@ impl Client {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn typed<T>(&self, prefix: impl Into<String>) -> Typed<T> {
-        let (client, prefix) = (self.clone(), prefix.into());
+        let client = self.clone();
+        let prefix = prefix.into();
         Typed { client, prefix, encoding: Json, values: PhantomData }
     }
 }
@@ -302,7 +303,8 @@ fn malformed(key: Bytes, revision: i64, cause: Malformed) -> Error {
 
 impl<T, E: Clone> Clone for Typed<T, E> {
     fn clone(&self) -> Self {
-        let (client, prefix) = (self.client.clone(), self.prefix.clone());
+        let client = self.client.clone();
+        let prefix = self.prefix.clone();
         Self { client, prefix, encoding: self.encoding.clone(), values: PhantomData }
     }
 }

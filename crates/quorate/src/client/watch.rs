@@ -1,5 +1,7 @@
 //! Watches: all changes since a given revision, in order, without loss or repetition.
 
+mod events;
+
 use std::borrow::BorrowMut;
 use std::iter::FusedIterator;
 use std::pin::Pin;
@@ -12,6 +14,7 @@ use quorate_kv_api::{Event, KeySpan, KvError, ResponseHeader, prefix_end};
 use quorate_mvcc::{WatchPosition, WatchQuery};
 use quorate_types::ByteSize;
 
+pub use self::events::Events;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
@@ -46,7 +49,8 @@ impl Client {
         if let Err(refused) = watch.validate() {
             return Pending::ready(Err(refused.into()));
         }
-        let (seam, timeout) = (self.seam(), self.timeout());
+        let seam = self.seam();
+        let timeout = self.timeout();
         let place = match seam.begin_watch() {
             Ok(place) => place,
             Err(refused) => return Pending::ready(Err(refused.into())),
@@ -431,7 +435,8 @@ impl Watcher {
         if self.ended {
             return None;
         }
-        let (seam, query) = (&self.seam, &self.query);
+        let seam = &self.seam;
+        let query = &self.query;
         let timeout = self.progress_interval.unwrap_or(IDLE_MAX);
         Some(
             self.pending.get_or_insert_with(|| seam.submit(Request::Watch(query.clone()), timeout)),
@@ -520,80 +525,6 @@ impl std::fmt::Debug for Watcher {
         f.debug_struct("Watcher").field("query", &self.query).finish_non_exhaustive()
     }
 }
-
-/// The single events of a [`Watcher`]: a blocking iterator, or a stream through [`Self::stream`].
-/// See [`Watcher::events`] and [`Watcher::into_events`].
-#[derive(Debug)]
-pub struct Events<W = Watcher>(W);
-
-impl<W: BorrowMut<Watcher>> Events<W> {
-    /// Takes the next event of the current response; `None` if there is none.
-    fn of_begun(&mut self) -> Option<Event> {
-        let begun = &mut self.0.borrow_mut().begun;
-        let response = begun.as_mut()?;
-        let event = response.events.pop();
-        if response.events.is_empty() {
-            *begun = None;
-        }
-        event
-    }
-
-    /// Accepts the next response, to be returned event by event.
-    fn begin(&mut self, mut response: WatchResponse) {
-        response.events.reverse();
-        self.0.borrow_mut().begun = (!response.events.is_empty()).then_some(response);
-    }
-
-    /// Looks for the next event without blocking, as [`Stream::poll_next`] does.
-    ///
-    /// # Errors
-    ///
-    /// The error that ends the watch; see [`Watcher`].
-    ///
-    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
-    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Event, Error>>> {
-        loop {
-            if let Some(event) = self.of_begun() {
-                return Poll::Ready(Some(Ok(event)));
-            }
-            match ready!(self.0.borrow_mut().poll_next(context)) {
-                Some(Ok(response)) => self.begin(response),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                None => return Poll::Ready(None),
-            }
-        }
-    }
-
-    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
-    pub fn stream(self) -> Streamed<Self> {
-        Streamed::new(self, Self::poll_next)
-    }
-}
-
-impl Events {
-    /// Converts this back into a watcher of whole responses, which continues with the next event.
-    pub fn into_inner(self) -> Watcher {
-        self.0
-    }
-}
-
-impl<W: BorrowMut<Watcher>> Iterator for Events<W> {
-    type Item = Result<Event, Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some(event) = self.of_begun() {
-                return Some(Ok(event));
-            }
-            match self.0.borrow_mut().next()? {
-                Ok(response) => self.begin(response),
-                Err(error) => return Some(Err(error)),
-            }
-        }
-    }
-}
-
-impl<W: BorrowMut<Watcher>> FusedIterator for Events<W> {}
 
 /// The timeout of a single request for events. The watcher then sends the next request, unnoticed
 /// by its user.

@@ -55,7 +55,8 @@ pub(crate) struct HandOver {
 
 impl HandOver {
     pub(crate) fn new(member: Arc<Member>) -> Self {
-        let (me, probe) = (member.member_id, member.driver.probe());
+        let me = member.member_id;
+        let probe = member.driver.probe();
         let leads = probe.leader == Some(me);
         let others: Vec<_> =
             probe.membership.voters().filter(|voter| leads && *voter != me).collect();

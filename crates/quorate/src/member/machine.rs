@@ -41,7 +41,8 @@ impl std::fmt::Debug for KvMachine {
 impl KvMachine {
     /// Creates the state machine of a store.
     pub fn new(store: Store) -> Self {
-        let (outcomes, roster) = (Vec::new(), None);
+        let outcomes = Vec::new();
+        let roster = None;
         let mut machine = Self { store, outcomes, roster, bootstrap: None, given: None };
         machine.look_at_members();
         machine

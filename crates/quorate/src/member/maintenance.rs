@@ -172,12 +172,14 @@ pub(crate) fn run(
     mut maintenance: Maintenance,
     place: &HeldData,
 ) -> Result<(), StopCause> {
-    let (driver, timers) = (&member.driver, &member.timers);
+    let driver = &member.driver;
+    let timers = &member.timers;
     let mut told_alarms = LoggedAlarms::default();
     let mut certificate = ExpiryWatch::default();
     while driver.stop_cause().is_none() {
         let now = driver.now();
-        let (known, own) = (maintenance.reader.life(), driver.incarnation());
+        let known = maintenance.reader.life();
+        let own = driver.incarnation();
         if known > own {
             return Err(StopCause::DataLost { known, own });
         }

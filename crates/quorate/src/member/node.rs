@@ -103,7 +103,8 @@ impl Node {
         let peers = given.first_peers(&identity);
         let own = own_address(&config, &identity, &members);
         let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
-        let (limits, birth) = (config.effective_limits(), draw_number());
+        let limits = config.effective_limits();
+        let birth = draw_number();
         let maintenance = Maintenance::new(&store, config.housekeeping(identity.member_id));
         let machine = KvMachine::new(store)
             .bootstrapping(identity.founders())
@@ -324,7 +325,8 @@ fn open_transport(
     own: &str,
     peers: &[PeerAddress],
 ) -> Result<Ways, OpenError> {
-    let (cluster, member) = (identity.cluster_id, identity.member_id);
+    let cluster = identity.cluster_id;
+    let member = identity.member_id;
     let transport: Arc<dyn Transport> = match &config.network {
         Network::None => Arc::new(NoNetwork),
         Network::Hub(hub) => {

@@ -61,7 +61,8 @@ impl OpenStore {
     pub(crate) fn lend<W: Send + 'static>(&self, work: W) -> Loan<W> {
         let mut loans = self.loans.lock();
         loans.count += 1;
-        let (number, work) = (loans.count, Arc::new(Mutex::new(Some(work))));
+        let number = loans.count;
+        let work = Arc::new(Mutex::new(Some(work)));
         loans.works.insert(number, work.clone());
         Loan { loans: self.loans.clone(), number, work }
     }

@@ -53,7 +53,8 @@ impl<F> Parked<F> {
             Attempt::Again => None,
             Attempt::Waiting => {
                 self.is_registered = true;
-                let (timers, signal) = (&self.member.timers, &self.signal);
+                let timers = &self.member.timers;
+                let signal = &self.signal;
                 self.timer.get_or_insert_with(|| Timers::set(timers, self.deadline, signal));
                 None
             }

@@ -95,7 +95,8 @@ impl Seam for MemberSeam {
     }
 
     fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
-        let (number, timers) = (self.0.timers.spawn(task), self.0.timers.clone());
+        let number = self.0.timers.spawn(task);
+        let timers = self.0.timers.clone();
         TaskHandle::new(move || timers.withdraw(number))
     }
 
@@ -390,7 +391,8 @@ impl MemberSeam {
     /// Waits until the compacted data was removed from the tables and its space was reclaimed.
     fn swept(&self, revision: i64, timeout: Duration) -> Pending<Response> {
         self.0.timers.nudge();
-        let (seam, deadline) = (Self(self.0.clone()), self.now() + timeout);
+        let seam = Self(self.0.clone());
+        let deadline = self.now() + timeout;
         let client = Client::new(Arc::new(Self(self.0.clone())), timeout);
         let swept = self.reached(Milestone::Swept(revision), timeout);
         Pending::steps(client.seam(), async move {

@@ -158,7 +158,8 @@ impl Node {
                 // there is nothing to wait for.
                 subscription.take();
                 while subscription.is_none() {
-                    let (next, signal) = (reader.cluster_changes() + 1, signal.clone());
+                    let next = reader.cluster_changes() + 1;
+                    let signal = signal.clone();
                     let wake = Box::new(move || signal.fire());
                     subscription = reader.wait_for(Milestone::Cluster(next), wake);
                 }

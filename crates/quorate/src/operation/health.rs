@@ -33,8 +33,10 @@ impl Client {
     pub fn health(&self) -> LazyRequest<Vec<MemberHealth>> {
         let client = self.clone();
         LazyRequest::new(self.seam(), async move {
-            let (alarms, members) = (client.alarms(), client.members());
-            let (alarms, members) = (alarms.await?.alarms, members.await?.members);
+            let alarms = client.alarms();
+            let members = client.members();
+            let alarms = alarms.await?.alarms;
+            let members = members.await?.members;
             let status = client.status().await?;
             let own = status.member_id;
             let survey = status.consensus.map_err(Error::Stopped)?.survey;

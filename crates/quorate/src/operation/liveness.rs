@@ -155,7 +155,8 @@ mod tests {
             version: 1,
         };
         let members = vec![reported(1), reported(2)];
-        let (taken, last) = (Instant::ZERO, LogIndex::new(9));
+        let taken = Instant::ZERO;
+        let last = LogIndex::new(9);
         let survey = HealthReport { taken, last, known_change: None, members };
         let all = [member(1, false), member(2, false), member(3, false)];
         for tenths in 0..40 {
@@ -188,7 +189,8 @@ mod tests {
         };
         let members =
             vec![reported(1, Duration::ZERO), reported(2, SECOND / 100), reported(3, SECOND / 2)];
-        let (taken, last) = (Instant::ZERO + SECOND, LogIndex::new(9));
+        let taken = Instant::ZERO + SECOND;
+        let last = LogIndex::new(9);
         let survey = HealthReport { taken, last, known_change: None, members };
         let all = [member(1, false), member(2, false), member(3, false)];
         let check = |removed| {
@@ -210,7 +212,8 @@ mod tests {
             silent: Duration::ZERO,
             version: 1,
         };
-        let (taken, last) = (Instant::ZERO + SECOND, LogIndex::new(9));
+        let taken = Instant::ZERO + SECOND;
+        let last = LogIndex::new(9);
         let members = vec![reported(1), reported(2)];
         let survey = HealthReport { taken, last, known_change: None, members };
         let promote = [MemberChangeKind::Promote(2)];

@@ -305,7 +305,8 @@ impl Client {
             let listed = changed.members.iter().filter(|it| it.is_learner == learners);
             listed.map(|it| it.id).collect()
         };
-        let (voters, learners) = (ids(false), ids(true));
+        let voters = ids(false);
+        let learners = ids(true);
         let counts = |membership: &Membership| {
             !membership.is_joint()
                 && membership.voters().map(MemberId::get).eq(voters.iter().copied())

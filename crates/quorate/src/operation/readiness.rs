@@ -49,7 +49,8 @@ impl Operator {
     ///
     /// As [`Node::on_ready`].
     pub fn on_ready(&self) -> Pending<()> {
-        let (member, client) = (self.member.clone(), self.client.clone());
+        let member = self.member.clone();
+        let client = self.client.clone();
         Pending::steps(client.seam(), async move {
             while !member.is_published() {
                 client.after(LOOK_INTERVAL).await?;

@@ -38,7 +38,8 @@ fn url(port: u16) -> String {
 #[test]
 fn members_bootstrap_through_a_url_and_need_it_only_once() {
     let Some(etcd) = Etcd::start() else { return };
-    let (url, members) = (etcd.prepare("three", "3"), three());
+    let url = etcd.prepare("three", "3");
+    let members = three();
     let nodes = open_all(&members, || Discovery::url(&url));
     agree(&nodes);
     let id = nodes[0].cluster_id();
@@ -87,7 +88,8 @@ fn members_bootstrap_through_dns_records() {
 #[test]
 fn discovery_reports_progress_and_resumes_after_cancellation() {
     let Some(etcd) = Etcd::start() else { return };
-    let (url, members) = (etcd.prepare("killed", "2"), three());
+    let url = etcd.prepare("killed", "2");
+    let members = three();
     let place = Discovery::url(&url);
     thread::scope(|scope| {
         let opening = scope.spawn(|| Node::open(members[0].clone().discover(place.clone())));

@@ -9,7 +9,8 @@ use crate::{agree, config, free_ports};
 /// Returns the message of the error with all its sources.
 fn complaint(config: Config) -> String {
     let error = Node::open(config).expect_err("it must not be");
-    let (mut text, mut cause) = (error.to_string(), error.source());
+    let mut text = error.to_string();
+    let mut cause = error.source();
     while let Some(error) = cause {
         text += &format!(": {error}");
         cause = error.source();

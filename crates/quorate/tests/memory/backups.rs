@@ -180,7 +180,8 @@ fn closing_a_member_aborts_its_backups() {
 fn backup_respects_its_rate_limit() {
     let node = open();
     node.put("k", "v".repeat(10_000)).wait().expect(ANSWERED);
-    let (begun, mut last) = (node.now(), (0, 0));
+    let begun = node.now();
+    let mut last = (0, 0);
     let options = Options::new().rate_max(ByteSize::kib(100));
     let options = options.progress(|done, of| last = (done, of));
     let info = node.backup_source().write(io::sink(), options).unwrap();

@@ -272,7 +272,8 @@ fn revoked_leases_delete_their_keys() {
     let put = PutRequest { lease: 7, ..PutRequest::new("k", "v") };
     assert_eq!(refused(node.put_with(put).wait()), KvError::LeaseNotFound { lease: 7 });
     let long = node.lease_grant(9_000_000_001).wait();
-    let (ttl, limit) = (9_000_000_001, 9_000_000_000);
+    let ttl = 9_000_000_001;
+    let limit = 9_000_000_000;
     assert_eq!(refused(long), KvError::LeaseTtlTooLarge { ttl, limit });
 }
 
@@ -283,7 +284,8 @@ fn lease_expires_unless_renewed() {
         .election_timeout(Duration::from_millis(100));
     config = config.limits(Limits { lease_ttl_min: 1, ..Limits::default() });
     let node = Node::open(config).unwrap();
-    let (dying, kept) = (node.lease_grant(1).wait().unwrap(), node.lease_grant(1).wait().unwrap());
+    let dying = node.lease_grant(1).wait().unwrap();
+    let kept = node.lease_grant(1).wait().unwrap();
     assert_eq!((dying.ttl, kept.ttl), (1, 1));
     let keeper = node.lease_keeper(kept.id, kept.ttl);
     for (key, lease) in [("dying", dying.id), ("kept", kept.id)] {

@@ -87,7 +87,8 @@ fn keys_dropped_during_a_partition_are_deleted_later() {
     let register = |name| {
         registry.register(&session, "search", &Instance::new(name, "host:1")).wait().unwrap()
     };
-    let (dropped, deregistered) = (register("a"), register("b"));
+    let dropped = register("a");
+    let deregistered = register("b");
     let guard = Mutex::new(&closed, "lock").lock().wait().unwrap();
     hub.isolate(nodes[0].member_id());
     drop(dropped);

@@ -50,7 +50,8 @@ impl Inbox for Heard {
 
 impl Scene {
     fn new() -> Self {
-        let (hub, cluster) = (Hub::new(), Cluster::of_names("test", NAMES));
+        let hub = Hub::new();
+        let cluster = Cluster::of_names("test", NAMES);
         let nodes = [0, 1].map(|index| {
             let config = Config::in_memory(&MemoryData::new()).named(NAMES[index]);
             let config = config
@@ -96,7 +97,8 @@ impl Scene {
             message.readdress(from.get(), to.get());
             let mut numbers = message.numbers();
             for _ in 0..below(4) {
-                let (which, value) = (below(numbers.len()), below(VALUES.len() + 2));
+                let which = below(numbers.len());
+                let value = below(VALUES.len() + 2);
                 let old = *numbers[which];
                 let next = [old.wrapping_add(1), old.wrapping_sub(1)];
                 *numbers[which] = VALUES.iter().chain(&next).copied().nth(value).unwrap_or(old);

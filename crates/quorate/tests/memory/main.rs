@@ -40,7 +40,8 @@ fn open() -> Node {
 
 /// Opens three members of one cluster.
 fn open_three() -> (Hub, [Node; 3]) {
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("test", names);
     let nodes = names.map(|name| {
         let config = Config::in_memory(&MemoryData::new()).named(name);

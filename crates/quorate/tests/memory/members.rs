@@ -63,7 +63,8 @@ fn voters(members: &[quorate::members::Member]) -> usize {
 fn cluster_grows_to_five_members_without_losing_writes() {
     let place = Place::new();
     let mut nodes = place.found(&["a"]);
-    let (client, ends) = (nodes[0].client(), AtomicBool::new(false));
+    let client = nodes[0].client();
+    let ends = AtomicBool::new(false);
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             let mut written = 0;
@@ -97,7 +98,8 @@ fn removed_member_stops_with_a_cause() {
     let nodes = place.found(&["a", "b", "c"]);
     let leader = nodes[0].leader_changes().find_map(|leader| leader.member).unwrap();
     let place_of = |id: MemberId| nodes.iter().position(|node| node.member_id() == id).unwrap();
-    let (gone, staying) = (place_of(leader), (place_of(leader) + 1) % 3);
+    let gone = place_of(leader);
+    let staying = (place_of(leader) + 1) % 3;
     nodes[staying].remove_member(leader).wait().unwrap();
     let cause = nodes[gone].on_stop().wait().unwrap();
     assert!(cause.to_string().contains("consensus"), "{cause}");
@@ -197,7 +199,8 @@ fn member_without_its_data_is_rejected_and_rejoins_with_a_new_id() {
     assert_ne!(back.member_id(), id);
     assert!(back.get("kept").wait().unwrap().is_some());
     until(&nodes[0], |members| members.len() == 3 && voters(members) == 3);
-    let (again, back_id) = (place.config("c", &data), back.member_id());
+    let again = place.config("c", &data);
+    let back_id = back.member_id();
     back.close().wait().unwrap();
     assert_eq!(Node::open(again).unwrap().member_id(), back_id, "it stays who it is");
 }
@@ -220,17 +223,20 @@ fn replacement_takes_over_when_it_has_caught_up() {
 /// One member was offline while the others changed, and the members that knew both sides are gone.
 #[test]
 fn members_that_never_met_elect_a_leader() {
-    let (place, data) = (Place::new(), MemoryData::new());
+    let place = Place::new();
+    let data = MemoryData::new();
     let cluster = Cluster::of_names("members", ["a", "b", "c"]);
     let open = |name: &str, data: &MemoryData| {
         Node::open(place.config(name, data).cluster(cluster.clone())).expect(OPENED)
     };
-    let (a, b, c) =
-        (open("a", &data), open("b", &MemoryData::new()), open("c", &MemoryData::new()));
+    let a = open("a", &data);
+    let b = open("b", &MemoryData::new());
+    let c = open("c", &MemoryData::new());
     let is_told = |member: &quorate::members::Member| member.data_id != 0;
     until(&a, |members| members.len() == 3 && members.iter().all(is_told));
     a.close().wait().expect("it closes in order");
-    let (d, e) = (place.join("d", "b"), place.join("e", "b"));
+    let d = place.join("d", "b");
+    let e = place.join("e", "b");
     until(&d, |members| voters(members) == 5);
     for gone in [b, c] {
         let id = gone.member_id();
@@ -282,7 +288,8 @@ fn address_is_unique_and_join_requests_are_idempotent() {
 
 #[test]
 fn client_urls_are_published_and_updated() {
-    let (place, data) = (Place::new(), MemoryData::new());
+    let place = Place::new();
+    let data = MemoryData::new();
     let cluster = Cluster::of_names("members", ["a", "b"]);
     let _other = Node::open(place.config("b", &MemoryData::new()).cluster(cluster.clone()));
     for url in ["http://10.0.0.1:2379", "http://10.0.0.9:2379"] {

@@ -42,7 +42,8 @@ fn told(node: &Node, what: &str) -> Vec<String> {
 }
 
 fn three(token: &str) -> Vec<Node> {
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names(token, names);
     let open = |name: &str| {
         let config = Config::in_memory(&MemoryData::new()).named(name).cluster(cluster.clone());
@@ -84,7 +85,8 @@ fn lost_leader_is_logged_with_the_cause() {
 #[test]
 fn stop_of_a_member_completes_its_notifications() {
     let node = Node::open(Config::in_memory(&MemoryData::new())).expect("it opens");
-    let (ended, changes) = (node.on_stop(), node.leader_changes());
+    let ended = node.on_stop();
+    let changes = node.leader_changes();
     let waits = std::thread::spawn(move || changes.count());
     assert!(node.on_stop().wait_timeout(Duration::from_millis(20)).is_none());
     node.close().wait().expect("it closes");
@@ -176,7 +178,8 @@ fn slow_requests_are_logged_with_their_phases() {
 fn prometheus_page_has_no_duplicate_lines() {
     let node = Node::open(Config::in_memory(&MemoryData::new())).expect("it opens");
     let mut metrics = node.metrics();
-    let (peer, done) = (node.member_id(), ByteSize::new(7));
+    let peer = node.member_id();
+    let done = ByteSize::new(7);
     metrics.work.snapshots = [true, false]
         .map(|is_outgoing| SnapshotProgress {
             peer,
@@ -205,7 +208,8 @@ fn long_running_work_reports_its_progress() {
     puts.into_iter().for_each(|put| drop(put.wait().expect("it runs")));
     let newest = node.status().wait().expect("it runs").revision;
     node.compact(newest).wait().expect("it runs");
-    let (mut sweeps, mut hashes) = (false, false);
+    let mut sweeps = false;
+    let mut hashes = false;
     for _ in 0..20_000 {
         for progress in node.status().wait().expect("it runs").progress {
             let (done, target) = match progress {

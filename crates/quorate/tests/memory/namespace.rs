@@ -175,7 +175,8 @@ fn surroundings(prefix: &[u8]) -> Vec<Vec<u8>> {
 
 /// Returns a store with keys around a prefix, and an empty one, both at the same revision.
 fn pair(prefix: &[u8]) -> (Node, Node) {
-    let (shared, own) = (open(), open());
+    let shared = open();
+    let own = open();
     for node in [&shared, &own] {
         node.lease_grant_with(LeaseGrantRequest { ttl: 1_000, id: LEASE }).wait().expect(ANSWERED);
     }

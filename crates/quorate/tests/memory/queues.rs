@@ -88,7 +88,9 @@ fn dropped_wait_takes_no_item() {
 fn every_item_is_taken_once() {
     let (_hub, nodes) = open_three();
     let queues = [0, 1, 2].map(|i: usize| Queue::new(&nodes[i], "queue"));
-    let (adders, takers, items) = (3, 6, 40);
+    let adders = 3;
+    let takers = 6;
+    let items = 40;
     let adding: Vec<_> = (0..adders)
         .map(|adder| {
             let queue = queues[adder].clone();

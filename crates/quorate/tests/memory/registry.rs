@@ -63,7 +63,8 @@ fn instances_join_change_and_leave() {
 #[test]
 fn lost_session_removes_its_instances() {
     let node = open();
-    let (first, second) = (session(&node), session(&node));
+    let first = session(&node);
+    let second = session(&node);
     let mut changes = ServiceRegistry::new("s").watch(&node, "web").unwrap();
     let registered = register(&first, "a", "1");
     let _other = register(&second, "b", "2");
@@ -102,7 +103,8 @@ fn session_without_its_lease_registers_no_instance() {
 #[test]
 fn newest_registration_of_a_name_wins() {
     let node = open();
-    let (first, second) = (session(&node), session(&node));
+    let first = session(&node);
+    let second = session(&node);
     let old = register(&first, "a", "1");
     let twice = ServiceRegistry::new("s").register(&first, "web", &Instance::new("a", "1")).wait();
     assert!(matches!(recipe_error(twice), RecipeError::AlreadyHeld { .. }));

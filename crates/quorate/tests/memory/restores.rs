@@ -55,7 +55,8 @@ fn restore_keeps_everything_except_the_old_membership() {
     node.compact(5).wait().expect(ANSWERED);
     node.delete("k3").wait().expect(ANSWERED);
     node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().expect(ANSWERED);
-    let (file, hash) = (backup_of(&node), node.hash(0).wait().expect(ANSWERED));
+    let file = backup_of(&node);
+    let hash = node.hash(0).wait().expect(ANSWERED);
 
     let restored = restore_alone(&file, &Restore::default());
     assert_ne!(restored.cluster_id(), node.cluster_id());
@@ -109,7 +110,8 @@ fn three_members_restore_one_file_and_form_a_cluster() {
     }
     let file = backup_of(&nodes[1]);
     let revision = backup::verify(&file[..]).unwrap().revision;
-    let (hub, data) = (Hub::new(), NAMES.map(|_| MemoryData::new()));
+    let hub = Hub::new();
+    let data = NAMES.map(|_| MemoryData::new());
     let configs = [0, 1, 2].map(|i| config(&hub, "restored", NAMES[i], &data[i]));
     let restored = configs.clone().map(|config| {
         backup::restore(&file[..], &config, &Restore::default()).unwrap();

@@ -34,7 +34,8 @@ fn members_without_the_secret_cannot_join() {
     });
     founder.put("k", "v").wait().expect("written");
     let joining = |security: Security| {
-        let (data, plain) = (MemoryData::new(), |address: &str| address.replace("https://", ""));
+        let data = MemoryData::new();
+        let plain = |address: &str| address.replace("https://", "");
         let config = Config::in_memory(&data).named("b");
         let config = config.at(plain(&free_address())).join(plain(&via));
         Node::open(config.over_tcp(security))

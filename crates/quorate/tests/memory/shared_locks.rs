@@ -170,12 +170,14 @@ impl Crowd {
 #[test]
 fn members_share_locks() {
     let (_hub, nodes) = open_three();
-    let (readers, writers, permits) =
-        (Arc::new(Crowd::default()), Arc::new(Crowd::default()), Arc::new(Crowd::default()));
+    let readers = Arc::new(Crowd::default());
+    let writers = Arc::new(Crowd::default());
+    let permits = Arc::new(Crowd::default());
     let threads: Vec<_> = (0..6)
         .map(|i| {
             let session = Session::open(&nodes[i % 3], 10).wait().unwrap();
-            let (readers, writers) = (readers.clone(), writers.clone());
+            let readers = readers.clone();
+            let writers = writers.clone();
             let permits = permits.clone();
             std::thread::spawn(move || {
                 let lock = RwLock::new(&session, "lock");

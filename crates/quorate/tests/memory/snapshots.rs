@@ -96,7 +96,8 @@ const SIZE: usize = 4_000_000;
 /// Stops a member, writes so much that it needs a snapshot, and reopens it. Returns the streams
 /// that this took.
 fn bring_back(breaks: bool, rate_max: Option<ByteSize>) -> Vec<(u64, Duration)> {
-    let (hub, streams) = (Hub::new(), Streams::default());
+    let hub = Hub::new();
+    let streams = Streams::default();
     let breaks = Arc::new(AtomicBool::new(breaks));
     let cluster = Cluster::of_names("snapshots", NAMES);
     let open = |name: &str, data: &MemoryData| {
@@ -108,8 +109,10 @@ fn bring_back(breaks: bool, rate_max: Option<ByteSize>) -> Vec<(u64, Duration)> 
             .log_keep_entries(0)
             .flush_after_size(ByteSize::kib(64))
             .snapshot_rate_max(rate_max);
-        let (hub, cluster) = (hub.clone(), cluster.clone());
-        let (breaks, streams) = (breaks.clone(), streams.clone());
+        let hub = hub.clone();
+        let cluster = cluster.clone();
+        let breaks = breaks.clone();
+        let streams = streams.clone();
         config = config.over(move |id, member| {
             let peers = NAMES.iter().filter_map(|name| cluster.member_id(name));
             let inner: Arc<dyn Transport> = hub.join(id, member, peers);

@@ -14,7 +14,8 @@ fn number(tx: &mut Transaction, key: &str) -> Result<i64, Error> {
 /// Moves an amount if the balance suffices. Returns whether it did.
 fn transfer(client: &Client, from: &str, to: &str, amount: i64) -> bool {
     let moved = transact(client, |tx| -> Result<bool, Error> {
-        let (left, right) = (number(tx, from)?, number(tx, to)?);
+        let left = number(tx, from)?;
+        let right = number(tx, to)?;
         if left < amount {
             return Ok(false);
         }
@@ -41,7 +42,8 @@ fn transfers_keep_the_sum() {
         std::thread::spawn(move || {
             let mut moved = 0;
             for i in 0..200 {
-                let (from, to) = (accounts[i % 3], accounts[(i + thread) % 3]);
+                let from = accounts[i % 3];
+                let to = accounts[(i + thread) % 3];
                 moved += i64::from(transfer(&client, from, to, 7 + i as i64 % 5));
             }
             moved

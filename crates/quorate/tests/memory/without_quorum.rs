@@ -53,7 +53,8 @@ fn last_member_reports_what_it_knows_about_the_cluster() {
 
 #[test]
 fn member_is_ready_once_its_client_urls_are_recorded() {
-    let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("test", names);
     let open = |name: &str| {
         let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);

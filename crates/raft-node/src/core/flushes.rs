@@ -111,7 +111,8 @@ impl<T, R> Core<T, R> {
 
     /// Returns the last entry in the durable state that no follower needs.
     fn purgeable(&mut self, flushed: LogPosition) -> LogIndex {
-        let (progress, snapshots) = (self.raw.raft.prs(), &self.snapshots.outgoing);
+        let progress = self.raw.raft.prs();
+        let snapshots = &self.snapshots.outgoing;
         self.retention.purgeable(flushed.index, self.raw.store().kept(), &self.tuning, |peer| {
             let matched = progress.get(peer.get()).map_or(u64::MAX, |progress| progress.matched);
             (LogIndex::new(matched), snapshots.is_under_way(peer))

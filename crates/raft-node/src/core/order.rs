@@ -12,7 +12,8 @@ impl<T, R> Core<T, R> {
     /// at most the last index of the log. While a snapshot replaces both, the log is ahead of the
     /// state.
     pub(super) fn check_order(&self) {
-        let (raft, start) = (&self.raw.raft, self.raw.store().start());
+        let raft = &self.raw.raft;
+        let start = self.raw.store().start();
         let committed = LogIndex::new(raft.raft_log.committed);
         let last = LogIndex::new(raft.raft_log.last_index());
         let applied = self.applied;

@@ -109,7 +109,9 @@ impl<T> Proposals<T> {
         *load = Load { count: load.count + 1, size };
         queue.insert(sequence);
         self.deadlines.insert((deadline, sequence), ());
-        let (sent, sent_count, logged) = (None, 0, false);
+        let sent = None;
+        let sent_count = 0;
+        let logged = false;
         let pending = Proposal { ticket, payload, is_urgent, deadline, sent, sent_count, logged };
         self.pending.insert(sequence, pending);
         Ok(())
@@ -137,7 +139,8 @@ impl<T> Proposals<T> {
     /// Assigns an id to a command of this member itself, which needs no response and is proposed at
     /// once.
     pub(super) fn name_unanswered(&mut self, payload: Bytes) -> WireCommand {
-        let (floor, sequence) = (self.floor(), self.next_sequence);
+        let floor = self.floor();
+        let sequence = self.next_sequence;
         self.next_sequence += 1;
         let id = CommandId { origin: self.member, incarnation: self.incarnation, sequence };
         WireCommand::new(LoggedCommand { id, floor, payload })
@@ -297,7 +300,8 @@ impl<T> Proposals<T> {
     /// Returns the ids of all commands that were sent and have no response yet.
     pub(super) fn sent(&self) -> Vec<CommandId> {
         let sent = self.pending.iter().filter(|(_, pending)| pending.sent_count > 0);
-        let (origin, incarnation) = (self.member, self.incarnation);
+        let origin = self.member;
+        let incarnation = self.incarnation;
         sent.map(|(sequence, _)| CommandId { origin, incarnation, sequence: *sequence }).collect()
     }
 

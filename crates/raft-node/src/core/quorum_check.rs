@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn only_responses_to_recent_heartbeats_count() {
-        let (member, second) = (MemberId::new(2), std::time::Duration::from_secs(1));
+        let member = MemberId::new(2);
+        let second = std::time::Duration::from_secs(1);
         let sent = Instant::ZERO + second;
         let mut check = QuorumCheck::default();
         assert!(!check.has_answered(member, Instant::ZERO));

@@ -220,7 +220,8 @@ impl<T> Reads<T> {
             return Ok(());
         }
         let request = self.request.take().expect("just seen");
-        let (committed, last) = (request.committed, LogIndex::new(response.index));
+        let committed = request.committed;
+        let last = LogIndex::new(response.index);
         if mutant!(M163, last < committed, false) {
             return Err(CoreError::HistoryLost { committed, last });
         }

@@ -45,7 +45,8 @@ pub(super) struct Reconfiguration {
 
 impl Reconfiguration {
     pub(super) fn new(now: Instant) -> Self {
-        let (handed_out, left) = (VecDeque::new(), Vec::new());
+        let handed_out = VecDeque::new();
+        let left = Vec::new();
         Self { handed_out, left, next_transfer: now, transfers: 0 }
     }
 
@@ -169,7 +170,8 @@ impl<T, R> Core<T, R> {
             return Some(MembershipChange::simple(Step::Listen(newcomer.id)));
         }
         let is_voter = |member: MemberId| present.voters().any(|voter| voter == member);
-        let (mut votes, mut others) = (Vec::new(), Vec::new());
+        let mut votes = Vec::new();
+        let mut others = Vec::new();
         votes.extend(roster.ids(true).filter(|id| !is_voter(*id)).map(Step::Vote));
         votes.extend(roster.ids(false).filter(|id| is_voter(*id)).map(Step::Listen));
         for gone in members.into_iter().filter(|id| roster.get(*id).is_none()) {

@@ -91,7 +91,8 @@ impl Standing {
 
     /// Returns the change from `before` to `self`, if role, leader or leadership term differ.
     pub(super) fn change_since(self, before: Self, hints: Hints) -> Option<RoleChange> {
-        let (role, was) = (self.role(), before.role());
+        let role = self.role();
+        let was = before.role();
         let is_new_leadership = role == Role::Leader && self.term != before.term;
         if role == was && self.leader == before.leader && !is_new_leadership {
             return None;
@@ -111,7 +112,8 @@ impl Standing {
             }
             Role::Follower => RoleCause::LaterTerm,
         };
-        let (term, leader) = (Term::new(self.term), MemberId::from_u64(self.leader));
+        let term = Term::new(self.term);
+        let leader = MemberId::from_u64(self.leader);
         Some(RoleChange { term, role, leader, cause })
     }
 }

@@ -37,13 +37,15 @@ impl<T, R> Core<T, R> {
             self.send(to, PeerBody::PictureQuestion(name));
         }
         let start = self.raw.store().start().index;
-        let (progress, tuning) = (self.raw.raft.prs(), &self.tuning);
+        let progress = self.raw.raft.prs();
+        let tuning = &self.tuning;
         let is_needed = |peer: MemberId, index: LogIndex| {
             progress.get(peer.get()).is_some_and(|progress| progress.matched < index.get())
         };
         let stale = self.snapshots.outgoing.give_up_stale(now, start, tuning, is_needed);
         self.close_snapshots(stale);
-        let (term, committed) = (self.raw.raft.term, self.raw.raft.raft_log.committed);
+        let term = self.raw.raft.term;
+        let committed = self.raw.raft.raft_log.committed;
         let pause_max = self.tuning.snapshot_pause_max;
         let part = self.snapshots.incoming.give_up(term, committed, now, pause_max);
         self.outputs.discard.extend(part);
@@ -173,7 +175,8 @@ impl<T, R> Core<T, R> {
             return Ok(OfferReply::Refuse);
         }
         let metadata = message.get_snapshot().get_metadata();
-        let (log, index) = (&raft.raft_log, metadata.index);
+        let log = &raft.raft_log;
+        let index = metadata.index;
         let known = index < log.committed || log.match_term(index, metadata.term);
         if known {
             // The crate rejects the snapshot, too, but responds with this member's last index. It

@@ -138,7 +138,8 @@ impl Tail {
     /// Updates the applied and the commit index.
     pub(super) fn advance(&mut self, applied: LogIndex, committed: LogIndex) {
         for (rest, index) in [(&mut self.unapplied, applied), (&mut self.uncommitted, committed)] {
-            let (first, last) = (rest.index + 1, index.get());
+            let first = rest.index + 1;
+            let last = index.get();
             if last < first {
                 continue;
             }

@@ -22,7 +22,8 @@ impl Callers {
     /// Creates a limit of `count_max` callers with `size_max` bytes of payload together. A single
     /// request may be larger.
     pub(super) fn new(count_max: usize, size_max: u64) -> Arc<Self> {
-        let (count, size) = (AtomicUsize::default(), AtomicU64::default());
+        let count = AtomicUsize::default();
+        let size = AtomicU64::default();
         Arc::new(Self { count, expecting: AtomicUsize::default(), size, count_max, size_max })
     }
 
@@ -144,7 +145,8 @@ mod tests {
 
     #[test]
     fn excess_messages_of_one_peer_do_not_affect_others() {
-        let (backlog, [loud, quiet]) = (Backlog::default(), [1, 2].map(MemberId::new));
+        let backlog = Backlog::default();
+        let [loud, quiet] = [1, 2].map(MemberId::new);
         let size = 1 << 20;
         let taken = (0..1_000).filter(|_| backlog.enter(loud, size)).count();
         assert_eq!(taken, 63);

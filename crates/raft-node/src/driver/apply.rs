@@ -83,7 +83,8 @@ impl<M: StateMachine> Applier<M> {
     /// Applies the entries in `run`.
     fn apply(&mut self) -> Result<(), StopCause> {
         let Some(position) = self.run.last().map(|entry| entry.position) else { return Ok(()) };
-        let (before, first) = (self.machine.applied(), self.run[0].position);
+        let before = self.machine.applied();
+        let first = self.run[0].position;
         assert!(first.index == before.index.next(), "{first} is applied after {before}");
         let mut responses = Vec::new();
         let begun = self.monitor.clock.now();
@@ -115,7 +116,8 @@ impl<M: StateMachine> Applier<M> {
     fn open_snapshot(&mut self, to: MemberId) -> Result<(), StopCause> {
         self.apply()?;
         let source = self.machine.snapshot().map_err(StopCause::Machine)?;
-        let (position, membership) = (source.position(), source.membership());
+        let position = source.position();
+        let membership = source.membership();
         self.snapshots.open(to, source);
         self.reports.report(Input::SnapshotOpened { to, position, membership });
         Ok(())

@@ -187,7 +187,8 @@ impl<R: Send + 'static> Consensus<R> {
             jobs.to_log.send(LogJob::Purge(through)).map_err(|_| ThreadGone)?;
         }
         if !outputs.answers.is_empty() || !outputs.readable.is_empty() {
-            let (monitor, now) = (&self.monitor, self.monitor.clock.now());
+            let monitor = &self.monitor;
+            let now = self.monitor.clock.now();
             outputs.answers.into_iter().for_each(|(to, result)| to.answer(result, monitor, now));
             outputs.readable.into_iter().for_each(|ticket| ticket.permit(monitor, now));
         }

@@ -84,7 +84,8 @@ fn write(
         log.append(batch, sync && place == last)?;
     }
     let ends = writes.last().and_then(|batch| batch.entries.last());
-    let (last, written) = (log.state().last, ends.map(|entry| entry.position.index));
+    let last = log.state().last;
+    let written = ends.map(|entry| entry.position.index);
     assert!(written.is_none_or(|it| it == last), "{written:?} was written, the log ends at {last}");
     if sync {
         let entries = writes.iter().flat_map(|batch| &batch.entries);

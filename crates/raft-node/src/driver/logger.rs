@@ -43,7 +43,8 @@ impl Logger {
 
     pub(super) fn role(&self, change: &RoleChange) {
         let RoleChange { term, role, leader, cause } = change;
-        let (member, leader) = (self.member, Named(*leader));
+        let member = self.member;
+        let leader = Named(*leader);
         info!(%member, %term, ?role, %leader, %cause, "role or leader changed");
     }
 
@@ -51,8 +52,10 @@ impl Logger {
         let ids = |members: &mut dyn Iterator<Item = MemberId>| -> String {
             members.map(|member| member.to_string()).collect::<Vec<_>>().join(" ")
         };
-        let (voters, learners) = (ids(&mut membership.voters()), ids(&mut membership.learners()));
-        let (member, is_joint) = (self.member, membership.is_joint());
+        let voters = ids(&mut membership.voters());
+        let learners = ids(&mut membership.learners());
+        let member = self.member;
+        let is_joint = membership.is_joint();
         info!(%member, %index, voters, learners, is_joint, "membership changed");
     }
 
@@ -62,7 +65,8 @@ impl Logger {
 
     pub(super) fn slow_request(&self, what: &'static str, spent: &Spent, now: Instant) {
         let Some(left_out) = self.requests.pass(now) else { return };
-        let (member, Spent { total, syncing, applying }) = (self.member, spent);
+        let member = self.member;
+        let Spent { total, syncing, applying } = spent;
         warn!(%member, what, ?total, ?syncing, ?applying, left_out, "slow request");
     }
 
@@ -152,7 +156,8 @@ impl Drain for RaftLog {
         let mut text = Text(record.msg().to_string());
         // Writing to memory does not fail.
         let _written = record.kv().serialize(record, &mut text);
-        let (member, Text(text)) = (self.member, text);
+        let member = self.member;
+        let Text(text) = text;
         match level {
             Level::DEBUG => debug!(%member, "raft: {text}"),
             _ => warn!(%member, "raft: {text}"),

@@ -92,7 +92,8 @@ impl Metrics {
         is_outgoing: bool,
         size_max: Option<u64>,
     ) -> Transit {
-        let (done, size_max) = (ByteSize::new(0), size_max.map(ByteSize::new));
+        let done = ByteSize::new(0);
+        let size_max = size_max.map(ByteSize::new);
         let progress = SnapshotProgress { peer, is_outgoing, done, size_max, resumptions: 0 };
         let number = self.last_transit.fetch_add(1, Ordering::Relaxed) + 1;
         self.snapshots.lock().insert(number, progress);

@@ -185,7 +185,8 @@ impl<R: Send + 'static> Driver<R> {
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
         let clock = Clock::start();
-        let (applied, membership) = (machine.applied(), machine.membership());
+        let applied = machine.applied();
+        let membership = machine.membership();
         let found = recover(log.as_mut(), applied, &membership, &config.tuning)
             .map_err(StartError::Recovery)?;
         let incarnation = begin(log.as_mut(), config.data).map_err(StartError::Log)?;
@@ -256,10 +257,13 @@ impl<R: Send + 'static> Driver<R> {
         let (to_flush, flush_jobs) = channel::unbounded();
         let (to_fetch, fetch_jobs) = channel::unbounded();
         let jobs = consensus::Jobs { to_log, to_apply: applying.clone(), to_flush, to_fetch };
-        let (reader, mailbox, flusher) = (log.reader(), &self.mailbox, machine.flusher());
+        let reader = log.reader();
+        let mailbox = &self.mailbox;
+        let flusher = machine.flusher();
         *self.flusher.lock() = Some(flusher.clone());
         let reports = mailbox.clone();
-        let (sends, watch) = (transport.clone(), monitor());
+        let sends = transport.clone();
+        let watch = monitor();
         let applies = applying.clone();
         self.spawn("quorate-log", move || {
             log::run(log, &log_jobs, &*sends, &reports, &applies, &watch)
@@ -303,7 +307,8 @@ impl<R: Send + 'static> Driver<R> {
         thread: &'static str,
         body: impl FnOnce() -> Result<(), StopCause> + Send + 'static,
     ) -> Result<(), StartError> {
-        let (signal, mailbox) = (self.signal.clone(), self.mailbox.clone());
+        let signal = self.signal.clone();
+        let mailbox = self.mailbox.clone();
         let timers = self.timers.clone();
         let guarded = move || {
             signal.guard(thread, body);
@@ -430,9 +435,10 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Returns the metrics of the member's threads since it was opened.
     pub fn metrics(&self) -> DriverMetrics {
-        let (ordinary, urgent) = (self.callers.read(), self.urgent_callers.read());
-        let (callers, callers_size) =
-            (ordinary.0 + urgent.0, ByteSize::new(ordinary.1.bytes() + urgent.1.bytes()));
+        let ordinary = self.callers.read();
+        let urgent = self.urgent_callers.read();
+        let callers = ordinary.0 + urgent.0;
+        let callers_size = ByteSize::new(ordinary.1.bytes() + urgent.1.bytes());
         DriverMetrics { callers, callers_size, ..self.monitor.metrics.read() }
     }
 

@@ -79,7 +79,8 @@ impl Monitor {
     }
 
     fn effort(&self, at: Instant) -> Effort {
-        let (syncing, applying) = (self.metrics.log_syncs.nanos(), self.metrics.applies.nanos());
+        let syncing = self.metrics.log_syncs.nanos();
+        let applying = self.metrics.applies.nanos();
         Effort { at, syncing, applying }
     }
 
@@ -118,7 +119,8 @@ impl Monitor {
     fn look_at(&self, begun: &Begun, now: Instant) {
         let total = now.saturating_since(begun.at);
         if self.logger.is_slow(total) {
-            let (before, after) = (self.effort_before(begun.at), self.effort(now));
+            let before = self.effort_before(begun.at);
+            let after = self.effort(now);
             let since = |nanos: u64, before: u64| Duration::from_nanos(nanos - before).min(total);
             let syncing = since(after.syncing, before.syncing);
             let applying = since(after.applying, before.applying);

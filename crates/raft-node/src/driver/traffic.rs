@@ -81,7 +81,8 @@ impl RoundTrips {
 
     /// Returns the standard deviation.
     pub fn deviation(&self) -> Duration {
-        let (count, average) = (self.count.max(1) as f64, self.average().as_nanos() as f64);
+        let count = self.count.max(1) as f64;
+        let average = self.average().as_nanos() as f64;
         let variance = self.squares as f64 / count - average * average;
         Duration::from_nanos(variance.max(0.0).sqrt() as u64)
     }
@@ -141,7 +142,8 @@ mod tests {
 
     #[test]
     fn round_trip_times_are_summarized() {
-        let (traffic, peer) = (Traffic::default(), MemberId::new(2));
+        let traffic = Traffic::default();
+        let peer = MemberId::new(2);
         for millis in [2, 4, 4, 4, 5, 5, 7, 9] {
             traffic.round_trip(peer, Duration::from_millis(millis));
         }

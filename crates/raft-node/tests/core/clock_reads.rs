@@ -143,7 +143,8 @@ fn a_restarted_member_keeps_the_guarantee_of_its_earlier_incarnation() {
     for phase in 0..20 {
         let mut cluster = Cluster::new(3);
         let leader = cluster.elect();
-        let (follower, away) = ((leader + 1) % 3, (leader + 2) % 3);
+        let follower = (leader + 1) % 3;
+        let away = (leader + 2) % 3;
         cluster.cut(away);
         cluster.run_for(LONG + STEP * 10 * phase);
         assert_eq!(cluster.role(away), Role::Candidate);

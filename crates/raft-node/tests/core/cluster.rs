@@ -4,6 +4,8 @@
 mod introductions;
 #[path = "state.rs"]
 mod state;
+#[path = "stores.rs"]
+mod stores;
 #[path = "streams.rs"]
 mod streams;
 #[path = "transcript.rs"]
@@ -291,8 +293,10 @@ impl Cluster {
 
     /// Restarts the member with its old id and an empty disk.
     pub(crate) fn replace_disk(&mut self, member: usize) {
-        let (id, data) = (self.members[member].id.get(), self.members[member].data + 1_000);
-        let (log, state) = (MemoryLog::new(), State::default());
+        let id = self.members[member].id.get();
+        let data = self.members[member].data + 1_000;
+        let log = MemoryLog::new();
+        let state = State::default();
         self.members[member] = self.open_with(log, state, (id, data), self.founders);
     }
 
@@ -306,11 +310,14 @@ impl Cluster {
     }
 
     pub(crate) fn copy_log(&self, member: usize) -> MemoryLog {
-        let (log, mut copy) = (&self.members[member].log, MemoryLog::new());
+        let log = &self.members[member].log;
+        let mut copy = MemoryLog::new();
         let state = log.state();
-        let (first, end) = (state.start.index.next(), state.last.next());
+        let first = state.start.index.next();
+        let end = state.last.next();
         let entries = log.reader().entries(first, end, u64::MAX).expect("memory does not fail");
-        let (hard_state, reset) = (Some(state.hard_state), Some(state.start));
+        let hard_state = Some(state.hard_state);
+        let reset = Some(state.start);
         let batch = LogBatch { hard_state, reset, entries };
         copy.append(&batch, true).expect("memory does not fail");
         copy
@@ -375,7 +382,8 @@ impl Cluster {
     /// that.
     pub(crate) fn log(&self, member: usize) -> Vec<LogPosition> {
         let log = &self.members[member].log;
-        let (start, end) = (log.state().start, log.state().last.next());
+        let start = log.state().start;
+        let end = log.state().last.next();
         let entries = log.reader().entries(start.index.next(), end, u64::MAX).unwrap_or_default();
         [start].into_iter().chain(entries.into_iter().map(|entry| entry.position)).collect()
     }
@@ -562,39 +570,5 @@ impl Cluster {
                 self.messages.entry((from, to)).or_default().push_back(outbound.message);
             }
         }
-    }
-
-    fn append(&mut self, index: usize, append: Append) -> Result<(), CoreError> {
-        self.members[index].log.append(&append.batch, append.sync).expect("no fault");
-        self.send(index, append.then_send);
-        self.try_input(index, Input::Appended { number: append.number })
-    }
-
-    fn apply(
-        &mut self,
-        index: usize,
-        entries: Vec<quorate_storage::LogEntry>,
-    ) -> Result<(), CoreError> {
-        let Some(position) = entries.last().map(|entry| entry.position) else { return Ok(()) };
-        let member = &mut self.members[index];
-        if let Some(unapplied) = &mut member.unapplied {
-            unapplied.extend(entries);
-            return Ok(());
-        }
-        let mut responses = Vec::new();
-        let before = member.state.roster();
-        for entry in entries {
-            member.state.apply(committed_entry(entry).expect("sound entries"), &mut responses);
-        }
-        let roster = member.state.roster().filter(|roster| before.as_ref() != Some(roster));
-        self.try_input(index, Input::Applied { position, responses, roster })
-    }
-
-    fn fetch(&mut self, index: usize, fetch: Fetch) -> Result<(), CoreError> {
-        let Fetch { id, first, end, bytes_max } = fetch;
-        let member = &mut self.members[index];
-        member.fetches += 1;
-        let entries = member.log.reader().entries(first, end, bytes_max).unwrap_or_default();
-        self.try_input(index, Input::Fetched { id, entries })
     }
 }

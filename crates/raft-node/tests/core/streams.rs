@@ -29,7 +29,8 @@ pub(super) struct Stream {
 impl Cluster {
     /// Offers the last snapshot again; returns whether it is accepted.
     pub(crate) fn offer_again(&mut self, from: usize, to: usize) -> bool {
-        let (from, head) = (self.members[from].id, self.heads.last().expect("one was sent"));
+        let from = self.members[from].id;
+        let head = self.heads.last().expect("one was sent");
         self.input(to, Input::SnapshotOffered { id: 0, from, head: head.clone() });
         self.reply(to) != OfferReply::Refuse
     }
@@ -123,9 +124,11 @@ impl Cluster {
     /// broke.
     pub(crate) fn lose_last_words(&mut self) {
         for Stream { from, to, staged: id, head, .. } in std::mem::take(&mut self.streams) {
-            let (position, sender) = (self.staged[&id].content.position, self.members[from].id);
+            let position = self.staged[&id].content.position;
+            let sender = self.members[from].id;
             self.input(to, Input::SnapshotStaged { id, from: sender, head, position });
-            let (to, end) = (self.members[to].id, SnapshotEnd::Broken);
+            let to = self.members[to].id;
+            let end = SnapshotEnd::Broken;
             self.input(from, Input::SnapshotSent { to, end });
         }
     }
@@ -134,9 +137,11 @@ impl Cluster {
         let Stream { from, to, staged: id, .. } = stream;
         let staged = self.staged.get_mut(&id).expect("it is on its way");
         staged.part.blocks += 1;
-        let (part, sender) = (staged.part, self.members[from].id);
+        let part = staged.part;
+        let sender = self.members[from].id;
         self.try_input(to, Input::SnapshotBroken { id, from: sender, part })?;
-        let (to, end) = (self.members[to].id, SnapshotEnd::Broken);
+        let to = self.members[to].id;
+        let end = SnapshotEnd::Broken;
         self.try_input(from, Input::SnapshotSent { to, end })
     }
 
@@ -154,7 +159,8 @@ impl Cluster {
 
     pub(super) fn deliver_snapshot(&mut self, stream: Stream) -> Result<(), CoreError> {
         let Stream { from, to, staged: id, head, .. } = stream;
-        let (position, receiver) = (self.staged[&id].content.position, self.members[to].id);
+        let position = self.staged[&id].content.position;
+        let receiver = self.members[to].id;
         let sender = &mut self.members[from];
         sender.opened.remove(&receiver);
         let staged = Input::SnapshotStaged { id, from: sender.id, head, position };
@@ -196,7 +202,8 @@ impl Cluster {
             }
             SnapshotOrder::Send { to, head, after } => {
                 let opened = member.opened.get(&to).expect("opened before").clone();
-                let (from, receiver) = (member.id, place(to));
+                let from = member.id;
+                let receiver = place(to);
                 let head = self.head_between([index, receiver], head);
                 self.heads.push(head.clone());
                 let offered = Input::SnapshotOffered { id: 0, from, head: head.clone() };

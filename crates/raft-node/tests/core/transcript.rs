@@ -68,12 +68,15 @@ impl Cluster {
         let members = self.members.iter().map(|member| {
             let probe = member.core.probe();
             let role = part(probe.role, probe.leader);
-            let (term, start, last) = (probe.term, probe.log_start.index, probe.log_last);
+            let term = probe.term;
+            let start = probe.log_start.index;
+            let last = probe.log_last;
             let log = match start < last {
                 true => format!("log {} to {last}", start.next()),
                 false => format!("nothing in the log after {start}"),
             };
-            let (commit, applied) = (probe.commit, probe.applied.index);
+            let commit = probe.commit;
+            let applied = probe.applied.index;
             format!(
                 "{} {role} in term {term}; {log}, committed {commit}, applied {applied}",
                 member.id.get()

@@ -47,7 +47,8 @@ impl Keys {
 
     /// Removes the keys from `first` up to, but not including, `end`.
     pub(super) fn remove(&mut self, first: usize, end: usize) {
-        let (from, to) = (self.start(first), self.start(end));
+        let from = self.start(first);
+        let to = self.start(end);
         self.bytes.drain(from..to);
         self.ends.drain(first..end);
         for end in &mut self.ends[first..] {
@@ -83,7 +84,8 @@ impl Keys {
     }
 
     fn partition_point(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut first, mut end) = (0, self.len());
+        let mut first = 0;
+        let mut end = self.len();
         while first < end {
             let middle = usize::midpoint(first, end);
             if is_before(self.get(middle)) { first = middle + 1 } else { end = middle }

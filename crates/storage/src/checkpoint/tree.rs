@@ -126,7 +126,8 @@ impl Tree {
 
     /// Returns how many keys sort before `key`.
     fn rank(&self, key: &[u8]) -> u64 {
-        let (mut node, mut rank) = (&self.root.node, 0);
+        let mut node = &self.root.node;
+        let mut rank = 0;
         loop {
             match &**node {
                 Node::Leaf(leaf) => return rank + leaf.keys.lower_bound(key) as u64,

@@ -284,7 +284,8 @@ fn a_crash_keeps_a_prefix(harness: &mut dyn LogUnderTest) {
 fn readers_see_whole_entries_beside_the_writer(harness: &mut dyn LogUnderTest) {
     let mut log = harness.open();
     let reader = log.reader();
-    let (written, rounds) = (AtomicU64::new(0), 300);
+    let written = AtomicU64::new(0);
+    let rounds = 300;
     thread::scope(|scope| {
         scope.spawn(|| {
             for round in 1..=rounds {

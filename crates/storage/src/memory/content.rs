@@ -185,7 +185,8 @@ impl Content {
         let slots = &mut self.tables[table].1;
         let Some(slot) = slots.get_mut(key) else {
             if value.is_some() {
-                let (key, newest) = (Bytes::copy_from_slice(key), Version { batch, value });
+                let key = Bytes::copy_from_slice(key);
+                let newest = Version { batch, value };
                 slots.insert(key.clone(), Slot { newest, older: Vec::new() });
                 self.bytes += added;
                 self.changes.push_back(Change { batch, table, key });

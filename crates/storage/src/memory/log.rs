@@ -228,7 +228,8 @@ impl Content {
     }
 
     fn append(&mut self, batch: &LogBatch) {
-        let (hard_state, start) = (self.hard_state, self.start);
+        let hard_state = self.hard_state;
+        let start = self.start;
         let entries = if let Some(position) = batch.reset {
             self.start = position;
             UndoEntries::All(std::mem::take(&mut self.entries))
@@ -262,7 +263,8 @@ impl Content {
             self.state()
         );
         let count = self.place(through.index) + 1;
-        let (hard_state, start) = (self.hard_state, self.start);
+        let hard_state = self.hard_state;
+        let start = self.start;
         let purged = self.entries.drain(..count).collect();
         self.start = through;
         self.note(Undo { hard_state, start, entries: UndoEntries::Prefix(purged) });

@@ -43,7 +43,9 @@ impl<'a> MemoryScan<'a> {
 
     fn fetch(&mut self) -> Result<(), StorageError> {
         let Some(rest) = self.rest.take() else { return Ok(()) };
-        let (table, direction, chunk) = (self.table, self.direction, self.chunk);
+        let table = self.table;
+        let direction = self.direction;
+        let chunk = self.chunk;
         let (pairs, rest) = self.view.with_content(|content, batch| {
             chunk_of(content, table, rest, direction, chunk, batch)
         })?;

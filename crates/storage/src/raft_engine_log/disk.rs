@@ -101,7 +101,8 @@ impl GuardedFileSystem {
         let folder = path.parent().unwrap_or(Path::new("."));
         let spares = self.guard.patience.spares(folder, SPARES);
         let spares = Mutex::new(spares.map_err(|error| read_error("open", folder, error))?);
-        let (file, guard) = (Arc::new(file), self.guard.clone());
+        let file = Arc::new(file);
+        let guard = self.guard.clone();
         Ok(GuardedHandle { file, path: path.into(), guard, spares })
     }
 }
@@ -192,7 +193,8 @@ impl FileSystem for GuardedFileSystem {
     }
 
     fn rename<P: AsRef<Path>>(&self, src_path: P, dst_path: P) -> io::Result<()> {
-        let (from, to) = (src_path.as_ref(), dst_path.as_ref());
+        let from = src_path.as_ref();
+        let to = dst_path.as_ref();
         self.guard.run("rename", from, DiskOperation::Rename, || fs::rename(from, to))
     }
 
@@ -203,7 +205,8 @@ impl FileSystem for GuardedFileSystem {
 
     fn new_writer(&self, handle: Arc<GuardedHandle>) -> io::Result<GuardedWriter> {
         let cursor = Cursor::new(Arc::clone(&handle.file));
-        let (path, guard) = (Arc::clone(&handle.path), handle.guard.clone());
+        let path = Arc::clone(&handle.path);
+        let guard = handle.guard.clone();
         Ok(GuardedWriter { cursor, path, guard })
     }
 }
@@ -240,7 +243,8 @@ impl Seek for GuardedReader {
 
 impl Write for GuardedWriter {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
-        let (cursor, size) = (&mut self.cursor, buffer.len() as u64);
+        let cursor = &mut self.cursor;
+        let size = buffer.len() as u64;
         let operation = DiskOperation::Write { offset: cursor.offset, size };
         self.guard.run("write", &self.path, operation, || match cursor.write(buffer) {
             Ok(0) if !buffer.is_empty() => Err(io::ErrorKind::WriteZero.into()),
@@ -261,7 +265,8 @@ impl Seek for GuardedWriter {
 
 impl WriteExt for GuardedWriter {
     fn truncate(&mut self, offset: usize) -> io::Result<()> {
-        let (cursor, size) = (&mut self.cursor, offset as u64);
+        let cursor = &mut self.cursor;
+        let size = offset as u64;
         let operation = DiskOperation::Truncate { size };
         self.guard.run("truncate", &self.path, operation, || cursor.file().truncate(size))?;
         cursor.offset = size;

@@ -93,7 +93,8 @@ struct Frame {
 impl Frame {
     fn parse(header: &[u8; HEADER_SIZE], available: u64) -> Result<Self, Flaw> {
         let (first, second) = header.split_at(8);
-        let (first, items) = (be_u64(first), be_u64(second));
+        let first = be_u64(first);
+        let items = be_u64(second);
         if first & 0xff != 0 {
             return Err("the record uses an unsupported compression");
         }

@@ -177,7 +177,8 @@ impl RaftEngineLog {
     /// Removes entries again that a crash has restored: when raft-engine copies entries, it does
     /// not copy the commands that removed them.
     fn drop_stale(&mut self) -> Result<(), StorageError> {
-        let (region, first) = (self.meta.region, self.meta.start.index.next().get());
+        let region = self.meta.region;
+        let first = self.meta.start.index.next().get();
         let engine = self.shared.engine();
         let mut others = engine.raft_groups();
         others.retain(|other| *other != region && *other != META_REGION);
@@ -459,7 +460,8 @@ fn read_meta(
         }
     };
     let found = engine.first_index(meta.region).zip(engine.last_index(meta.region));
-    let (start, last) = (meta.start.index, meta.last);
+    let start = meta.start.index;
+    let last = meta.last;
     let holds_all = match found {
         _ if start == last => true,
         Some((first, found)) => first <= start.next().get() && found == last.get(),

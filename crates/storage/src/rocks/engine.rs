@@ -301,7 +301,8 @@ impl View for RocksView {
     }
 
     fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
-        let (generation, mut counted) = (self.borrow_owner(), Counted::default());
+        let generation = self.borrow_owner();
+        let mut counted = Counted::default();
         if range.end.as_ref().is_some_and(|end| *end <= range.start) {
             return Ok(counted);
         }

@@ -60,7 +60,8 @@ impl RocksOptions {
     ///
     /// [`StorageError::InvalidOption`] with the first field that is outside its range.
     pub fn validate(&self) -> Result<(), StorageError> {
-        let (mib, tib) = (ByteSize::mib(1).bytes(), ByteSize::gib(1024).bytes());
+        let mib = ByteSize::mib(1).bytes();
+        let tib = ByteSize::gib(1024).bytes();
         let buffer_max = WRITE_BUFFER_SIZE_MAX.bytes();
         let check = StorageError::check_option;
         check("block_cache_size", self.block_cache_size.bytes(), mib..=tib)?;

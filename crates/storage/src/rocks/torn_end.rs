@@ -38,7 +38,8 @@ pub(super) fn cut_torn_end(folder: &Path) -> Result<(), StorageError> {
 
 /// Returns the end of the complete records, if a torn one follows.
 fn torn_at(manifest: &mut impl Read) -> io::Result<Option<u64>> {
-    let (mut whole, mut offset) = (0, 0);
+    let mut whole = 0;
+    let mut offset = 0;
     loop {
         let mut block = Vec::new();
         manifest.take(BLOCK_SIZE as u64).read_to_end(&mut block)?;

@@ -181,7 +181,8 @@ fn each_engine_refuses_a_folder_of_the_other() {
         other => panic!("another engine expected, got {other:?}"),
     };
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (folder.path().join("first"), folder.path().join("second"));
+    let first = folder.path().join("first");
+    let second = folder.path().join("second");
     rocks(&first).unwrap();
     assert_eq!(other(open(&first).map(drop)), ("rocksdb", "checkpoint"));
     open(&second).map(drop).unwrap();

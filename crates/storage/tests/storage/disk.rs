@@ -167,7 +167,8 @@ impl Disk {
             let path = to.join(path.strip_prefix(from).unwrap());
             let Ok(mut content) = fs::read(&path) else { continue };
             for (place, (offset, size)) in writes.iter().enumerate() {
-                let (start, end) = (*offset as usize, (*offset + *size) as usize);
+                let start = *offset as usize;
+                let end = (*offset + *size) as usize;
                 let lost = match mode {
                     Unsynced::Kept => continue,
                     Unsynced::Lost => start..end,
@@ -276,7 +277,8 @@ impl RaftEngineHarness {
 
     /// Continues with what a power failure leaves now.
     pub(crate) fn lose_power(&mut self) {
-        let (path, watermark) = (self.path(), self.owner().watermark);
+        let path = self.path();
+        let watermark = self.owner().watermark;
         self.life += 1;
         fs::copy(watermark, self.owner().watermark).unwrap();
         self.disk.crash(&path, &self.path(), self.mode);

@@ -125,7 +125,8 @@ fn a_purge_updates_the_watermark() {
 
 #[test]
 fn the_log_of_another_data_folder_is_refused() {
-    let (member, other) = (Member::found(1), Member::found(2));
+    let member = Member::found(1);
+    let other = Member::found(2);
     member.live();
     other.live();
     other.live();

@@ -100,7 +100,8 @@ impl LogModel {
     /// What `log` holds.
     pub(crate) fn of(log: &dyn LogStore) -> Self {
         let state = log.state();
-        let (first, end) = (state.start.index.next(), state.last.next());
+        let first = state.start.index.next();
+        let end = state.last.next();
         Self { state, entries: log.reader().entries(first, end, u64::MAX).unwrap() }
     }
 

@@ -102,7 +102,8 @@ fn open_spoiled(path: &Path, copy: &Path, content: &[u8]) -> Result<RaftEngineLo
 #[test]
 fn a_flipped_bit_never_loses_synced_batches() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, copy) = (folder.path().join("log"), folder.path().join("copy"));
+    let path = folder.path().join("log");
+    let copy = folder.path().join("copy");
     // The last batch that is recorded as synced is number 7; 8 to 10 may be lost.
     let starts = write_log(&path, 10, |index| index <= 7);
     let whole = fs::read(only_file(&path)).unwrap();
@@ -133,7 +134,8 @@ fn a_flipped_bit_never_loses_synced_batches() {
 #[test]
 fn a_torn_tail_of_any_length_is_truncated() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, copy) = (folder.path().join("log"), folder.path().join("copy"));
+    let path = folder.path().join("log");
+    let copy = folder.path().join("copy");
     let starts = write_log(&path, 6, |_| true);
     let whole = fs::read(only_file(&path)).unwrap();
     for length in (0..whole.len()).step_by(5) {
@@ -158,7 +160,8 @@ fn a_torn_tail_of_any_length_is_truncated() {
 #[test]
 fn damage_in_older_files_and_missing_files_are_reported() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, copy) = (folder.path().join("log"), folder.path().join("copy"));
+    let path = folder.path().join("log");
+    let copy = folder.path().join("copy");
     let mut log = open(&path).unwrap();
     for index in 1..=30 {
         log.append(&batch(index, 10_000), true).unwrap();

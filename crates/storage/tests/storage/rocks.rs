@@ -259,7 +259,8 @@ fn a_manifest_torn_by_a_power_failure_is_truncated() {
     put(&engine, "before", vec![1]);
     engine.flush().unwrap();
     let state = |name: &str| folder.path().join(name);
-    let (pointer, database) = (state("CURRENT-GENERATION"), state("generation-0000000000000001"));
+    let pointer = state("CURRENT-GENERATION");
+    let database = state("generation-0000000000000001");
     let noted = fs::read(&pointer).unwrap();
     let current = fs::read_to_string(database.join("CURRENT")).unwrap();
     let list = database.join(current.trim_end());

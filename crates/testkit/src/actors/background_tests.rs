@@ -41,7 +41,8 @@ fn timers_complete_at_their_time() {
     play(
         Vec::new(),
         &[|me| {
-            let (db, begun) = (me.db(), me.now());
+            let db = me.db();
+            let begun = me.now();
             let late = db.after(Duration::from_secs(3));
             let early = db.after(Duration::from_secs(1));
             early.wait()?;

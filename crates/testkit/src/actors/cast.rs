@@ -59,7 +59,8 @@ impl Cast {
                 place,
                 number,
             };
-            let (stage, ended) = (cast.stage.clone(), cast.ended.clone());
+            let stage = cast.stage.clone();
+            let ended = cast.ended.clone();
             let notebook = cast.notebook.clone();
             #[cfg(feature = "mutants")]
             let inherited = quorate_types::mutants::inherit();

@@ -142,10 +142,13 @@ pub(crate) struct Recording {
 
 impl Seam for Recording {
     fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
-        let (actor, node, called) = (self.actor, self.node, (self.clock)());
+        let actor = self.actor;
+        let node = self.node;
+        let called = (self.clock)();
         let record = CallRecord { actor, node, request: request.clone(), called, ended: None };
         let call = self.notebook.begin(record);
-        let (notebook, clock) = (self.notebook.clone(), self.clock.clone());
+        let notebook = self.notebook.clone();
+        let clock = self.clock.clone();
         let pending = self.seam.submit(request, timeout);
         Pending::waiting(Box::new(Recorded { pending: Some(pending), notebook, clock, call }))
     }

@@ -29,7 +29,8 @@ pub(crate) struct SimulatedMember {
 impl Seam for SimulatedMember {
     fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
         let (completer, completion) = completion();
-        let (place, life) = (self.place, self.life);
+        let place = self.place;
+        let life = self.life;
         self.stage.ask(Ask::Request { place, life, request, timeout, completer });
         Pending::waiting(Box::new(Turns(completion)))
     }
@@ -63,8 +64,8 @@ impl Seam for SimulatedMember {
     }
 
     fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
-        let (stage, number) =
-            (self.stage.clone(), self.stage.leave_task(self.place, self.life, task));
+        let stage = self.stage.clone();
+        let number = self.stage.leave_task(self.place, self.life, task);
         TaskHandle::new(move || stage.ask(Ask::Withdrawal { number }))
     }
 

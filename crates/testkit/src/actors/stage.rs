@@ -300,7 +300,8 @@ mod tests {
         let steps = Arc::new(Mutex::new(Vec::new()));
         let threads: Vec<_> = (0..2)
             .map(|actor| {
-                let (stage, steps) = (stage.clone(), steps.clone());
+                let stage = stage.clone();
+                let steps = steps.clone();
                 std::thread::spawn(move || {
                     assert!(stage.enter(actor));
                     for step in 0..3 {

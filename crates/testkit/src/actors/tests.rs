@@ -120,7 +120,8 @@ fn actors_can_await_and_observe_status_and_time() {
     let script = script(2, |me| {
         let db = me.db();
         me.block_on(async {
-            let (a, b) = (db.put(format!("a/{}", me.number()), "1"), db.get("b"));
+            let a = db.put(format!("a/{}", me.number()), "1");
+            let b = db.get("b");
             a.await?;
             b.await.map(drop)
         })?;

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn every_item_is_taken_exactly_once() {
-        let (a, b) = (("added", "a"), ("added", "b"));
+        let a = ("added", "a");
+        let b = ("added", "b");
         assert_eq!(check(&[a, b, ("taken", "b"), ("taken", "a")]), Ok(()));
         let twice = check(&[a, ("taken", "a"), ("taken", "a")]);
         assert!(twice.is_err_and(|problem| problem.contains("more than once")));

@@ -103,7 +103,8 @@ impl Checker for Holders {
                 _ => return Err(format!("an invalid note: {note:?}")),
             };
             if !fine {
-                let (token, evicted) = (line.token, &line.evicted);
+                let token = line.token;
+                let evicted = &line.evicted;
                 return Err(format!(
                     "the newest token is {token}, evicted were {evicted:?}: {note:?}"
                 ));
@@ -125,7 +126,8 @@ fn parts(note: &Note) -> Result<(&str, Vec<i64>), String> {
 fn in_order(name: &str, mut writes: Vec<(i64, i64)>) -> Result<(), String> {
     writes.sort_unstable();
     for pair in writes.windows(2) {
-        let ((before, first), (revision, second)) = (pair[0], pair[1]);
+        let (before, first) = pair[0];
+        let (revision, second) = pair[1];
         if second < first {
             return Err(format!(
                 "{name}: token {first} wrote at revision {before}, and the earlier token {second} \
@@ -214,7 +216,8 @@ mod tests {
 
     #[test]
     fn a_lock_has_one_holder_at_a_time() {
-        let (a, b) = ((0, "acquired", "x 3"), (1, "acquired", "x 5"));
+        let a = (0, "acquired", "x 3");
+        let b = (1, "acquired", "x 5");
         check(locks(), &[a, (0, "released", "x 3"), b, (1, "holds", "x 5")], None);
         check(locks(), &[a, (9, "acquired", "y 2"), (0, "holds", "x 3"), b], None);
         check(locks(), &[b, a], Some("the newest token is 5"));
@@ -230,7 +233,9 @@ mod tests {
     /// The holder learns of the eviction later.
     #[test]
     fn an_eviction_may_be_delayed() {
-        let (a, b, c) = ((0, "acquired", "x 3"), (1, "acquired", "x 5"), (2, "acquired", "x 7"));
+        let a = (0, "acquired", "x 3");
+        let b = (1, "acquired", "x 5");
+        let c = (2, "acquired", "x 7");
         let evicts = (0, "evicts", "x 5");
         let unheld = (1, "unheld", "x 5");
         check(locks(), &[a, evicts, b, unheld, c, (1, "holds", "x 5")], None);
@@ -240,14 +245,16 @@ mod tests {
 
     #[test]
     fn writes_must_be_in_the_order_of_tokens() {
-        let (a, b) = ((0, "wrote", "x 3 10"), (1, "wrote", "x 5 11"));
+        let a = (0, "wrote", "x 3 10");
+        let b = (1, "wrote", "x 5 11");
         check(locks(), &[b, a, (1, "wrote", "x 5 12")], None);
         check(locks(), &[b, a, (0, "wrote", "x 3 12")], Some("the earlier token 3"));
     }
 
     #[test]
     fn observers_receive_all_proclamations_of_a_leader() {
-        let (begins, a) = ((0, "observes", "x"), (0, "observed", "x 3 3 1"));
+        let begins = (0, "observes", "x");
+        let a = (0, "observed", "x 3 3 1");
         let third = (0, "observed", "x 3 9 3");
         check(elections(), &[begins, a, third], Some("version 2 was not observed"));
         // An observer that begins later receives the latest proclamation only.
@@ -259,8 +266,10 @@ mod tests {
 
     #[test]
     fn observers_receive_leaders_in_order() {
-        let (begins, a) = ((0, "observes", "x"), (0, "observed", "x 3 3 1"));
-        let (next, other) = ((0, "observed", "x 3 4 2"), (1, "observed", "x 3 3 1"));
+        let begins = (0, "observes", "x");
+        let a = (0, "observed", "x 3 3 1");
+        let next = (0, "observed", "x 3 4 2");
+        let other = (1, "observed", "x 3 3 1");
         check(elections(), &[begins, a, next, other], None);
         check(elections(), &[begins, a, begins, a, (0, "observed", "x 5 5 1")], None);
         check(elections(), &[begins, a, a], Some("was observed before"));

@@ -89,7 +89,8 @@ mod tests {
 
     fn check(at: u64, value: &str) -> Result<(), String> {
         let at = Instant::from_nanos(at);
-        let (name, value) = ("alive".to_owned(), value.to_owned());
+        let name = "alive".to_owned();
+        let value = value.to_owned();
         let notes = vec![Note { at, actor: 0, name, value }];
         let expired = vec![(Instant::from_nanos(50), 7)];
         leases().check(&RunHistory { notes, expired, ..RunHistory::default() })
@@ -108,7 +109,8 @@ mod tests {
             ended: Some((at(600), Ok(Response::Command(CommandResponse::LeaseKeepAlive(answer))))),
         };
         let check = |millis: u64| {
-            let (name, value) = ("alive".to_owned(), "7".to_owned());
+            let name = "alive".to_owned();
+            let value = "7".to_owned();
             let notes = vec![Note { at: at(millis), actor: 0, name, value }];
             let calls = vec![call.clone()];
             leases().check(&RunHistory { notes, calls, ..RunHistory::default() })

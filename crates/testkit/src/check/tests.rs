@@ -31,7 +31,8 @@ fn put(from: u64, to: u64, value: &'static str, revision: i64) -> CallRecord {
 }
 
 fn found(value: &'static str, mod_revision: i64) -> KeyValue {
-    let (key, value) = ("k".into(), value.into());
+    let key = "k".into();
+    let value = value.into();
     KeyValue { key, value, mod_revision, ..KeyValue::default() }
 }
 

@@ -82,12 +82,14 @@ impl Member {
     pub(super) fn open(&mut self, seed: u64, now: Instant) -> Result<(), Violation> {
         let failed = |what: &dyn std::fmt::Display| Violation::new("storage", what.to_string());
         let store = Store::open(Arc::new(self.engine.clone())).map_err(|e| failed(&e))?;
-        let (limits, members) = (Limits::default(), (0..MEMBERS).map(record).collect::<Vec<_>>());
+        let limits = Limits::default();
+        let members = (0..MEMBERS).map(record).collect::<Vec<_>>();
         let config = Housekeeping::default().config(self.id, limits.election_timeout);
         let keeper = Maintenance::new(&store, config);
         let founders = if self.registers { members.clone() } else { Vec::new() };
         let machine = KvMachine::new(store).bootstrapping(founders);
-        let (applied, membership) = (machine.applied(), machine.membership());
+        let applied = machine.applied();
+        let membership = machine.membership();
         let tuning = limits.tuning();
         let found =
             recover(&mut self.log, applied, &membership, &tuning).map_err(|e| failed(&e))?;

@@ -49,7 +49,8 @@ impl LiveCluster {
             .iter()
             .map(|config| Node::open(config.clone()).map(|node| Mutex::new(Some(node))))
             .collect::<Result<_, _>>()?;
-        let (noise, cuts) = (rules(&plan.network), Mutex::default());
+        let noise = rules(&plan.network);
+        let cuts = Mutex::default();
         Ok(Self { hub, configs, ids, nodes, noise, cuts })
     }
 

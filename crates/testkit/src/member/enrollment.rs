@@ -105,18 +105,22 @@ impl Enrollment {
 impl DiskCopy {
     /// Copies the content of both stores, all of which counts as persisted.
     pub(crate) fn of(log: &MemoryLog, engine: &MemoryEngine) -> Result<Self, StorageError> {
-        let (state, mut copy) = (log.state(), MemoryLog::new());
+        let state = log.state();
+        let mut copy = MemoryLog::new();
         if state.incarnation > 0 {
             copy.begin_at(state.incarnation)?;
         }
-        let (first, end) = (state.start.index.next(), state.last.next());
+        let first = state.start.index.next();
+        let end = state.last.next();
         let entries = match first < end {
             true => log.reader().entries(first, end, u64::MAX)?,
             false => Vec::new(),
         };
-        let (hard_state, reset) = (Some(state.hard_state), Some(state.start));
+        let hard_state = Some(state.hard_state);
+        let reset = Some(state.start);
         copy.append(&LogBatch { hard_state, reset, entries }, true)?;
-        let (view, restored) = (engine.view()?, new_engine());
+        let view = engine.view()?;
+        let restored = new_engine();
         let mut restore = restored.restore()?;
         for table in TABLES {
             for row in view.scan(*table, &KeyRange::all(), Direction::Forward) {

@@ -69,7 +69,8 @@ fn search(measured: &mut Measured, first_seed: u64, options: &Options) -> Option
         measured.runs_reached += u64::from(selected.hits() > 0);
         if let Err(failure) = result {
             let checker = failure.violation.checker;
-            let (members, time) = (prepared.members(), begun.elapsed());
+            let members = prepared.members();
+            let time = begun.elapsed();
             return Some(Finding { seed, members, checker, seeds, time });
         }
     }

@@ -227,7 +227,8 @@ mod tests {
         let check = |hashes: &[(i64, u32)]| {
             let mark = Command::from(HashMarkRequest {});
             let report = |(member_id, (compact_revision, hash)): (u64, &(i64, u32))| {
-                let (compact_revision, hash) = (*compact_revision, *hash);
+                let compact_revision = *compact_revision;
+                let hash = *hash;
                 HashReportRequest { mark: 1, member_id, compact_revision, hash }.into()
             };
             let reports = (1..).zip(hashes).map(report);

@@ -114,7 +114,8 @@ impl Consensus {
         holdings: &[Holdings],
     ) -> Result<(), Violation> {
         let own = &holdings[usize::try_from(member - 1).unwrap_or(usize::MAX)];
-        let (term, commit) = (probe.term.get(), probe.commit.get());
+        let term = probe.term.get();
+        let commit = probe.commit.get();
         let applied = probe.applied.index.get();
         Violation::unless(term >= last.term, "term-monotonic", || {
             format!("member {member} went from term {} to {term}", last.term)

@@ -168,7 +168,8 @@ fn check_shape(record: &Record) -> Result<(), Violation> {
             Ok(()) => "a valid request".to_owned(),
             Err(cause) => format!("the error \"{cause}\""),
         };
-        let (found, expected) = (words(&told), words(&expected));
+        let found = words(&told);
+        let expected = words(&expected);
         format!("found {found}, expected {expected}: {}", describe_record(record))
     })
 }

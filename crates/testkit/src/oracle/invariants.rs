@@ -38,7 +38,8 @@ pub(crate) fn check_bounds(
     probe: &Probe,
     commands_max: usize,
 ) -> Result<(), Violation> {
-    let (pending, commands_max) = (probe.commands_pending, 2 * commands_max);
+    let pending = probe.commands_pending;
+    let commands_max = 2 * commands_max;
     Violation::unless(pending <= commands_max, "queue-bounds", || {
         format!("{pending} commands wait at member {member}, the limit is {commands_max}")
     })
@@ -162,7 +163,8 @@ impl Revisions {
                 Some((index, revision)) => format!("{revision} (at index {index})"),
                 None => otherwise.to_owned(),
             };
-            let (least, most) = (known(below, "the first"), known(above, "the newest"));
+            let least = known(below, "the first");
+            let most = known(above, "the newest");
             format!(
                 "found revision {revision}, expected one from {least} to {most}: member {member} \
                  at index {index}"

@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn the_mirror_follows_its_log() {
-        let (mut log, mut mirror) = (MemoryLog::new(), LogTerms::default());
+        let mut log = MemoryLog::new();
+        let mut mirror = LogTerms::default();
         for batch in [batch(1, &[1, 1, 2]), batch(3, &[3, 3]), batch(2, &[4])] {
             log.append(&batch, true).expect("memory");
             mirror.append(&batch);

@@ -132,7 +132,8 @@ impl Rules<'_> {
         request: &CompactionRequest,
     ) -> Result<(), Violation> {
         let housekeeping = &self.plan.housekeeping;
-        let (revision, keep) = (request.revision, housekeeping.revisions_kept);
+        let revision = request.revision;
+        let keep = housekeeping.revisions_kept;
         let early = |detail: String| {
             let text = format!("leader {} compacts up to {revision}: {detail}", by.member);
             Err(Violation::new("compaction-early", text))

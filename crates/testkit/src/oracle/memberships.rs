@@ -92,7 +92,8 @@ impl Memberships {
     ) -> Result<(), Violation> {
         let changes = batch.entries.iter().filter(|entry| entry.kind == EntryKind::Membership);
         for change in changes {
-            let (index, term) = (change.position.index.get(), change.position.term.get());
+            let index = change.position.index.get();
+            let term = change.position.term.get();
             let mut open = self.proposed.range((applied + 1, 0)..(index, 0));
             let known = |(index, term): &&(u64, u64)| {
                 own.issued.holds(*index, *term)

@@ -83,7 +83,8 @@ impl<'a> Truth<'a> {
             let before = |change: &Change| change.at < (position.revision, position.event);
             self.changes.partition_point(before)
         };
-        let (first, end) = (place(from), place(next));
+        let first = place(from);
+        let end = place(next);
         &self.changes[first..end.max(first)]
     }
 

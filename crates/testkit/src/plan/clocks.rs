@@ -11,7 +11,8 @@ impl Plan {
     /// without it.
     pub(crate) fn clocks_keep_rates(&self) -> bool {
         let rates = || self.clocks.iter().map(|clock| clock.nanos_per_milli);
-        let (slowest, fastest) = (rates().min().unwrap_or(1), rates().max().unwrap_or(1));
+        let slowest = rates().min().unwrap_or(1);
+        let fastest = rates().max().unwrap_or(1);
         let freezes = |fault: &Fault| matches!(fault, Fault::Pause { frozen: true, .. });
         fastest < 2 * slowest && !self.faults.iter().any(|timed| freezes(&timed.fault))
     }

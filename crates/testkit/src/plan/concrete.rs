@@ -28,7 +28,8 @@ impl Request {
             }
             Self::Hash(revision) => Call::Hash(context.revision(*revision)),
             Self::Compact(request::Compact { revision, physical }) => {
-                let (revision, physical) = (context.revision(*revision), *physical);
+                let revision = context.revision(*revision);
+                let physical = *physical;
                 write(CompactionRequest { revision, physical })
             }
             Self::Swept(revision) => Call::Swept(context.revision(*revision)),

@@ -217,8 +217,9 @@ impl Mix {
     fn range(&self, stream: &mut Stream) -> Range {
         let mut range = Range::of(self.span(stream));
         let mut some = |ppm: u64| stream.chance(ppm);
-        let (historical, limited, sorted) =
-            (some(MILLION / 3), some(MILLION / 3), some(MILLION / 3));
+        let historical = some(MILLION / 3);
+        let limited = some(MILLION / 3);
+        let sorted = some(MILLION / 3);
         range.local = some(MILLION / 5);
         range.keys_only = some(MILLION / 8);
         range.count_only = some(MILLION / 10);
@@ -255,7 +256,8 @@ impl Mix {
             let range = |_| Op::Range(Range { local, ..self.range(stream) });
             (0..count).map(range).collect()
         };
-        let (success, failure) = (branch(), branch());
+        let success = branch();
+        let failure = branch();
         let compare = (0..stream.below(3)).map(|_| self.compare(stream)).collect();
         Txn { compare, success, failure }
     }
@@ -320,7 +322,8 @@ fn compaction(stream: &mut Stream) -> Request {
 
 /// Returns a request that mostly raises an alarm, which [`clears`] clears later.
 fn alarm(stream: &mut Stream) -> Request {
-    let (member, alarm) = (stream.between(1, 3), stream.between(1, 2) as i32);
+    let member = stream.between(1, 3);
+    let alarm = stream.between(1, 2) as i32;
     match stream.below(6) {
         0 => Request::Alarms,
         1 => Request::Alarm(Alarm { action: 0, member, alarm: stream.below(3) as i32 }),

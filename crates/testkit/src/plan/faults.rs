@@ -157,7 +157,8 @@ fn member_step(stream: &mut Stream, members: usize) -> MemberStep {
 }
 
 fn lose_disk(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let (target, copy) = (target(stream, members), stream.chance(MILLION / 2));
+    let target = target(stream, members);
+    let copy = stream.chance(MILLION / 2);
     Some(Fault::LoseDisk { target, copy, down: down(stream) })
 }
 
@@ -193,18 +194,22 @@ fn reopen(stream: &mut Stream, members: usize) -> Option<Fault> {
 }
 
 fn pause(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let (target, lasting) = (target(stream, members), lasting(stream));
+    let target = target(stream, members);
+    let lasting = lasting(stream);
     Some(Fault::Pause { target, lasting, frozen: stream.chance(MILLION / 3) })
 }
 
 fn cut(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let (from, to) = (stream.place(members), stream.place(members));
-    let (lasting, mode) = (lasting(stream), mode(stream));
+    let from = stream.place(members);
+    let to = stream.place(members);
+    let lasting = lasting(stream);
+    let mode = mode(stream);
     (from != to).then_some(Fault::Cut { from, to, lasting, mode })
 }
 
 fn partition(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let (lasting, mode) = (lasting(stream), mode(stream));
+    let lasting = lasting(stream);
+    let mode = mode(stream);
     match stream.below(4) {
         // A leader that does not know that it was deposed finds the most bugs.
         0 | 1 => return Some(Fault::Isolate { target: Target::Leader, lasting, mode }),
@@ -219,11 +224,13 @@ fn partition(stream: &mut Stream, members: usize) -> Option<Fault> {
 
 /// Returns a partial partition if the cluster is large enough for one.
 fn partial_partition(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let (lasting, mode) = (lasting(stream), mode(stream));
+    let lasting = lasting(stream);
+    let mode = mode(stream);
     match stream.below(3) {
         0 if members > 3 => Some(Fault::Ring { order: shuffled(stream, members), lasting, mode }),
         1 => {
-            let (middle, group) = (stream.place(members), group(stream, members)?);
+            let middle = stream.place(members);
+            let group = group(stream, members)?;
             (members > 2).then_some(Fault::Bridge { middle, group, lasting, mode })
         }
         _ => {
@@ -236,7 +243,8 @@ fn partial_partition(stream: &mut Stream, members: usize) -> Option<Fault> {
 fn swizzle(stream: &mut Stream, members: usize) -> Option<Fault> {
     let mut cuts = Vec::new();
     for place in shuffled(stream, members * members) {
-        let (from, to) = (place / members, place % members);
+        let from = place / members;
+        let to = place % members;
         if from != to && cuts.len() < SWIZZLE_LINKS_MAX {
             cuts.push((from, to));
         }
@@ -250,7 +258,8 @@ fn swizzle(stream: &mut Stream, members: usize) -> Option<Fault> {
 
 fn slow_receiver(stream: &mut Stream, members: usize) -> Option<Fault> {
     let delay = stream.long_tail(Duration::from_millis(20), Duration::from_secs(2));
-    let (target, lasting) = (target(stream, members), lasting(stream));
+    let target = target(stream, members);
+    let lasting = lasting(stream);
     Some(Fault::SlowReceiver { target, delay, lasting })
 }
 

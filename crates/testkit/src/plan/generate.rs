@@ -164,7 +164,8 @@ impl Noise<'_> {
         let mut stream = FaultClass::SlowDisks.stream(self.seed);
         // A slow disk need not be slow at everything.
         let mut level = || if stream.chance(MILLION / 2) { disks } else { Level::Off };
-        let (sync, apply) = (level(), level());
+        let sync = level();
+        let apply = level();
         Work {
             wake_max: micros(self.level(FaultClass::SlowThreads).pick(20, 200, 5_000)),
             sync: micros(sync.pick(100, 500, 5_000)),

@@ -71,7 +71,8 @@ impl PlanError {
 
 impl From<serde_json::Error> for PlanError {
     fn from(error: serde_json::Error) -> Self {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         // The text repeats the position at its end.
         let detail = error.to_string();
         let detail = detail.split(" at line ").next().unwrap_or_default().to_owned();
@@ -313,7 +314,8 @@ mod tests {
     #[test]
     fn faults_operations_and_watches_have_a_line_each() {
         let plan = plan();
-        let (others, text) = (plan.operations.len() + plan.watches.len(), plan.to_json());
+        let others = plan.operations.len() + plan.watches.len();
+        let text = plan.to_json();
         let lines = text.lines().filter(|line| line.starts_with("      {\"at\""));
         assert_eq!(lines.count(), plan.faults.len() + others);
     }

@@ -94,14 +94,16 @@ fn make_room(seed: u64, members: usize, duration: Duration, operations: &mut Vec
             return;
         }
         let clears = (1..=members as u64).map(|member| {
-            let (action, alarm) = (AlarmAction::Deactivate.into(), AlarmType::NoSpace.into());
+            let action = AlarmAction::Deactivate.into();
+            let alarm = AlarmType::NoSpace.into();
             Request::Alarm(Alarm { action, member, alarm })
         });
         let delete = Request::Delete(Delete { span: Span::from("\0"), prev_kv: false });
         let compact = Request::Compact(Compact { revision: Revision::Seen(0), physical: true });
         for (request, step) in [delete, compact].into_iter().chain(clears).zip(1..) {
             let at = at + ROOM_STEP * step;
-            let (member, timeout) = (stream.place(members), Duration::from_secs(2));
+            let member = stream.place(members);
+            let timeout = Duration::from_secs(2);
             operations.push(Operation { at, member, timeout, request });
         }
     }

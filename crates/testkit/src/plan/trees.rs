@@ -128,9 +128,12 @@ fn tree_change(stream: &mut Stream, path: String, recursive: bool) -> TreeChange
     };
     let compares = matches!(action, CompareAndSwap | CompareAndDelete);
     let mut some = |ppm: u64| stream.chance(ppm);
-    let (by_value, by_index) = (compares && some(MILLION / 2), compares && some(MILLION / 2));
-    let (is_dir, in_order) = (some(MILLION / 5), action == Create && some(MILLION / 3));
-    let (is_timed, refresh) = (some(MILLION / 4), some(MILLION / 12));
+    let by_value = compares && some(MILLION / 2);
+    let by_index = compares && some(MILLION / 2);
+    let is_dir = some(MILLION / 5);
+    let in_order = action == Create && some(MILLION / 3);
+    let is_timed = some(MILLION / 4);
+    let refresh = some(MILLION / 12);
     let tells_time = some(MILLION / 2);
     let value = match stream.below(8) {
         0..4 => Value::Text(["", "a", "b"][stream.place(3)].to_owned()),

@@ -78,7 +78,8 @@ impl Plan {
     }
 
     fn validate_housekeeping(&self) -> Result<(), PlanError> {
-        let (housekeeping, zero) = (&self.housekeeping, Duration::ZERO);
+        let housekeeping = &self.housekeeping;
+        let zero = Duration::ZERO;
         let records = housekeeping.sweep_records_max as u64;
         within("housekeeping.sweep_records_max", records, 1, u64::from(u32::MAX))?;
         time("housekeeping.checkpoint_interval", housekeeping.checkpoint_interval, zero)?;
@@ -337,8 +338,10 @@ mod tests {
     fn operations_and_faults_must_refer_to_existing_members() {
         check("operations[4].member", |plan| plan.operations[4].member = 3);
         check("operations[0].at", |plan| plan.operations[0].at = Instant::MAX);
-        let (target, down) = (Target::Member(3), Duration::ZERO);
-        let (lasting, mode) = (Duration::ZERO, CutMode::Drop);
+        let target = Target::Member(3);
+        let down = Duration::ZERO;
+        let lasting = Duration::ZERO;
+        let mode = CutMode::Drop;
         check_fault("faults[0].fault.target", Fault::Crash { target, down });
         check_fault("faults[0].fault.target", Fault::Isolate { target, lasting, mode });
         check_fault("faults[0].fault.to", Fault::Cut { from: 0, to: 9, lasting, mode });
@@ -365,7 +368,8 @@ mod tests {
 
     #[test]
     fn orders_must_contain_each_position_once() {
-        let (lasting, mode) = (Duration::ZERO, CutMode::Hold);
+        let lasting = Duration::ZERO;
+        let mode = CutMode::Hold;
         let ring = |order: &[usize]| Fault::Ring { order: order.to_vec(), lasting, mode };
         check_fault("faults[0].fault.order", ring(&[0, 1]));
         check_fault("faults[0].fault.order", ring(&[0, 1, 1]));

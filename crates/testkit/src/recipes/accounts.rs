@@ -30,7 +30,8 @@ pub fn transactions() -> Sim {
 
 fn move_money(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
-        let (from, to) = (me.random(0..BUSY) * APART, me.random(0..BUSY) * APART);
+        let from = me.random(0..BUSY) * APART;
+        let to = me.random(0..BUSY) * APART;
         let looks_at_all = me.random(0..3) == 0;
         let moved = transact(&me.db(), |tx| {
             if looks_at_all {

@@ -53,7 +53,8 @@ fn contend(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = Session::open(&me.db(), SESSION_SECONDS).wait()?;
         while !me.faults_over() {
-            let (name, timeout) = (NAMES[place(me, NAMES.len())], limit(me));
+            let name = NAMES[place(me, NAMES.len())];
+            let timeout = limit(me);
             let taken = take(me, &session, name, timeout);
             let is_failure = taken.is_err();
             match forgive(&session, taken)?.flatten() {

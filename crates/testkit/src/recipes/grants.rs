@@ -174,7 +174,8 @@ impl Both<'_> {
     }
 
     fn registrations(&self) -> Result<(), ActorError> {
-        let (services, instance) = (ServiceRegistry::new("services"), Instance::new("a", "here"));
+        let services = ServiceRegistry::new("services");
+        let instance = Instance::new("a", "here");
         let mut changes = services.watch(self.other.client(), "search")?;
         let registration = services.register(&self.one, "search", &instance).wait()?;
         let there = services.instances(self.other.client(), "search").wait()?;

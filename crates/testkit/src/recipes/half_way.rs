@@ -202,7 +202,8 @@ fn configuration_and_sessions(me: &Actor, db: &Client) {
 }
 
 fn queues(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), ActorError> {
-    let (queue, by_priority) = (Queue::new(db, QUEUE), PriorityQueue::new(db, QUEUE_BY_PRIORITY));
+    let queue = Queue::new(db, QUEUE);
+    let by_priority = PriorityQueue::new(db, QUEUE_BY_PRIORITY);
     if me.random(0..2) == 0 {
         let item = format!("{}-{:x}", me.number(), me.random(0..u64::MAX));
         let adding = match me.random(0..2) {
@@ -243,8 +244,8 @@ fn empty(me: &Actor) -> Result<(), ActorError> {
     loop {
         let db = me.db();
         if db.range(Range::prefix(GONE).count_only()).wait()?.count == DROPPERS as i64 {
-            let (queue, by_priority) =
-                (Queue::new(&db, QUEUE), PriorityQueue::new(&db, QUEUE_BY_PRIORITY));
+            let queue = Queue::new(&db, QUEUE);
+            let by_priority = PriorityQueue::new(&db, QUEUE_BY_PRIORITY);
             while let Some(item) = queue.try_take().wait()? {
                 me.note("taken", String::from_utf8_lossy(&item));
             }

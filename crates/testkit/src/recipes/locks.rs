@@ -114,7 +114,8 @@ impl Holder<'_> {
 
     /// Increments the counter.
     fn count(&self, held: &Compare, write: Write) -> Result<(), ActorError> {
-        let (me, db) = (self.me, self.session.client());
+        let me = self.me;
+        let db = self.session.client();
         let next = value(db)? + 1;
         // Long enough that the check whether the lock is held is sometimes outdated.
         me.sleep(millis(me.random(0..100)));
@@ -191,7 +192,8 @@ fn value(db: &Client) -> Result<u64, ActorError> {
 fn count_is_exact(history: &RunHistory, db: &Client) -> Result<(), ActorError> {
     let (counted, maybe) = (history.notes("counted"), history.notes("maybe counted"));
     ensure!(counted.all_unique(), "counted twice: {:?}", counted.duplicates());
-    let (sure, unsure) = (counted.count() as u64, maybe.count() as u64);
+    let sure = counted.count() as u64;
+    let unsure = maybe.count() as u64;
     let value = value(db)?;
     ensure!(
         (sure..=sure + unsure).contains(&value),

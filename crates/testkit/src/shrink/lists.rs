@@ -84,7 +84,8 @@ impl Search<'_> {
         let mut left = count;
         let mut size = left;
         while size > 0 && left > 0 {
-            let (mut first, mut removed) = (0, false);
+            let mut first = 0;
+            let mut removed = false;
             while first < left {
                 let end = (first + size).min(left);
                 let candidate = keeping(&self.plan, &|place| place < first || place >= end);

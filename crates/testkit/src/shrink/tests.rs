@@ -42,7 +42,8 @@ fn start() -> Plan {
 
 #[test]
 fn unnecessary_parts_are_removed() {
-    let (plan, quiet) = (start(), report());
+    let plan = start();
+    let quiet = report();
     let runner = |plan: &Plan| match fails(plan) {
         Some(at) => Err(failure("invented", "it failed", at)),
         None => Ok(quiet.clone()),
@@ -65,7 +66,8 @@ fn unnecessary_parts_are_removed() {
 
 #[test]
 fn a_plan_with_other_noise_keeps_its_origin() {
-    let (plan, quiet) = (Plan { seed: 100, ..plan() }, report());
+    let plan = Plan { seed: 100, ..plan() };
+    let quiet = report();
     // Without operations it fails only with the noise of another seed.
     let runner = |plan: &Plan| match plan.operations.is_empty() && plan.seed == 100 {
         true => Ok(quiet.clone()),
@@ -102,7 +104,8 @@ fn panics_are_compared_by_their_text_without_numbers() {
 
 #[test]
 fn shrinking_continues_while_it_makes_progress() {
-    let (plan, quiet) = (start(), report());
+    let plan = start();
+    let quiet = report();
     let needed: Vec<VirtualTime> =
         plan.operations.iter().step_by(5).map(|operation| operation.at).collect();
     let runner = |plan: &Plan| {

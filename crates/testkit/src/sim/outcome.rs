@@ -61,11 +61,13 @@ impl fmt::Display for Found {
             write!(f, "\nTimeline: {folder}/timeline.html")?;
         }
         if self.shrink_runs > 0 {
-            let (from, to) = (full_plan.faults.len(), plan.faults.len());
+            let from = full_plan.faults.len();
+            let to = plan.faults.len();
             let runs = self.shrink_runs;
             write!(f, "\nShrunk in {runs} runs: {to} faults of {from} are needed")?;
             if let Some(PlannedActors { numbers, lasting }) = &plan.actors {
-                let (count, seconds) = (numbers.len(), lasting.as_secs_f64());
+                let count = numbers.len();
+                let seconds = lasting.as_secs_f64();
                 write!(f, ", and {count} actors for {seconds:.3} s")?;
             }
         }

@@ -171,7 +171,8 @@ impl Sim {
                 Err(violation) => {
                     let nanos = u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
                     let at = Instant::from_nanos(nanos);
-                    let (seed, lines) = (plan.origin(), Vec::new());
+                    let seed = plan.origin();
+                    let lines = Vec::new();
                     let failure = Failure { seed, violation, at, lines, timeline: None };
                     return (summary, Some((plan, Box::new(failure))));
                 }
@@ -181,7 +182,8 @@ impl Sim {
     }
 
     fn summary(&self) -> Summary {
-        let (name, counts) = (self.name.clone(), Counts::default());
+        let name = self.name.clone();
+        let counts = Counts::default();
         Summary { name, seeds: 0, time: Duration::ZERO, counts, faults: 0 }
     }
 

@@ -12,7 +12,9 @@ use crate::response::Found;
 
 /// Returns the text of a call and its outcome.
 pub(crate) fn describe_record(record: &Record) -> String {
-    let (call, member, called) = (describe_call(&record.call), record.member + 1, record.called);
+    let call = describe_call(&record.call);
+    let member = record.member + 1;
+    let called = record.called;
     let end = match &record.ended {
         Some((at, ending)) => format!("ended at {at:?}: {}", describe_ending(ending).1),
         None => "without an end".to_owned(),
@@ -28,7 +30,8 @@ pub(crate) fn describe_call(call: &Call) -> String {
             Ok(Some(CommandKind::DeleteRange(delete))) => describe_delete(&delete),
             Ok(Some(CommandKind::Txn(txn))) => describe_txn(&txn),
             Ok(Some(CommandKind::Tree(request))) => {
-                let (action, path) = (request.action().name(), &request.path);
+                let action = request.action().name();
+                let path = &request.path;
                 format!("tree: {action} {path}={}", words::bytes(&request.value))
             }
             Ok(Some(other)) => words::plain(&format!("{other:?}"), &[]),
@@ -90,7 +93,8 @@ fn describe_txn(txn: &TxnRequest) -> String {
         let texts: Vec<String> = ops.iter().map(describe_op).collect();
         if texts.is_empty() { "nothing".to_owned() } else { texts.join(", ") }
     };
-    let (then, or_else) = (branch(&txn.success), branch(&txn.failure));
+    let then = branch(&txn.success);
+    let or_else = branch(&txn.failure);
     match txn.compare.as_slice() {
         [] => format!("txn {then}"),
         compares => {

@@ -132,13 +132,16 @@ fn compare(found: &Node, expected: &Node, path: &str, differences: &mut Vec<Stri
 fn compare_lists(found: &[Part], expected: &[Part], path: &str, differences: &mut Vec<String>) {
     let same = |(left, right): &(&Part, &Part)| left == right;
     let first = found.iter().zip(expected).take_while(same).count();
-    let (found, expected) = (&found[first..], &expected[first..]);
+    let found = &found[first..];
+    let expected = &expected[first..];
     let last = found.iter().rev().zip(expected.iter().rev()).take_while(same).count();
-    let (found, expected) = (&found[..found.len() - last], &expected[..expected.len() - last]);
+    let found = &found[..found.len() - last];
+    let expected = &expected[..expected.len() - last];
     let nothing = Node::Leaf("nothing".to_owned());
     for place in 0..found.len().max(expected.len()) {
         let node = |list: &[Part]| list.get(place).map_or(nothing.clone(), |p| p.node.clone());
-        let (found, expected) = (node(found), node(expected));
+        let found = node(found);
+        let expected = node(expected);
         let key = expected.key().or(found.key()).map_or((first + place).to_string(), str::to_owned);
         compare(&found, &expected, &format!("{path}[{key}]"), differences);
     }

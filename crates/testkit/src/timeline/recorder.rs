@@ -165,7 +165,8 @@ impl Recorder {
             return;
         }
         let text = describe_links(&links);
-        let (from, to) = (number(now), number(Instant::MAX));
+        let from = number(now);
+        let to = number(Instant::MAX);
         notes.timeline.cuts.push(CutSpan { from, to, links, hold, text });
         let place = notes.timeline.cuts.len() - 1;
         notes.lasting.entry(index).or_default().push(Lasting::Cut(place));
@@ -226,7 +227,8 @@ impl Recorder {
         let links: Vec<(u64, u64)> =
             others.flat_map(|other| [(alone, other), (other, alone)]).collect();
         let text = format!("{alone} away");
-        let (from, to) = (number(now), number(Instant::MAX));
+        let from = number(now);
+        let to = number(Instant::MAX);
         notes.timeline.cuts.push(CutSpan { from, to, links, hold: false, text });
     }
 
@@ -286,7 +288,8 @@ impl Recorder {
 
 impl Notes {
     fn mark(&mut self, now: Instant, place: usize, kind: MarkKind, text: String) {
-        let (member, at) = (place as u64 + 1, number(now));
+        let member = place as u64 + 1;
+        let at = number(now);
         self.timeline.marks.push(Mark { member, at, kind, text });
     }
 
@@ -298,7 +301,9 @@ impl Notes {
         term: u64,
         until: Instant,
     ) -> usize {
-        let (member, from, to) = (place as u64 + 1, number(now), number(until));
+        let member = place as u64 + 1;
+        let from = number(now);
+        let to = number(until);
         self.timeline.states.push(StateSpan { member, kind, term, from, to });
         self.timeline.states.len() - 1
     }

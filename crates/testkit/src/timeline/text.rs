@@ -103,7 +103,8 @@ fn entries(timeline: &Timeline) -> Vec<Entry> {
             MarkKind::Vote => 180,
             MarkKind::Compaction => 90,
         };
-        let (who, text) = (member(mark.member), mark.text.clone());
+        let who = member(mark.member);
+        let text = mark.text.clone();
         entries.push(Entry { at: mark.at, weight, who, text });
     }
     if let Some(at) = timeline.healed {
@@ -215,7 +216,8 @@ mod tests {
     #[test]
     fn the_text_of_a_failed_check_is_shown_once() {
         let headline = "a job was lost".to_owned();
-        let (checker, detail) = ("user-check".to_owned(), format!("{headline}\nnumber 7"));
+        let checker = "user-check".to_owned();
+        let detail = format!("{headline}\nnumber 7");
         let broken = Broken { at: 0, headline, checker, detail };
         let text = Timeline { violation: Some(broken), ..Timeline::default() }.to_text();
         assert_eq!(text.matches("a job was lost").count(), 1, "{text}");

@@ -108,7 +108,8 @@ impl World<'_> {
         stage.tell_time(self.now);
         let waker = Waker::from(self.administration.woken.clone());
         let mut context = Context::from_waker(&waker);
-        let (counts, members) = (&mut self.counts, &mut self.members);
+        let counts = &mut self.counts;
+        let members = &mut self.members;
         self.administration.changes.retain_mut(|change| {
             let polled = Future::poll(Pin::new(change), &mut context);
             if let std::task::Poll::Ready(result) = &polled {

@@ -254,7 +254,8 @@ impl World<'_> {
             receiver.offers.insert(id, from);
             transfer.to_life = Some(self.members[to].life);
             self.notice_broken(from, to);
-            let (from, head) = (self.members[from].id, transfer.head.clone());
+            let from = self.members[from].id;
+            let head = transfer.head.clone();
             self.tell(to, Input::SnapshotOffered { id, from, head });
             return Ok(Moved::Offered);
         }
@@ -262,7 +263,8 @@ impl World<'_> {
     }
 
     fn carry_block(&mut self, transfer: &mut Transfer) -> Result<Moved, Violation> {
-        let (from, now) = (transfer.from, self.now);
+        let from = transfer.from;
+        let now = self.now;
         let sender = &mut self.members[from];
         if sender.has_damage() {
             sender.engine.corrupt_next_read();
@@ -304,11 +306,13 @@ impl World<'_> {
         let position = received.staged.finish().map_err(|error| {
             Violation::new("snapshot-complete", format!("a stream without gaps: {:?}", error.0))
         })?;
-        let (from, to) = (transfer.from, transfer.to);
+        let from = transfer.from;
+        let to = transfer.to;
         let sender = self.members[from].id;
         if let Some(running) = self.running(to) {
             let received = Received { is_whole: true, ..received };
-            let (id, head) = (running.keep_received(Some(received)), transfer.head.clone());
+            let id = running.keep_received(Some(received));
+            let head = transfer.head.clone();
             self.tell(to, Input::SnapshotStaged { id, from: sender, head, position });
             self.reached(to, Step::Staged);
         }
@@ -330,7 +334,8 @@ impl World<'_> {
         for _ in 0..noise.below(UNDER_WAY_MAX) {
             let _lost = transfer.opened.source.next_block();
         }
-        let (from, to) = (transfer.from, transfer.to);
+        let from = transfer.from;
+        let to = transfer.to;
         let is_collecting = transfer.to_life == Some(self.members[to].life)
             && self.running(to).is_some_and(|running| !running.offers.contains_key(&id));
         if is_collecting {
@@ -363,7 +368,8 @@ impl World<'_> {
 
     fn end_transfer(&mut self, id: u64, mut transfer: Transfer, end: SnapshotEnd) {
         transfer.has_ended = true;
-        let (member, life) = (transfer.from, transfer.from_life);
+        let member = transfer.from;
+        let life = transfer.from_life;
         self.transfers.insert(id, transfer);
         let at = self.now + self.plan.network.delay_min;
         self.queue.push(at, Event::BulkEnd { member, life, transfer: id, end });
@@ -373,7 +379,8 @@ impl World<'_> {
     /// open.
     pub(super) fn sent(&mut self, id: u64, end: SnapshotEnd) {
         let Some(transfer) = self.transfers.remove(&id) else { return };
-        let (place, to) = (transfer.from, self.members[transfer.to].id);
+        let place = transfer.from;
+        let to = self.members[transfer.to].id;
         if let Some(running) = self.running(place).filter(|_| end != SnapshotEnd::Delivered) {
             running.opened.insert(to, Opened { since: None, ..transfer.opened });
         }

@@ -180,7 +180,8 @@ impl World<'_> {
             probe.commit = probe.commit.min(LogIndex::new(own.issued.last()));
         }
         if !running.replacing {
-            let (ordered, applied) = (outputs.flush, probe.applied.index.get());
+            let ordered = outputs.flush;
+            let applied = probe.applied.index.get();
             let entries_max = self.plan.limits.flush_after_entries;
             let ordered = ordered.map(|position| position.index.get());
             running.flushes.look(id, ordered, applied, entries_max)?;

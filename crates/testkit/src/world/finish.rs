@@ -160,7 +160,8 @@ impl World<'_> {
                 self.counts.elect_ms_max = self.counts.elect_ms_max.max(waited);
             }
         }
-        let (recovered, result) = (self.recovered(&recovery), self.check_time(&recovery));
+        let recovered = self.recovered(&recovery);
+        let result = self.check_time(&recovery);
         if recovered {
             if recovery.complete && !self.watchers_caught_up()? {
                 self.recovery = Some(recovery);
@@ -357,7 +358,8 @@ impl World<'_> {
                 let told = difference(&found, &expected);
                 format!("{told}: the final data of member {}", place + 1)
             })?;
-            let (members, cluster) = (reader.members(), model.cluster());
+            let members = reader.members();
+            let cluster = model.cluster();
             let removed = members.removed().iter().map(|removed| removed.id).collect();
             let same = members.list().eq(&cluster.members) && cluster.removed == removed;
             Violation::unless(same, "members-model", || {

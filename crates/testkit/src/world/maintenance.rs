@@ -140,7 +140,8 @@ impl World<'_> {
     /// Records entries that were applied for the first time by any member.
     pub(super) fn note_applied(&mut self) {
         self.note_members();
-        let (index, model) = (self.applied.last(), self.applied.model());
+        let index = self.applied.last();
+        let model = self.applied.model();
         self.lease_times.progress.note(self.now, index, model.revision());
         if let Some(players) = &self.players {
             players.cast.notebook().note_expired(self.now, model.expired());
@@ -158,7 +159,8 @@ impl World<'_> {
         let applied = running.machine.kv.applied().index.get();
         let renewal = self.applied.model().last_renewal(found.id, applied);
         let Some(renewal) = renewal.filter(|_| found.ttl >= 0) else { return Ok(()) };
-        let (now, looks) = (member.local_time(self.now), &running.chores.looks);
+        let now = member.local_time(self.now);
+        let looks = &running.chores.looks;
         let fits = looks.may_be_left(now, renewal, self.plan.limits.election_timeout, found.ttl);
         Violation::unless(fits, "lease-time", || {
             format!(

@@ -192,8 +192,8 @@ impl World<'_> {
             let Some(bytes) = &entry.membership else { continue };
             let membership = Membership::decode(bytes)
                 .map_err(|detail| Violation::new("entry-readable", detail))?;
-            let (index, was_joint) =
-                (entry.position.index.get(), self.consensus.memberships.last().is_joint());
+            let index = entry.position.index.get();
+            let was_joint = self.consensus.memberships.last().is_joint();
             if self.consensus.memberships.applied(member, index, &membership)? {
                 let leader = self.leader().and_then(|place| MemberId::from_u64(place as u64 + 1));
                 let leaves =

@@ -59,7 +59,8 @@ impl World<'_> {
     pub(super) fn check_kept(&self, place: usize) -> Result<(), Violation> {
         let member = &self.members[place];
         let Some(running) = &member.running else { return Ok(()) };
-        let (now, limits) = (member.local_time(self.now), &self.plan.limits);
+        let now = member.local_time(self.now);
+        let limits = &self.plan.limits;
         let id = place as u64 + 1;
         let received = || running.received.values().filter(|received| received.since.is_some());
         let whole = received().filter(|received| received.is_whole).count();
@@ -69,7 +70,8 @@ impl World<'_> {
         let left = parts.filter_map(|received| received.since).map(|since| now - since).max();
         let pictures = running.opened.values().filter_map(|opened| opened.since);
         let open = pictures.map(|since| now - since).max();
-        let (left, open) = (left.unwrap_or_default(), open.unwrap_or_default());
+        let left = left.unwrap_or_default();
+        let open = open.unwrap_or_default();
         let open_max = limits.snapshot_pause_max.max(limits.election_timeout * 2);
         let in_time = left <= limits.snapshot_pause_max && open <= open_max;
         Violation::unless(in_time, "snapshots-bounded", || {
@@ -104,7 +106,8 @@ impl World<'_> {
             let last = self.holdings[to].issued.last();
             let needed = opened.source.position().index.get().max(last);
             Violation::unless(through.index.get() <= needed, "snapshot-followed", || {
-                let (from, to) = (place + 1, to + 1);
+                let from = place + 1;
+                let to = to + 1;
                 format!("member {from} purges through {through}, member {to} will be at {needed}")
             })?;
         }

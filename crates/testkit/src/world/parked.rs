@@ -232,7 +232,8 @@ impl World<'_> {
 
     /// Runs a task of a member that is due.
     pub(super) fn step_task(&mut self, place: usize, number: u64) -> Result<(), Violation> {
-        let (now, life) = (self.now, self.members[place].life);
+        let now = self.now;
+        let life = self.members[place].life;
         if let Some(stage) = &self.stage {
             stage.tell_time(now);
         }

@@ -36,9 +36,11 @@ impl World<'_> {
                 let applied = running.machine.kv.applied().index.get();
                 self.check_opened(place, &running)?;
                 let mirror = self.read_log(place)?;
-                let (id, commit) = (place as u64 + 1, self.consensus.commit());
+                let id = place as u64 + 1;
+                let commit = self.consensus.commit();
                 let holdings = &mut self.holdings[place];
-                let (before, probe) = (&holdings.durable, running.core.probe());
+                let before = &holdings.durable;
+                let probe = running.core.probe();
                 check_vote_kept(id, before.hard_state, mirror.hard_state, &probe)?;
                 let term = |index| self.consensus.committed_term(index);
                 check_log_kept(id, commit, term, before, &mirror)?;
@@ -86,10 +88,16 @@ impl World<'_> {
     fn open(&mut self, place: usize) -> Result<Running, String> {
         #[cfg(feature = "mutants")]
         crate::mutants::run_as(Some(place));
-        let housekeeping = self.housekeeping(place);
         self.copy_disk(place);
         self.note_via(place);
-        let (contacts, given) = (self.contacts(place), Arc::new(self.given_addresses(place)));
+        self.recover(place)
+    }
+
+    /// Opens the stores of a member, and its core on them.
+    fn recover(&mut self, place: usize) -> Result<Running, String> {
+        let housekeeping = self.housekeeping(place);
+        let contacts = self.contacts(place);
+        let given = Arc::new(self.given_addresses(place));
         let founders = self.founders(place);
         let member = &mut self.members[place];
         let limits = &self.plan.limits;
@@ -158,7 +166,8 @@ impl World<'_> {
     fn read_log(&mut self, place: usize) -> Result<LogTerms, Violation> {
         let log = &self.members[place].log;
         let state = log.state();
-        let (first, end) = (state.start.index.next(), state.last.next());
+        let first = state.start.index.next();
+        let end = state.last.next();
         let mut entries = Vec::new();
         if first < end {
             entries = log.reader().entries(first, end, u64::MAX).map_err(|error| {
@@ -226,8 +235,10 @@ impl World<'_> {
         member.noise.crashes += 1;
         let counter = member.noise.crashes;
         let mut noise = Stream::new(self.plan.seed, Purpose::Crash, place as u64, counter);
-        let (log, state) = (member.log.unsynced_batches(), member.engine.unflushed_batches());
-        let (log_kept, state_kept) = (kept(&mut noise, log), kept(&mut noise, state));
+        let log = member.log.unsynced_batches();
+        let state = member.engine.unflushed_batches();
+        let log_kept = kept(&mut noise, log);
+        let state_kept = kept(&mut noise, state);
         let torn = noise.chance(self.plan.disk.torn_ppm);
         let torn_entries = noise.between(1, TORN_ENTRIES_MAX) as usize;
         let torn = member.log.crash_tearing(log_kept, if torn { torn_entries } else { 0 });

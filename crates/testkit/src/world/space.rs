@@ -69,7 +69,8 @@ impl World<'_> {
             return Ok(());
         }
         let model = self.applied.model();
-        let (revision, compacted) = (model.revision(), model.compact_revision());
+        let revision = model.revision();
+        let compacted = model.compact_revision();
         let call = if model.keys().next().is_some() {
             let all = "\0".into();
             Call::write(DeleteRangeRequest { key: "\0".into(), range_end: all, prev_kv: false })

@@ -38,7 +38,8 @@ impl World<'_> {
         let counter = member.noise.logs;
         let mut noise = Stream::new(self.plan.seed, Purpose::Log, place as u64, counter);
         let count = noise.between(1, running.log_queue.len() as u64) as usize;
-        let (mut appends, mut purge) = (Vec::new(), None);
+        let mut appends = Vec::new();
+        let mut purge = None;
         for _ in 0..count {
             match running.log_queue.pop_front() {
                 Some(LogTask::Append(append)) => appends.push(append),
@@ -56,7 +57,8 @@ impl World<'_> {
         if !self.write_log(place, writes)? || self.reached(place, Step::LogWritten) {
             return Ok(());
         }
-        let (work, member) = (&self.work, &self.members[place]);
+        let work = &self.work;
+        let member = &self.members[place];
         let delay = match sync {
             true => member.slowed(noise.long_tail(work.sync, work.sync_max)),
             false => noise.duration(Duration::ZERO, work.sync / 10),
@@ -330,7 +332,8 @@ impl World<'_> {
         let source = running.machine.kv.snapshot().map_err(|error| {
             Violation::new("state-readable", format!("member {}: {:?}", place + 1, error.0))
         })?;
-        let (position, membership) = (source.position(), source.membership());
+        let position = source.position();
+        let membership = source.membership();
         let applied = running.machine.kv.applied();
         Violation::unless(position == applied, "snapshot-position", || {
             format!("member {} at {applied} opens a snapshot at {position}", place + 1)

@@ -19,7 +19,8 @@ impl World<'_> {
     /// Leaves the leader a bare quorum that includes `witness`, which reaches both sides. Clients
     /// write nothing for a time, so that the other side could win an election.
     pub(super) fn usurp(&mut self, index: usize, witness: usize, wait: Duration) {
-        let (present, witness) = (self.present(), self.place(witness));
+        let present = self.present();
+        let witness = self.place(witness);
         let count = present.len();
         let Some(leader) = self.leader().filter(|leader| *leader != witness && count > 2) else {
             return;

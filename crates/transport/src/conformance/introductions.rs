@@ -35,7 +35,8 @@ pub fn are_refused(network: &dyn Network) {
     assert!(refused.contains("refused: "), "{refused}");
     assert_eq!(member.recorder.seen().introduced.len(), 2);
 
-    let (address, request) = (network.address(member.id), pattern(longest() + 1, 1));
+    let address = network.address(member.id);
+    let request = pattern(longest() + 1, 1);
     let refused = network.introduce(&address, request.into(), PATIENCE);
     assert!(matches!(refused, Err(TransportError::InvalidConfig { field: "request", .. })));
     assert_eq!(member.recorder.seen().introduced.len(), 2, "no request was sent");

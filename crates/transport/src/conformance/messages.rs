@@ -88,7 +88,8 @@ pub fn have_a_size_limit(network: &dyn Network) {
 /// newest arrive, and that the sender never blocks.
 pub fn to_a_stalled_peer_are_bounded(network: &dyn Network) {
     let members = members(network, 2);
-    let (sender, receiver) = (&members[0], &members[1]);
+    let sender = &members[0];
+    let receiver = &members[1];
     sender.send_until_arrived(receiver, &Bytes::from_static(b"connected"));
     receiver.recorder.seen().stalled = true;
     let filler = Bytes::from(pattern(32 * 1024, 3));

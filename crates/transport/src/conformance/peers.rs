@@ -28,7 +28,8 @@ pub fn are_served_once_named(network: &dyn Network) {
 /// Checks that a removed peer is disconnected in both directions, and can be added again.
 pub fn are_hung_up_on_once_left_out(network: &dyn Network) {
     let members = members(network, 2);
-    let (first, second) = (&members[0], &members[1]);
+    let first = &members[0];
+    let second = &members[1];
     let incoming = open(second, first.id, "in");
     let outgoing = open(first, second.id, "out");
     first.recorder.wait("the stream in", |seen| seen.bulk_begun == 1);
@@ -55,10 +56,12 @@ pub fn are_hung_up_on_once_left_out(network: &dyn Network) {
 /// Checks that changes to other peers do not disturb an unchanged peer.
 pub fn notice_nothing_of_others(network: &dyn Network) {
     let members = members(network, 3);
-    let (first, second) = (&members[0], &members[1]);
+    let first = &members[0];
+    let second = &members[1];
     first.send_until_arrived(second, &Bytes::from_static(b"connected"));
     second.send_until_arrived(first, &Bytes::from_static(b"connected"));
-    let (incoming, outgoing) = (open(second, first.id, "in"), open(first, second.id, "out"));
+    let incoming = open(second, first.id, "in");
+    let outgoing = open(first, second.id, "out");
     // The member's own id and duplicates must be ignored.
     for ids in [&[2, 3][..], &[2], &[3, 2, 1], &[2, 2]] {
         first.transport.set_peers(&named(network, ids));
@@ -88,7 +91,8 @@ pub fn are_named_at_any_time(network: &dyn Network) {
     };
     thread::scope(|scope| {
         for other in 10..13 {
-            let (named, transport) = (&named, &transport);
+            let named = &named;
+            let transport = &transport;
             scope.spawn(move || {
                 let other = PeerAddress { member: MemberId::new(other), ..named[0].clone() };
                 for _ in 0..50 {

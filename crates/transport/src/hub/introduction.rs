@@ -44,7 +44,9 @@ impl Hub {
         request: Bytes,
     ) {
         let Some(place) = own.introductions.enter() else { return };
-        let (hub, asking, address) = (self.clone(), Arc::clone(own), address.to_owned());
+        let hub = self.clone();
+        let asking = Arc::clone(own);
+        let address = address.to_owned();
         let body = move || {
             // The other member may take long to answer, and `stop` must not wait for that.
             if !asking.threads.leave() {

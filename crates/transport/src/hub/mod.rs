@@ -361,7 +361,8 @@ impl Transport for HubTransport {
             self.slot.close();
             return Err(error);
         }
-        let (network, slot) = (Arc::clone(&self.shared.network), Arc::clone(&self.slot));
+        let network = Arc::clone(&self.shared.network);
+        let slot = Arc::clone(&self.slot);
         let name = format!("quorate-hub-{}", self.slot.member);
         let body = move || network.run(&slot, inbox.as_ref());
         self.slot.threads.spawn(name, THREAD_COUNT_MAX, body).map_err(|error| {

@@ -131,7 +131,8 @@ impl Faults {
         };
         let lost = self.happens(rules.drop_ppm);
         let twice = self.happens(rules.duplicate_ppm);
-        let (first, second) = (self.delay(&rules), self.delay(&rules));
+        let first = self.delay(&rules);
+        let second = self.delay(&rules);
         match (lost, twice) {
             (true, _) => Fate::Lost,
             (false, false) => Fate::Once(first),
@@ -217,7 +218,8 @@ mod tests {
 
     #[test]
     fn delays_stay_in_their_range() {
-        let (min, max) = (Duration::from_millis(2), Duration::from_millis(3));
+        let min = Duration::from_millis(2);
+        let max = Duration::from_millis(3);
         let rules = LinkRules { delay_min: min, delay_max: max, ..LinkRules::default() };
         for fate in fates(rules) {
             let Fate::Once(delay) = fate else { panic!("only delays were asked for: {fate:?}") };

@@ -48,7 +48,8 @@ fn take(shared: &Arc<Endpoint>, stream: TcpStream, inbox: &Arc<dyn Inbox>) {
     // A caller that has disconnected already is not an error.
     let Ok(connection) = shared.registry.add(stream) else { return };
     let (place, displaced) = shared.lobby.enter(&connection);
-    let (shared_too, inbox) = (Arc::clone(shared), Arc::clone(inbox));
+    let shared_too = Arc::clone(shared);
+    let inbox = Arc::clone(inbox);
     let name = format!("quorate-tcp-{}-reader", shared.config.member);
     let spawned = shared.readers.spawn(name, READER_COUNT_MAX, move || {
         let mut connection = connection;
@@ -85,7 +86,8 @@ fn serve(
     let greeted = greet(shared, connection, &bytes)?;
     let Some(Hello { from, kind, .. }) = greeted else { return Ok(()) };
     drop(place);
-    let (registry, id) = (Arc::clone(&shared.registry), connection.id());
+    let registry = Arc::clone(&shared.registry);
+    let id = connection.id();
     let turn = shared.turns.claim((from, kind), id, move || registry.close(id));
     // The peer may have been removed before its claim was registered.
     if turn.is_none() || !shared.is_peer(from) {
@@ -107,7 +109,8 @@ fn greet(
     connection: &Connection,
     bytes: &[u8; HELLO_SIZE],
 ) -> Result<Option<Hello>, TransportError> {
-    let (config, counters) = (&shared.config, &shared.counters);
+    let config = &shared.config;
+    let counters = &shared.counters;
     let hello = match Hello::decode(bytes) {
         Ok(hello) => hello,
         Err(HelloError::Version(version)) => {
@@ -123,7 +126,8 @@ fn greet(
         Err(HelloError::Malformed(what)) => return Err(from_address(connection, what.0)),
     };
     let (counter, code) = if hello.cluster != config.cluster {
-        let (expected, found) = (config.cluster, Some(hello.cluster));
+        let expected = config.cluster;
+        let found = Some(hello.cluster);
         let peer = connection.address.clone();
         counters.note(TransportError::ForeignCluster { peer, expected, found });
         (&counters.refused_foreign, AnswerCode::ForeignCluster)

@@ -145,7 +145,8 @@ impl TcpSink {
     }
 
     fn read_verdict(&self) -> Result<Result<(), String>, FrameError> {
-        let (connection, config) = (self.connection(), &self.shared.config);
+        let connection = self.connection();
+        let config = &self.shared.config;
         connection.set_read_timeout(config.tuning.bulk_answer_timeout)?;
         match FrameReader::new(connection, config).wait(VERDICT_SIZE_MAX)? {
             Some(Frame { kind: FrameKind::BulkAnswer, payload }) => Ok(decode_verdict(&payload)?),

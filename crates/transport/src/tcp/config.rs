@@ -75,7 +75,8 @@ impl TcpConfig {
     /// Returns settings for tests that need no others.
     #[cfg(test)]
     pub(super) fn unprotected() -> Self {
-        let (cluster, member) = (ClusterId::new(1), MemberId::new(2));
+        let cluster = ClusterId::new(1);
+        let member = MemberId::new(2);
         Self::new(cluster, member, "127.0.0.1:0", Security::Insecure)
     }
 
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_field() {
-        let (long, zero) = (Duration::from_secs(100_000), Duration::ZERO);
+        let long = Duration::from_secs(100_000);
+        let zero = Duration::ZERO;
         config_is_invalid(
             |c| c.listen.clear(),
             "invalid listen: found nothing, expected host:port",

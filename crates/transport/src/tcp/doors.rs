@@ -44,7 +44,8 @@ impl Door {
     ) -> Result<Accepting, TransportError> {
         let Self { listener, address } = self;
         let (tell, ended) = channel::bounded(0);
-        let (shared, inbox) = (Arc::clone(shared), Arc::clone(inbox));
+        let shared = Arc::clone(shared);
+        let inbox = Arc::clone(inbox);
         let name = format!("quorate-tcp-{}-accept", shared.config.member);
         let body = move || {
             accept::run(&shared, &listener, &inbox);

@@ -115,7 +115,8 @@ impl Endpoint {
     /// Connects to `peer` and does the handshake, on the first of its addresses that answers
     /// correctly. Another program may listen on the others.
     pub(super) fn open(&self, peer: &Peer, kind: StreamKind) -> Result<Connection, TransportError> {
-        let (mut failures, counters) = (Failures::default(), &self.counters);
+        let mut failures = Failures::default();
+        let counters = &self.counters;
         for (place, address) in peer.addresses() {
             match self.open_at(peer, address, kind) {
                 Ok(connection) => {

@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_large_frame_is_read_in_growing_steps() {
-        let (size, arrived) = (32 << 20, 1 << 20);
+        let size = 32 << 20;
+        let arrived = 1 << 20;
         let mut payload = Vec::new();
         reader(&vec![7; arrived]).fill(&mut payload, size).expect_err("most is missing");
         assert_eq!(payload.len(), arrived);

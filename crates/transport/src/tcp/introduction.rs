@@ -88,7 +88,8 @@ pub(super) fn introduce_member(
     request: Bytes,
 ) {
     let Some(place) = shared.introductions.enter() else { return };
-    let (asking, address) = (Arc::clone(shared), address.to_owned());
+    let asking = Arc::clone(shared);
+    let address = address.to_owned();
     let body = move || {
         // The other member may take long to answer, and `stop` must not wait for that.
         if !asking.workers.leave() {

@@ -155,7 +155,8 @@ impl TcpTransport {
     ) -> Result<(), TransportError> {
         let failed = |error| accept::listen_error(&self.shared.config.listen, error);
         self.shared.inbox.get_or_init(|| Arc::downgrade(inbox));
-        let (shared, notified) = (Arc::clone(&self.shared), Arc::clone(inbox));
+        let shared = Arc::clone(&self.shared);
+        let notified = Arc::clone(inbox);
         let name = format!("quorate-tcp-{}-notifier", self.shared.config.member);
         let body = move || shared.run_notifier(notified.as_ref());
         self.shared.workers.spawn(name, WORKER_COUNT_MAX, body).map_err(failed)?;

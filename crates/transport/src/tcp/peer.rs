@@ -94,7 +94,8 @@ impl Peer {
 
     /// Starts the writer thread.
     fn start(self: &Arc<Self>, shared: &Arc<Endpoint>) {
-        let (peer, shared_too) = (Arc::clone(self), Arc::clone(shared));
+        let peer = Arc::clone(self);
+        let shared_too = Arc::clone(shared);
         let name = format!("quorate-tcp-{}-writer", self.member);
         let spawned = shared.workers.spawn(name, WORKER_COUNT_MAX, move || peer.run(&shared_too));
         if let Err(error) = spawned {
@@ -183,7 +184,9 @@ impl Peer {
     /// Starts the monitor thread, which notices when the peer closes the connection or stops
     /// sending keep-alives.
     fn watch(self: &Arc<Self>, shared: &Arc<Endpoint>, link: &Arc<Link>) -> Result<(), io::Error> {
-        let (peer, shared_too, link) = (Arc::clone(self), Arc::clone(shared), Arc::clone(link));
+        let peer = Arc::clone(self);
+        let shared_too = Arc::clone(shared);
+        let link = Arc::clone(link);
         let name = format!("quorate-tcp-{}-monitor", self.member);
         shared.workers.spawn(name, WORKER_COUNT_MAX, move || {
             if let Err(error) = link.watch(&shared_too, peer.member) {
@@ -326,9 +329,11 @@ mod tests {
         let mut config = TcpConfig::unprotected();
         config.tuning.backoff_min = Duration::from_millis(10);
         config.tuning.backoff_max = Duration::from_millis(50);
-        let (mut backoff, mut random) = (Backoff::new(&config), SplitMix64::new(3));
+        let mut backoff = Backoff::new(&config);
+        let mut random = SplitMix64::new(3);
         for expected in [10, 20, 40, 50, 50] {
-            let (pause, most) = (backoff.next(&mut random), Duration::from_millis(expected));
+            let pause = backoff.next(&mut random);
+            let most = Duration::from_millis(expected);
             assert!(pause >= most / 2 && pause <= most, "{pause:?} of {most:?}");
         }
         backoff.reset();

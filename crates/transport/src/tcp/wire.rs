@@ -264,7 +264,8 @@ pub(crate) fn open_frame(
     header: &[u8; FRAME_HEADER_SIZE],
     payload: Bytes,
 ) -> Result<Frame, Malformed> {
-    let (expected, found) = (u32_at(header, 4), frame_checksum(header, &payload));
+    let expected = u32_at(header, 4);
+    let found = frame_checksum(header, &payload);
     if expected != found {
         return Err(Malformed(format!("frame checksum {expected:08x}, computed {found:08x}")));
     }
@@ -376,7 +377,8 @@ fn open(bytes: &[u8], magic: [u8; 4]) -> Result<(), Malformed> {
         return Err(Malformed(format!("magic {:02x?}, expected {magic:02x?}", &bytes[..4])));
     }
     let end = bytes.len() - 4;
-    let (expected, found) = (u32_at(bytes, end), crc32c::crc32c(&bytes[..end]));
+    let expected = u32_at(bytes, end);
+    let found = crc32c::crc32c(&bytes[..end]);
     if expected != found {
         return Err(Malformed(format!("handshake checksum {expected:08x}, computed {found:08x}")));
     }

@@ -79,7 +79,8 @@ fn members_with_other_tls_settings_are_found() {
 
 #[test]
 fn a_hub_lists_its_running_members() {
-    let (hub, cluster) = (Hub::new(), ClusterId::new(7));
+    let hub = Hub::new();
+    let cluster = ClusterId::new(7);
     let [one, two, foreign] = [1, 2, 3].map(MemberId::new);
     let started = |cluster, member| {
         let transport = hub.join(cluster, member, []);

@@ -324,7 +324,8 @@ fn backoff_limits_attempts_to_reach_an_absent_peer() {
     let mut config = config_with_peers(MemberId::new(1), &[2]);
     config.tuning.backoff_min = Duration::from_secs(300);
     config.tuning.backoff_max = config.tuning.backoff_min;
-    let (member, away) = (Member::start(config), MemberId::new(2));
+    let member = Member::start(config);
+    let away = MemberId::new(2);
     member.recorder.wait_while_doing(
         "the loss to be told several times",
         || (0..999).for_each(|_| member.transport.send(away, Bytes::from_static(b"lost"))),
@@ -448,7 +449,8 @@ fn an_inbox_that_blocks_one_peer_receives_from_others() {
         config.peers.insert(MemberId::new(2), receiver.local_addr().to_string());
         Member::start(config)
     };
-    let (flooding, quiet) = (sender(1), sender(3));
+    let flooding = sender(1);
+    let quiet = sender(3);
     let filler = Bytes::from(vec![7; 32 * 1024]);
     // What does not fit into the sockets waits in the sender's queue, which drops the oldest
     // messages.

@@ -356,8 +356,10 @@ impl BadLine {
     pub(crate) fn new(target: String, flip_at: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
         let address = listener.local_addr().expect("it is bound").to_string();
-        let (flips_left, stop) = (Arc::new(AtomicU64::new(1)), Arc::new(AtomicU64::new(0)));
-        let (flips, stopped) = (Arc::clone(&flips_left), Arc::clone(&stop));
+        let flips_left = Arc::new(AtomicU64::new(1));
+        let stop = Arc::new(AtomicU64::new(0));
+        let flips = Arc::clone(&flips_left);
+        let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let mut lines = Vec::new();
             for caller in listener.incoming().flatten() {
@@ -402,7 +404,8 @@ fn clone(stream: &TcpStream) -> TcpStream {
 }
 
 fn carry(mut from: TcpStream, mut to: TcpStream, flip_at: usize, flips_left: &AtomicU64) {
-    let (mut buffer, mut carried) = ([0; 4096], 0);
+    let mut buffer = [0; 4096];
+    let mut carried = 0;
     while let Ok(count) = from.read(&mut buffer) {
         if count == 0 {
             break;

@@ -48,7 +48,8 @@ fn members_with_certificates_of_one_authority_connect() {
     first.send_until_arrived(&second, "safe");
     let answer = introduce(&second.address(), Bytes::from_static(b"me"), &security, WAIT_MAX);
     assert_eq!(answer.expect("a stranger with a certificate is heard"), b"me"[..]);
-    let (mine, theirs) = (first.transport.stats(), second.transport.stats());
+    let mine = first.transport.stats();
+    let theirs = second.transport.stats();
     assert!(mine.untrusted.is_empty() && theirs.untrusted.is_empty(), "{mine:?}, {theirs:?}");
 }
 
@@ -128,7 +129,8 @@ fn members_with_different_secrets_do_not_connect() {
 /// This happens when an operator creates a new authority with the same commands as the old one.
 #[test]
 fn an_authority_of_the_same_name_is_reported_as_unknown() {
-    let (old, new) = (Authority::new("the operator"), Authority::new("the operator"));
+    let old = Authority::new("the operator");
+    let new = Authority::new("the operator");
     let second = second(Tls::new(old.member()).into());
     let error = refused(first(Tls::new(new.member()).into(), &second), &second);
     let unknown = TlsFault::UnknownAuthority;
@@ -207,7 +209,8 @@ fn certificates_and_authorities_can_be_replaced_under_load() {
             ..TlsConfig::default()
         })
     };
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let old = Authority::new("old");
+    let new = Authority::new("new");
     let members = ["first", "second"];
     members.iter().for_each(|member| write(member, &old.member()));
     let all = members.map(tls);
@@ -215,7 +218,8 @@ fn certificates_and_authorities_can_be_replaced_under_load() {
     let first = first(all[0].clone().into(), &second);
     first.send_until_arrived(&second, "before");
 
-    let (ends, streams) = (AtomicBool::new(false), std::sync::atomic::AtomicU64::new(0));
+    let ends = AtomicBool::new(false);
+    let streams = std::sync::atomic::AtomicU64::new(0);
     thread::scope(|scope| {
         // Each stream uses a new connection.
         scope.spawn(|| {

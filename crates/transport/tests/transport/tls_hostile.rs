@@ -62,7 +62,8 @@ fn count(member: &Member, fault: TlsFault) -> u64 {
 
 #[test]
 fn an_invalid_certificate_is_refused_and_counted() {
-    let (authority, other) = (Authority::new("the operator"), Authority::new("another"));
+    let authority = Authority::new("the operator");
+    let other = Authority::new("another");
     let namesake = Authority::new("the operator");
     let revoked = 77;
     let member = second(safe(TlsConfig {
@@ -157,7 +158,8 @@ fn an_incomplete_handshake_times_out() {
     let member = Member::start(config);
     let mut greeting = Vec::new();
     caller(&authority, None).write_tls(&mut greeting).expect("memory takes all");
-    let (mut silent, mut slow) = (connect(&member), connect(&member));
+    let mut silent = connect(&member);
+    let mut slow = connect(&member);
     slow.set_read_timeout(Some(Duration::from_millis(5))).expect("the timeout is valid");
     for byte in greeting {
         // The read serves as the pause between two bytes.

@@ -93,7 +93,8 @@ fn leases_and_reads_do_not_depend_on_wall_clocks() {
             println!("{offset}: a lease of {LEASE:?} expired after {lived:.1?}");
         }
     });
-    let (right, ahead) = (text(&cluster.log(0)), text(&cluster.log(2)));
+    let right = text(&cluster.log(0));
+    let ahead = text(&cluster.log(2));
     assert_ne!(right.get(..4), ahead.get(..4), "the clocks were not changed: {ahead}");
 }
 

@@ -34,7 +34,8 @@ fn exit_statuses_depend_on_the_cause() {
 fn a_configuration_file_overrides_everything_else() {
     let mut cluster = Cluster::new(1, "http", &[]);
     let file = cluster.folder.path().join("etcd.yml");
-    let (name, url) = ("from-the-file", cluster.members[0].client_url.clone());
+    let name = "from-the-file";
+    let url = cluster.members[0].client_url.clone();
     let text_of_file = format!(
         "name: {name}\ndata-dir: {}\nlisten-client-urls: {url}\nlisten-peer-urls: \
          http://127.0.0.1:0\npeer-transport-security:\n  auto-tls: false\nlog-outputs: [stderr]\n",

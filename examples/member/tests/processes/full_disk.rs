@@ -33,7 +33,8 @@ fn others_work_without_a_member_whose_disk_is_full() {
             while file.write_all(&vec![1; size]).is_ok() {}
         }
         // The log has preallocated space, which must be used up first.
-        let (mut client, large) = (cluster.client(1), "large".repeat(100_000));
+        let mut client = cluster.client(1);
+        let large = "large".repeat(100_000);
         for _ in 0..LARGE_MAX {
             if cluster.metric(0, "etcd_server_has_leader").is_none() {
                 break;

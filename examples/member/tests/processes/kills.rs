@@ -43,7 +43,8 @@ fn a_leader_that_was_paused_serves_no_stale_value() {
     cluster.start_all();
     (0..3).for_each(|place| cluster.until_served(place));
     for place in 0..3 {
-        let (own, other) = (place, (place + 1) % 3);
+        let own = place;
+        let other = (place + 1) % 3;
         assert!(put(&mut cluster.client(own), "key", "before"));
         cluster.signal(own, "-STOP");
         let until = Instant::now() + Duration::from_secs(30);

@@ -56,7 +56,8 @@ impl Lines {
             let (scheme, address) = url.split_once("://").expect("a URL has a scheme");
             let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
             let own = listener.local_addr().expect("it is bound");
-            let (shared, address) = (Arc::clone(&shared), address.to_owned());
+            let shared = Arc::clone(&shared);
+            let address = address.to_owned();
             thread::spawn(move || take_calls(&shared, &listener, called, &address));
             format!("{scheme}://{own}")
         };
@@ -112,7 +113,8 @@ fn take_calls(shared: &Arc<Shared>, listener: &TcpListener, called: usize, addre
         let clone = |stream: &TcpStream| stream.try_clone().expect("descriptors are left");
         let back = (clone(&far), clone(&near));
         lock(&shared.connections).push(clone(&near));
-        let (there, here) = (Arc::clone(shared), Arc::clone(shared));
+        let there = Arc::clone(shared);
+        let here = Arc::clone(shared);
         thread::spawn(move || there.carry((caller, called), near, far));
         thread::spawn(move || here.carry((called, caller), back.0, back.1));
     }

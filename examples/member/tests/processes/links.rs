@@ -26,7 +26,8 @@ fn cluster_of_machines() -> Cluster {
         ip(&format!("netns add m{place}"));
         ip(&format!("-n m{place} link set lo up"));
         for (subnet, network) in ["peers", "clients"].into_iter().enumerate() {
-            let (own, port) = (format!("{network}-own"), format!("{network}-m{place}"));
+            let own = format!("{network}-own");
+            let port = format!("{network}-m{place}");
             ip(&format!("link add {port} type veth peer name {own} netns m{place}"));
             ip(&format!("link set {port} master {network} up"));
             ip(&format!("-n m{place} addr add 10.{subnet}.0.{}/24 dev {own}", place + 1));

@@ -58,7 +58,8 @@ pub(crate) fn outlive(
 ) {
     let began = Instant::now();
     let write = |place: &usize| {
-        let (mut client, began) = (cluster.client(*place), Instant::now());
+        let mut client = cluster.client(*place);
+        let began = Instant::now();
         while !put(&mut client, "well", what) {
             assert!(began.elapsed() < PATIENCE, "{what}: member {place} accepts no writes");
         }
@@ -98,7 +99,8 @@ impl Load {
     /// Waits until clients have written some more.
     pub(crate) fn goes_on(&self) {
         let count = || self.answered.lock().expect("no thread panicked").len();
-        let (before, until) = (count(), Instant::now() + PATIENCE);
+        let before = count();
+        let until = Instant::now() + PATIENCE;
         while count() < before + PROGRESS {
             assert!(Instant::now() < until, "{} writes were acknowledged", count() - before);
             thread::sleep(Duration::from_millis(20));
@@ -107,7 +109,8 @@ impl Load {
 
     /// Writes and reads until the end is signalled, through one member after the other.
     fn play(&self, number: usize, mut members: Vec<Wire>) {
-        let (count, mut place) = (members.len(), number);
+        let count = members.len();
+        let mut place = number;
         for step in 0_usize.. {
             if self.ends.load(Ordering::Relaxed) {
                 return;

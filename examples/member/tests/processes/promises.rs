@@ -29,7 +29,8 @@ fn while_members_are_killed(work: &[&Work<'_>]) -> Cluster {
     thread::scope(|scope| {
         for (number, work) in work.iter().enumerate() {
             let clients = (0..3).map(|place| cluster.client(place)).collect();
-            let (members, ends) = (Members { clients, turn: number }, &ends);
+            let members = Members { clients, turn: number };
+            let ends = &ends;
             scope.spawn(move || work(members, ends));
         }
         for round in 0..ROUNDS {
@@ -89,7 +90,8 @@ fn watches_continued_at_another_member_miss_no_event() {
         }
     };
     let watch = |mut members: Members, ends: &AtomicBool| {
-        let (mut next, mut seen) = (1, Vec::<Event>::new());
+        let mut next = 1;
+        let mut seen = Vec::<Event>::new();
         let mut number = 0;
         loop {
             let is_last = ends.load(Ordering::Relaxed);
@@ -129,7 +131,8 @@ fn watches_continued_at_another_member_miss_no_event() {
                 }
             };
             // A write without a response may have been applied after the last expected event.
-            let (stored, value) = (stored.parse::<u64>(), String::from_utf8(value.into()));
+            let stored = stored.parse::<u64>();
+            let value = String::from_utf8(value.into());
             let value = value.expect("tests write text").parse::<u64>();
             assert!(stored.expect("a number") >= value.expect("a number"), "{key} went back");
         }
@@ -182,7 +185,8 @@ fn renewed_leases_live_and_others_expire() {
 /// would lose an increment.
 #[test]
 fn a_lock_has_one_holder() {
-    let (certain, possible) = (AtomicI64::new(0), AtomicI64::new(0));
+    let certain = AtomicI64::new(0);
+    let possible = AtomicI64::new(0);
     let add = |mut members: Members, ends: &AtomicBool| {
         while !ends.load(Ordering::Relaxed) {
             let Some(lease) = members.grant(TTL) else { continue };
@@ -214,7 +218,8 @@ fn a_lock_has_one_holder() {
     };
     let cluster = while_members_are_killed(&[&add, &add, &add, &add]);
     let sum = get(&mut cluster.client(0), "sum").expect("all members live");
-    let (sum, certain) = (sum.parse::<i64>().expect("a number"), certain.into_inner());
+    let sum = sum.parse::<i64>().expect("a number");
+    let certain = certain.into_inner();
     let possible = possible.into_inner();
     println!("the sum is {sum} after {certain} additions, and {possible} without a response");
     assert!(certain > 10, "only {certain} additions");

@@ -14,12 +14,15 @@ use crate::load::{End, rounds, under_load};
 /// Changes members under load. Each read must succeed at one member or another.
 fn change_under_load(cluster: &mut Cluster, change: impl FnOnce(&mut Cluster)) {
     assert!(put(&mut cluster.client(0), "always", "there"));
-    let (ends, longest) = (AtomicBool::new(false), Mutex::new(Duration::ZERO));
+    let ends = AtomicBool::new(false);
+    let longest = Mutex::new(Duration::ZERO);
     under_load(cluster, |cluster, _| {
         thread::scope(|scope| {
             for first in 0..cluster.members.len() {
                 let members = (0..cluster.members.len()).map(|place| cluster.client(place));
-                let (mut members, ends, longest) = (members.collect::<Vec<_>>(), &ends, &longest);
+                let mut members = members.collect::<Vec<_>>();
+                let ends = &ends;
+                let longest = &longest;
                 scope.spawn(move || {
                     while !ends.load(Ordering::Relaxed) {
                         let took = read(&mut members, first);

@@ -53,7 +53,8 @@ fn clients_get_the_configured_certificate_with_auto_tls() {
     let Some(authority) = Authority::new(&cluster, "authority", 90) else { return };
     authority.certify(&cluster);
     let folder = cluster.folder.path().to_owned();
-    let (certificate, key) = (folder.join("m0.pem"), folder.join("m0.key"));
+    let certificate = folder.join("m0.pem");
+    let key = folder.join("m0.key");
     let file = folder.join("etcd.yml");
     let [client, peer] = [&cluster.members[0].client_url, &cluster.members[0].peer_url];
     let client = client.replace("http:", "https:");

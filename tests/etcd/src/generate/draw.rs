@@ -86,7 +86,8 @@ impl Draw {
 
     /// Returns a revision to read at: mostly one that exists.
     pub fn revision(&mut self, outlook: &Outlook) -> i64 {
-        let (oldest, newest) = (outlook.compact_revision, outlook.revision);
+        let oldest = outlook.compact_revision;
+        let newest = outlook.revision;
         match self.random.below(100) {
             0..40 => 0,
             40..70 => self.between(oldest.max(1), newest),

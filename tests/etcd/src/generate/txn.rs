@@ -81,7 +81,8 @@ fn read_only(draw: &mut Draw, outlook: &Outlook) -> TxnRequest {
         let count = draw.below(4);
         (0..count).map(|_| range::range(draw, outlook).into()).collect()
     };
-    let (success, failure) = (ranges(draw), ranges(draw));
+    let success = ranges(draw);
+    let failure = ranges(draw);
     TxnRequest { compare: compares(draw, outlook), success, failure }
 }
 

@@ -28,7 +28,8 @@ pub(super) fn asked(draw: &mut Draw, index: u64, first: u64) -> Asked {
         (&Method::DELETE, 20),
         (&Method::PATCH, 1),
     ]);
-    let (mut query, mut body) = (Vec::new(), Vec::new());
+    let mut query = Vec::new();
+    let mut body = Vec::new();
     let writes = [Method::PUT, Method::POST].contains(method);
     for (name, values, percent) in PARAMETERS {
         let is_usual = match *name {
@@ -60,7 +61,8 @@ pub(super) fn asked(draw: &mut Draw, index: u64, first: u64) -> Asked {
 fn wait(draw: &mut Draw, index: u64, first: u64) -> Asked {
     let mut query = vec!["wait=true".to_owned()];
     // For past events etcd also returns hidden nodes, and a stream only returns one event.
-    let (is_past, lines) = (draw.chance(60), if draw.chance(30) { 2 } else { 1 });
+    let is_past = draw.chance(60);
+    let lines = if draw.chance(30) { 2 } else { 1 };
     let path = match is_past {
         true => draw.weighted(&[(WAITED, 1), ("/v2/keys/w", 1)]),
         false => draw.weighted(&[(WAITED, 1), ("/v2/keys/w", 1), ("/v2/keys", 2)]),

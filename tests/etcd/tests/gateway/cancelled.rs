@@ -91,7 +91,8 @@ fn a_cancelled_call_leaves_the_queue() {
 fn a_disconnected_client_leaves_the_queue() {
     for path in CALLS {
         let line = Line::new(path);
-        let (address, place) = (line.served.gateway.urls()[0].clone(), line.place());
+        let address = line.served.gateway.urls()[0].clone();
+        let place = line.place();
         let client = Builder::new_current_thread().enable_all().build().expect("it starts");
         client.block_on(async {
             let channel = Endpoint::from_shared(address).expect("it is a URL").connect_lazy();

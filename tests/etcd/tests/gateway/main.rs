@@ -48,7 +48,8 @@ async fn call<Answer: Message + Default + 'static>(
 ) -> Result<Answer, Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::default());
+    let path = PathAndQuery::from_static(path);
+    let codec = ProstCodec::default();
     client.unary(Request::new(request), path, codec).await.map(tonic::Response::into_inner)
 }
 
@@ -60,7 +61,8 @@ async fn stream<Answer: Message + Default + 'static>(
 ) -> Result<Streaming<Answer>, Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::default());
+    let path = PathAndQuery::from_static(path);
+    let codec = ProstCodec::default();
     let answers = client.server_streaming(Request::new(request), path, codec).await;
     answers.map(tonic::Response::into_inner)
 }

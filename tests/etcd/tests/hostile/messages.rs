@@ -59,7 +59,8 @@ fn message(draw: &mut Draw, depth: usize) -> Bytes {
         return bytes.freeze();
     }
     for _ in 0..draw.below(6) {
-        let (field, kind) = (1 + draw.below(14) as u64, [0, 2, 2, 2, 1, 5][draw.below(6)]);
+        let field = 1 + draw.below(14) as u64;
+        let kind = [0, 2, 2, 2, 1, 5][draw.below(6)];
         encode_varint(field << 3 | kind, &mut bytes);
         match kind {
             0 => encode_varint(NUMBERS[draw.below(NUMBERS.len())], &mut bytes),

@@ -60,7 +60,9 @@ fn members(node: &Node, text: &mut String) -> Result<(), Error> {
     }
     line(text, format!("cluster {}", node.cluster_id()));
     for member in known.members {
-        let (id, name, peers) = (member.id, member.name, member.peer_urls.join(","));
+        let id = member.id;
+        let name = member.name;
+        let peers = member.peer_urls.join(",");
         let clients = member.client_urls.join(",");
         let kind = if member.is_learner { "learner" } else { "voter" };
         line(text, format!("{kind} {id:016x} {name} at {peers}, clients {clients}"));
@@ -116,7 +118,8 @@ fn node_line(node: &TreeNode) -> String {
 
 fn pair(kv: &KeyValue) -> String {
     let KeyValue { create_revision, mod_revision, version, lease, .. } = kv;
-    let (key, value) = (kv.key.escape_ascii(), kv.value.escape_ascii());
+    let key = kv.key.escape_ascii();
+    let value = kv.value.escape_ascii();
     format!("{key} = {value} [{create_revision} {mod_revision} {version} lease {lease}]")
 }
 

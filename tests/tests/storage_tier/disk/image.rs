@@ -124,7 +124,8 @@ impl<'a> Disk<'a> {
         let mut synced = vec![0; recording.start.nodes.len()];
         let mut given_up = vec![0..0; synced.len()];
         // With a journal, a sync also persists all earlier changes of names.
-        let (mut named, mut journaled) = (vec![0; synced.len()], 0);
+        let mut named = vec![0; synced.len()];
+        let mut journaled = 0;
         for (index, change) in changes.iter().enumerate() {
             match change {
                 Change::Synced { node, begun, .. } => {

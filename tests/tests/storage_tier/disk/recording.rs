@@ -60,10 +60,12 @@ impl Recording {
     pub(crate) fn of(folder: &Path, journal: &Path, run: impl FnOnce()) -> io::Result<Self> {
         let (mut start, inodes) = Tree::read(folder)?;
         run();
-        let (tree, syncs) = (start.clone(), HashMap::new());
+        let tree = start.clone();
+        let syncs = HashMap::new();
         let mut reader = Reader { folder: folder.to_owned(), tree, inodes, syncs };
         let journal = fs::read(journal)?;
-        let (mut rest, mut changes) = (&journal[..], Vec::new());
+        let mut rest = &journal[..];
+        let mut changes = Vec::new();
         while !rest.is_empty() {
             let record = Record::take(&mut rest);
             let change = reader.change(&record, changes.len());
@@ -109,8 +111,11 @@ impl<'a> Record<'a> {
         };
         let small = |part: &[u8]| u32::from_ne_bytes(part.try_into().expect("4 bytes"));
         let large = |part: &[u8]| u64::from_ne_bytes(part.try_into().expect("8 bytes"));
-        let (kind, path_size) = (small(part(4)), small(part(4)));
-        let (inode, number, data_size) = (large(part(8)), large(part(8)), large(part(8)));
+        let kind = small(part(4));
+        let path_size = small(part(4));
+        let inode = large(part(8));
+        let number = large(part(8));
+        let data_size = large(part(8));
         let path = Path::new(text(part(path_size.into())));
         Self { kind, inode, number, path, data: part(data_size) }
     }
@@ -145,7 +150,8 @@ impl Reader {
             }
             10 | 11 => {
                 let begun = self.syncs.remove(&record.number).expect("it began");
-                let (node, path) = (self.node(record), self.below(record.path).to_owned());
+                let node = self.node(record);
+                let path = self.below(record.path).to_owned();
                 match record.kind {
                     10 => Change::Synced { node, begun, path },
                     _ => Change::Unsynced { node, begun },

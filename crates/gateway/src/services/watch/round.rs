@@ -37,7 +37,8 @@ pub(super) enum Reached {
 
 impl Round {
     pub(super) fn begin(client: &Client) -> Self {
-        let (now, passing) = (ResponseHeader::default(), Some(pass(client.clone())));
+        let now = ResponseHeader::default();
+        let passing = Some(pass(client.clone()));
         Self { now, passing, rounds_left: ROUNDS_MAX }
     }
 

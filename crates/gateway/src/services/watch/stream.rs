@@ -162,7 +162,8 @@ impl WatchStream {
         }
         let places = places(&self.settings.places, &request);
         let places = places.ok_or("etcdserver: too many requests")?;
-        let (id, watch) = (request.watch_id, self.watch(request, now));
+        let id = request.watch_id;
+        let watch = self.watch(request, now);
         let watcher = self.client.watch(watch).await.map_err(|error| match error {
             Error::Refused(cause) => cause.etcd_message().to_owned(),
             other => other.to_string(),
@@ -238,7 +239,8 @@ impl WatchStream {
         let Some(round) = &mut self.round else { return };
         match round.reached(&self.client, &self.watches) {
             Reached::All(header) => {
-                let (header, watch_id) = (Some(header), NO_WATCH);
+                let header = Some(header);
+                let watch_id = NO_WATCH;
                 self.answers.push_back(WatchResponse { header, watch_id, ..Default::default() });
                 self.round = None;
             }

@@ -315,7 +315,9 @@ fn random_histories_keep_the_timing_consistent() {
         let mut random = quorate_types::SplitMix64::new(seed);
         let mut timing = started();
         let mut leases = BTreeMap::new();
-        let (mut now, mut term, mut index) = (at(0), 1, 0);
+        let mut now = at(0);
+        let mut term = 1;
+        let mut index = 0;
         for _ in 0..300 {
             let id = random.below(6) as i64;
             match random.below(9) {

@@ -243,7 +243,8 @@ impl Written {
         if self.join.is_some() && self.rejoin.is_some() {
             return Err("`join` and `rejoin` are mutually exclusive");
         }
-        let (written, mut config) = (self, Config::new(""));
+        let written = self;
+        let mut config = Config::new("");
         config.data = super::Data::Folder(written.data);
         if let Some(name) = written.name {
             config = config.named(name);

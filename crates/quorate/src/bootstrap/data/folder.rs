@@ -107,13 +107,15 @@ fn open_stores(
     owner: LogOwner,
     is_disk_full: bool,
 ) -> Result<OpenData, OpenError> {
-    let (path, data_id) = (place.path(), owner.data_id);
+    let path = place.path();
+    let data_id = owner.data_id;
     let state = path.join("state");
     let kind = Engine::choose(config, &state)?;
     let engine = kind.open(config, &state, data_id, is_disk_full)?;
     let options = RaftEngineLogOptions { owner: Some(owner), ..RaftEngineLogOptions::default() };
     let log = RaftEngineLog::open(path.join("log"), options)?;
-    let (log, quota_default) = (Box::new(log), kind.default_quota());
+    let log = Box::new(log);
+    let quota_default = kind.default_quota();
     Ok(OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default })
 }
 

@@ -77,7 +77,8 @@ impl IdentityFile {
             .and_then(|version| version.trim().parse().ok())
             .ok_or_else(|| corrupt(0, "not an identity file"))?;
         if version > FORMAT_VERSION {
-            let (path, supported) = (path.to_owned(), FORMAT_VERSION);
+            let path = path.to_owned();
+            let supported = FORMAT_VERSION;
             return Err(OpenError::NewerFormat { path, found: version, supported });
         }
         let (body, sum) = text
@@ -291,7 +292,8 @@ mod tests {
     /// Any text with a valid checksum is either rejected or read as it would be written.
     #[test]
     fn changed_texts_with_a_valid_checksum_are_rejected_or_read_back() {
-        let (mut random, mut accepted) = (SplitMix64::new(0x1d), 0);
+        let mut random = SplitMix64::new(0x1d);
+        let mut accepted = 0;
         let text = file().to_text();
         let body = &text[..text.rfind("crc32c").expect("its last line")];
         let mut draw = |below: usize| random.below(below as u64 + 1) as usize;
@@ -299,7 +301,8 @@ mod tests {
             let mut lines: Vec<Vec<u8>> =
                 body.lines().map(|line| line.as_bytes().to_vec()).collect();
             for _ in 0..draw(3) {
-                let (from, to) = (draw(lines.len() - 1), draw(lines.len() - 1));
+                let from = draw(lines.len() - 1);
+                let to = draw(lines.len() - 1);
                 match draw(3) {
                     0 => lines.swap(from, to),
                     1 => lines[to] = lines[from].clone(),

@@ -33,7 +33,8 @@ impl Engine {
         let found = Self::of(state)?;
         match (config.engine, found) {
             (Some(expected), Some(found)) if expected != found => {
-                let (found, expected) = (found.name(), expected.name());
+                let found = found.name();
+                let expected = expected.name();
                 Err(StorageError::OtherEngine { path: state.into(), found, expected }.into())
             }
             (configured, found) => Ok(configured.or(found).unwrap_or(default)),

@@ -54,7 +54,8 @@ impl Client {
     ///
     /// As [`Self::lease_grant`].
     pub fn lease(&self, ttl: Duration) -> Pending<Lease> {
-        let (client, since) = (self.clone(), self.now());
+        let client = self.clone();
+        let since = self.now();
         let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let granted = self.lease_grant(i64::try_from(seconds).unwrap_or(i64::MAX));
         granted.then(move |granted| {

@@ -51,7 +51,8 @@ impl Attempt {
         let name = client.seam().unique();
         let now = client.range(Range::key(&b"\0"[..]).local().count_only()).await?;
         let since = now.header.revision;
-        let (client, void) = (client.clone(), format!("{prefix}{name}"));
+        let client = client.clone();
+        let void = format!("{prefix}{name}");
         Ok(Self { client, name, void, since, patience: Patience::default() })
     }
 

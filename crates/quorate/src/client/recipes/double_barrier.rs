@@ -151,7 +151,8 @@ impl DoubleBarrier {
             return Err(RecipeError::ZeroCount { name }.into());
         }
         let agreement = Agreement::new(&self.participants(), self.count);
-        let (prefix, conditions) = (agreement.prefix(), agreement.conditions());
+        let prefix = agreement.prefix();
+        let conditions = agreement.conditions();
         let place = Place::take_another(&self.session, &prefix, conditions).await?;
         place.ok_or_else(|| RecipeError::CountsDiffer { name, count: self.count }.into())
     }

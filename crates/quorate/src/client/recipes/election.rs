@@ -95,7 +95,8 @@ impl Election {
         value: Bytes,
         timeout: Option<Duration>,
     ) -> LazyRequest<Option<Leadership>> {
-        let (election, session) = (self.clone(), session.clone());
+        let election = self.clone();
+        let session = session.clone();
         LazyRequest::new(session.client().seam(), async move {
             let limit = Limit::new(session.client(), timeout);
             let place = Place::take_only(&session, &election.prefix(), value).await?;
@@ -269,7 +270,8 @@ enum ObserverState {
 impl Observer {
     fn new(client: &Client, election: &Election) -> Self {
         let state = ObserverState::Looking(oldest(client, election));
-        let (client, election) = (client.clone(), election.clone());
+        let client = client.clone();
+        let election = election.clone();
         Self { client, election, state, untold: VecDeque::new() }
     }
 

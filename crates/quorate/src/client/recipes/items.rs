@@ -224,7 +224,8 @@ impl Drop for Taking {
     fn drop(&mut self) {
         let Some(work) = self.work.take() else { return };
         self.patience.make_endless();
-        let (items, item) = (self.items.clone(), self.item.clone());
+        let items = self.items.clone();
+        let item = self.item.clone();
         in_background(&self.items.client, async move {
             if let Ok(true) = work.await {
                 items.put_back(item).await;

@@ -37,7 +37,8 @@ impl Limit {
         if left.is_zero() {
             return Ok(None);
         }
-        let (mut work, mut over) = (pin!(work), client.after(left));
+        let mut work = pin!(work);
+        let mut over = client.after(left);
         poll_fn(|context| {
             if let Poll::Ready(result) = work.as_mut().poll(context) {
                 return Poll::Ready(result.map(Some));

@@ -103,7 +103,8 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
         default: T,
         parse: impl Fn(&[u8]) -> Result<T, E> + Send + 'static,
     ) -> LazyRequest<Self> {
-        let (client, key) = (client.clone(), key.into());
+        let client = client.clone();
+        let key = key.into();
         let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
         LazyRequest::new(client.seam(), async move {
             let shared = Arc::new(LiveCell::new(default));
@@ -133,7 +134,8 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
     /// the watch of the key. The value no longer changes then.
     pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
-        let (seam, shared) = (self.client.seam(), self.shared.clone());
+        let seam = self.client.seam();
+        let shared = self.shared.clone();
         LazyRequest::new(self.client.seam(), async move {
             let (promise, pending) = seam.promise();
             let _waiting = Waiting::new(&shared, after, promise);
@@ -151,7 +153,8 @@ impl<T> Clone for LiveConfig<T> {
 
 impl<T> Clone for LiveState<T> {
     fn clone(&self) -> Self {
-        let (value, problem) = (self.value.clone(), self.problem.clone());
+        let value = self.value.clone();
+        let problem = self.problem.clone();
         Self { value, revision: self.revision, problem }
     }
 }

@@ -95,7 +95,8 @@ impl Mutex {
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let Self { session, name } = self.clone();
         LazyRequest::new(session.client().seam(), async move {
-            let (limit, prefix) = (Limit::new(session.client(), timeout), format!("{name}/"));
+            let limit = Limit::new(session.client(), timeout);
+            let prefix = format!("{name}/");
             let place = Place::take_only(&session, &prefix, Bytes::new()).await?;
             Ok(place.served(&prefix, 1, limit).await?.map(Guard::new))
         })

@@ -72,7 +72,8 @@ impl Place {
         let txn = txn
             .then(put(key.clone(), value.clone()).lease(self.session.lease()))
             .or_else(range(Range::key(key.clone())));
-        let (session, request) = (self.session.clone(), txn.commit());
+        let session = self.session.clone();
+        let request = txn.commit();
         let made = Making::new(self, request).await;
         let (mut place, answer) = made.map_err(|error| match error {
             // Another client has revoked the lease, and the session does not know that yet.
@@ -246,8 +247,10 @@ impl Place {
 impl TakeBack<TxnResponse> for Place {
     fn take_back(&mut self, making: Option<Pending<TxnResponse>>) {
         self.is_kept = false;
-        let (client, key) = (self.session.client().clone(), self.key.clone());
-        let (revision, doubt) = (self.revision, self.session.doubt(&key));
+        let client = self.session.client().clone();
+        let key = self.key.clone();
+        let revision = self.revision;
+        let doubt = self.session.doubt(&key);
         in_background(self.session.client(), async move {
             let revision = match making {
                 Some(making) => making.await.map_or(0, |answer| taken(answer).0),

@@ -62,7 +62,8 @@ impl Queue {
     ///   the whole time.
     /// - Otherwise the [errors of every request](crate::Client#errors).
     pub fn add(&self, item: impl Into<Bytes>) -> LazyRequest<()> {
-        let (items, item) = (self.items.clone(), item.into());
+        let items = self.items.clone();
+        let item = item.into();
         let seam = items.client().seam();
         LazyRequest::new(seam, async move { items.add(String::new(), item).await })
     }
@@ -167,7 +168,8 @@ impl PriorityQueue {
     ///
     /// As [`Queue::add`].
     pub fn add(&self, priority: u32, item: impl Into<Bytes>) -> LazyRequest<()> {
-        let (items, item) = (self.items.clone(), item.into());
+        let items = self.items.clone();
+        let item = item.into();
         let seam = items.client().seam();
         LazyRequest::new(seam, async move { items.add(rank(priority), item).await })
     }

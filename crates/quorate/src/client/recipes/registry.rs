@@ -82,7 +82,8 @@ impl ServiceRegistry {
             Ok(key) => key,
             Err(error) => return LazyRequest::ready(Err(error)),
         };
-        let (session, instance) = (session.clone(), instance.clone());
+        let session = session.clone();
+        let instance = instance.clone();
         LazyRequest::new(session.client().seam(), async move {
             session.check()?;
             let held = session.hold(&key)?;
@@ -95,7 +96,8 @@ impl ServiceRegistry {
                 prev_kv: true,
                 ..PutRequest::new(key.clone(), Record::of(&instance).encode_to_vec())
             });
-            let (name, lost) = (instance.name, session.lost_error());
+            let name = instance.name;
+            let lost = session.lost_error();
             let registration =
                 Registration { session, key, name, revision: 0, is_kept: true, _held: held };
             let made = Making::new(registration, put).await;
@@ -228,7 +230,8 @@ impl Registration {
             return Pending::ready(Err(RecipeError::InvalidName { name }.into()));
         }
         let value: Bytes = Record::of(instance).encode_to_vec().into();
-        let (key, lease) = (self.key.clone(), self.session.lease());
+        let key = self.key.clone();
+        let lease = self.session.lease();
         let put = put(key.clone(), value).lease(lease);
         // In case this is delayed until after the session has registered the name again.
         let is_same = create_revision(key.clone()).equals(self.revision);
@@ -271,8 +274,10 @@ impl Drop for Registration {
 impl TakeBack<PutResponse> for Registration {
     fn take_back(&mut self, making: Option<Pending<PutResponse>>) {
         self.is_kept = false;
-        let (client, lease) = (self.session.client().clone(), self.session.lease());
-        let (key, doubt) = (self.key.clone(), self.session.doubt(&self.key));
+        let client = self.session.client().clone();
+        let lease = self.session.lease();
+        let key = self.key.clone();
+        let doubt = self.session.doubt(&self.key);
         in_background(self.session.client(), async move {
             if let Some(making) = mutant!(M118, making, None) {
                 // Whatever the outcome was, the key is deleted now.

@@ -107,7 +107,8 @@ impl Semaphore {
             return Err(RecipeError::ZeroCount { name: self.name.clone() }.into());
         }
         let agreement = Agreement::new(&format!("{}/", self.name), self.permits);
-        let (prefix, conditions) = (agreement.prefix(), agreement.conditions());
+        let prefix = agreement.prefix();
+        let conditions = agreement.conditions();
         let place = Place::take_another(&self.session, &prefix, conditions).await?;
         let place = place.ok_or_else(|| RecipeError::CountsDiffer {
             name: self.name.clone(),

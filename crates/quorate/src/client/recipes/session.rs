@@ -84,7 +84,8 @@ impl Session {
     }
 
     fn of(client: Client, keeper: LeaseKeeper, revokes: bool) -> Self {
-        let (held, doubtful) = (Mutex::default(), Arc::default());
+        let held = Mutex::default();
+        let doubtful = Arc::default();
         Self { shared: Arc::new(OpenSession { client, keeper, held, doubtful, revokes }) }
     }
 
@@ -191,7 +192,8 @@ impl Session {
     /// [`RecipeError::AlreadyHeld`].
     pub(super) fn hold(&self, name: &str) -> Result<Held, Error> {
         if !self.shared.held.lock().insert(name.to_owned()) {
-            let (name, lease) = (name.to_owned(), self.lease());
+            let name = name.to_owned();
+            let lease = self.lease();
             return Err(RecipeError::AlreadyHeld { name, lease }.into());
         }
         Ok(Held { session: self.clone(), name: name.to_owned() })

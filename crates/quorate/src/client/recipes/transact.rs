@@ -220,7 +220,8 @@ impl Transaction {
         start: impl Into<Bytes>,
         end: impl Into<Bytes>,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let (start, end) = (start.into(), end.into());
+        let start = start.into();
+        let end = end.into();
         let mut found = BTreeMap::new();
         for (key, revision, value) in self.read(Range::between(start.clone(), end.clone()))? {
             self.reads.insert(key.clone(), revision);

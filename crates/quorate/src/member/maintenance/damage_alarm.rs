@@ -27,7 +27,8 @@ impl DamageAlarm {
         if self.is_raised || now < self.next || self.reader.damage().is_none() {
             return None;
         }
-        let (member_id, alarm) = (self.member.get(), i32::from(AlarmType::Corrupt));
+        let member_id = self.member.get();
+        let alarm = i32::from(AlarmType::Corrupt);
         let alarms = self.reader.alarms();
         self.is_raised = alarms.iter().any(|it| (it.member_id, it.alarm) == (member_id, alarm));
         if self.is_raised {
@@ -56,7 +57,8 @@ mod tests {
 
     #[test]
     fn damage_found_by_one_member_raises_an_alarm_on_all() {
-        let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+        let hub = Hub::new();
+        let names = ["a", "b", "c"];
         let cluster = Cluster::of_names("test", names);
         let data = names.map(|_| MemoryData::new());
         let open = |(name, data)| {

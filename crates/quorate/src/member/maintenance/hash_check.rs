@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn member_with_different_content_raises_an_alarm() {
-        let (hub, names) = (Hub::new(), ["a", "b", "c"]);
+        let hub = Hub::new();
+        let names = ["a", "b", "c"];
         let cluster = Cluster::of_names("test", names);
         let data = names.map(|_| MemoryData::new());
         let open = |(name, data)| {

@@ -40,7 +40,8 @@ pub(crate) struct MembershipMaintenance {
 
 impl MembershipMaintenance {
     pub(crate) fn new(reader: Reader, facts: MemberFacts) -> Self {
-        let (next, next_publication) = (Instant::ZERO, Instant::ZERO);
+        let next = Instant::ZERO;
+        let next_publication = Instant::ZERO;
         Self { reader, facts, given: None, next, next_publication, began: None }
     }
 
@@ -117,7 +118,9 @@ pub(crate) fn registration(members: &[Member], told: &[BootstrapMember]) -> Opti
         let Some(BootstrapMember { version: Some(known), origin: Some(origin), .. }) = told else {
             return member.clone();
         };
-        let (data_id, life, birth) = (origin.data.get(), origin.life, origin.birth);
+        let data_id = origin.data.get();
+        let life = origin.life;
+        let birth = origin.birth;
         Member { data_id, life, birth, version: *known, ..member.clone() }
     };
     let members: Vec<Member> = members.iter().map(register).collect();

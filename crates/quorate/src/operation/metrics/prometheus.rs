@@ -57,7 +57,8 @@ impl Metrics {
 
     fn log(&self, text: &mut Text) {
         let Ok(consensus) = &self.status.consensus else { return };
-        let (commit, applied) = (consensus.commit.get(), consensus.applied.index.get());
+        let commit = consensus.commit.get();
+        let applied = consensus.applied.index.get();
         text.gauge(
             "etcd_server_proposals_committed_total",
             "index of the last committed log entry",
@@ -318,7 +319,8 @@ impl Text {
             count += more;
             self.line(format_args!("{name}_bucket{{le=\"{}\"}} {count}", limit.as_secs_f64()));
         }
-        let (all, sum) = (durations.count(), durations.sum.as_secs_f64());
+        let all = durations.count();
+        let sum = durations.sum.as_secs_f64();
         self.line(format_args!("{name}_bucket{{le=\"+Inf\"}} {all}"));
         self.line(format_args!("{name}_sum {sum}"));
         self.line(format_args!("{name}_count {all}"));

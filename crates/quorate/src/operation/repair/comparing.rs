@@ -104,7 +104,8 @@ impl Holding {
         let shared = self.spans().flat_map(|(term, first, end)| {
             let same = other.spans().filter(move |span| span.0 == term);
             same.filter_map(move |span| {
-                let (first, end) = (first.max(span.1), end.min(span.2));
+                let first = first.max(span.1);
+                let end = end.min(span.2);
                 (first <= end).then_some(end)
             })
         });

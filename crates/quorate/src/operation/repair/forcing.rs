@@ -100,7 +100,8 @@ pub fn force_new_cluster_once(
     let (identity, seal) = OpenData::owner(&config.data)?;
     if identity.name != config.name {
         let path = config.data.path();
-        let (found, expected) = (identity.describe(), format!("member {:?}", config.name));
+        let found = identity.describe();
+        let expected = format!("member {:?}", config.name);
         return Err(OpenError::ForeignData { path, found, expected }.into());
     }
     let is_due = match cluster {

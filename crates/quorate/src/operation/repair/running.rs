@@ -66,7 +66,8 @@ impl Survivor {
         match &config.network {
             Network::Tcp(security) => self.ask(&self.candidates(config)?, security),
             Network::Hub(hub) => {
-                let (identity, members) = (&self.data.identity, self.store.reader().members());
+                let identity = &self.data.identity;
+                let members = self.store.reader().members();
                 let name = |id: MemberId| {
                     let name = members.get(id.get()).map(|member| member.name.as_str());
                     name.or(identity.name_of(id)).unwrap_or_default().to_owned()

@@ -32,7 +32,9 @@ impl Survivor {
         let is_alone = membership.voters().eq([data.identity.member_id]) && !membership.is_joint();
         let mut commit = found.log.hard_state.commit.max(applied.index);
         let start = data.log.state().start;
-        let (mut terms, mut last, mut changed) = (vec![start], start, false);
+        let mut terms = vec![start];
+        let mut last = start;
+        let mut changed = false;
         for_each_run(&*data.log, start.index, |entries| {
             for LogEntry { position, kind, .. } in entries {
                 if position.term != last.term {
@@ -69,7 +71,8 @@ pub(super) fn for_each_run(
     after: LogIndex,
     mut take: impl FnMut(Vec<LogEntry>) -> Result<(), RepairError>,
 ) -> Result<(), RepairError> {
-    let (reader, end) = (log.reader(), log.state().last.next());
+    let reader = log.reader();
+    let end = log.state().last.next();
     let mut next = after.next();
     while next < end {
         let entries = reader.entries(next, end, RUN_SIZE.bytes())?;

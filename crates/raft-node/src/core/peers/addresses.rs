@@ -158,7 +158,8 @@ mod tests {
         let [own, removed] = [1, 2].map(MemberId::new);
         let gone = RemovedPeer { id: removed, address: Some("old".to_owned()), origin: None };
         let mut peers = Peers::new(own, None, None, Vec::new(), false);
-        let (changed, members) = (LogIndex::new(7), Vec::new());
+        let changed = LogIndex::new(7);
+        let members = Vec::new();
         peers.update(Some(Arc::new(TargetMembership { changed, members, removed: vec![gone] })));
         peers.take_contacts(removed, told(2, "new"));
         let served = peers.take_addresses().expect("the members have changed");

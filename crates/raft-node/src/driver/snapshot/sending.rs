@@ -30,7 +30,8 @@ impl<R: Send + 'static> SnapshotExchange<R> {
             this.mailbox.report(Input::SnapshotSent { to, end: SnapshotEnd::Useless });
             return;
         }
-        let (snapshots, signal) = (this.clone(), signal.clone());
+        let snapshots = this.clone();
+        let signal = signal.clone();
         let body = move || snapshots.run_sender(to, head, after, &*transport, &signal);
         match spawn(SEND_THREAD, Duty::Consensus, body) {
             // An earlier thread for the same peer has ended, or is about to.

@@ -128,7 +128,8 @@ impl Receiving {
 
     /// Sends the open snapshot for a peer.
     fn send(&self, to: MemberId, after: SnapshotPart, transport: &Arc<dyn Transport>) {
-        let (head, signal) = ((Bytes::new(), after), StopSignal::default());
+        let head = (Bytes::new(), after);
+        let signal = StopSignal::default();
         SnapshotExchange::send(&self.snapshots, to, head, transport.clone(), &signal);
     }
 
@@ -404,7 +405,8 @@ impl Transport for Brittle {
 /// Returns a member with a snapshot open for member 2, and a channel that closes when the snapshot
 /// is dropped.
 fn sender(rate_max: Option<ByteSize>) -> (Receiving, MemberId, Receiver<()>) {
-    let (member, to) = (Receiving::with_rate(rate_max), MemberId::new(2));
+    let member = Receiving::with_rate(rate_max);
+    let to = MemberId::new(2);
     let (held, dropped) = channel::unbounded();
     member.snapshots.open(to, Endless::new(&held));
     (member, to, dropped)

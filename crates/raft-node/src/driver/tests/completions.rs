@@ -56,7 +56,8 @@ fn a_future_is_woken() {
     check(|| {
         let (completer, completion) = completion();
         let answering = thread::spawn(move || completer.complete(1));
-        let (mut completion, mut answer) = (pin!(completion), None);
+        let mut completion = pin!(completion);
+        let mut answer = None;
         let poll = &mut |context: &mut Context<'_>| {
             completion.as_mut().poll(context).map(|given| answer = Some(given))
         };

@@ -110,7 +110,8 @@ impl Drop for Counted {
 #[test]
 fn a_withdrawn_task_is_dropped() {
     check(|| {
-        let (timers, living) = (timers(), Arc::new(AtomicUsize::new(2)));
+        let timers = timers();
+        let living = Arc::new(AtomicUsize::new(2));
         let serving = serve(&timers);
         let tasks = [0, 1].map(|_| timers.spawn(Box::new(Counted(living.clone()))));
         let taking = tasks.map(|task| {
@@ -130,7 +131,8 @@ fn a_withdrawn_task_is_dropped() {
 #[test]
 fn a_panicking_task_ends_alone() {
     check(|| {
-        let (timers, living) = (timers(), Arc::new(AtomicUsize::new(3)));
+        let timers = timers();
+        let living = Arc::new(AtomicUsize::new(3));
         let serving = serve(&timers);
         timers.spawn(Box::new(Counted(living.clone())));
         let (completer, mut completion) = completion();

@@ -35,7 +35,8 @@ impl Tree {
 impl<'a> Rows<'a> {
     /// Begins at row `first`, which must be there unless `left` is zero.
     fn new(tree: &'a Tree, first: u64, left: u64, is_backward: bool) -> Self {
-        let (mut node, mut rank) = (&*tree.root.node, first);
+        let mut node = &*tree.root.node;
+        let mut rank = first;
         let mut path = Vec::new();
         loop {
             match node {

@@ -73,7 +73,8 @@ impl Tree {
 }
 
 fn run(steps: &[Step]) {
-    let (mut tree, mut model) = (Tree::default(), Model::new());
+    let mut tree = Tree::default();
+    let mut model = Model::new();
     let mut copies = Vec::new();
     for step in steps {
         match step {

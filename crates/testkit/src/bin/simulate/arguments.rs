@@ -39,7 +39,8 @@ impl Words {
 pub(crate) fn seeds(text: &str) -> Option<Range<u64>> {
     match text.split_once("..") {
         Some((first, end)) => {
-            let (first, end) = (first.parse().ok()?, end.parse().ok()?);
+            let first = first.parse().ok()?;
+            let end = end.parse().ok()?;
             (first < end).then_some(first..end)
         }
         None => {

@@ -55,9 +55,12 @@ pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
 }
 
 fn parse(mut words: Words) -> Result<Request, String> {
-    let (mut file, mut model) = (None, None);
-    let (mut time, mut memory_mib) = (None, MEMORY_MIB);
-    let (mut initial, mut strict_cas) = (Json::default(), false);
+    let mut file = None;
+    let mut model = None;
+    let mut time = None;
+    let mut memory_mib = MEMORY_MIB;
+    let mut initial = Json::default();
+    let mut strict_cas = false;
     while let Some(word) = words.next() {
         match word.as_str() {
             "--model" => model = Some(words.parse(&word, object)?),
@@ -111,7 +114,8 @@ fn verify<M: Recorded>(model: &M, history: &History, request: &Request) -> io::R
     limits.time = request.time;
     match check(model, &operations, &limits) {
         Verdict::Linearizable(parts) => {
-            let (count, seconds) = (operations.len(), begun.elapsed().as_secs_f64());
+            let count = operations.len();
+            let seconds = begun.elapsed().as_secs_f64();
             let keys = parts.len();
             say(&format!("linearizable: {count} operations, {keys} objects, {seconds:.3} s"))?;
             Ok(ExitCode::SUCCESS)

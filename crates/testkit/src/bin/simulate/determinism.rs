@@ -57,10 +57,12 @@ fn parse(mut words: Words) -> Result<Request, String> {
 
 fn determinism(request: &Request) -> io::Result<ExitCode> {
     for seed in request.seeds.clone() {
-        let (first, second) = (run_here(request, seed, false), run_there(request, seed, false)?);
+        let first = run_here(request, seed, false);
+        let second = run_there(request, seed, false)?;
         let Some(difference) = compare(&first, &second) else { continue };
         say(&format!("seed {seed} ran differently the second time: {difference}"))?;
-        let (first, second) = (run_here(request, seed, true), run_there(request, seed, true)?);
+        let first = run_here(request, seed, true);
+        let second = run_there(request, seed, true)?;
         say(&match first_difference(&first.lines, &second.lines) {
             Some((place, first, second)) => {
                 format!("event {place} was\n  {first}\nand the second time\n  {second}")
@@ -139,7 +141,8 @@ fn compare(first: &Seen, second: &Seen) -> Option<String> {
     // Each checkpoint covers all events before it, so all checkpoints after the first different one
     // differ, too.
     let shared = first.checkpoints.len().min(second.checkpoints.len());
-    let (first_half, second_half) = (&first.checkpoints[..shared], &second.checkpoints[..shared]);
+    let first_half = &first.checkpoints[..shared];
+    let second_half = &second.checkpoints[..shared];
     let mut equal = 0..shared;
     while !equal.is_empty() {
         let middle = equal.start + equal.len() / 2;
@@ -205,7 +208,8 @@ mod tests {
     fn the_first_line_that_differs_is_found() {
         let lines =
             |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
-        let (first, second) = (lines(&["a", "b"]), lines(&["a", "c", "d"]));
+        let first = lines(&["a", "b"]);
+        let second = lines(&["a", "c", "d"]);
         assert_eq!(first_difference(&first, &second), Some((1, "b", "c")));
         assert_eq!(first_difference(&first[..1], &second[..2]), Some((1, "the end", "c")));
         assert_eq!(first_difference(&first, &first), None);

@@ -67,7 +67,8 @@ fn run(request: &Request) -> io::Result<ExitCode> {
         .map(|first| (Vec::new(), first..request.seeds.end.min(first + PIECE)));
     let mixes = pairs.map(|mix| (mix, request.seeds.start..request.seeds.start + request.each));
     let work: Vec<(Vec<FaultClass>, Range<u64>)> = usual.chain(mixes).collect();
-    let (next, results) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(BTreeMap::new());
     std::thread::scope(|scope| {
         let one = || {
             while let Some((mix, seeds)) = work.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -112,7 +113,8 @@ fn reach(mix: &[FaultClass], seeds: Range<u64>) -> Reached {
         mix => mix.iter().fold(Faults::none(), with),
     };
     let options = Options { faults, ..Options::default() };
-    let (mut reached, begun) = (Reached::default(), Instant::now());
+    let mut reached = Reached::default();
+    let begun = Instant::now();
     for seed in seeds {
         match run_seed(seed, &options) {
             Ok(report) => reached.count(&report.counts),

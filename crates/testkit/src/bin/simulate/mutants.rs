@@ -130,8 +130,10 @@ fn measure_all(request: &Request, lines: &mut Box<dyn Write + Send>) -> io::Resu
 
 fn progress(measured: &Measured) -> String {
     let Row { mutant, class, .. } = measured.row;
-    let (found, searches) = (measured.findings.len(), measured.searches);
-    let (runs, reached) = (measured.runs, measured.runs_reached);
+    let found = measured.findings.len();
+    let searches = measured.searches;
+    let runs = measured.runs;
+    let reached = measured.runs_reached;
     let id = format!("{mutant:?}");
     let verdict = match measured.is_found() {
         true => measured.checkers().join(", "),
@@ -182,7 +184,8 @@ fn judge(class: Class, measured: &[Measured]) -> io::Result<bool> {
 
 /// Runs seeds without any bug; returns whether no violation was found.
 fn control(request: &Request) -> io::Result<bool> {
-    let (next, alarms) = (AtomicU64::new(0), AtomicU64::new(0));
+    let next = AtomicU64::new(0);
+    let alarms = AtomicU64::new(0);
     let options = Options { mutant: None, ..request.options.clone() };
     let work = || -> io::Result<()> {
         loop {

@@ -22,7 +22,8 @@ pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
 
 fn parse(mut words: Words) -> Result<Request, String> {
     let mut options = Options { timeline: true, ..Options::default() };
-    let (mut plan, mut html) = (None, None);
+    let mut plan = None;
+    let mut html = None;
     while let Some(word) = words.next() {
         match word.as_str() {
             "--trace" => options.lines_max = usize::MAX,

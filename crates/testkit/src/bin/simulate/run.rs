@@ -77,7 +77,8 @@ struct Sums {
 }
 
 fn run(request: &Request) -> io::Result<ExitCode> {
-    let (begun, next) = (Instant::now(), AtomicU64::new(request.seeds.start));
+    let begun = Instant::now();
+    let next = AtomicU64::new(request.seeds.start);
     let sums = Mutex::new(Sums {
         counts: Counts::default(),
         seeds: 0,
@@ -119,7 +120,8 @@ fn work(request: &Request, next: &AtomicU64, sums: &Mutex<Sums>) {
                 sums.events += report.events;
                 sums.virtual_time += report.virtual_time;
                 let Sums { seeds, virtual_time, counts, progress, .. } = &mut *sums;
-                let (seeds, virtual_time) = (*seeds, *virtual_time);
+                let seeds = *seeds;
+                let virtual_time = *virtual_time;
                 progress.update(&Standing { seeds, virtual_time, counts });
                 for line in &report.lines {
                     let _shown = say(line);

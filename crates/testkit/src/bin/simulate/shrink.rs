@@ -25,8 +25,10 @@ pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
 }
 
 fn parse(mut words: Words) -> Result<Request, String> {
-    let (mut options, mut budget) = (Options::default(), Budget::default());
-    let (mut plan, mut out) = (None, None);
+    let mut options = Options::default();
+    let mut budget = Budget::default();
+    let mut plan = None;
+    let mut out = None;
     while let Some(word) = words.next() {
         match word.as_str() {
             "--runs" => budget.runs_max = words.parse(&word, arguments::positive)?,

@@ -173,7 +173,8 @@ fn a_leader_whose_votes_came_late_may_lack_what_was_committed_since() {
 fn logs_that_differ_below_an_equal_entry_are_found() {
     let check = |first: LogBatch, second: LogBatch, before: &[u64]| {
         let mut consensus = Consensus::of_founders(3);
-        let (empty, mut other) = (LogTerms::default(), LogTerms::default());
+        let empty = LogTerms::default();
+        let mut other = LogTerms::default();
         other.append(&batch(1, before, ""));
         consensus.appended(1, &first, &empty).expect("the first is always fine");
         found(consensus.appended(2, &second, &other))

@@ -201,7 +201,8 @@ impl Search<'_> {
     }
 
     fn too_late(&self, checker: &'static str) -> Violation {
-        let (found, record) = (self.found(), describe_record(self.record));
+        let found = self.found();
+        let record = describe_record(self.record);
         let detail = format!("{found}, expected no effect of later calls: {record}");
         let later = self.callers.missing_after(self.last);
         later.into_iter().fold(Violation::new(checker, detail), Violation::about)

@@ -74,7 +74,8 @@ fn write(value: &str, times: (u64, u64), ending: Ending) -> Record {
 
 fn kv(key: &'static str, numbers: [i64; 3], value: &'static str) -> KeyValue {
     let [create_revision, mod_revision, version] = numbers;
-    let (key, value) = (key.into(), value.into());
+    let key = key.into();
+    let value = value.into();
     KeyValue { key, create_revision, mod_revision, version, value, lease: 0 }
 }
 

@@ -78,7 +78,8 @@ pub(super) fn check(history: &[Record], applied: &AppliedLog) -> Result<Callers,
         if caller.is_none() && command.outcome.is_some() && !begins_cluster(&command.payload) {
             let calls = rest.entry(&command.payload).or_default();
             calls.applied += 1;
-            let (applied, unknown) = (calls.applied, calls.unknown.len());
+            let applied = calls.applied;
+            let unknown = calls.unknown.len();
             let times = |allowed: usize| {
                 let what = describe_call(&Call::Write(command.payload.clone()));
                 format!("found it applied {applied} times, expected {allowed} at most: {what}")
@@ -94,7 +95,8 @@ pub(super) fn check(history: &[Record], applied: &AppliedLog) -> Result<Callers,
     rest.iter().try_for_each(|(payload, calls)| {
         Violation::unless(calls.applied >= calls.lost, "answer-lost", || {
             let what = describe_call(&Call::Write((*payload).clone()));
-            let (applied, lost) = (calls.applied, calls.lost);
+            let applied = calls.applied;
+            let lost = calls.lost;
             format!("found it applied {applied} times, expected {lost} at least: {what}")
         })
     })?;

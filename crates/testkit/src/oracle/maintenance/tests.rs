@@ -29,7 +29,8 @@ fn check(
     let mut plan = Plan::from_seed(1, &options);
     plan.clocks[2].nanos_per_milli *= 2;
     change(&mut plan);
-    let (mut model, mut progress) = (Model::new(), Progress::default());
+    let mut model = Model::new();
+    let mut progress = Progress::default();
     for index in 1..=4 {
         let command: Command = match index {
             1 => LeaseGrantRequest { id: 7, ttl: 2 }.into(),

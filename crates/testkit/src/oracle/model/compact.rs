@@ -9,7 +9,8 @@ impl Model {
         &mut self,
         request: &CompactionRequest,
     ) -> Result<CompactionResponse, KvError> {
-        let (requested, compact_revision) = (request.revision, self.compact_revision());
+        let requested = request.revision;
+        let compact_revision = self.compact_revision();
         if requested <= compact_revision {
             return Err(KvError::Compacted { requested, compact_revision });
         }

@@ -46,7 +46,8 @@ impl HashChain {
         }
         let last = self.hashes.last().copied().unwrap_or_default();
         let hash = append(last, &bytes);
-        let (key, is_put) = (key.clone(), now.is_some());
+        let key = key.clone();
+        let is_put = now.is_some();
         self.changes.push(Change { main, sub, key, is_put, bytes });
         if sub == 0 {
             self.hashes.push(hash);

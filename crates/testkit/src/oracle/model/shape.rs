@@ -71,7 +71,8 @@ fn check_tree(request: &TreeRequest, limits: &Limits) -> Result<(), KvError> {
     if let Some(ttl) = request.ttl.map(|ttl| ttl as i64).filter(|ttl| *ttl > TTL_MAX) {
         return Err(KvError::LeaseTtlTooLarge { ttl, limit: TTL_MAX });
     }
-    let (size, limit) = (request.value.len() as u64, limits.value_bytes_max);
+    let size = request.value.len() as u64;
+    let limit = limits.value_bytes_max;
     if size > u64::from(limit) {
         return Err(KvError::ValueTooLarge { size, limit });
     }
@@ -133,11 +134,13 @@ fn check_level(txn: &TxnRequest, limits: &Limits, limit: u32, depth: u32) -> Res
 
 fn check_put(put: &PutRequest, limits: &Limits) -> Result<(), KvError> {
     check_key(&put.key)?;
-    let (size, limit) = (put.key.len() as u64, limits.key_bytes_max);
+    let size = put.key.len() as u64;
+    let limit = limits.key_bytes_max;
     if size > u64::from(limit) {
         return Err(KvError::KeyTooLarge { size, limit });
     }
-    let (size, limit) = (put.value.len() as u64, limits.value_bytes_max);
+    let size = put.value.len() as u64;
+    let limit = limits.value_bytes_max;
     if size > u64::from(limit) {
         return Err(KvError::ValueTooLarge { size, limit });
     }

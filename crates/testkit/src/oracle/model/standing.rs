@@ -18,7 +18,8 @@ pub(super) struct Standing<T>(Vec<(Moment, T)>);
 impl Moments {
     /// Returns the moments that are in both ranges; `None` if there are none.
     pub(crate) fn within(self, other: Self) -> Option<Self> {
-        let (first, last) = (self.first.max(other.first), self.last.min(other.last));
+        let first = self.first.max(other.first);
+        let last = self.last.min(other.last);
         (first <= last).then_some(Self { first, last })
     }
 }

@@ -50,7 +50,8 @@ impl Times {
     /// Applies a checkpoint of the remaining times, written by a leader.
     pub(super) fn note(&mut self, request: &LeaseCheckpointRequest) {
         for checkpoint in &request.checkpoints {
-            let (id, renewed_at) = (checkpoint.id, checkpoint.renewed_at);
+            let id = checkpoint.id;
+            let renewed_at = checkpoint.renewed_at;
             let is_present = self.is_of(id, renewed_at);
             if let Some(renewal) = self.renewals.get_mut(&(id, renewed_at))
                 && is_present

@@ -111,7 +111,8 @@ impl Tree {
     fn change(&mut self, request: &TreeRequest, log_index: u64) -> Result<TreeEvent, TreeError> {
         use TreeAction::{CompareAndDelete, CompareAndSwap, Create, Delete, Set, Update};
         use TreeErrorKind::{CompareFailed, Exists, NotEmpty, NotFile, NotFound, RootReadOnly};
-        let (action, index) = (request.action(), self.index());
+        let action = request.action();
+        let index = self.index();
         let mut path = parts(&request.path);
         if action == Create && request.in_order {
             path.push(format!("{:020}", index + 1));
@@ -288,7 +289,8 @@ impl Model {
     /// Expires a node, unless its time to live was set again since.
     pub(super) fn tree_expire(&mut self, request: &LeaseExpireRequest) {
         let LeaseExpireRequest { id, renewed_at, .. } = *request;
-        let (log_index, tree) = (self.index, &mut self.tree);
+        let log_index = self.index;
+        let tree = &mut self.tree;
         if !tree.times.is_of(id, renewed_at) {
             return;
         }

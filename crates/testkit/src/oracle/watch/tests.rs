@@ -49,7 +49,8 @@ fn truth<'a>(model: &'a Model, compactions: &[(i64, i64)]) -> Truth<'a> {
 
 fn kv(key: &'static str, numbers: [i64; 3], value: &'static str) -> KeyValue {
     let [create_revision, mod_revision, version] = numbers;
-    let (key, value) = (key.into(), value.into());
+    let key = key.into();
+    let value = value.into();
     KeyValue { key, create_revision, mod_revision, version, value, lease: 0 }
 }
 

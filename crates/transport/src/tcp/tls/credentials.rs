@@ -50,7 +50,8 @@ impl Credentials {
         for authority in authorities {
             trusted.add(authority).map_err(|error| format!("invalid authority: {error}"))?;
         }
-        let (trusted, provider) = (Arc::new(trusted), provider());
+        let trusted = Arc::new(trusted);
+        let provider = provider();
         let refused = |error| format!("invalid authorities or revocation lists: {error}");
         // An authority without a revocation list has revoked nothing.
         let servers =

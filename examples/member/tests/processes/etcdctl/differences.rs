@@ -97,7 +97,8 @@ impl Verdict {
             let expected = known.filter(|known| DIFFERENCES[*known].is(theirs, ours));
             self.found.extend(expected);
             if expected.is_none() {
-                let (Said { command, text }, here) = (theirs, &ours.text);
+                let Said { command, text } = theirs;
+                let here = &ours.text;
                 let report = format!("{command}\n--- etcd {version}\n{text}--- here\n{here}");
                 self.unexpected.push(report);
             }

@@ -56,7 +56,8 @@ impl Side {
             }
         }
         let format = "simple";
-        let (transcript, is_second) = (Vec::new(), false);
+        let transcript = Vec::new();
+        let is_second = false;
         let mut side = Self { cluster, etcdctl, format, is_second, names, transcript, started: 0 };
         side.learn();
         side
@@ -70,7 +71,8 @@ impl Side {
         });
         for line in members.lines() {
             let mut words = line.split(", ");
-            let (id, name) = (words.next().expect("an id"), words.nth(1).expect("a name"));
+            let id = words.next().expect("an id");
+            let name = words.nth(1).expect("a name");
             self.names.id(id, &format!("<{name}>"));
         }
         let status = self.quietly("endpoint status");

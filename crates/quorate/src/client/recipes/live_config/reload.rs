@@ -49,7 +49,8 @@ impl<T> Reload<T> {
             },
             Followed::Changes(events) => {
                 for event in events {
-                    let (is_delete, kv) = (event.is_delete(), event.kv);
+                    let is_delete = event.is_delete();
+                    let kv = event.kv;
                     if is_delete {
                         self.take_absence(&shared, kv.mod_revision);
                     } else {

@@ -1,0 +1,56 @@
+//! The work of a member's log and state machine.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_raft_node::core::{
+    Append, Core, CoreConfig, CoreError, Fetch, Input, OfferReply, OutboundIntroduction, Outputs,
+    Probe, ProposeError, Role, Tuning,
+};
+use quorate_raft_node::{Membership, committed_entry, recover};
+use quorate_storage::memory::MemoryLog;
+use quorate_storage::{LogBatch, LogStore};
+use quorate_transport::PeerAddress;
+use quorate_types::{ByteSize, ClusterId, DataId, Instant, LogIndex, LogPosition, MemberId};
+
+use super::Cluster;
+use super::state::State;
+use super::streams::{Staged, Stream};
+use super::transcript::shown;
+
+impl Cluster {
+    pub(super) fn append(&mut self, index: usize, append: Append) -> Result<(), CoreError> {
+        self.members[index].log.append(&append.batch, append.sync).expect("no fault");
+        self.send(index, append.then_send);
+        self.try_input(index, Input::Appended { number: append.number })
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        index: usize,
+        entries: Vec<quorate_storage::LogEntry>,
+    ) -> Result<(), CoreError> {
+        let Some(position) = entries.last().map(|entry| entry.position) else { return Ok(()) };
+        let member = &mut self.members[index];
+        if let Some(unapplied) = &mut member.unapplied {
+            unapplied.extend(entries);
+            return Ok(());
+        }
+        let mut responses = Vec::new();
+        let before = member.state.roster();
+        for entry in entries {
+            member.state.apply(committed_entry(entry).expect("sound entries"), &mut responses);
+        }
+        let roster = member.state.roster().filter(|roster| before.as_ref() != Some(roster));
+        self.try_input(index, Input::Applied { position, responses, roster })
+    }
+
+    pub(super) fn fetch(&mut self, index: usize, fetch: Fetch) -> Result<(), CoreError> {
+        let Fetch { id, first, end, bytes_max } = fetch;
+        let member = &mut self.members[index];
+        member.fetches += 1;
+        let entries = member.log.reader().entries(first, end, bytes_max).unwrap_or_default();
+        self.try_input(index, Input::Fetched { id, entries })
+    }
+}
