@@ -81,6 +81,8 @@ mod commands;
 mod error;
 mod keys;
 mod lease;
+#[cfg(feature = "mutants")]
+mod mutations;
 mod snapshot;
 mod store;
 mod v2;

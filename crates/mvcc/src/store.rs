@@ -1,5 +1,8 @@
 //! The writer, which applies log entries.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 pub(crate) mod changeset;
 pub(crate) mod large_run;
 pub(crate) mod meta;
@@ -12,9 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kv_api::{Command, CommandResponse, KvError, TREE_VERSION};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
-use quorate_types::{
-    ByteSize, CommandId, CommittedEntry, LogPosition, LoggedCommand, MemberId, mutant,
-};
+use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, LoggedCommand, MemberId};
 
 use crate::budget::ReadLimits;
 use crate::cluster::ClusterState;
@@ -242,6 +243,7 @@ impl Store {
         })
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M02, M01))]
     fn apply_run(
         &mut self,
         entries: &[CommittedEntry],
@@ -288,11 +290,9 @@ impl Store {
             batch.put(META, MEMBERSHIP_KEY, Bytes::copy_from_slice(membership));
             self.membership = membership.clone();
         }
-        mutant!(M02, batch.put(META, HEAD_KEY, head.encode()), ());
+        batch.put(META, HEAD_KEY, head.encode());
         self.shared.begin(head.revision);
-        mutant!(M01, { self.engine().write(&head_alone(&head))? });
         self.engine().write(&batch)?;
-        mutant!(M02, { self.engine().write(&head_alone(&head))? });
         self.shared.lessor().tell(&leases, self.leases.count());
         if has_cluster_changed {
             self.shared.publish_cluster(&self.cluster);
@@ -326,6 +326,7 @@ impl Store {
     ///
     /// [`StoreError::IncompleteSnapshot`] if its last block is missing; nothing is changed then.
     /// [`StoreError::Storage`], [`StoreError::Corrupt`]; the store then refuses all later writes.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M64, M86, M04, M65))]
     pub fn install(&mut self, staged: StagedSnapshot) -> Result<(), StoreError> {
         self.check_running()?;
         let restore = staged.into_restore()?;
@@ -347,14 +348,14 @@ impl Store {
         self.cluster = derived.cluster;
         self.head = derived.head;
         self.membership = derived.membership;
-        mutant!(M64, self.sessions = derived.sessions, ());
+        self.sessions = derived.sessions;
         self.shared.lessor().replace(derived.leases.iter());
-        mutant!(M86, self.leases = derived.leases, ());
-        mutant!(M04, self.headers.clear(), ());
+        self.leases = derived.leases;
+        self.headers.clear();
         self.publish_life();
         self.shared.begin(self.head.revision);
         self.shared.key_counts.clear(self.head.revision);
-        mutant!(M65, self.shared.publish(&self.head), ());
+        self.shared.publish(&self.head);
         self.shared.announcer().reset(&self.head);
         self.shared.tree().replace(&self.tree);
         self.shared.announce_swept(derived.swept);
@@ -396,9 +397,9 @@ struct Derived {
 }
 
 impl Derived {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M09))]
     fn load(view: &dyn View) -> Result<Self, StoreError> {
-        let kept = Head::read(|key| view.get(META, key))?;
-        let head = mutant!(M09, kept, at_newest(kept, view)?);
+        let head = Head::read(|key| view.get(META, key))?;
         let membership = view.get(META, MEMBERSHIP_KEY)?.unwrap_or_default();
         let rows = view.scan(SESSIONS, &KeyRange::all(), Direction::Forward);
         let sessions = Sessions::load(rows)?;
@@ -441,25 +442,6 @@ fn is_empty(view: &dyn View) -> Result<bool, StoreError> {
         }
     }
     Ok(true)
-}
-
-/// Returns the head alone: a mutant writes it separately from the data.
-#[cfg(feature = "mutants")]
-fn head_alone(head: &Head) -> WriteBatch {
-    let mut batch = WriteBatch::new();
-    batch.put(META, HEAD_KEY, head.encode());
-    batch
-}
-
-/// Returns the head with the newest revision of the records: a mutant does not store it.
-#[cfg(feature = "mutants")]
-fn at_newest(head: Head, view: &dyn View) -> Result<Head, StoreError> {
-    use crate::{HISTORY, keys::record::Revision};
-    let newest = view.scan(HISTORY, &KeyRange::all(), Direction::Backward).next().transpose()?;
-    let Some((key, _)) = newest else { return Ok(head) };
-    let revision = Revision::from_key(&key);
-    let revision = revision.map_err(|detail| StoreError::corrupt(HISTORY, &key, detail))?;
-    Ok(Head { revision: revision.main, ..head })
 }
 
 /// Advances the applied position.

@@ -72,6 +72,8 @@ mod bootstrap;
 mod client;
 pub mod error;
 mod member;
+#[cfg(feature = "mutants")]
+mod mutations;
 mod operation;
 pub mod seam;
 pub mod simulation;

@@ -12,6 +12,8 @@ pub mod driver;
 mod log_group;
 mod machine;
 mod membership;
+#[cfg(feature = "mutants")]
+mod mutations;
 mod rate_limit;
 mod recovery;
 mod wire;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::StorageError;
-use quorate_types::{CommandId, CommittedEntry, LogPosition, SnapshotPart, mutant};
+use quorate_types::{CommandId, CommittedEntry, LogPosition, SnapshotPart};
 
 use crate::bootstrap::BootstrapCommand;
 use crate::core::IsUrgent;
@@ -140,6 +140,7 @@ pub trait SnapshotSource: Send {
 /// # Errors
 ///
 /// Any failure of the underlying store.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M119))]
 pub fn go_on_after(
     source: &mut dyn SnapshotSource,
     part: &SnapshotPart,
@@ -151,7 +152,7 @@ pub fn go_on_after(
             return Ok(false);
         }
     }
-    Ok(mutant!(M119, source.part() == *part, true))
+    Ok(source.part() == *part)
 }
 
 /// Begins to receive snapshots from peers.

@@ -1,10 +1,11 @@
 //! Reconciles log and state when a member is opened.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use bytes::Bytes;
 use quorate_storage::{EntryKind, HardState, LogBatch, LogEntry, LogStore, StorageError};
-use quorate_types::{
-    CommandId, CommittedEntry, DataId, LogIndex, LogPosition, SplitMix64, Term, mutant,
-};
+use quorate_types::{CommandId, CommittedEntry, DataId, LogIndex, LogPosition, SplitMix64, Term};
 use thiserror::Error;
 
 use crate::core::{Recovered, Tail, Tuning};
@@ -59,6 +60,7 @@ pub enum RecoveryError {
 /// # Errors
 ///
 /// [`RecoveryError`] if log and state do not match or cannot be read.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M27a))]
 pub fn recover(
     log: &mut dyn LogStore,
     applied: LogPosition,
@@ -73,10 +75,8 @@ pub fn recover(
         return Err(RecoveryError::LogMissing { applied });
     }
     let mut tail = read_tail(log, applied.index, tuning)?;
-    #[cfg(feature = "mutants")]
-    cut_to(log, tail.last())?;
     let contained = tail.position(applied.index) == Some(applied);
-    if mutant!(M27a, !contained, false) {
+    if !contained {
         let mut hard_state = not_before(log.state().hard_state, applied.term);
         hard_state.commit = applied.index;
         let reset =
@@ -113,12 +113,13 @@ pub fn recover(
 /// # Errors
 ///
 /// [`StorageError::Io`].
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M161))]
 pub fn begin(log: &mut dyn LogStore, data: DataId) -> Result<u64, StorageError> {
     if log.state().incarnation > 0 {
         return log.begin();
     }
     let first = 1 + SplitMix64::new(data.get()).below(CommandId::FIRST_INCARNATION_MAX);
-    log.begin_at(mutant!(M161, first, 1))
+    log.begin_at(first)
 }
 
 /// Returns `hard_state` with its term raised to at least `term`. The vote is cleared, because this
@@ -131,6 +132,7 @@ fn not_before(hard_state: HardState, term: Term) -> HardState {
 }
 
 /// Reads the log in chunks, so that entries applied long ago are never all in memory.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M32))]
 fn read_tail(
     log: &dyn LogStore,
     applied: LogIndex,
@@ -144,7 +146,7 @@ fn read_tail(
     while next < end {
         let chunk = match reader.entries(next, end, tuning.log_read_size.bytes()) {
             Ok(chunk) => chunk,
-            Err(error) => mutant!(M32, return Err(RecoveryError::Log(error)), break),
+            Err(error) => return Err(RecoveryError::Log(error)),
         };
         assert!(!chunk.is_empty(), "the log store returned no entry from {next}");
         next = chunk.last().map_or(end, |entry| entry.position.index.next());
@@ -152,25 +154,6 @@ fn read_tail(
         tail.shrink(tuning.log_cache_size.bytes());
     }
     Ok(tail)
-}
-
-/// Removes everything after `last`, which a mutant did not read.
-#[cfg(feature = "mutants")]
-fn cut_to(log: &mut dyn LogStore, last: u64) -> Result<(), RecoveryError> {
-    let state = log.state();
-    let last = LogIndex::new(last);
-    if last == state.last {
-        return Ok(());
-    }
-    let entries = log.reader().entries(state.start.index.next(), last.next(), u64::MAX);
-    let mut hard_state = state.hard_state;
-    hard_state.commit = hard_state.commit.min(last);
-    let batch = LogBatch {
-        hard_state: Some(hard_state),
-        reset: Some(state.start),
-        entries: entries.map_err(RecoveryError::Log)?,
-    };
-    log.append(&batch, true).map_err(RecoveryError::Log)
 }
 
 /// Decodes the commands of a log entry.

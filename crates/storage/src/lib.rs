@@ -28,6 +28,8 @@ pub mod files;
 mod latch;
 mod log;
 pub mod memory;
+#[cfg(feature = "mutants")]
+mod mutations;
 #[cfg(feature = "durable")]
 pub mod raft_engine_log;
 #[cfg(feature = "durable")]

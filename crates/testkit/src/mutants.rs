@@ -125,16 +125,4 @@ mod tests {
             );
         }
     }
-
-    #[test]
-    fn rows_name_files_that_exist_and_hold_the_mutant() {
-        let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for row in TABLE {
-            let text = std::fs::read_to_string(crates.join(row.place)).expect("the file exists");
-            // The formatter breaks some of them into several lines.
-            let text: String = text.split_whitespace().collect();
-            let name = format!("mutant!({:?},", row.mutant);
-            assert!(text.contains(&name), "{} does not hold {name}", row.place);
-        }
-    }
 }

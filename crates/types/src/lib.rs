@@ -18,6 +18,8 @@ mod time;
 pub use command::CommandId;
 pub use ids::{ClusterId, DataId, MemberId};
 pub use log::{CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};
+#[cfg(feature = "mutants")]
+pub use quorate_mutate::{seed, seeded};
 pub use random::SplitMix64;
 pub use size::{ByteSize, ParseByteSizeError};
 pub use snapshot::SnapshotPart;

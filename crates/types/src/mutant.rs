@@ -1,4 +1,4 @@
-//! The macro that places seeded bugs in production code.
+//! The macro that chooses between correct code and a seeded bug.
 
 /// Evaluates to the first expression. With the feature `mutants` it evaluates to the second one
 /// instead while the named mutant is selected (see the module `mutants`, which that feature adds).

@@ -1,7 +1,7 @@
 //! Seeded bugs that can be selected for a run, to prove that the tests find them.
 //!
-//! Each bug is placed in the production code by [`mutant!`](crate::mutant). At first none is
-//! selected. A selection belongs to a thread; [`inherit`] passes it on to another one.
+//! Each bug is a [`mutant!`](crate::mutant) in the file `src/mutations.rs` of its crate. At first
+//! none is selected. A selection belongs to a thread; [`inherit`] passes it on to another one.
 //!
 //! ```
 //! use quorate_types::mutant;

@@ -164,8 +164,9 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 11] = [
-    Layer { folder: "types", package: "quorate-types", may_import: &[] },
+const LAYERS: [Layer; 12] = [
+    Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
+    Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
     Layer { folder: "storage", package: "quorate-storage", may_import: &["quorate-types"] },
     Layer { folder: "transport", package: "quorate-transport", may_import: &["quorate-types"] },
     Layer { folder: "discovery", package: "quorate-discovery", may_import: &[] },

@@ -3,19 +3,19 @@
 use super::project::{Project, SourceFile, Violation};
 
 const TABLE: &str = "crates/testkit/src/mutants/table.rs";
-const MACRO: &str = "mutant!(";
+const MACRO: &str = "seeded(";
 
-/// Finds seeded bugs that share a line or are nested, which makes the right code hard to read, and
-/// bugs that are not in the file that the table names.
+/// Finds seeded bugs that stand in production code, and bugs whose function is not in the file that
+/// the table names.
 #[must_use]
 pub fn mutants(project: &Project) -> Vec<Violation> {
     let sources = || project.rust_sources().filter(|file| !file.path.starts_with("tests/"));
-    let mut violations: Vec<_> = sources().flat_map(crowded).collect();
+    let mut violations: Vec<_> = sources().flat_map(in_production_code).collect();
     let Some(table) = sources().find(|file| file.path == TABLE) else { return violations };
     for (index, line) in table.text.lines().enumerate() {
         let Some((name, place)) = row(line) else { continue };
         let path = format!("crates/{place}");
-        let stands = |text: &str| calls(text).any(|(_, inside)| begins_with_name(inside, name));
+        let stands = |text: &str| seeded_bugs(text).any(|bug| bug == name);
         if !sources().any(|file| file.path == path && stands(&file.text)) {
             violations.push(Violation::new(TABLE, index + 1, format!("{name} is not in {place}")));
         }
@@ -30,37 +30,22 @@ fn row(line: &str) -> Option<(&str, &str)> {
     Some((name, place))
 }
 
-fn crowded(file: &SourceFile) -> Vec<Violation> {
-    let mut end_of_last = None;
-    let mut violations = Vec::new();
-    for (start, inside) in calls(&file.text) {
-        let is_apart = |end: usize| end < start && file.text[end..start].contains('\n');
-        if !end_of_last.is_none_or(is_apart) {
-            let line = file.text[..start].lines().count();
-            let rule = "one bug a line, and none within another".to_owned();
-            violations.push(Violation::new(&file.path, line, rule));
-        }
-        end_of_last = Some(start + MACRO.len() + inside.len());
+fn in_production_code(file: &SourceFile) -> Vec<Violation> {
+    let path = &file.path;
+    if !path.contains("/src/") || path.ends_with("/mutations.rs") {
+        return Vec::new();
     }
-    violations
+    let lines = file.text.lines().enumerate();
+    let bugs =
+        lines.filter(|(_, line)| line.contains("mutant!(") && !line.trim().starts_with("//"));
+    let rule = "seeded bugs belong in src/mutations.rs";
+    bugs.map(|(index, _)| Violation::new(path, index + 1, rule.to_owned())).collect()
 }
 
-/// Returns the position of each seeded bug, and the text between its parentheses.
-fn calls(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.match_indices(MACRO).map(|(start, _)| {
-        let inside = &text[start + MACRO.len()..];
-        let mut depth = 1;
-        let end = inside.find(|c| {
-            depth += i32::from(c == '(') - i32::from(c == ')');
-            depth == 0
-        });
-        (start, &inside[..end.unwrap_or(inside.len())])
-    })
-}
-
-fn begins_with_name(inside: &str, name: &str) -> bool {
-    let rest = inside.trim_start().strip_prefix(name);
-    rest.is_some_and(|rest| rest.starts_with(','))
+/// Returns the bugs that the attributes of a file name.
+fn seeded_bugs(text: &str) -> impl Iterator<Item = &str> {
+    let lists = text.split(MACRO).skip(1).filter_map(|rest| rest.split_once(')'));
+    lists.flat_map(|(list, _)| list.split(',').map(str::trim))
 }
 
 #[cfg(test)]
@@ -77,18 +62,17 @@ mod tests {
     }
 
     #[test]
-    fn bugs_that_share_a_line_or_nest_are_found() {
-        let source = |text| lines(&[("crates/a/src/b.rs", text)]);
-        assert_eq!(source("let a = mutant!(M1, f(1), 2);\nlet b = mutant!(M2, 1, 2);\n"), []);
-        assert_eq!(source("\nlet a = mutant!(M1, 1, 2) + mutant!(M2, 1, 2);\n"), [2]);
-        assert_eq!(source("mutant!(\n    M1,\n    mutant!(M2, 1, 2),\n    3\n)\n"), [3]);
+    fn bugs_in_production_code_are_found() {
+        let text = "// mutant!(M1, 1, 2)\nlet a = mutant!(M1, 1, 2);\n";
+        assert_eq!(lines(&[("crates/a/src/b.rs", text)]), [2]);
+        assert_eq!(lines(&[("crates/a/src/mutations.rs", text)]), []);
     }
 
     #[test]
     fn a_bug_that_moved_away_from_its_place_is_found() {
         let table = "\n    row(Mutant::M1, S, \"etcd\", \"a/src/b.rs\"),\n";
         let with = |text| lines(&[(TABLE, table), ("crates/a/src/b.rs", text)]);
-        assert_eq!(with("mutant!(\n    M1, 1, 2)"), []);
-        assert_eq!(with("mutant!(M11, 1, 2)"), [2]);
+        assert_eq!(with("seeded(M2,\n    M1)"), []);
+        assert_eq!(with("seeded(M11)"), [2]);
     }
 }

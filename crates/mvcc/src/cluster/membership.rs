@@ -9,7 +9,6 @@ use quorate_kv_api::{
     MembersFoundRequest, TREE_VERSION,
 };
 use quorate_storage::WriteBatch;
-use quorate_types::mutant;
 
 use crate::{META, StoreError};
 
@@ -185,6 +184,7 @@ impl Members {
     }
 
     /// Applies a membership change: either all of its steps or none.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M133))]
     pub(crate) fn change(
         &mut self,
         request: &MembersChangeRequest,
@@ -193,7 +193,7 @@ impl Members {
         if !self.are_kept() {
             return Err(KvError::MembersNotKept);
         }
-        if mutant!(M133, request.after != self.changed, false) {
+        if request.after != self.changed {
             return Err(KvError::MembersChanged);
         }
         let mut changed = self.clone();
@@ -253,6 +253,7 @@ impl Members {
         Ok(())
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M132))]
     fn remove(&mut self, id: u64, index: u64) -> Result<(), KvError> {
         let Some(member) = self.members.remove(&id) else {
             return Err(KvError::MemberNotFound { member: id });
@@ -260,9 +261,8 @@ impl Members {
         for member in self.members.values_mut().filter(|member| member.replaces == id) {
             member.replaces = 0;
         }
-        let gone = mutant!(M132, id, 0);
         let mut removed = RemovedMember {
-            id: gone,
+            id,
             since: index,
             peer_urls: member.peer_urls,
             is_told: true,
@@ -281,13 +281,14 @@ impl Members {
         Ok(())
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M131))]
     fn promote(&mut self, id: u64, index: u64) -> Result<(), KvError> {
         let member = self.member(id)?;
         if !member.is_learner {
             return Err(KvError::NotLearner { member: id });
         }
         (member.is_learner, member.is_joining, member.since) = (false, false, index);
-        match mutant!(M131, std::mem::take(&mut member.replaces), 0) {
+        match std::mem::take(&mut member.replaces) {
             0 => Ok(()),
             replaced => self.remove(replaced, index),
         }

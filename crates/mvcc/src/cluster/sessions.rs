@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_storage::{StorageError, WriteBatch};
-use quorate_types::{CommandId, MemberId, mutant};
+use quorate_types::{CommandId, MemberId};
 
 use crate::codec::{Decoder, Malformed, put_varint};
 use crate::{SESSIONS, StoreError};
@@ -50,6 +50,7 @@ impl Sessions {
     ///
     /// An id that no member can have issued is refused without any effect, so that it cannot
     /// exhaust a member's ids.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M51, M73))]
     pub(crate) fn admit(&mut self, id: CommandId, floor: u64) -> bool {
         let known = self.sessions.get(&id.origin);
         let has_room = known.is_some() || self.sessions.len() < SESSIONS_MAX;
@@ -66,8 +67,8 @@ impl Sessions {
         }
         self.touched.insert(id.origin);
         let fresh = session.add(id.sequence);
-        session.raise_floor(mutant!(M51, floor, floor + 1));
-        mutant!(M73, fresh, true)
+        session.raise_floor(floor);
+        fresh
     }
 
     /// Returns whether the command was applied or will never be applied.

@@ -6,7 +6,6 @@ use quorate_kv_api::{
     OpRequest, OpResponse, PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp,
     TxnRequest, TxnResponse,
 };
-use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::codec::following;
@@ -53,6 +52,7 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M66, M83))]
     fn put(&mut self, request: &PutRequest) -> Result<PutResponse, RequestError> {
         let key = &request.key;
         let (old, record) = self.old(key, request.ignore_value || request.prev_kv)?;
@@ -62,8 +62,7 @@ impl Execution<'_, '_> {
         let mut value = request.value.clone();
         let mut prev_kv = None;
         if let Some(old) = &old {
-            let created = old.attributes.create_revision;
-            attributes.create_revision = mutant!(M66, created, revision.main);
+            attributes.create_revision = old.attributes.create_revision;
             attributes.version = old.attributes.version + 1;
             if request.ignore_lease {
                 attributes.lease = old.attributes.lease;
@@ -74,7 +73,7 @@ impl Execution<'_, '_> {
             if request.prev_kv {
                 prev_kv = self.answer(old.key_value(key.clone(), &record))?;
             }
-            mutant!(M83, self.changeset.add_version(key, old.revision, revision.main), ());
+            self.changeset.add_version(key, old.revision, revision.main);
         }
         if old.is_none() {
             self.changeset.shared.key_counts.change(key, true, revision.main);
@@ -143,6 +142,7 @@ impl Execution<'_, '_> {
 
     /// Returns the first keys of a span to delete, and the rest of the span if it may contain more.
     /// Values are loaded only with `with_values`.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M67))]
     fn doomed(
         &self,
         span: KeySpan,
@@ -168,7 +168,6 @@ impl Execution<'_, '_> {
             budget.spend(if with_values { record.len() } else { 0 });
             Ok(!budget.is_spent())
         })?;
-        mutant!(M67, { doomed.truncate(doomed.len().saturating_sub(1).max(1)) });
         let last = doomed.last().filter(|_| budget.is_spent());
         let rest = last.map(|last| starting_at(&span, following(&last.key)));
         Ok((doomed, rest))
@@ -192,9 +191,10 @@ impl Execution<'_, '_> {
         Ok(self.room.is_wanted().then_some(kv))
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M12))]
     fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse, RequestError> {
         let mut path = Path::evaluate(&*self.changeset, request)?;
-        mutant!(M12, check(&*self.changeset, self.head, request, &mut path)?, path.rewind());
+        check(&*self.changeset, self.head, request, &mut path)?;
         let mut response = self.branch(request, &mut path)?;
         response.header = ResponseHeader::at(self.revision());
         Ok(response)

@@ -6,7 +6,7 @@ use quorate_kv_api::{
     LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
     LeaseRevokeResponse, ResponseHeader,
 };
-use quorate_types::{LogIndex, mutant};
+use quorate_types::LogIndex;
 
 use crate::codec::following;
 use crate::commands::execute::{Execute, Execution};
@@ -59,6 +59,7 @@ impl Execute for LeaseKeepAliveRequest {
 
 /// Deletes an expired lease, unless it was renewed after the leader found it expired.
 impl Execute for LeaseExpireRequest {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M84))]
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         if self.of_node {
             let renewed_at = LogIndex::new(self.renewed_at);
@@ -66,8 +67,7 @@ impl Execute for LeaseExpireRequest {
             return Ok(ResponseHeader::at(execution.revision()).into());
         }
         let found = execution.changeset.leases.get(self.id);
-        let is_over =
-            |lease: Lease| mutant!(M84, lease.renewed_at == LogIndex::new(self.renewed_at), true);
+        let is_over = |lease: Lease| lease.renewed_at == LogIndex::new(self.renewed_at);
         if found.is_some_and(is_over) {
             execution.end_lease(self.id)?;
         }
@@ -106,6 +106,7 @@ impl Execute for LeaseCheckpointRequest {
 
 impl Execution<'_, '_> {
     /// Removes a lease and deletes its keys in key order.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M85))]
     fn end_lease(&mut self, id: i64) -> Result<(), StoreError> {
         let mut rows = attachments(id);
         loop {
@@ -114,7 +115,6 @@ impl Execution<'_, '_> {
                 keys.push(user_key(&row?.0));
             }
             let is_last = keys.len() < ENDED_MAX;
-            mutant!(M85, { keys.truncate(keys.len().saturating_sub(usize::from(is_last))) });
             for key in &keys {
                 self.delete_attached(id, key)?;
             }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::{Direction, Engine, KeyRange, WriteBatch};
-use quorate_types::mutant;
 
 use crate::keys::record::{Change, HistoryRecord, Revision, encode_version_key};
 use crate::store::meta::{SWEPT_KEY, encode_swept};
@@ -119,6 +118,7 @@ impl Step {
         Ok(None)
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M09, M10))]
     fn collect(&mut self, revision: Revision, record: &HistoryRecord) {
         let superseded = record.superseded;
         let existed = superseded != Revision::default();
@@ -127,8 +127,8 @@ impl Step {
             self.batch.delete(VERSIONS, encode_version_key(record.key(), superseded));
         }
         let Revision { main, .. } = revision;
-        let last = mutant!(M09, self.target - 1, self.target);
-        let is_garbage = main <= mutant!(M10, last, self.target);
+        let last = self.target - 1;
+        let is_garbage = main <= last;
         if matches!(record.change, Change::Delete) && is_garbage {
             self.batch.delete(HISTORY, revision.to_key());
         }

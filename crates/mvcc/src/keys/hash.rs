@@ -3,7 +3,6 @@
 use prost::Message;
 use quorate_kv_api::{KeyValue, KvError};
 use quorate_storage::{Direction, KeyRange};
-use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::keys::range::Walk;
@@ -112,11 +111,9 @@ impl Hashing {
     }
 
     /// Adds a change to the hash; `value` is a reusable buffer.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M54))]
     fn add(&mut self, revision: Revision, record: &HistoryRecord, value: &mut Vec<u8>) {
         let is_tombstone = matches!(record.change, Change::Delete);
-        if is_tombstone {
-            mutant!(M54, { return });
-        }
         value.clear();
         // A vector grows as needed, so encoding cannot fail.
         etcd_value(revision, record).encode_raw(value);

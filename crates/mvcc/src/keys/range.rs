@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse};
 use quorate_storage::KeyRange;
-use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::codec::following;
@@ -214,6 +213,7 @@ fn collect_current(
 /// are not any more. The two sets are disjoint, because a key has one version at a revision.
 /// Returns the key to continue from, if the budget was spent before the end or the remaining keys
 /// only need to be counted.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38f))]
 fn collect_at(
     source: &dyn Source,
     span: &KeySpan,
@@ -251,7 +251,7 @@ fn collect_at(
             rest = Some(following(&key));
         }
         let since = decode_live(&key, &record)?.revision.main;
-        let was_there = mutant!(M38f, since <= at, since < at);
+        let was_there = since <= at;
         if found.goes_on() && was_there {
             let next = (reads && found.takes_one_more()).then(|| following(&key));
             found.add_live(key, &record)?;

@@ -8,7 +8,6 @@ use quorate_kv_api::{
     SortTarget,
 };
 use quorate_storage::KeyRange;
-use quorate_types::mutant;
 
 use crate::codec::following;
 use crate::keys::record::{Attributes, Change, HistoryRecord, Revision, decode_live, key_value};
@@ -68,6 +67,7 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M38g))]
     pub(crate) fn new(request: &RangeRequest, room: Room) -> Self {
         let is_sorted_by_value = request.sort_target() == SortTarget::Value;
         Self {
@@ -76,7 +76,7 @@ impl Found {
             taken: 0,
             taken_max: taken_max(request),
             stops_when_full: false,
-            with_values: mutant!(M38g, !request.keys_only || is_sorted_by_value, true),
+            with_values: !request.keys_only || is_sorted_by_value,
             room,
             refused: None,
         }
@@ -177,6 +177,7 @@ pub(crate) fn put_at(
 }
 
 /// Returns the largest number of keys to fetch: one more than the limit, to determine `more`.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38a))]
 fn taken_max(request: &RangeRequest) -> usize {
     let is_filtered = request.min_mod_revision != 0
         || request.max_mod_revision != 0
@@ -185,7 +186,7 @@ fn taken_max(request: &RangeRequest) -> usize {
     let is_sorted = request.sort_order() != SortOrder::None;
     if request.count_only {
         0
-    } else if request.limit <= 0 || mutant!(M38a, is_sorted || is_filtered, false) {
+    } else if request.limit <= 0 || is_sorted || is_filtered {
         usize::MAX
     } else {
         usize::try_from(request.limit).map_or(usize::MAX, |limit| limit.saturating_add(1))
@@ -235,11 +236,11 @@ pub(crate) fn visit_current(
 }
 
 /// Filters, sorts and truncates the found keys, in the same sequence as etcd.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38c, M38e, M38g, M38b))]
 pub(crate) fn respond(request: &RangeRequest, revision: i64, found: Found) -> RangeResponse {
     let mut kvs = found.kvs;
     let is_within = |min: i64, max: i64, revision: i64| {
-        (min == 0 || mutant!(M38c, revision >= min, revision > min))
-            && (max == 0 || revision <= max)
+        (min == 0 || revision >= min) && (max == 0 || revision <= max)
     };
     kvs.retain(|kv| {
         is_within(request.min_mod_revision, request.max_mod_revision, kv.mod_revision)
@@ -254,20 +255,21 @@ pub(crate) fn respond(request: &RangeRequest, revision: i64, found: Found) -> Ra
     if let Ok(limit @ 1..) = usize::try_from(request.limit)
         && kvs.len() > limit
     {
-        kvs.truncate(mutant!(M38e, limit, limit - 1));
+        kvs.truncate(limit);
         more = true;
     }
     if request.keys_only {
         for kv in &mut kvs {
-            mutant!(M38g, kv.value = Bytes::new(), ());
+            kv.value = Bytes::new();
         }
     }
-    let count = mutant!(M38b, found.count, kvs.len() as i64);
+    let count = found.count;
     RangeResponse { header: ResponseHeader::at(revision), kvs, more, count }
 }
 
 /// Sorts as requested. Without a sort order, a sort target other than the key sorts in ascending
 /// order.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38d))]
 fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
     let compare: fn(&KeyValue, &KeyValue) -> Ordering = match request.sort_target() {
         SortTarget::Key => |a, b| a.key.cmp(&b.key),
@@ -280,7 +282,7 @@ fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
         (SortOrder::None | SortOrder::Ascend, SortTarget::Key) => {}
         (SortOrder::None | SortOrder::Ascend, _) => kvs.sort_by(compare),
         (SortOrder::Descend, _) => {
-            kvs.sort_by(|a, b| mutant!(M38d, compare(b, a), compare(a, b)));
+            kvs.sort_by(|a, b| compare(b, a));
         }
     }
 }

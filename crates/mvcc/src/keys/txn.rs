@@ -5,7 +5,6 @@ use quorate_kv_api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KeyValue, KvError,
     OpRequest, PutRequest, RangeRequest, RequestOp, TargetUnion, TxnRequest,
 };
-use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::codec::following;
@@ -97,6 +96,7 @@ impl Comparing {
 
     /// Continues until the budget is spent. Returns whether the compare succeeds, once that is
     /// known.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M68))]
     pub(crate) fn step(
         &mut self,
         source: &dyn Source,
@@ -111,7 +111,7 @@ impl Comparing {
             let kv = source.live_header(key)?.map(|header| header.without_value());
             let kv = kv.unwrap_or_default();
             let holds = holds_for(compare, &kv);
-            return Ok(Some(mutant!(M68, holds, holds || kv.version == 0)));
+            return Ok(Some(holds));
         }
         let mut all_hold = true;
         let mut rest = None;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_kv_api::{Command, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest};
-use quorate_types::{Instant, Term, mutant};
+use quorate_types::{Instant, Term};
 
 use crate::lease::record::Lease;
 
@@ -142,17 +142,18 @@ impl Timing {
         }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M87, M97))]
     pub(crate) fn tick(&mut self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
         if self.term != Some(term) {
             self.term = Some(term);
-            mutant!(M87, self.extend(now), self.stamp_new(now));
+            self.extend(now);
         } else {
             self.stamp_new(now);
         }
         let stamped = self.expiries.len();
         let all = self.leases.len();
         assert!(stamped == all, "{stamped} of {all} leases have an end");
-        if mutant!(M97, !leads, false) {
+        if !leads {
             return Vec::new();
         }
         let mut commands = self.expire(now);
@@ -168,13 +169,12 @@ impl Timing {
         firsts.into_iter().flatten().map(|(at, _)| *at).min()
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M102))]
     pub(crate) fn remaining(&self, id: i64, lease: &Lease, now: Instant) -> Duration {
         let timed = self.leases.get(&id);
         let timed = timed.filter(|timed| timed.lease.renewed_at == lease.renewed_at);
         match timed.and_then(|timed| timed.stamp) {
-            Some(stamp) => {
-                mutant!(M102, stamp.expiry.saturating_since(now), lease.time_to_live())
-            }
+            Some(stamp) => stamp.expiry.saturating_since(now),
             None => lease.time_to_live(),
         }
     }

@@ -1,10 +1,13 @@
 //! Creation of snapshots.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::{Direction, KeyRange, View};
-use quorate_types::{ByteSize, LogPosition, SnapshotPart, mutant};
+use quorate_types::{ByteSize, LogPosition, SnapshotPart};
 
 use crate::codec::following;
 use crate::snapshot::block::{
@@ -12,7 +15,7 @@ use crate::snapshot::block::{
 };
 use crate::snapshot::marks::{Marks, Next, Place};
 use crate::store::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
-use crate::{META, SESSIONS, StoreError, TABLES};
+use crate::{META, StoreError, TABLES};
 
 /// A snapshot of the whole store, read as a stream of blocks. The engine keeps the data of the
 /// snapshot until it is dropped.
@@ -110,17 +113,14 @@ impl SnapshotReader {
 
     /// Returns the next rows, from `start` in `table` or from a later table; `None` if there are
     /// none.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M52, M16))]
     fn rows_block(&mut self, table: usize, start: Bytes) -> Result<Option<Bytes>, StoreError> {
         let mut range = KeyRange { start, end: None };
         for (number, &table) in TABLES.iter().enumerate().skip(table) {
-            if table == SESSIONS {
-                mutant!(M52, { continue });
-            }
             let mut builder = Builder::rows(self.place.part.blocks, table.0.as_bytes());
             let mut last = None;
             for row in self.view.scan(table, &range, Direction::Forward) {
-                let (key, read) = row?;
-                let value = mutant!(M16, read, self.as_promised(&key, read));
+                let (key, value) = row?;
                 builder.add(&key, &value);
                 self.place.rows += 1;
                 last = Some(key);
@@ -143,12 +143,6 @@ impl SnapshotReader {
 
     fn is_full(&self, block: &Builder) -> bool {
         block.len() as u64 >= self.block_size.bytes()
-    }
-
-    /// M16: a head that matches the first block, regardless of the other rows.
-    #[cfg(feature = "mutants")]
-    fn as_promised(&self, key: &[u8], read: Bytes) -> Bytes {
-        if key == crate::store::meta::HEAD_KEY { self.head.encode() } else { read }
     }
 
     fn end_block(&mut self) -> Bytes {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch};
-use quorate_types::mutant;
 
 use crate::keys::counts::KeyCounts;
 use crate::keys::metadata_cache::MetadataCache;
@@ -156,12 +155,13 @@ impl<'a> Changeset<'a> {
     /// Moves all changes except those of leases to `batch`, and updates the cached headers to the
     /// state after the batch. If the batch cannot be written, the cache must not be used any more.
     /// Returns the changes in order.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M79))]
     pub(crate) fn drain(&mut self, batch: &mut WriteBatch) -> Vec<(Revision, HistoryRecord)> {
         batch.reserve(self.rows + OTHER_ROWS, self.bytes + (self.rows + OTHER_ROWS) * REVISION_LEN);
         let headers = self.headers.get_mut();
         for (key, record) in self.live.iter() {
             let header = record.as_ref().map(|record| record.header);
-            headers.set(key, mutant!(M79, header, header.or(headers.get(key).flatten())));
+            headers.set(key, header);
         }
         for revision in self.erased.drain(..) {
             batch.delete(HISTORY, revision.to_key());

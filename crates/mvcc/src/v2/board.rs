@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_kv_api::TreeAction;
-use quorate_types::{ByteSize, mutant};
+use quorate_types::ByteSize;
 
 use crate::Reader;
 use crate::lease::Lessor;
@@ -56,8 +56,9 @@ impl TreeBoard {
     }
 
     /// Publishes a state that has replaced the previous one.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M143))]
     pub(crate) fn replace(&self, tree: &Tree) {
-        mutant!(M143, self.lessor.replace(tree.timers.leases()), ());
+        self.lessor.replace(tree.timers.leases());
         self.announcer.reset(&head(tree.head.index));
     }
 

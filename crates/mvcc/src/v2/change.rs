@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_kv_api::{
     KvError, TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRequest, TreeTtl,
 };
-use quorate_types::{LogIndex, mutant};
+use quorate_types::LogIndex;
 
 use crate::lease::Lease;
 use crate::store::shared::SharedState;
@@ -239,6 +239,7 @@ impl Tree {
     }
 
     /// Removes a node with its content.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M138))]
     fn remove(
         &mut self,
         shared: &SharedState,
@@ -249,7 +250,7 @@ impl Tree {
         let before = before.map(|before| aged(before, time)).unwrap_or_default();
         let key = node_key(&path);
         if before.is_dir {
-            mutant!(M138, self.timers.remove_all(&below(&key)), ());
+            self.timers.remove_all(&below(&key));
         }
         self.timers.set(&key, None);
         self.rows.remove(&key, before.is_dir);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use prost::Message;
 use quorate_kv_api::{KeySpan, KvError, TreeError, TreeErrorKind, TreeEvent, TreeWait};
 use quorate_storage::{Direction, KeyRange};
-use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::v2::head::{TREE_KEY, TreeHead};
@@ -53,6 +52,7 @@ impl Reader {
     ///
     /// [`RequestError::Refused`] with [`TreeErrorKind::HistoryCleared`] if events from `wait.index`
     /// on may have been discarded; [`RequestError::Failed`].
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M144, M145))]
     pub fn tree_news(&self, wait: &TreeWait, records_max: usize) -> Result<TreeNews, RequestError> {
         let published = self.shared().tree().announcer.with_revision(|revision| revision as u64);
         if wait.index > published {
@@ -60,7 +60,7 @@ impl Reader {
         }
         let (source, _) = self.picture()?;
         let head = TreeHead::load(source.view.get(META, TREE_KEY)?)?;
-        if mutant!(M144, wait.index < head.oldest, false) {
+        if wait.index < head.oldest {
             let oldest = head.oldest;
             let requested = wait.index;
             let cause = format!("the requested history has been cleared [{oldest}/{requested}]");
@@ -77,9 +77,7 @@ impl Reader {
             budget.spend(record.len());
             let event = TreeEvent::decode(record).map_err(|_| corrupt("record is not an event"))?;
             let at = event.node.modified_index;
-            let is_wanted = mutant!(M145, wait.wants(&event), {
-                wait.wants(&TreeEvent { is_refresh: false, ..event.clone() })
-            });
+            let is_wanted = wait.wants(&event);
             if is_wanted {
                 return Ok(TreeNews { index, event: Some(event), next: at + 1 });
             }
@@ -117,10 +115,11 @@ impl Reader {
 
 /// Converts a wait into watch queries: for changes of the matching nodes, and for removals of their
 /// parent directories.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M141, M142))]
 fn queries(wait: &TreeWait) -> impl Iterator<Item = WatchQuery> {
     let from = i64::try_from(wait.index).unwrap_or(i64::MAX);
     let key = node_key(&wait.path);
-    let span = match (mutant!(M141, wait.recursive, false), key.is_empty()) {
+    let span = match (wait.recursive, key.is_empty()) {
         (true, true) => KeySpan::From(key),
         (true, false) => KeySpan::Range { end: after(&key), start: key },
         (false, _) => KeySpan::Key(key),
@@ -129,6 +128,5 @@ fn queries(wait: &TreeWait) -> impl Iterator<Item = WatchQuery> {
         let removals = WatchQuery::new(KeySpan::Key(node_key(directory)), from);
         WatchQuery { puts: false, ..removals }
     });
-    let above = above.filter(|_| mutant!(M142, true, false));
     std::iter::once(WatchQuery::new(span, from)).chain(above)
 }

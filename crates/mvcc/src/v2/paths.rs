@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use quorate_storage::KeyRange;
-use quorate_types::mutant;
 
 use crate::codec::Malformed;
 
@@ -43,11 +42,12 @@ pub(crate) fn path_of(key: &[u8]) -> Result<String, Malformed> {
 }
 
 /// Returns the range of all nodes in a directory.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M139))]
 pub(crate) fn below(key: &[u8]) -> KeyRange {
     if key.is_empty() {
         return KeyRange::all();
     }
-    let end = mutant!(M139, after(key), [key, &[0xff]].concat().into());
+    let end = after(key);
     KeyRange::new([key, &[SEPARATOR]].concat(), end)
 }
 

@@ -8,7 +8,7 @@ use quorate_kv_api::{
     TreeResponse,
 };
 use quorate_storage::{Direction, KeyRange};
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 
 use crate::budget::Budget;
 use crate::keys::response::{Room, answer_size};
@@ -139,6 +139,7 @@ impl TreeReading {
 
     /// Reads nodes from a range. Returns the rest of it, excluding nodes that are not part of the
     /// response.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M140))]
     fn walk(
         &mut self,
         range: KeyRange,
@@ -159,7 +160,7 @@ impl TreeReading {
             let path = path_of(&key).map_err(|detail| StoreError::corrupt(NODES, &key, detail))?;
             let node = decode_node(&key, record)?;
             let is_hidden = name(&path).starts_with('_');
-            let skips = mutant!(M140, is_hidden || !self.is_recursive, !self.is_recursive);
+            let skips = is_hidden || !self.is_recursive;
             if node.is_dir && skips {
                 wanted_from = after(&key);
             }

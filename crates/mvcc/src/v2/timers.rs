@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_storage::{KeyRange, StorageError, WriteBatch};
-use quorate_types::mutant;
 
 use crate::codec::Decoder;
 use crate::lease::{Lease, lease_key};
@@ -74,8 +73,9 @@ impl Timers {
     }
 
     /// Replaces or removes the time to live of a node.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M137))]
     pub(crate) fn set(&mut self, node: &Bytes, time: Option<(i64, Lease)>) {
-        if let Some(before) = mutant!(M137, self.ids.remove(node), None) {
+        if let Some(before) = self.ids.remove(node) {
             self.timers.remove(&before);
             self.touched.insert(before);
         }

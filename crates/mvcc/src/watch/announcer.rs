@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use parking_lot::Mutex;
-use quorate_types::{ByteSize, mutant};
+use quorate_types::ByteSize;
 
 use crate::StoreError;
 use crate::keys::record::{HistoryRecord, Revision};
@@ -147,6 +147,7 @@ impl Announcer {
 
     /// Records that the whole state was replaced by another one at `head`, and wakes all waiters,
     /// which must ask again. The progress of garbage collection must be set again after this.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M06, M15))]
     pub(crate) fn reset(&self, head: &Head) {
         let mut state = self.state.lock();
         let told = state.revision;
@@ -154,10 +155,7 @@ impl Announcer {
         state.compact_revision = head.compact_revision;
         state.swept = -1;
         state.recent.clear();
-        let wakes = state.take_everybody(|from| {
-            let next = mutant!(M15, from.max(told + 1), from.max(told + 1).min(head.revision + 1));
-            mutant!(M06, next, head.compact_revision.max(1))
-        });
+        let wakes = state.take_everybody(|from| from.max(told + 1));
         drop(state);
         call(wakes);
     }
@@ -225,6 +223,7 @@ impl Announcer {
     /// # Errors
     ///
     /// [`StoreError::Closed`].
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M36))]
     pub(crate) fn register(
         self: &Arc<Self>,
         query: &WatchQuery,
@@ -232,7 +231,7 @@ impl Announcer {
     ) -> Result<Registration, StoreError> {
         let mut state = self.state.lock();
         let from = waiter.from;
-        if mutant!(M36, from.revision <= state.revision, false) {
+        if from.revision <= state.revision {
             return Ok(Registration::Late(waiter));
         }
         if state.is_closed {

@@ -1,5 +1,8 @@
 //! Collection of events into batches.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::sync::Arc;
 
 use prost::Message;
@@ -88,12 +91,6 @@ impl<'a> Collector<'a> {
         self.revisions += usize::from(is_next);
         self.last = at.main;
         Ok(true)
-    }
-
-    /// M07: repeats the revision `last` if it was delivered, instead of continuing at `end`.
-    #[cfg(feature = "mutants")]
-    pub(crate) fn repeating(&self, last: i64, end: WatchPosition) -> WatchPosition {
-        if self.has_begun(last) { WatchPosition::at(last) } else { end }
     }
 
     /// Returns the batch, which continues at the first record that did not fit, or else at `end`.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kv_api::KvError;
 use quorate_storage::{Direction, KeyRange};
-use quorate_types::mutant;
 
 use crate::budget::Budget;
 use crate::keys::record::Revision;
@@ -111,11 +110,8 @@ impl Reader {
     /// [`RequestError::Refused`] with [`KvError::Compacted`] if events from `query.from` on may be
     /// compacted, or its revision is negative, and with [`KvError::EmptyWatchRange`];
     /// [`RequestError::Failed`].
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M05))]
     pub fn watch_now(&self, query: &WatchQuery) -> Result<WatchBatch, RequestError> {
-        mutant!(M05, {
-            let revision = self.shared().announcer().outlook(query.from, 0).revision;
-            return Ok(Collector::new(query, self.limits).finish(query.from, revision));
-        });
         let mut query = query.clone();
         loop {
             let batch = self.watch_part(&query)?;
@@ -133,6 +129,7 @@ impl Reader {
     /// # Errors
     ///
     /// As [`Self::watch_now`].
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M14))]
     pub fn watch_part(&self, query: &WatchQuery) -> Result<WatchBatch, RequestError> {
         if query.span.is_empty() {
             return Err(KvError::EmptyWatchRange.into());
@@ -142,10 +139,7 @@ impl Reader {
             self.shared().announcer().outlook(from, self.limits.watch_revisions_max.max(1));
         let from = check_compacted(from, compact_revision)?;
         match supply {
-            Supply::Nothing => {
-                let next = mutant!(M14, from, WatchPosition::at(revision + 1));
-                Ok(Collector::new(query, self.limits).finish(next, revision))
-            }
+            Supply::Nothing => Ok(Collector::new(query, self.limits).finish(from, revision)),
             Supply::Recent(moments) => self.read_recent(query, from, &moments, revision),
             Supply::History => self.read_history(query, from, revision),
         }
@@ -193,6 +187,7 @@ impl Reader {
     }
 
     /// Reads some or all events up to the revision `last`.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M07))]
     fn read_history(
         &self,
         query: &WatchQuery,
@@ -228,17 +223,17 @@ impl Reader {
                 break;
             }
         }
-        let next = mutant!(M07, end, collector.repeating(last, end));
-        Ok(collector.finish(next, last))
+        Ok(collector.finish(end, last))
     }
 }
 
 /// Returns the position from which a watch at `from` continues: the same one, unless it is
 /// compacted.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M08))]
 fn check_compacted(from: WatchPosition, compact_revision: i64) -> Result<WatchPosition, KvError> {
     if from.revision >= compact_revision.max(0) {
         return Ok(from);
     }
     let refusal = KvError::Compacted { requested: from.revision, compact_revision };
-    mutant!(M08, Err(refusal), Ok(WatchPosition::at(compact_revision.max(0))))
+    Err(refusal)
 }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 
 use crate::client::Client;
 use crate::client::pending::Pending;
@@ -21,13 +21,14 @@ pub(crate) fn in_background(client: &Client, work: impl Future<Output = ()> + Se
 }
 
 /// Repeats a request until it was carried out or can no longer be.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M109))]
 pub(crate) async fn persist<T>(client: &Client, request: impl Fn() -> Pending<T>)
 where
     T: Unpin,
 {
     loop {
         let is_open = request().await.is_err_and(|error| error.is_retryable());
-        if !mutant!(M109, is_open, false) {
+        if !is_open {
             return;
         }
         // If the member has stopped, the next request fails.

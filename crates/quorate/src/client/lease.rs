@@ -15,7 +15,7 @@ use quorate_kv_api::{
     LeaseTimeToLiveResponse,
 };
 use quorate_raft_node::driver::wake;
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 
 pub use handle::Lease;
 
@@ -232,8 +232,9 @@ impl Liveness {
 
     /// Returns whether the lease may be lost. It does not rely on the background task: in a process
     /// that was suspended, this may run before that task does.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M90))]
     fn is_lost_at(&self, now: Instant) -> bool {
-        let is_over = mutant!(M90, now >= self.alive_until(), false);
+        let is_over = now >= self.alive_until();
         if is_over && !self.lost.load(Ordering::SeqCst) {
             self.lose();
         }
@@ -347,6 +348,7 @@ struct Keeping {
 
 impl Keeping {
     /// Accepts the response to the renewal sent at `asked`. Returns whether the lease is lost.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M156, M103))]
     fn take(
         &mut self,
         asked: Instant,
@@ -357,13 +359,11 @@ impl Keeping {
             Ok(renewed) if renewed.ttl <= 0 => return true,
             Ok(renewed) => {
                 self.ttl = Duration::from_secs(renewed.ttl.unsigned_abs());
-                let since = mutant!(M156, asked, now);
-                let until = (since + self.ttl).max(self.shared.alive_until());
+                let until = (asked + self.ttl).max(self.shared.alive_until());
                 self.shared.set_alive_until(until);
             }
             Err(Error::Stopped(_) | Error::Refused(_)) => return true,
             Err(_) => {
-                mutant!(M103, { self.shared.set_alive_until(now + self.ttl) });
                 self.next = self.next.min(now + RETRY_INTERVAL);
             }
         }

@@ -5,7 +5,6 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_kv_api::{KvError, RangeRequest, RangeResponse, SortOrder, SortTarget};
-use quorate_types::mutant;
 
 use crate::client::Client;
 use crate::client::pending::Pending;
@@ -94,6 +93,7 @@ impl RangeParts {
     }
 
     /// Prepares the request for the part after this one.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M114, M106))]
     fn accept(&mut self, answer: Result<RangeResponse, Error>) -> Result<RangeResponse, Error> {
         self.pending = None;
         let mut response = answer.inspect_err(|_| self.ended = true)?;
@@ -112,14 +112,14 @@ impl RangeParts {
         match response.kvs.last() {
             Some(last) if response.more && wants_more => {
                 request.revision = match request.revision {
-                    ..=0 => mutant!(M114, response.header.revision, 0),
+                    ..=0 => response.header.revision,
                     pinned => pinned,
                 };
                 // This member has reached that revision, so its own state suffices.
                 request.serializable = true;
                 self.range.at_least = None;
                 self.range.by_clock = false;
-                request.key = mutant!(M106, key_after(&last.key), last.key.clone());
+                request.key = key_after(&last.key);
                 response.count = 0;
             }
             _ => {

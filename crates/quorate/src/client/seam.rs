@@ -10,7 +10,7 @@ use quorate_kv_api::{
 };
 use quorate_mvcc::{StoreHash, TreeNews, WatchBatch, WatchQuery};
 pub use quorate_raft_node::driver::Task;
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 
 use crate::client::known::Known;
 use crate::client::pending::Pending;
@@ -60,10 +60,8 @@ pub enum Request {
 /// let txn = TxnRequest { success: vec![read.into()], ..TxnRequest::default() };
 /// assert!(is_local_txn(&txn) && !is_local_txn(&TxnRequest::default()));
 /// ```
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M191))]
 pub fn is_local_txn(txn: &TxnRequest) -> bool {
-    mutant!(M191, {
-        return txn.is_serializable() || txn.success.is_empty() && txn.failure.is_empty();
-    });
     txn.is_serializable()
 }
 

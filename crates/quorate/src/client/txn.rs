@@ -3,7 +3,6 @@
 use std::task::{Context, Poll, Waker};
 
 use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
-use quorate_types::mutant;
 
 use crate::client::Client;
 use crate::client::background::in_background;
@@ -112,9 +111,10 @@ impl Txn {
     /// - [`Error::TimedOut`](crate::Error::TimedOut) if the member does not reach the revision of
     ///   [`Range::at_least`] in time; nothing is written then.
     /// - The errors of its operations, and the [errors of every request](crate::Client#errors).
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M113))]
     pub fn commit(self) -> Pending<TxnResponse> {
         let Self { client, request, at_least } = self;
-        let Some(revision) = mutant!(M113, at_least, None) else {
+        let Some(revision) = at_least else {
             return client.txn_with(request);
         };
         let deadline = client.now() + client.timeout();

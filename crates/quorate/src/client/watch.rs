@@ -2,7 +2,6 @@
 
 mod events;
 
-use std::borrow::BorrowMut;
 use std::iter::FusedIterator;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use quorate_raft_node::{
 };
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{
-    CommandId, CommittedEntry, DataId, LogIndex, LogPosition, MemberId, SnapshotPart, mutant,
+    CommandId, CommittedEntry, DataId, LogIndex, LogPosition, MemberId, SnapshotPart,
 };
 
 use crate::address;
@@ -138,8 +138,9 @@ impl StateMachine for KvMachine {
         Ok(())
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M123))]
     fn is_over(&self, id: CommandId) -> bool {
-        mutant!(M123, self.store.is_over(id), true)
+        self.store.is_over(id)
     }
 }
 
@@ -173,8 +174,9 @@ fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembers
 struct EngineHandle(Arc<dyn Engine>);
 
 impl Flusher for EngineHandle {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M59))]
     fn flush(&self) -> Result<(), StorageError> {
-        mutant!(M59, self.0.flush(), Ok(()))
+        self.0.flush()
     }
 
     fn flush_size(&self) -> u64 {

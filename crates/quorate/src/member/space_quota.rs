@@ -1,7 +1,7 @@
 //! The space quota of a member's state.
 
 use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
-use quorate_types::{ByteSize, MemberId, mutant};
+use quorate_types::{ByteSize, MemberId};
 
 /// The space that the state of a member may use. Writes that would exceed it are rejected before
 /// they are proposed. Commands that free space are always accepted: deletions, compactions and
@@ -29,9 +29,10 @@ impl SpaceQuota {
     /// let command = put("k", "v").into();
     /// assert!(quota.refuses(&command, || 1 << 20) && !quota.refuses(&command, || 0));
     /// ```
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M116))]
     pub fn refuses(self, command: &Command, size: impl FnOnce() -> u64) -> bool {
         let Some(quota) = self.0 else { return false };
-        let cost = mutant!(M116, command.space_cost(), command.space_cost().max(512));
+        let cost = command.space_cost();
         cost > 0 && size() + cost >= quota.bytes()
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_kv_api::{Member, MemberChangeKind};
 use quorate_raft_node::core::HealthReport;
-use quorate_types::{Instant, MemberId, mutant};
+use quorate_types::{Instant, MemberId};
 
 use crate::error::Error;
 
@@ -23,8 +23,9 @@ impl<'a> Liveness<'a> {
     }
 
     /// Returns the same health, in which only members that responded within `time` count as alive.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M128))]
     pub(crate) fn heard_within(self, time: Duration) -> Self {
-        Self { alive_within: mutant!(M128, time, self.alive_within), ..self }
+        Self { alive_within: time, ..self }
     }
 
     /// Returns whether the report is recent enough to rely on. The last report of a leader that has

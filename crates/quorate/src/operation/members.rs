@@ -6,7 +6,7 @@ use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest};
 pub use quorate_kv_api::{Member, MembersResponse};
 pub use quorate_raft_node::Membership;
 use quorate_raft_node::core::HealthReport;
-use quorate_types::{Instant, MemberId, mutant};
+use quorate_types::{Instant, MemberId};
 use sha1::{Digest as _, Sha1};
 
 use crate::address;
@@ -300,6 +300,7 @@ impl Client {
     /// Waits until the new membership is in effect and a quorum knows the members and their
     /// addresses, so that this survives a crash of the leader. If this member is removed by the
     /// change, it stops instead, which is as good.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M150))]
     async fn settled(&self, changed: &MembersResponse, deadline: Instant) -> Result<(), Error> {
         let ids = |learners: bool| -> Vec<u64> {
             let listed = changed.members.iter().filter(|it| it.is_learner == learners);
@@ -317,7 +318,7 @@ impl Client {
             survey.known_change.is_none_or(|known| known.get() >= changed.changed)
         };
         while let Ok(consensus) = self.status().await?.consensus {
-            let is_known = mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true);
+            let is_known = consensus.survey.as_deref().is_some_and(is_known);
             let is_late = self.now() >= deadline;
             if is_known && (is_late || counts(&consensus.membership)) {
                 break;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 
 use super::outputs::Append;
 
@@ -82,6 +82,7 @@ impl Appends {
     }
 
     /// Notes an append; returns it if it may be written now.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M27b))]
     pub(super) fn start(&mut self, append: Append, now: Instant) -> Option<Append> {
         assert!(append.number > self.last, "append {} after {}", append.number, self.last);
         self.last = append.number;
@@ -93,9 +94,6 @@ impl Appends {
         }
         let newest = append.batch.entries.last().map_or(0, |entry| entry.position.term.get());
         assert!(newest <= self.term.0, "an entry of term {newest}, written is {}", self.term.0);
-        if self.held.is_some() {
-            mutant!(M27b, { return Some(append) });
-        }
         match &mut self.held {
             Some(held) => {
                 held.push(append);
@@ -107,6 +105,7 @@ impl Appends {
 
     /// Notes that everything up to `number` is written. Returns the number to report to the `raft`
     /// crate.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M41a))]
     pub(super) fn finish(&mut self, number: u64) -> u64 {
         let known = self.in_flight.iter().any(|(under_way, _)| *under_way == number);
         assert!(known, "append {number} was not under way");
@@ -114,7 +113,7 @@ impl Appends {
             self.in_flight.pop_front();
         }
         self.term.1 = self.term.1.filter(|writes_term| *writes_term > number);
-        if mutant!(M41a, self.in_flight.is_empty(), true) { self.last } else { number }
+        if self.in_flight.is_empty() { self.last } else { number }
     }
 
     /// Returns the log index of the snapshot that became durable with append `number`, once.

@@ -6,7 +6,6 @@
 //! folders of its voters from their messages. Members that report theirs later register themselves.
 
 use prost::Message as _;
-use quorate_types::mutant;
 use raft::eraftpb::Entry;
 
 use super::Core;
@@ -32,10 +31,11 @@ impl<T, R> Core<T, R> {
 
     /// Decides whether the registration is due. Must be called whenever this member may have become
     /// leader, before anything is proposed.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M162))]
     pub(super) fn look_for_commands(&mut self) {
         let is_kept = self.peers.roster().is_some() || self.bootstrap.command.is_none();
         let is_due = !is_kept && self.leads() && self.has_no_commands();
-        self.bootstrap.is_due = mutant!(M162, is_due, false);
+        self.bootstrap.is_due = is_due;
     }
 
     /// Returns the entry that registers the members, if this leader begins the log.

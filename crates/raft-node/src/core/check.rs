@@ -4,7 +4,7 @@
 //! contradiction has one of two causes. Either the peer is faulty, and its message is rejected; or
 //! this member has lost part of its log, or the others theirs, and this member must stop.
 
-use quorate_types::{CommandId, LogIndex, MemberId, mutant};
+use quorate_types::{CommandId, LogIndex, MemberId};
 use raft::RawNode;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
@@ -66,13 +66,14 @@ pub(super) fn check(
 }
 
 /// Returns what is wrong with the positions in a message, regardless of this member's log.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M61))]
 fn contradiction(message: &Message) -> Option<&'static str> {
     let positions = [(message.index, message.log_term), (message.commit, message.commit_term)];
     for (index, term) in positions {
         if index > NUMBER_MAX {
             return Some("log index is out of range");
         }
-        if mutant!(M61, term > message.term, false) {
+        if term > message.term {
             return Some("log position has a later term than the message");
         }
     }

@@ -1,6 +1,6 @@
 //! Conversion between the `raft` crate's messages and the wire format.
 
-use quorate_types::{MemberId, mutant};
+use quorate_types::MemberId;
 use raft::eraftpb::{self, MessageType, Snapshot};
 
 use crate::membership::Membership;
@@ -47,11 +47,11 @@ fn snapshot_to_wire(snapshot: &Snapshot) -> WireSnapshot {
 }
 
 /// Converts a peer's message to the `raft` crate's type; the error says what is wrong with it.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M17b))]
 pub(super) fn from_wire(wire: RaftMessage) -> Result<eraftpb::Message, String> {
     let kind = FOREIGN_KINDS
         .iter()
         .find(|kind| **kind as u32 == wire.kind)
-        .or(mutant!(M17b, None, super::mutations::read_kind(wire.kind)))
         .ok_or_else(|| format!("raft message kind {} is not allowed between members", wire.kind))?;
     let mut message = eraftpb::Message::default();
     message.set_msg_type(*kind);
@@ -72,7 +72,7 @@ pub(super) fn from_wire(wire: RaftMessage) -> Result<eraftpb::Message, String> {
         (None, false) => {}
         _ => return Err("raft message with an unexpected or missing snapshot".to_owned()),
     }
-    if MemberId::from_u64(message.from).is_none() || mutant!(M17b, message.term == 0, false) {
+    if MemberId::from_u64(message.from).is_none() || message.term == 0 {
         return Err("raft message without sender or term".to_owned());
     }
     Ok(message)

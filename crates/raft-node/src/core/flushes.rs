@@ -1,6 +1,6 @@
 //! When to flush the state, and to purge the log after that.
 
-use quorate_types::{LogIndex, LogPosition, mutant};
+use quorate_types::{LogIndex, LogPosition};
 
 use super::{Core, Tuning};
 
@@ -75,10 +75,11 @@ impl Flushes {
     }
 
     /// Notes that the state is durable up to `position`.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M42a))]
     fn finish(&mut self, position: LogIndex) {
         assert!(position <= self.ordered, "flushed to {position}, ordered to {}", self.ordered);
         self.durable = self.durable.max(position);
-        self.is_under_way = mutant!(M42a, false, true);
+        self.is_under_way = false;
     }
 }
 
@@ -92,13 +93,14 @@ impl<T, R> Core<T, R> {
         }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M58))]
     pub(super) fn on_flushed(&mut self, position: LogPosition) {
         self.flushes.finish(position.index);
         self.dismiss_removed();
         if self.appends.holding() {
             return;
         }
-        let through = self.purgeable(mutant!(M58, position, self.applied));
+        let through = self.purgeable(position);
         let tail = self.raw.mut_store();
         if through <= tail.start().index {
             return;

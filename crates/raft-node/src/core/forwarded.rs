@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_types::{CommandId, LogIndex, MemberId, mutant};
+use quorate_types::{CommandId, LogIndex, MemberId};
 
 use super::proposals::IsUrgent;
 use crate::wire::{CommandBatch, WireCommand};
@@ -30,6 +30,7 @@ pub(super) struct Forwarded {
 impl Forwarded {
     /// Adds the commands of `origin` that are not known yet. Those beyond `size_max` bytes are
     /// dropped; their origin sends them again.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M95))]
     pub(super) fn add(
         &mut self,
         origin: MemberId,
@@ -42,7 +43,7 @@ impl Forwarded {
             let size = self.sizes.entry((origin, is_urgent)).or_default();
             let full = *size + command.size() as u64 > size_max;
             let id = command.id_from(origin);
-            if full || mutant!(M95, !self.known.insert(id), false) {
+            if full || !self.known.insert(id) {
                 continue;
             }
             *size += command.size() as u64;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::{Instant, LogIndex, MemberId, mutant};
+use quorate_types::{Instant, LogIndex, MemberId};
 
 use super::Core;
 use crate::wire::{HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport};
@@ -46,13 +46,14 @@ impl<T, R> Core<T, R> {
     /// If this member leads, makes a health report every [`REPORT_INTERVAL`] and sends it to all
     /// members. Without a leader it only sends its contact list to silent peers, so that members
     /// with new addresses can find each other.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M151))]
     pub(super) fn report_health(&mut self, now: Instant) {
         let follows = !self.leads() && self.leader().is_some();
         if follows || now < self.next_health_report {
             return;
         }
         self.next_health_report = now + REPORT_INTERVAL;
-        mutant!(M151, self.tell_silent_peers(now), self.tell_unless_leader(now));
+        self.tell_silent_peers(now);
         if !self.leads() {
             return;
         }

@@ -28,9 +28,12 @@
 //! Stale reads are possible if a clock stops while others run, if clock rates differ too much, or
 //! if members have different election timeouts.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::time::Duration;
 
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 use raft::eraftpb::{Message, MessageType};
 
 use super::Core;
@@ -47,9 +50,10 @@ pub(super) struct Promises {
 impl Promises {
     /// Creates the state. `promises` says whether an earlier incarnation of this member may have
     /// acknowledged a leader.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M112))]
     pub(super) fn new(promises: bool, now: Instant, tuning: &Tuning) -> Self {
         let owed = if promises { tuning.election_time() } else { Duration::ZERO };
-        let promised_until = now + mutant!(M112, owed, Duration::ZERO);
+        let promised_until = now + owed;
         Self { promised_until, transferred_in: 0 }
     }
 }
@@ -57,13 +61,14 @@ impl Promises {
 impl<T, R> Core<T, R> {
     /// Whether this leader's lease is valid, so that it may serve reads without asking its
     /// followers.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M93, M91))]
     pub(super) fn may_read_by_clock(&self, now: Instant) -> bool {
         let raft = &self.raw.raft;
-        let transferred = mutant!(M93, self.promises.transferred_in == raft.term, false);
+        let transferred = self.promises.transferred_in == raft.term;
         if !self.leads() || !raft.commit_to_current_term() || transferred {
             return false;
         }
-        let length = mutant!(M91, self.tuning.clock_read_time(), self.tuning.election_time() * 3);
+        let length = self.tuning.clock_read_time();
         self.reads.last_confirmed().is_some_and(|sent| now < sent + length)
     }
 
@@ -73,21 +78,14 @@ impl<T, R> Core<T, R> {
     }
 
     /// Whether a message requests a vote that this member must not grant yet.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M92))]
     pub(super) fn promised_against(&self, message: &Message, now: Instant) -> bool {
         let asks = [MessageType::MsgRequestVote, MessageType::MsgRequestPreVote];
-        let promised = mutant!(M92, now < self.promises.promised_until, false);
+        let promised = now < self.promises.promised_until;
         promised
             && asks.contains(&message.get_msg_type())
             && message.term >= self.raw.raft.term
             && message.context != raft::CAMPAIGN_TRANSFER
-    }
-
-    /// M152: ends the restriction as soon as the `raft` crate ends the transfer.
-    #[cfg(feature = "mutants")]
-    pub(super) fn forget_ended_transfer(&mut self) {
-        if self.raw.raft.lead_transferee.is_none() {
-            self.promises.transferred_in = 0;
-        }
     }
 
     pub(super) fn transfer_to(&mut self, to: u64) {

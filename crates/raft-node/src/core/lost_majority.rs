@@ -4,7 +4,7 @@
 //! data on a remaining member. That remaining member must stop, because what it has committed is
 //! not what the cluster has. The operator decides which of the two data sets to keep.
 
-use quorate_types::{Instant, LogIndex, MemberId, mutant};
+use quorate_types::{Instant, LogIndex, MemberId};
 use raft::eraftpb::MessageType;
 
 use super::{Core, CoreError};
@@ -20,11 +20,12 @@ pub(super) struct RefusedLeader {
 
 impl<T, R> Core<T, R> {
     /// Reports the last index of this leader's log to a follower that has committed more.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M163))]
     pub(super) fn tell_end_of_log(&mut self, follower: MemberId) {
         let last = self.raw.raft.raft_log.last_index();
         if let Some(birth) = self.peers.birth(follower).filter(|_| self.leads()) {
             let notice = Dismissal { birth, reason: LOG_IS_SHORTER, last };
-            mutant!(M163, self.send(follower, PeerBody::Dismissal(notice)), ());
+            self.send(follower, PeerBody::Dismissal(notice));
         }
     }
 

@@ -1,13 +1,11 @@
 //! Handles messages from peers.
 
 use bytes::Bytes;
-use quorate_types::{Instant, MemberId, mutant};
+use quorate_types::{Instant, MemberId};
 use raft::eraftpb::{Message, MessageType};
 
 use super::check::Verdict;
 use super::lost_majority::is_of_leader;
-#[cfg(feature = "mutants")]
-use super::mutations::with_a_long_log;
 use super::{Core, CoreError, check, convert};
 use crate::wire::{HealthReportRequest, PeerBody, PeerMessage, TransferLeader, WireCommand};
 
@@ -44,15 +42,12 @@ impl<T, R> Core<T, R> {
         Ok(())
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M41c, M41b, M61, M50))]
     fn on_body(&mut self, from: MemberId, body: PeerBody, now: Instant) -> Result<(), CoreError> {
         match body {
             PeerBody::Raft(wire) => match convert::from_wire(wire) {
                 Ok(message) if message.get_msg_type() != MessageType::MsgSnapshot => {
-                    mutant!(M41c, { self.count_heartbeat(from, &message) });
-                    let foreign = mutant!(M41b, message, self.as_of_this_term(message));
-                    let foreign = mutant!(M61, foreign, with_a_long_log(foreign));
-                    self.step_foreign(from, foreign, now)?;
-                    mutant!(M50, { self.commit_by_counting() });
+                    self.step_foreign(from, message, now)?;
                 }
                 _ => self.refuse("invalid or unexpected raft message"),
             },

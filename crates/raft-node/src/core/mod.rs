@@ -49,7 +49,7 @@ mod tail;
 use std::sync::Arc;
 
 use quorate_storage::{HardState, LogState};
-use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix64, Term, mutant};
+use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix64, Term};
 use raft::{RawNode, StateRole};
 
 pub use self::config::{CoreConfig, Tuning};
@@ -165,6 +165,7 @@ impl<T, R> Core<T, R> {
     /// # Errors
     ///
     /// [`CoreError`] if the parts of that data contradict each other.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M127, M60, M17b))]
     pub fn open(config: CoreConfig, found: Recovered, now: Instant) -> Result<Self, CoreError> {
         let sender = config.sender();
         let CoreConfig { member, incarnation, initial_membership, .. } = config;
@@ -172,7 +173,7 @@ impl<T, R> Core<T, R> {
         let membership = found.membership.unwrap_or(initial_membership);
         let mut hard_state = checked_hard_state(&found.log, found.applied)?;
         let proven = surely_committed(found.tail.after(found.applied.index));
-        hard_state.commit = mutant!(M127, hard_state.commit.max(proven), hard_state.commit);
+        hard_state.commit = hard_state.commit.max(proven);
         let term = hard_state.term;
         let mut tail = found.tail;
         tail.start_from(hard_state, membership.to_raft());
@@ -183,8 +184,7 @@ impl<T, R> Core<T, R> {
         let lived_before = found.log.hard_state.term > Term::new(0);
         let is_new = !lived_before && found.applied == LogPosition::default();
         let first = first_number(seed);
-        let (life, first_command) = mutant!(M60, (incarnation, first), (1, 1));
-        let proposals = Proposals::new(member, life, first_command);
+        let proposals = Proposals::new(member, incarnation, first);
         let mut core = Self {
             member,
             random: SplitMix64::new(seed),
@@ -223,7 +223,6 @@ impl<T, R> Core<T, R> {
             outputs: Outputs::default(),
             tuning,
         };
-        mutant!(M17b, { core.reads.count_contexts_from(member.get() << 48 | incarnation << 32) });
         core.draw_election_timeout();
         if alone {
             // No other member can be leader, so there is no election timeout to wait for.
@@ -401,13 +400,14 @@ impl<T, R> Core<T, R> {
 
     /// Advances Raft's logical clock to `now`. After a long pause it catches up on at most one
     /// election timeout.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M77))]
     fn advance_clock(&mut self, now: Instant) {
         let mut budget = self.tuning.election_ticks();
         while self.next_tick <= now && budget > 0 {
             // While the state is being replaced this member handles no messages, and it must not
             // start an election: the crate would look for unapplied entries before the start of the
             // log.
-            if mutant!(M77, !self.appends.replacing(), true) {
+            if !self.appends.replacing() {
                 self.raw.tick();
                 self.after_raft();
             }
@@ -458,10 +458,11 @@ impl<T, R> Core<T, R> {
     /// Steps down if the disk has stalled. A leader that cannot write commits nothing, and its
     /// heartbeats would keep other members from taking over. A member that is a quorum by itself
     /// keeps leading, as no other could take over.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M94))]
     fn yield_if_stalled(&mut self, now: Instant) {
         let writing = self.appends.oldest();
         let stalled = writing.is_some_and(|since| now - since >= self.tuning.election_timeout);
-        if mutant!(M94, stalled, false) && self.leads() && !self.decides_alone() {
+        if stalled && self.leads() && !self.decides_alone() {
             self.counters.stalled_leaderships += 1;
             self.hints.has_stalled = true;
             self.raw.raft.become_follower(self.raw.raft.term, raft::INVALID_ID);
@@ -506,6 +507,7 @@ impl<T, R> Core<T, R> {
     }
 
     /// Reacts to a new term, role or leader since the last call.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M72))]
     fn notice_leadership(&mut self) {
         let now = self.standing_now();
         if now == self.standing {
@@ -519,7 +521,7 @@ impl<T, R> Core<T, R> {
         self.round_trips.clear();
         self.known_change.forget_entry();
         self.quorum_check = QuorumCheck::default();
-        mutant!(M72, self.reads.restart(), ());
+        self.reads.restart();
         self.proposals.take_all_back();
         self.pace.clear();
         if !self.leads() {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_types::{Instant, LogIndex, LogPosition, MemberId, SnapshotPart, mutant};
+use quorate_types::{Instant, LogIndex, LogPosition, MemberId, SnapshotPart};
 use raft::eraftpb::Snapshot;
 
 use super::Tuning;
@@ -165,6 +165,7 @@ impl OpenSnapshots {
     }
 
     /// Handles a peer's report of what it has received.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M119))]
     pub(super) fn hear(
         &mut self,
         peer: MemberId,
@@ -175,7 +176,7 @@ impl OpenSnapshots {
         self.keepers.insert(peer);
         let is_paused = |it: &&mut OpenSnapshot| matches!(it.course, Course::Paused { .. });
         let Some(picture) = self.open_for(peer).filter(is_paused) else { return Heard::Nothing };
-        if mutant!(M119, part.name != Some(picture.name), false) {
+        if part.name != Some(picture.name) {
             return Heard::Nothing;
         }
         if part.blocks > picture.held.blocks {

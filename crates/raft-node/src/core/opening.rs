@@ -1,7 +1,7 @@
 //! The values with which a core starts.
 
 use quorate_storage::{HardState, LogState};
-use quorate_types::{CommandId, LogPosition, MemberId, SplitMix64, mutant};
+use quorate_types::{CommandId, LogPosition, MemberId, SplitMix64};
 use raft::ReadOnlyOption;
 
 use crate::wire::NUMBER_MAX;
@@ -11,13 +11,14 @@ use super::{CoreError, Tuning, config};
 /// Returns the number of the first command of a member that was opened with `seed`. Its read
 /// requests and snapshots are numbered from there, too. An earlier incarnation that the disk has
 /// lost may have had the same incarnation number, so the first number must differ.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M161))]
 pub(super) fn first_number(seed: u64) -> u64 {
-    let number = 1 + SplitMix64::new(!seed).below(CommandId::FIRST_SEQUENCE_MAX);
-    mutant!(M161, number, 1)
+    1 + SplitMix64::new(!seed).below(CommandId::FIRST_SEQUENCE_MAX)
 }
 
 /// Returns the hard state to start from, or an error if the log contradicts itself or the state.
 /// The stored commit index is only a hint and may be lower than the applied index.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M34, M18))]
 pub(super) fn checked_hard_state(
     log: &LogState,
     applied: LogPosition,
@@ -34,12 +35,6 @@ pub(super) fn checked_hard_state(
         );
         return Err(CoreError::CorruptLog { detail });
     }
-    mutant!(M34, {
-        if commit < log.last && applied.index < log.last {
-            let detail = format!("the log ends at {} with commit {commit}", log.last);
-            return Err(CoreError::CorruptLog { detail });
-        }
-    });
     if commit > log.last || applied.term > term {
         let detail = format!(
             "commit index {commit} and term {term} contradict a log that ends at {} or a state \
@@ -51,12 +46,13 @@ pub(super) fn checked_hard_state(
     Ok(raft::eraftpb::HardState {
         term: term.get(),
         vote,
-        commit: mutant!(M18, commit.max(applied.index), commit).get(),
+        commit: commit.max(applied.index).get(),
         ..Default::default()
     })
 }
 
 /// Returns the configuration of the `raft` crate.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M24))]
 pub(super) fn raft_config(member: MemberId, tuning: &Tuning, applied: LogPosition) -> raft::Config {
     raft::Config {
         id: member.get(),
@@ -66,7 +62,7 @@ pub(super) fn raft_config(member: MemberId, tuning: &Tuning, applied: LogPositio
         max_size_per_msg: tuning.message_size_max.bytes(),
         max_inflight_msgs: tuning.messages_in_flight_max,
         check_quorum: true,
-        read_only_option: mutant!(M24, ReadOnlyOption::Safe, ReadOnlyOption::LeaseBased),
+        read_only_option: ReadOnlyOption::Safe,
         pre_vote: true,
         // The crate draws timeouts from its own generator. With this bound nearly every draw is out
         // of our range, by which we detect it and draw again from our seed.

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_types::{Instant, LogIndex, mutant};
+use quorate_types::{Instant, LogIndex};
 
 use super::config::Tuning;
 
@@ -34,9 +34,10 @@ impl Pace {
     }
 
     /// Returns how many bytes may be proposed now, given the unapplied bytes.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M192))]
     pub(super) fn room(&self, unapplied: u64, tuning: &Tuning) -> u64 {
         let most = tuning.unapplied_size_max.bytes();
-        mutant!(M192, self.window.min(most), most).saturating_sub(unapplied)
+        self.window.min(most).saturating_sub(unapplied)
     }
 
     /// Notes that entries up to `last` were proposed; with them, `ahead` bytes are unapplied.

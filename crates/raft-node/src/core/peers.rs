@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_transport::PeerAddress;
-use quorate_types::{DataId, Instant, MemberId, mutant};
+use quorate_types::{DataId, Instant, MemberId};
 
 use super::{Core, CoreError};
 use crate::bootstrap::BootstrapMember;
@@ -109,6 +109,7 @@ impl Peers {
     }
 
     /// Replaces the members recorded by the state machine.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M149))]
     pub(super) fn update(&mut self, roster: Option<Arc<TargetMembership>>) {
         let Some(roster) = roster else { return };
         if let Some(sender) = &mut self.sender {
@@ -120,7 +121,7 @@ impl Peers {
         self.forget_moves(&roster);
         self.roster = Some(roster);
         // From here on its vote may be needed, even for its own removal.
-        self.is_new = mutant!(M149, false, self.is_new);
+        self.is_new = false;
         self.has_changed = true;
     }
 
@@ -218,6 +219,7 @@ impl Peers {
 
     /// Notes a message from a peer and returns whether the peer may take part. A removed member
     /// stays needed until the membership that contains it is left.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M129, M134))]
     fn hear(
         &mut self,
         from: MemberId,
@@ -234,18 +236,19 @@ impl Peers {
         let refusal = self.refusal(from, sender, is_needed);
         // It must not count as alive for membership changes, because it cannot contribute to a
         // quorum.
-        let is_refused = mutant!(M129, refusal.is_some(), false);
+        let is_refused = refusal.is_some();
         let origin = origin_of(sender);
         self.heard.insert(from, Heard { at: now, version, birth, origin, is_refused });
         if let Some(reason) = refusal {
             return Heeded::No(reason);
         }
         let known = self.roster.as_ref().map_or(0, |roster| roster.changed.get());
-        let is_behind = mutant!(M134, changed < known && !self.was_told(from, now), false);
+        let is_behind = changed < known && !self.was_told(from, now);
         if is_behind { Heeded::Behind } else { Heeded::Yes }
     }
 
     /// Returns why a peer must not take part any more, or `None` if it may.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M135, M146, M37))]
     pub(super) fn refusal(
         &self,
         from: MemberId,
@@ -253,14 +256,14 @@ impl Peers {
         is_needed: bool,
     ) -> Option<DismissalReason> {
         let roster = self.roster.as_ref()?;
-        if mutant!(M135, roster.was_removed(from), false) && !is_needed {
+        if roster.was_removed(from) && !is_needed {
             return Some(DismissalReason::Removed);
         }
         // A removed member has a vote until its membership is left, and must still be the
         // incarnation that voted before.
-        let known = mutant!(M146, roster.origin(from), roster.get(from)?.origin)?;
+        let known = roster.origin(from)?;
         let is_same = origin_of(sender).is_none_or(|told| known.may_become(&told));
-        (!mutant!(M37, is_same, true)).then_some(DismissalReason::DataLost)
+        (!is_same).then_some(DismissalReason::DataLost)
     }
 
     fn was_told(&self, peer: MemberId, now: Instant) -> bool {

@@ -1,10 +1,13 @@
 //! Commands of this member's callers, from arrival to response.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{CommandId, Instant, MemberId, mutant};
+use quorate_types::{CommandId, Instant, MemberId};
 
 use super::config::Tuning;
 use super::outputs::ProposeError;
@@ -86,6 +89,7 @@ impl<T> Proposals<T> {
     }
 
     /// Adds a caller's command, or returns its ticket if too many of its kind are pending.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M193))]
     pub(super) fn add(
         &mut self,
         ticket: T,
@@ -93,7 +97,7 @@ impl<T> Proposals<T> {
         deadline: Instant,
         tuning: &Tuning,
     ) -> Result<(), (T, ProposeError)> {
-        let is_urgent = mutant!(M193, (self.is_urgent)(&payload), false);
+        let is_urgent = (self.is_urgent)(&payload);
         let (load, queue) = match is_urgent {
             true => (&mut self.urgent_load, &mut self.urgent_queue),
             false => (&mut self.load, &mut self.queue),
@@ -191,6 +195,7 @@ impl<T> Proposals<T> {
         });
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M21))]
     fn queue_again(&mut self, choose: impl Fn(&Proposal<T>) -> bool) {
         let mut again = Vec::new();
         for (sequence, pending) in &mut self.pending {
@@ -200,7 +205,6 @@ impl<T> Proposals<T> {
                 again.push((*sequence, pending.is_urgent));
             }
         }
-        mutant!(M21, { again = self.rename(again) });
         for (sequence, is_urgent) in again {
             let queue = if is_urgent { &mut self.urgent_queue } else { &mut self.queue };
             queue.insert(sequence);
@@ -216,21 +220,6 @@ impl<T> Proposals<T> {
             self.sent_size -= pending.sent_size();
             pending.logged = true;
         }
-    }
-
-    /// M21: gives new ids to commands that were sent.
-    #[cfg(feature = "mutants")]
-    fn rename(&mut self, sequences: Vec<(u64, bool)>) -> Vec<(u64, bool)> {
-        let mut renamed = Vec::new();
-        for (sequence, is_urgent) in sequences {
-            let Some(pending) = self.pending.remove(&sequence) else { continue };
-            self.deadlines.remove(&(pending.deadline, sequence));
-            self.deadlines.insert((pending.deadline, self.next_sequence), ());
-            self.pending.insert(self.next_sequence, pending);
-            renamed.push((self.next_sequence, is_urgent));
-            self.next_sequence += 1;
-        }
-        renamed
     }
 
     /// Whether a command that is not urgent is waiting.
@@ -250,29 +239,20 @@ impl<T> Proposals<T> {
     }
 
     /// Removes an applied command and returns its ticket, if its caller is still waiting.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M74, M22, M101))]
     pub(super) fn finish(&mut self, id: CommandId) -> Option<T> {
-        let this_life = mutant!(M74, id.incarnation == self.incarnation, true);
+        let this_life = id.incarnation == self.incarnation;
         if id.origin != self.member || !this_life {
             return None;
         }
         let pending = self.remove(id.sequence);
-        let pending = mutant!(M22, pending?, pending.expect("every answer is waited for"));
+        let pending = pending?;
         self.deadlines.remove(&(pending.deadline, id.sequence));
-        mutant!(M101, { return Some(self.exchange(pending)) });
         Some(pending.ticket)
     }
 
-    /// M101: exchanges the tickets of two callers with equal commands.
-    #[cfg(feature = "mutants")]
-    fn exchange(&mut self, answered: Proposal<T>) -> T {
-        let mut waiting = self.pending.values_mut().rev();
-        match waiting.find(|other| other.payload == answered.payload) {
-            Some(newest) => std::mem::replace(&mut newest.ticket, answered.ticket),
-            None => answered.ticket,
-        }
-    }
-
     /// Removes and returns the commands past their deadline.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M55, M56))]
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(T, ProposeError)> {
         let mut expired = Vec::new();
         while let Some(entry) = self.deadlines.first_entry() {
@@ -283,14 +263,8 @@ impl<T> Proposals<T> {
             entry.remove();
             if let Some(pending) = self.remove(sequence) {
                 let ever_sent = pending.sent_count > 0;
-                if ever_sent {
-                    mutant!(M55, { continue });
-                }
-                let error = if mutant!(M56, ever_sent, false) {
-                    ProposeError::OutcomeUnknown
-                } else {
-                    ProposeError::TimedOut
-                };
+                let error =
+                    if ever_sent { ProposeError::OutcomeUnknown } else { ProposeError::TimedOut };
                 expired.push((pending.ticket, error));
             }
         }

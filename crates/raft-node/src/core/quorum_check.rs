@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Instant, MemberId, mutant};
+use quorate_types::{Instant, MemberId};
 use raft::eraftpb::{Message, MessageType};
 
 use super::Core;
@@ -37,6 +37,7 @@ impl QuorumCheck {
 impl<T, R> Core<T, R> {
     /// Whether a quorum of `target` has responded since `target` became the next membership. If
     /// not, sends heartbeats to its members; their responses trigger the next check.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M128))]
     pub(super) fn quorum_answers(&mut self, target: &Membership, now: Instant) -> bool {
         if self.quorum_check.target.as_ref() != Some(target) {
             self.quorum_check =
@@ -46,7 +47,7 @@ impl<T, R> Core<T, R> {
         let is_alive = |voter: MemberId| {
             voter == self.member || self.quorum_check.has_answered(voter, earliest)
         };
-        if mutant!(M128, target.has_majority(is_alive), true) {
+        if target.has_majority(is_alive) {
             self.quorum_check = QuorumCheck::default();
             return true;
         }

@@ -6,9 +6,12 @@
 //! network never reaches the `raft` crate: if one came twice, the crate's queue would confirm newer
 //! reads with old responses.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_types::{Instant, LogIndex, MemberId, mutant};
+use quorate_types::{Instant, LogIndex, MemberId};
 
 use super::CoreError;
 use crate::wire::{ReadIndexRequest, ReadIndexResponse};
@@ -101,31 +104,14 @@ impl<T> Reads<T> {
     }
 
     /// Starts a round with all waiting reads and returns its context, which was never used before.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M17a))]
     pub(super) fn start_round(&mut self, now: Instant) -> u64 {
-        let context = mutant!(M17a, self.next_context, 1);
+        let context = self.next_context;
         self.next_context += 1;
         let local = std::mem::take(&mut self.waiting);
         let remote = self.remote.drain(..).collect();
         self.rounds.insert(context, Round { sent: now, local, remote });
         context
-    }
-
-    /// M17b: starts the contexts at a number unique to this member.
-    #[cfg(feature = "mutants")]
-    pub(super) fn count_contexts_from(&mut self, first: u64) {
-        self.next_context = first;
-    }
-
-    /// M153: dates rounds by when their responses arrive.
-    #[cfg(feature = "mutants")]
-    pub(super) fn date_rounds(&mut self, now: Instant) {
-        self.rounds.values_mut().for_each(|round| round.sent = now);
-    }
-
-    /// M17b: whether a round would contain any read.
-    #[cfg(feature = "mutants")]
-    pub(super) fn has_waiting(&self) -> bool {
-        !self.waiting.is_empty()
     }
 
     /// Handles the confirmation of a round by a quorum: its reads may be served once `index` is
@@ -183,6 +169,7 @@ impl<T> Reads<T> {
     /// Returns the request that a follower should send now: if reads are waiting and no request is
     /// in flight, or if the last one, sent at or before `before`, got no response. `committed` is
     /// this member's commit index.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M19b))]
     pub(super) fn next_request(
         &mut self,
         now: Instant,
@@ -190,7 +177,7 @@ impl<T> Reads<T> {
         committed: LogIndex,
     ) -> Option<ReadIndexRequest> {
         match &self.request {
-            Some(request) if mutant!(M19b, request.sent > before, true) => return None,
+            Some(request) if request.sent > before => return None,
             None if self.waiting.is_empty() => return None,
             _ => {}
         }
@@ -210,22 +197,19 @@ impl<T> Reads<T> {
     /// [`CoreError::HistoryLost`] if the leader has committed less than this member had when it
     /// sent the request. Every leader has all committed entries, so a majority of members lost its
     /// data, and the state of this member is not that of the cluster.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M81, M20, M163, M57))]
     pub(super) fn confirm_request(&mut self, response: ReadIndexResponse) -> Result<(), CoreError> {
-        let current = self
-            .request
-            .as_ref()
-            .is_some_and(|request| mutant!(M81, request.id == response.id, true));
-        mutant!(M20, { assert!(current, "answers to reads come in order") });
+        let current = self.request.as_ref().is_some_and(|request| request.id == response.id);
         if !current || response.incarnation != self.incarnation {
             return Ok(());
         }
         let request = self.request.take().expect("just seen");
         let committed = request.committed;
         let last = LogIndex::new(response.index);
-        if mutant!(M163, last < committed, false) {
+        if last < committed {
             return Err(CoreError::HistoryLost { committed, last });
         }
-        let index = LogIndex::new(mutant!(M57, response.index, 0));
+        let index = LogIndex::new(response.index);
         self.confirmed.entry(index).or_default().extend(request.reads);
         Ok(())
     }
@@ -236,10 +220,11 @@ impl<T> Reads<T> {
     }
 
     /// Returns the reads that may be served now that everything up to `applied` is applied.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M71))]
     pub(super) fn take_ready(&mut self, applied: LogIndex) -> Vec<T> {
         let mut ready = Vec::new();
         while let Some(entry) = self.confirmed.first_entry() {
-            if *entry.key() > mutant!(M71, applied, applied.next()) {
+            if *entry.key() > applied {
                 break;
             }
             ready.extend(entry.remove().into_iter().map(|read| read.ticket));
@@ -248,6 +233,7 @@ impl<T> Reads<T> {
     }
 
     /// Removes and returns the reads past their deadline.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M19b))]
     pub(super) fn expire(&mut self, now: Instant) -> Vec<T> {
         let mut expired = Vec::new();
         if now < self.earliest {
@@ -268,7 +254,7 @@ impl<T> Reads<T> {
         self.earliest = earliest;
         self.confirmed.retain(|_, reads| !reads.is_empty());
         let over = self.request.as_ref().is_some_and(|request| request.reads.is_empty());
-        if mutant!(M19b, over, false) {
+        if over {
             self.request = None;
         }
         expired

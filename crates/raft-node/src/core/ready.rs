@@ -2,7 +2,7 @@
 //! entries to the crate.
 
 use quorate_storage::{HardState, LogBatch};
-use quorate_types::{CommandId, Instant, LogIndex, LogPosition, MemberId, Term, mutant};
+use quorate_types::{CommandId, Instant, LogIndex, LogPosition, MemberId, Term};
 use raft::Ready;
 use raft::eraftpb::{self, MessageType};
 
@@ -12,6 +12,7 @@ use crate::wire::{PeerBody, to_log_entry};
 
 impl<T, R> Core<T, R> {
     /// Converts everything that the `raft` crate has ready into outputs.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M153))]
     pub(super) fn process_readies(&mut self, now: Instant) {
         while self.raw.has_ready() {
             let mut ready = self.raw.ready();
@@ -24,7 +25,6 @@ impl<T, R> Core<T, R> {
                 messages.into_iter().partition(|it| self.appends.is_durable(it.term));
             self.send_all(messages);
             self.apply_later(ready.take_committed_entries());
-            mutant!(M153, { self.reads.date_rounds(now) });
             self.confirm_reads(&mut ready);
             self.append_later(ready, early, now);
             self.after_raft();
@@ -65,12 +65,12 @@ impl<T, R> Core<T, R> {
         Some(Outbound { to, message })
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M26))]
     fn apply_later(&mut self, entries: Vec<eraftpb::Entry>) {
         for entry in &entries {
             self.flushes.committed(entry.data.len());
             self.reconfiguration.hand_out(entry);
             self.outputs.apply.push(to_log_entry(entry));
-            mutant!(M26, { self.forget_unless_leader() });
         }
     }
 
@@ -89,6 +89,7 @@ impl<T, R> Core<T, R> {
 
     /// Hands the log part of a ready to the disk, and lets the crate continue meanwhile. `messages`
     /// wait for the disk, too.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M69, M147, M40, M80, M31, M03, M82))]
     fn append_later(
         &mut self,
         mut ready: Ready,
@@ -98,8 +99,7 @@ impl<T, R> Core<T, R> {
         let number = ready.number();
         messages.extend(ready.take_persisted_messages());
         self.answer_heartbeats(&mut messages);
-        let messages: Vec<_> = messages.into_iter().filter_map(|m| self.outbound(m)).collect();
-        let then_send = mutant!(M69, messages, self.send_early(messages));
+        let then_send: Vec<_> = messages.into_iter().filter_map(|m| self.outbound(m)).collect();
         let mut batch = LogBatch::default();
         if !ready.snapshot().is_empty() {
             batch.reset = Some(self.install_later(number, &ready));
@@ -117,25 +117,18 @@ impl<T, R> Core<T, R> {
         if is_new {
             self.noted = present;
         }
-        batch.hard_state = mutant!(
-            M147,
-            is_new.then_some(present),
-            ready.hs().filter(|_| must_sync).map(hard_state)
-        );
-        mutant!(M40, { self.forget_term(&mut batch) });
+        batch.hard_state = is_new.then_some(present);
         self.raw.advance_append_async(ready);
         let nothing_to_write = batch.is_empty() && !must_sync;
-        if nothing_to_write && mutant!(M80, self.appends.idle(), true) {
+        if nothing_to_write && self.appends.idle() {
             self.appends.skip(number);
             self.outputs.messages.extend(then_send);
             self.raw.on_persist_ready(number);
         } else if nothing_to_write && then_send.is_empty() {
             self.appends.skip(number);
         } else {
-            let append = Append { number, batch, sync: mutant!(M31, must_sync, false), then_send };
+            let append = Append { number, batch, sync: must_sync, then_send };
             self.outputs.appends.extend(self.appends.start(append, now));
-            mutant!(M03, { self.persisted_early(number, true) });
-            mutant!(M82, { self.persisted_early(number, false) });
         }
     }
 
@@ -205,10 +198,7 @@ impl<T, R> Core<T, R> {
     }
 }
 
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M39))]
 fn hard_state(state: &eraftpb::HardState) -> HardState {
-    HardState {
-        term: Term::new(state.term),
-        vote: mutant!(M39, state.vote, 0),
-        commit: LogIndex::new(state.commit),
-    }
+    HardState { term: Term::new(state.term), vote: state.vote, commit: LogIndex::new(state.commit) }
 }

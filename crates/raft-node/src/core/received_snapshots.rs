@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{Instant, LogPosition, MemberId, SnapshotPart, mutant};
+use quorate_types::{Instant, LogPosition, MemberId, SnapshotPart};
 
 use super::outputs::OfferReply;
 use crate::wire::{ViewName, ViewPart};
@@ -41,8 +41,9 @@ struct KeptPart {
 }
 
 impl KeptPart {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M119))]
     fn is_of(&self, from: MemberId, name: &ViewName) -> bool {
-        self.from == from && mutant!(M119, self.name == *name, true)
+        self.from == from && self.name == *name
     }
 }
 
@@ -104,6 +105,7 @@ impl Parts {
     /// Drops the kept part if its rest will never arrive: the sender no longer leads, this member
     /// has committed the snapshot's entries, or the stream has paused for too long. Returns the
     /// part's id.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M121))]
     pub(super) fn give_up(
         &mut self,
         term: u64,
@@ -112,7 +114,7 @@ impl Parts {
         pause_max: Duration,
     ) -> Option<u64> {
         let is_over = |kept: &mut KeptPart| {
-            let is_late = mutant!(M121, now - kept.since > pause_max, false);
+            let is_late = now - kept.since > pause_max;
             kept.term != term || kept.name.index <= committed || is_late
         };
         self.kept.take_if(is_over).map(|kept| kept.id)

@@ -21,7 +21,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::{Instant, LogIndex, MemberId, mutant};
+use quorate_types::{Instant, LogIndex, MemberId};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::peers::DismissalReason;
@@ -81,14 +81,10 @@ impl Reconfiguration {
 impl<T, R> Core<T, R> {
     /// Puts the membership changes up to `applied` into effect. Must be called before that index is
     /// reported to the `raft` crate.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M29, M126))]
     pub(super) fn apply_membership_changes(&mut self, applied: LogIndex) -> Result<(), CoreError> {
         while let Some((index, change, result)) = self.reconfiguration.take_applied(applied) {
             let before = self.membership();
-            mutant!(M29, {
-                if before == result {
-                    continue;
-                }
-            });
             let impossible = |detail: String| {
                 let detail =
                     format!("the change at index {index} is invalid after {before:?}: {detail}");
@@ -101,7 +97,7 @@ impl<T, R> Core<T, R> {
             }
             // A quorum of an earlier membership need not share a member with those after the next
             // change.
-            mutant!(M126, self.reads.forget_confirmed(), ());
+            self.reads.forget_confirmed();
             self.counters.memberships_applied += 1;
             self.show_membership();
             self.outputs.memberships.push((index, now.clone()));
@@ -137,8 +133,8 @@ impl<T, R> Core<T, R> {
     }
 
     /// Proposes the next membership change if this member leads and no change is pending.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M28, M136))]
     pub(super) fn pump_membership(&mut self, now: Instant) {
-        mutant!(M28, { self.raw.raft.pending_conf_index = 0 });
         let is_busy = self.raw.raft.has_pending_conf()
             || self.raw.raft.lead_transferee.is_some()
             || !self.raw.raft.commit_to_current_term();
@@ -149,7 +145,7 @@ impl<T, R> Core<T, R> {
         if present.is_joint() {
             match present.voters().any(|voter| voter == self.member) {
                 true => self.propose_change(MembershipChange::leave()),
-                false => mutant!(M136, self.hand_over_to(&present, now), ()),
+                false => self.hand_over_to(&present, now),
             }
             return;
         }
@@ -189,6 +185,7 @@ impl<T, R> Core<T, R> {
     }
 
     /// Proposes a change. If the `raft` crate rejects it, the next poll retries.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M29))]
     fn propose_change(&mut self, change: MembershipChange) {
         let Some(result) = self.result_of(&change) else { return };
         let mut entry = Entry::default();
@@ -200,10 +197,6 @@ impl<T, R> Core<T, R> {
         message.set_entries(vec![entry].into());
         // A rejected proposal is made again by the next call of `pump_membership`.
         let _dropped = self.raw.step(message);
-        mutant!(M29, {
-            let _counted = self.raw.apply_conf_change(&change.to_raft());
-            self.show_membership();
-        });
         self.after_raft();
     }
 

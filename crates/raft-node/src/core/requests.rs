@@ -1,7 +1,7 @@
 //! Requests of callers: commands to propose or forward, and reads to confirm.
 
 use prost::Message as _;
-use quorate_types::{CommandId, Instant, LogIndex, MemberId, mutant};
+use quorate_types::{CommandId, Instant, LogIndex, MemberId};
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::Core;
@@ -101,19 +101,16 @@ impl<T, R> Core<T, R> {
     }
 
     /// Starts a round for the waiting reads, or sends a request to the leader.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M23, M25, M41d, M152, M19a, M17b))]
     pub(super) fn pump_reads(&mut self, now: Instant) {
         if self.leads() {
             // Before its first commit in a term the crate drops reads silently.
-            mutant!(M23, { self.confirm_unasked(now) });
-            mutant!(M25, { self.confirm_if(!self.raw.raft.commit_to_current_term(), now) });
-            mutant!(M41d, { self.confirm_if(self.raw.raft.lead_transferee.is_some(), now) });
-            mutant!(M152, { self.forget_ended_transfer() });
             if self.may_read_by_clock(now) {
                 let index = LogIndex::new(self.raw.raft.raft_log.committed);
                 self.counters.reads_by_clock += self.reads.confirm_by_clock(index);
             }
             let answers = self.raw.raft.commit_to_current_term();
-            if self.reads.wants_round() && mutant!(M19a, answers, true) {
+            if self.reads.wants_round() && answers {
                 let context = self.reads.start_round(now);
                 self.raw.read_index(context.to_be_bytes().to_vec());
                 self.after_raft();
@@ -121,7 +118,6 @@ impl<T, R> Core<T, R> {
             return;
         }
         let Some(leader) = self.leader() else { return };
-        mutant!(M17b, { return self.forward_reads(now) });
         let before = now - self.tuning.heartbeat_interval;
         let committed = LogIndex::new(self.raw.raft.raft_log.committed);
         if let Some(request) = self.reads.next_request(now, before, committed) {

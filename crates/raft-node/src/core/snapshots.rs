@@ -1,7 +1,7 @@
 //! Snapshot transfers to slow peers and from peers.
 
 use bytes::Bytes;
-use quorate_types::{CommandId, Instant, LogIndex, LogPosition, MemberId, SnapshotPart, mutant};
+use quorate_types::{CommandId, Instant, LogIndex, LogPosition, MemberId, SnapshotPart};
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
@@ -70,6 +70,7 @@ impl<T, R> Core<T, R> {
         if applied.is_empty() { self.membership().encode() } else { applied.clone() }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M96, M53))]
     pub(super) fn on_snapshot_opened(
         &mut self,
         to: MemberId,
@@ -88,13 +89,12 @@ impl<T, R> Core<T, R> {
             .map_err(|detail| CoreError::CorruptMembership { detail })?;
         let committed = self.raw.raft.raft_log.committed;
         assert!(position.index.get() <= committed, "a snapshot at {position} after {committed}");
-        mutant!(M96, self.retention.hold(to, position.index), ());
+        self.retention.hold(to, position.index);
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
         metadata.index = position.index.get();
         metadata.term = position.term.get();
-        let named = mutant!(M53, membership, Membership::of_voters([self.member]));
-        metadata.set_conf_state(named.to_raft());
+        metadata.set_conf_state(membership.to_raft());
         self.snapshots.outgoing.keep_ready(to, position, snapshot.clone(), now);
         self.offer_snapshot(to, snapshot);
         Ok(())
@@ -124,15 +124,13 @@ impl<T, R> Core<T, R> {
         self.outputs.snapshots.push(SnapshotOrder::Send { to, head, after });
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M120, M42b))]
     pub(super) fn on_snapshot_sent(&mut self, to: MemberId, end: SnapshotEnd, now: Instant) {
         let pauses =
             end == SnapshotEnd::Broken && self.leads() && self.snapshots.outgoing.pause(to, now);
         if pauses {
-            mutant!(M120, { self.retention.release(to) });
         } else {
-            if mutant!(M42b, true, end == SnapshotEnd::Delivered) {
-                self.snapshots.outgoing.end(to);
-            }
+            self.snapshots.outgoing.end(to);
             if end != SnapshotEnd::Delivered {
                 self.close_snapshots(vec![to]);
             }
@@ -237,6 +235,7 @@ impl<T, R> Core<T, R> {
         }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M11, M148))]
     pub(super) fn on_snapshot_staged(
         &mut self,
         id: u64,
@@ -256,7 +255,6 @@ impl<T, R> Core<T, R> {
             return Ok(());
         };
         let free = !self.snapshots.incoming.has_staged() && !self.appends.replacing();
-        mutant!(M11, { self.outputs.discard.extend((1..id).filter(|_| !free)) });
         if !free {
             self.refuse("second snapshot while another one is being installed");
             self.outputs.discard.push(id);
@@ -270,7 +268,7 @@ impl<T, R> Core<T, R> {
             // From here on the crate uses the membership of the snapshot. Earlier changes that are
             // still being applied, and may finish before the snapshot is installed, must not be
             // applied on top of it.
-            mutant!(M148, self.reconfiguration.clear(), ());
+            self.reconfiguration.clear();
             self.snapshots.incoming.stage(id, position);
         } else {
             self.outputs.discard.push(id);
@@ -280,8 +278,9 @@ impl<T, R> Core<T, R> {
 
     /// Ends the commands that a snapshot has applied. Their responses were produced on other
     /// members and are lost.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M122))]
     pub(super) fn end_answered_elsewhere(&mut self, applied: Vec<CommandId>) {
-        for id in mutant!(M122, applied, Vec::new()) {
+        for id in applied {
             if let Some(ticket) = self.proposals.finish(id) {
                 self.outputs.answers.push((ticket, Err(ProposeError::AnswerLost)));
             }

@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_types::{LogIndex, LogPosition, MemberId, Term, mutant};
+use quorate_types::{LogIndex, LogPosition, MemberId, Term};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError as RaftStorageError};
 
@@ -108,6 +108,7 @@ impl Tail {
     }
 
     /// Appends entries and replaces existing ones from the first new index on.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M76))]
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first().map(|entry| entry.index) else { return };
         assert!(first <= self.last() + 1, "entry {first} leaves a gap after {}", self.last());
@@ -120,7 +121,7 @@ impl Tail {
             self.uncommitted.remove(&removed);
         }
         assert!(first >= self.first, "entry {first} replaces entries out of memory");
-        mutant!(M76, drop(self.terms.split_off(&first)), ());
+        drop(self.terms.split_off(&first));
         for entry in entries {
             let known = self.term_at(entry.index - 1).unwrap_or(0);
             assert!(entry.term >= known, "term {} after {known}", entry.term);
@@ -195,8 +196,9 @@ impl Tail {
 
     /// Drops entries from memory, oldest first, until they take at most `size_max` bytes. Entries
     /// that are not applied stay.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M75))]
     pub(crate) fn shrink(&mut self, size_max: u64) {
-        let last = mutant!(M75, self.unapplied.index, u64::MAX);
+        let last = self.unapplied.index;
         while self.size > size_max && self.first <= last && !self.entries.is_empty() {
             self.drop_before(self.first + 1);
         }

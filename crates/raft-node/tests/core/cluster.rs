@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_raft_node::core::{
-    Append, Core, CoreConfig, CoreError, Fetch, Input, OfferReply, OutboundIntroduction, Outputs,
-    Probe, ProposeError, Role, Tuning,
+    Append, Core, CoreConfig, CoreError, Input, OfferReply, OutboundIntroduction, Outputs, Probe,
+    ProposeError, Role, Tuning,
 };
-use quorate_raft_node::{Membership, committed_entry, recover};
+use quorate_raft_node::{Membership, recover};
 use quorate_storage::memory::MemoryLog;
 use quorate_storage::{LogBatch, LogStore};
 use quorate_transport::PeerAddress;

@@ -1,23 +1,10 @@
 //! The work of a member's log and state machine.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
-
-use bytes::Bytes;
-use quorate_raft_node::core::{
-    Append, Core, CoreConfig, CoreError, Fetch, Input, OfferReply, OutboundIntroduction, Outputs,
-    Probe, ProposeError, Role, Tuning,
-};
-use quorate_raft_node::{Membership, committed_entry, recover};
-use quorate_storage::memory::MemoryLog;
-use quorate_storage::{LogBatch, LogStore};
-use quorate_transport::PeerAddress;
-use quorate_types::{ByteSize, ClusterId, DataId, Instant, LogIndex, LogPosition, MemberId};
+use quorate_raft_node::committed_entry;
+use quorate_raft_node::core::{Append, CoreError, Fetch, Input};
+use quorate_storage::LogStore;
 
 use super::Cluster;
-use super::state::State;
-use super::streams::{Staged, Stream};
-use super::transcript::shown;
 
 impl Cluster {
     pub(super) fn append(&mut self, index: usize, append: Append) -> Result<(), CoreError> {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quorate_types::mutant;
 
 use super::content::Content;
 use super::fault::{Faults, Operation};
@@ -232,6 +231,7 @@ pub(super) struct MemoryView {
 
 impl MemoryView {
     /// Calls `read` under the lock, with the number of the view's batch.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M16))]
     pub(super) fn with_content<T>(
         &self,
         read: impl FnOnce(&Content, u64) -> T,
@@ -243,7 +243,7 @@ impl MemoryView {
             let cause = Arc::new(StorageError::io("read", ENGINE_PATH, source));
             return Err(StorageError::Stopped { cause });
         }
-        Ok(read(&content, mutant!(M16, self.batch, content.newest)))
+        Ok(read(&content, self.batch))
     }
 }
 

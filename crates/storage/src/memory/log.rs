@@ -1,11 +1,14 @@
 //! The memory log.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use quorate_types::{LogIndex, LogPosition, mutant};
+use quorate_types::{LogIndex, LogPosition};
 
 use super::fault::{Faults, Operation};
 use crate::latch::Latch;
@@ -89,6 +92,7 @@ impl MemoryLog {
     ///
     /// This is worse than the contract of a [`LogStore`] allows. An append with a reset is never
     /// torn, since it replaces everything at once.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M33))]
     pub fn crash_tearing(&self, batches: usize, entries: usize) -> usize {
         let mut content = self.shared.content.write();
         let mut torn = None;
@@ -102,7 +106,6 @@ impl MemoryLog {
             content.append(&LogBatch { entries, ..LogBatch::default() });
         }
         content.unsynced.clear();
-        mutant!(M33, { content.forgotten = false });
         self.shared.latch.clear();
         stayed
     }
@@ -149,23 +152,8 @@ impl MemoryLog {
         result.map_err(|cause| self.shared.latch.stop(cause))
     }
 
-    /// Mutant M33: continues after a failed sync. The operating system then treats the bytes as
-    /// clean and never writes them.
-    #[cfg(feature = "mutants")]
-    fn is_forgotten(&self, content: &mut Content) -> bool {
-        if self.check(Operation::Sync).is_err() {
-            self.shared.latch.clear();
-            content.forgotten = true;
-        }
-        content.forgotten
-    }
-
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M33))]
     fn sync(&self, content: &mut Content) -> Result<(), StorageError> {
-        mutant!(M33, {
-            if self.is_forgotten(content) {
-                return Ok(());
-            }
-        });
         self.check(Operation::Sync)?;
         content.unsynced.clear();
         Ok(())
@@ -227,6 +215,7 @@ impl Content {
         }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M30))]
     fn append(&mut self, batch: &LogBatch) {
         let hard_state = self.hard_state;
         let start = self.start;
@@ -240,14 +229,6 @@ impl Content {
         };
         self.hard_state = batch.hard_state.unwrap_or(hard_state);
         self.entries.extend(batch.entries.iter().cloned());
-        if let UndoEntries::Suffix { replaced, .. } = &entries
-            && replaced.len() > batch.entries.len()
-        {
-            mutant!(M30, {
-                let kept = replaced.iter().skip(batch.entries.len());
-                self.entries.extend(kept.cloned());
-            });
-        }
         self.note(Undo { hard_state, start, entries });
     }
 

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_types::mutant;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 
 use super::file::{Cursor, LogFile};
@@ -170,13 +169,14 @@ impl FileSystem for GuardedFileSystem {
     type Reader = GuardedReader;
     type Writer = GuardedWriter;
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M164))]
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<GuardedHandle> {
         let path = path.as_ref();
         let create = || LogFile::create(path);
         let file = self.guard.run("create", path, DiskOperation::Create, create)?;
         // raft-engine does not sync the folder for the first file of a log.
         let folder = path.parent().map_or_else(PathBuf::new, Path::to_path_buf);
-        mutant!(M164, self.guard.sync(&folder, || File::open(&folder)?.sync_all()), ());
+        self.guard.sync(&folder, || File::open(&folder)?.sync_all());
         self.handle(path, file)
     }
 

@@ -1,5 +1,8 @@
 //! The log store.
 
+#[cfg(feature = "mutants")]
+mod mutations;
+
 use std::any::Any;
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,7 +11,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use parking_lot::RwLock;
-use quorate_types::{ByteSize, LogPosition, mutant};
+use quorate_types::{ByteSize, LogPosition};
 use raft_engine::{Command, Config, Engine, ReadableSize, RecoveryMode};
 
 use super::disk::{DiskHook, GuardedFileSystem, storage_error};
@@ -196,6 +199,7 @@ impl RaftEngineLog {
     }
 
     /// Writes one record with `meta` and the items that `fill` adds.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M169, M166))]
     fn write(
         &mut self,
         mut meta: Meta,
@@ -203,7 +207,7 @@ impl RaftEngineLog {
         fill: impl FnOnce(&mut raft_engine::LogBatch) -> raft_engine::Result<()>,
     ) -> Result<(), StorageError> {
         meta.number = self.meta.number + 1;
-        meta.synced = mutant!(M169, self.synced, self.meta.number);
+        meta.synced = self.synced;
         let engine = self.shared.engine();
         let result = catch_unwind(AssertUnwindSafe(|| {
             let mut batch = raft_engine::LogBatch::default();
@@ -222,17 +226,11 @@ impl RaftEngineLog {
             Err(panic) => return Err(latch.stop(self.shared.panicked(&*panic))),
         }
         self.meta = meta;
-        if mutant!(M166, sync, true) {
+        if sync {
             self.synced = meta.number;
         }
         *self.shared.state.write() = (meta.state(), meta.region);
         Ok(())
-    }
-
-    /// M159: moves the watermark to the record that is written next.
-    #[cfg(feature = "mutants")]
-    fn note_ahead(&self) -> Result<(), StorageError> {
-        self.owner.as_ref().map_or(Ok(()), |owner| owner.note(self.meta.number + 1))
     }
 
     /// Updates the watermark to the newest record, which must be synced.
@@ -273,10 +271,10 @@ impl LogStore for RaftEngineLog {
         self.begin_at(0)
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M159))]
     fn begin_at(&mut self, least: u64) -> Result<u64, StorageError> {
         self.shared.latch.check()?;
         let meta = Meta { incarnation: least.max(self.meta.incarnation + 1), ..self.meta };
-        mutant!(M159, { self.note_ahead()? });
         self.write(meta, true, |_| Ok(()))?;
         self.note()?;
         Ok(self.meta.incarnation)
@@ -343,12 +341,13 @@ impl LogStore for RaftEngineLog {
 }
 
 impl Drop for RaftEngineLog {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M160))]
     fn drop(&mut self) {
         self.join_remover();
         if self.owner.is_some() && self.append(&LogBatch::default(), true).is_ok() {
             // After a failure, a later loss of files may go undetected; there is no caller to
             // report it to.
-            let _ = mutant!(M160, self.note(), Ok(()));
+            let _ = self.note();
         }
     }
 }

@@ -19,8 +19,6 @@ use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use quorate_types::mutant;
-
 use super::meta::Meta;
 use super::record::{FILE_HEADER_SIZE, Flaw, Record, file_header_is_good};
 use crate::StorageError;
@@ -227,6 +225,7 @@ struct Repair {
 }
 
 impl Repair {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M165))]
     fn run(self) -> Result<(), StorageError> {
         let path = &self.file.path;
         if !self.end.is_whole() && self.end.offset == 0 {
@@ -234,7 +233,7 @@ impl Repair {
             return fs::remove_file(path).map_err(|error| StorageError::io("remove", path, error));
         }
         let file = self.file.open()?;
-        if mutant!(M165, !self.end.is_whole(), false) {
+        if !self.end.is_whole() {
             file.set_len(self.end.offset)
                 .map_err(|error| StorageError::io("truncate", path, error))?;
         }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_kv_api::{Compare, KeyValue, OpResponse, SortOrder, SortTarget};
-use quorate_types::mutant;
 
 use super::RecipeError;
 use super::agreement::Agreement;
@@ -100,6 +99,7 @@ impl DoubleBarrier {
         self.come(Some(timeout))
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M111))]
     fn come(&self, timeout: Option<Duration>) -> LazyRequest<Option<Participation>> {
         let barrier = self.clone();
         LazyRequest::new(self.session.client().seam(), async move {
@@ -127,8 +127,7 @@ impl DoubleBarrier {
                 };
                 let change = barrier.wait(watch.from_revision(seen.revision + 1));
                 if limit.wait(barrier.client(), change).await?.is_none() {
-                    let no_other_round =
-                        mutant!(M111, barrier.no_round_but(seen.round), place.held());
+                    let no_other_round = barrier.no_round_but(seen.round);
                     match place
                         .give_up_if(no_other_round, put(barrier.left_key(), "").into())
                         .await?
@@ -177,9 +176,10 @@ impl DoubleBarrier {
     /// Begins a round of the first `count` participants, the last of which is `place`, as they were
     /// read at revision `seen`. Does nothing if one of them has given up since, because that one
     /// reported a timeout.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M110))]
     async fn begin(&self, place: &Place, seen: i64) -> Result<(), Error> {
         let is_over = create_revision(self.round_key()).equals(0);
-        let nobody_left = mutant!(M110, mod_revision(self.left_key()).less(seen + 1), place.held());
+        let nobody_left = mod_revision(self.left_key()).less(seen + 1);
         let last = put(self.round_key(), place.revision().to_string());
         let txn = self.client().txn().when(place.held()).when(is_over).when(nobody_left);
         txn.then(last).commit().await?;

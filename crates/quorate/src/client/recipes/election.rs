@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{Compare, KeyValue, SortOrder, SortTarget};
-use quorate_types::mutant;
 
 use super::RecipeError;
 use super::limit::Limit;
@@ -329,12 +328,12 @@ impl Observer {
     }
 
     /// Accepts the proclamations of the leader. Returns whether its leadership has ended.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M100))]
     fn take(&mut self, response: WatchResponse) -> bool {
         for event in response.events {
             if event.is_delete() {
                 return true;
             }
-            mutant!(M100, { self.untold.clear() });
             self.untold.push_back(event.kv);
         }
         false

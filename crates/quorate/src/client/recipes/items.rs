@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{Event, KeyValue, SortOrder, SortTarget};
-use quorate_types::mutant;
 
 use super::attempt::{Attempt, Patience};
 use super::changes::Changes;
@@ -69,6 +68,7 @@ impl Items {
 
     /// Takes the first item, and waits for one; `None` if there is none within `timeout`. If this
     /// is dropped halfway and an item was taken, the item is put back after the others of its rank.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M155))]
     pub(super) async fn take(&self, timeout: Option<Duration>) -> Result<Option<Bytes>, Error> {
         let limit = Limit::new(&self.client, timeout);
         loop {
@@ -77,7 +77,7 @@ impl Items {
                 Err(revision) => revision,
             };
             let watch = Watch::prefix(self.prefix()).without_deletes();
-            let watch = mutant!(M155, watch.from_revision(revision + 1), watch);
+            let watch = watch.from_revision(revision + 1);
             let mut changes = Changes::of(&self.client, watch).await?;
             if limit.wait(&self.client, changes.next()).await?.is_none() {
                 return Ok(None);
@@ -103,13 +103,14 @@ impl Items {
 
     /// Adds an item again that was taken for a caller that has given up. If the member stops before
     /// that is done, the item is lost, as it is when a consumer crashes.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M117))]
     async fn put_back(&self, item: KeyValue) {
         let Ok(key) = String::from_utf8(item.key.to_vec()) else { return };
         while let Err(error) = self.try_put_back(key.clone(), item.value.clone()).await {
             // Stops if it is certain that the item was not added, or if that cannot be determined,
             // because the item must not be added twice.
             let is_over = error.is_outcome_unknown() || !error.is_retryable();
-            if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) {
+            if is_over {
                 return;
             }
             let _stopped = self.client.after(RETRY_INTERVAL).await;
@@ -128,6 +129,7 @@ impl Items {
     }
 
     /// Returns the oldest item of the first rank.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M158))]
     async fn first(&self) -> Result<First, Error> {
         // The first part of a stream does not count the other keys, as a range with a limit would.
         let mut parts = self.client.range_parts(Range::prefix(self.prefix()).keys_only());
@@ -142,7 +144,7 @@ impl Items {
         let start = first.key.slice(..rank_end);
         let mut end = start.to_vec();
         end.extend_from_slice(format!("{:016x}", first.create_revision).as_bytes());
-        let order = mutant!(M158, SortTarget::Create, SortTarget::Key);
+        let order = SortTarget::Create;
         let older =
             Range::between(start, end).sort(order, SortOrder::Ascend).limit(1).at_least(revision);
         let found = self.client.range(older).await?.kvs.into_iter().next();
@@ -166,11 +168,12 @@ impl Items {
     }
 
     /// Takes an item in a transaction. Returns whether `attempt` has taken it.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M89))]
     async fn has_taken(self, attempt: Attempt, item: KeyValue) -> Result<bool, Error> {
         let trace = Bytes::from(attempt.name().to_string());
         let txn = self.client.txn().when(attempt.may_happen());
         let untaken = mod_revision(item.key.clone()).equals(item.mod_revision);
-        let txn = mutant!(M89, txn.when(untaken), txn);
+        let txn = txn.when(untaken);
         let txn = txn.then(delete(item.key)).then(put(self.taken_key(), trace.clone()));
         let error = match txn.commit().await {
             Ok(taken) => return Ok(taken.succeeded),

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use quorate_kv_api::{
     Compare, KeyValue, KvError, OpResponse, RequestOp, SortOrder, SortTarget, TxnResponse,
 };
-use quorate_types::mutant;
 
 use super::changes::Changes;
 use super::limit::Limit;
@@ -123,11 +122,12 @@ impl Place {
     ///
     /// [`RecipeError::SessionLost`](super::RecipeError::SessionLost) if the place was lost in the
     /// meantime.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M35, M88))]
     async fn wait_turn(&self, prefix: &str, allowed: usize) -> Result<(), Error> {
         loop {
             let (before, revision) = self.before(prefix, allowed).await?;
             if before.len() < allowed {
-                return mutant!(M35, self.confirm().await, Ok(()));
+                return self.confirm().await;
             }
             // If all of them have to leave, only the newest is watched, so that one departure wakes
             // one waiter.
@@ -138,14 +138,12 @@ impl Place {
             let departures = before.len() + 1 - allowed;
             let before = before.into_iter().map(|kv| kv.key).collect();
             self.wait_departures(watch.from_revision(revision + 1), before, departures).await?;
-            if mutant!(M88, false, true) {
-                return self.confirm().await;
-            }
         }
     }
 
     /// Waits as [`Self::wait_turn`] does, and returns the place. If the time is over first, gives
     /// up the place and returns `None` once the key was deleted.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M107))]
     pub(super) async fn served(
         self,
         prefix: &str,
@@ -160,7 +158,7 @@ impl Place {
         if limit.wait(self.session.client(), turn).await?.is_some() {
             return Ok(Some(self));
         }
-        mutant!(M107, self.give_up().await?, drop(self));
+        self.give_up().await?;
         Ok(None)
     }
 

@@ -6,7 +6,6 @@ mod instances;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{Compare, KvError, PutRequest, PutResponse, TxnResponse};
-use quorate_types::mutant;
 
 use super::RecipeError;
 use super::follow::{Follower, Keys};
@@ -272,6 +271,7 @@ impl Drop for Registration {
 }
 
 impl TakeBack<PutResponse> for Registration {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M118))]
     fn take_back(&mut self, making: Option<Pending<PutResponse>>) {
         self.is_kept = false;
         let client = self.session.client().clone();
@@ -279,7 +279,7 @@ impl TakeBack<PutResponse> for Registration {
         let key = self.key.clone();
         let doubt = self.session.doubt(&self.key);
         in_background(self.session.client(), async move {
-            if let Some(making) = mutant!(M118, making, None) {
+            if let Some(making) = making {
                 // Whatever the outcome was, the key is deleted now.
                 let _ended = making.await;
             }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_types::mutant;
-
 use super::guard::Guard;
 use super::limit::Limit;
 use super::place::Place;
@@ -148,14 +146,11 @@ impl RwLock {
     }
 
     /// Returns the prefix of the keys that take precedence.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M157, M105))]
     fn in_the_way(&self, access: Access) -> String {
         match access {
-            Access::Read => {
-                mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name))
-            }
-            Access::Write => {
-                mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name))
-            }
+            Access::Read => format!("{}/write/", self.name),
+            Access::Write => format!("{}/", self.name),
         }
     }
 }

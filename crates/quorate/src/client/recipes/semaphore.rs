@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_types::mutant;
-
 use super::RecipeError;
 use super::agreement::Agreement;
 use super::guard::Guard;
@@ -90,12 +88,13 @@ impl Semaphore {
         self.acquire_timeout(Duration::ZERO)
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M104))]
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let semaphore = self.clone();
         LazyRequest::new(self.session.client().seam(), async move {
             let limit = Limit::new(semaphore.session.client(), timeout);
             let (place, prefix) = semaphore.take_place().await?;
-            let permits = mutant!(M104, semaphore.permits, semaphore.permits + 1) as usize;
+            let permits = semaphore.permits as usize;
             let served = place.served(&prefix, permits, limit).await?;
             Ok(served.map(Guard::new))
         })

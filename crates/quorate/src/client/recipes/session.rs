@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_kv_api::LeaseGrantResponse;
-use quorate_types::mutant;
 
 use super::RecipeError;
 use super::making::{Making, TakeBack};
@@ -131,8 +130,9 @@ impl Session {
     ///
     /// [`KvError::LeaseNotFound`](crate::error::KvError::LeaseNotFound) if the lease has ended
     /// already, and the [errors of every request](crate::Client#errors).
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M108))]
     pub fn close(self) -> Pending<()> {
-        mutant!(M108, self.shared.keeper.lose(), ());
+        self.shared.keeper.lose();
         let mut lease = Doomed { client: self.client().clone(), lease: Some(self.lease()) };
         let revoked = self.client().lease_revoke(self.lease());
         Pending::steps(self.client().seam(), async move {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{KeySpan, KvError, prefix_end};
-use quorate_types::mutant;
 
 use super::RecipeError;
 use crate::client::Client;
@@ -269,6 +268,7 @@ impl Transaction {
     }
 
     /// Commits the writes and returns the revision; `None` if something that was read has changed.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M115))]
     fn commit(mut self) -> Result<Option<i64>, Error> {
         if self.writes.is_empty() {
             if self.revision.is_none() {
@@ -283,7 +283,7 @@ impl Transaction {
         for (start, end) in self.ranges {
             let read_at = self.revision.expect("a read pins the revision");
             let is_unchanged = mod_revision(start).up_to(end).less(read_at + 1);
-            txn = mutant!(M115, txn.when(is_unchanged), txn);
+            txn = txn.when(is_unchanged);
         }
         for (key, write) in self.writes {
             txn = txn.then(match write {

@@ -2,21 +2,11 @@
 
 use std::borrow::BorrowMut;
 use std::iter::FusedIterator;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_kv_api::{Event, KeySpan, KvError, ResponseHeader, prefix_end};
-use quorate_mvcc::{WatchPosition, WatchQuery};
-use quorate_types::ByteSize;
+use quorate_kv_api::Event;
 
-use super::Watcher;
-use crate::client::Client;
-use crate::client::pending::Pending;
-use crate::client::request::Range;
-use crate::client::seam::{Request, Response, Seam, WatchAnswer, WatchPermit};
+use super::{WatchResponse, Watcher};
 use crate::client::streamed::Streamed;
 use crate::error::Error;
 

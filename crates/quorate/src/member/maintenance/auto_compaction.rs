@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_types::{Instant, mutant};
+use quorate_types::Instant;
 
 /// Whether the cluster compacts its history automatically. The leader decides, so the setting
 /// should be equal on all members.
@@ -38,6 +38,7 @@ impl AutoCompactor {
 
     /// Samples the revision of the store, on followers too, so that a new leader knows the past.
     /// Returns the revision to compact to, if a compaction is due.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M99))]
     pub(crate) fn look(
         &mut self,
         now: Instant,
@@ -54,7 +55,7 @@ impl AutoCompactor {
             }
             AutoCompaction::Revisions(keep) => {
                 self.next = now + self.revisions_interval;
-                mutant!(M99, revision - keep, revision)
+                revision - keep
             }
             AutoCompaction::Periodic(retention) => {
                 self.next = now + (retention / 10).min(SAMPLE_INTERVAL_MAX);
@@ -72,10 +73,11 @@ impl AutoCompactor {
 
     /// Returns the newest revision that is known to be at least `retention` old, and drops older
     /// samples.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M98))]
     fn sample_before(&mut self, now: Instant, retention: Duration) -> Option<i64> {
         let mut found = None;
         while let Some((at, revision)) = self.samples.front()
-            && mutant!(M98, now.saturating_since(*at) >= retention, true)
+            && now.saturating_since(*at) >= retention
         {
             found = Some(*revision);
             self.samples.pop_front();

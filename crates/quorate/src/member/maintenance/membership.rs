@@ -11,7 +11,7 @@ use quorate_kv_api::{
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::BootstrapMember;
 use quorate_raft_node::core::HealthReport;
-use quorate_types::{Instant, MemberId, mutant};
+use quorate_types::{Instant, MemberId};
 
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::operation::liveness::Liveness;
@@ -80,14 +80,14 @@ impl MembershipMaintenance {
     }
 
     /// Returns the command that publishes this member's data, unless the cluster has them.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M130))]
     fn publish(&self, members: &Members) -> Option<Command> {
         let own = &self.facts.own;
         let known = members.get(own.id)?;
         let is_known = (known.data_id, known.birth, known.version)
             == (own.data_id, own.birth, own.version)
             && (&known.name, &known.client_urls) == (&own.name, &own.client_urls);
-        let is_published = mutant!(M130, is_known, known.data_id != 0);
-        (!is_published).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
+        (!is_known).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
     }
 
     /// Returns the command that records the bootstrap members, once all of them support membership
@@ -128,9 +128,9 @@ pub(crate) fn registration(members: &[Member], told: &[BootstrapMember]) -> Opti
 }
 
 /// Promotes the first learner that has caught up, if that is safe.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M154))]
 fn promote(members: &Members, health: &Liveness) -> Option<Command> {
     let joining = members.list().filter(|member| member.is_joining);
-    let joining = joining.take(mutant!(M154, usize::MAX, 1));
     let mut ready = joining.map(|member| MemberChangeKind::Promote(member.id)).filter(|change| {
         let all: Vec<Member> = members.list().cloned().collect();
         health.check(&all, std::slice::from_ref(change)).is_ok()

@@ -1,0 +1,157 @@
+//! The seeded bugs of this crate. `quorate-mutate` describes the notation.
+
+use quorate_types::seed;
+
+// cluster/membership.rs
+seed! { in change: mutant!(M133, request.after != self.changed, false) }
+seed! { in remove:
+    mutant!(M132, { removed.id = 0 });
+    self.removed.push(removed);
+}
+seed! { in promote: mutant!(M131, std::mem::take(&mut member.replaces), 0) }
+
+// cluster/sessions.rs
+seed! { in admit:
+    session.raise_floor(mutant!(M51, floor, floor + 1));
+    mutant!(M73, fresh, true)
+}
+
+// commands/keys.rs
+seed! { in put: mutant!(M66, old.attributes.create_revision, revision.main) }
+seed! { in put: mutant!(M83, self.changeset.add_version(key, old.revision, revision.main), ()) }
+seed! { in doomed:
+    mutant!(M67, { doomed.truncate(doomed.len().saturating_sub(1).max(1)) });
+    let last = doomed.last().filter(|_| budget.is_spent());
+}
+seed! { in txn:
+    mutant!(M12, check(&*self.changeset, self.head, request, &mut path)?, path.rewind())
+}
+
+// commands/leases.rs
+seed! { in execute: mutant!(M84, lease.renewed_at == LogIndex::new(self.renewed_at), true) }
+seed! { in end_lease:
+    mutant!(M85, { keys.truncate(keys.len().saturating_sub(usize::from(is_last))) });
+    for key in &keys
+}
+
+// keys/garbage.rs
+seed! { in collect: mutant!(M09, self.target - 1, self.target) }
+seed! { in collect: let is_garbage = main <= mutant!(M10, last, self.target); }
+
+// keys/hash.rs
+seed! { in add:
+    added! {
+        if is_tombstone {
+            mutant!(M54, { return });
+        }
+    }
+    value.clear();
+}
+
+// keys/range.rs
+seed! { in collect_at: let was_there = mutant!(M38f, since <= at, since < at); }
+
+// keys/response.rs
+seed! { in new: mutant!(M38g, !request.keys_only || is_sorted_by_value, true) }
+seed! { in taken_max: mutant!(M38a, is_sorted || is_filtered, false) }
+seed! { in respond: mutant!(M38c, revision >= min, revision > min) }
+seed! { in respond: kvs.truncate(mutant!(M38e, limit, limit - 1)); }
+seed! { in respond: mutant!(M38g, kv.value = Bytes::new(), ()) }
+seed! { in respond: let count = mutant!(M38b, found.count, kvs.len() as i64); }
+seed! { in sort: kvs.sort_by(|a, b| mutant!(M38d, compare(b, a), compare(a, b))); }
+
+// keys/txn.rs
+seed! { in step: return Ok(Some(mutant!(M68, holds, holds || kv.version == 0))); }
+
+// lease/timing.rs
+seed! { in tick: mutant!(M87, self.extend(now), self.stamp_new(now)) }
+seed! { in tick: if mutant!(M97, !leads, false) }
+seed! { in remaining: mutant!(M102, stamp.expiry.saturating_since(now), lease.time_to_live()) }
+
+// snapshot/reader.rs
+seed! { in rows_block:
+    added! {
+        if table == crate::SESSIONS {
+            mutant!(M52, { continue });
+        }
+    }
+    let mut builder
+}
+seed! { in rows_block: builder.add(&key, &mutant!(M16, value, self.as_promised(&key, value))); }
+
+// store.rs
+seed! { in apply_run: mutant!(M02, batch.put(META, HEAD_KEY, head.encode()), ()) }
+seed! { in apply_run:
+    mutant!(M01, { self.engine().write(&mutations::head_alone(&head))? });
+    self.engine().write(&batch)?;
+}
+seed! { in apply_run:
+    mutant!(M02, { self.engine().write(&mutations::head_alone(&head))? });
+    self.shared.lessor().tell(&leases, self.leases.count());
+}
+seed! { in install: mutant!(M64, self.sessions = derived.sessions, ()) }
+seed! { in install: mutant!(M86, self.leases = derived.leases, ()) }
+seed! { in install: mutant!(M04, self.headers.clear(), ()) }
+seed! { in install: mutant!(M65, self.shared.publish(&self.head), ()) }
+seed! { in load:
+    mutant!(M09, Head::read(|key| view.get(META, key))?,
+        mutations::at_newest(Head::read(|key| view.get(META, key))?, view)?)
+}
+
+// store/changeset.rs
+seed! { in drain: headers.set(key, mutant!(M79, header, header.or(headers.get(key).flatten()))); }
+
+// v2/board.rs
+seed! { in replace: mutant!(M143, self.lessor.replace(tree.timers.leases()), ()) }
+
+// v2/change.rs
+seed! { in remove: mutant!(M138, self.timers.remove_all(&below(&key)), ()) }
+
+// v2/follow.rs
+seed! { in tree_news: mutant!(M144, wait.index < head.oldest, false) }
+seed! { in tree_news:
+    mutant!(M145, wait.wants(&event), {
+        wait.wants(&TreeEvent { is_refresh: false, ..event.clone() })
+    })
+}
+seed! { in queries: let span = match (mutant!(M141, wait.recursive, false), key.is_empty()) }
+seed! { in queries:
+    added! { let above = above.filter(|_| mutant!(M142, true, false)); }
+    std::iter::once(WatchQuery::new(span, from)).chain(above)
+}
+
+// v2/paths.rs
+seed! { in below: let end = mutant!(M139, after(key), [key, &[0xff]].concat().into()); }
+
+// v2/read.rs
+seed! { in walk: mutant!(M140, is_hidden || !self.is_recursive, !self.is_recursive) }
+
+// v2/timers.rs
+seed! { in set: mutant!(M137, self.ids.remove(node), None) }
+
+// watch/announcer.rs
+seed! { in reset:
+    mutant!(M06, mutant!(M15, from.max(told + 1), from.max(told + 1).min(head.revision + 1)),
+        head.compact_revision.max(1))
+}
+seed! { in register: mutant!(M36, from.revision <= state.revision, false) }
+
+// watch/follow.rs
+seed! { in watch_now:
+    mutant!(M05, {
+        let revision = self.shared().announcer().outlook(query.from, 0).revision;
+        return Ok(Collector::new(query, self.limits).finish(query.from, revision));
+    });
+    let mut query = query.clone();
+}
+seed! { in watch_part:
+    Ok(Collector::new(query, self.limits).finish(mutant!(M14, from,
+        WatchPosition::at(revision + 1)), revision))
+}
+seed! { in read_history:
+            added! { let end = mutant!(M07, end, collector.repeating(last, end)); }
+    Ok(collector.finish(end, last))
+}
+seed! { in check_compacted:
+    mutant!(M08, Err(refusal), Ok(WatchPosition::at(compact_revision.max(0))))
+}

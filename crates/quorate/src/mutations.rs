@@ -1,0 +1,103 @@
+//! The seeded bugs of this crate. `quorate-mutate` describes the notation.
+
+use quorate_types::seed;
+
+// client/background.rs
+seed! { in persist: if !mutant!(M109, is_open, false) }
+
+// client/lease.rs
+seed! { in is_lost_at: mutant!(M90, now >= self.alive_until(), false) }
+seed! { in take:
+    let until = (mutant!(M156, asked, now) + self.ttl).max(self.shared.alive_until());
+}
+seed! { in take:
+    mutant!(M103, { self.shared.set_alive_until(now + self.ttl) });
+    self.next = self.next.min(now + RETRY_INTERVAL);
+}
+
+// client/range_parts.rs
+seed! { in accept: mutant!(M114, response.header.revision, 0) }
+seed! { in accept: mutant!(M106, key_after(&last.key), last.key.clone()) }
+
+// client/recipes/double_barrier.rs
+seed! { in come: mutant!(M111, barrier.no_round_but(seen.round), place.held()) }
+seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), place.held()) }
+
+// client/recipes/election.rs
+seed! { in take:
+    mutant!(M100, { self.untold.clear() });
+    self.untold.push_back(event.kv);
+}
+
+// client/recipes/items.rs
+seed! { in take: mutant!(M155, watch.from_revision(revision + 1), watch) }
+seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) }
+seed! { in first: mutant!(M158, SortTarget::Create, SortTarget::Key) }
+seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
+
+// client/recipes/place.rs
+seed! { in wait_turn: mutant!(M35, self.confirm().await, Ok(())) }
+seed! { in wait_turn:
+    self.wait_departures(watch.from_revision(revision + 1), before, departures).await?;
+    mutant!(M88, { return self.confirm().await });
+}
+seed! { in served: mutant!(M107, self.give_up().await?, drop(self)) }
+
+// client/recipes/registry.rs
+seed! { in take_back: if let Some(making) = mutant!(M118, making, None) }
+
+// client/recipes/rw_lock.rs
+seed! { in in_the_way:
+    Access::Read => mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name)),
+    Access::Write => mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name)),
+}
+
+// client/recipes/semaphore.rs
+seed! { in take: mutant!(M104, semaphore.permits, semaphore.permits + 1) }
+
+// client/recipes/session.rs
+seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
+
+// client/recipes/transact.rs
+seed! { in commit: mutant!(M115, txn.when(is_unchanged), txn) }
+
+// client/seam.rs
+seed! { in is_local_txn:
+    mutant!(M191, {
+        return txn.is_serializable() || txn.success.is_empty() && txn.failure.is_empty();
+    });
+    txn.is_serializable()
+}
+
+// client/txn.rs
+seed! { in commit: let Some(revision) = mutant!(M113, at_least, None) else }
+
+// member/machine.rs
+seed! { in is_over: mutant!(M123, self.store.is_over(id), true) }
+seed! { in flush: mutant!(M59, self.0.flush(), Ok(())) }
+
+// member/maintenance/auto_compaction.rs
+seed! { in look: mutant!(M99, revision - keep, revision) }
+seed! { in sample_before: mutant!(M98, now.saturating_since(*at) >= retention, true) }
+
+// member/maintenance/membership.rs
+seed! { in publish:
+    (!mutant!(M130, is_known,
+        known.data_id != 0)).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
+}
+seed! { in promote:
+    added! { let joining = joining.take(mutant!(M154, usize::MAX, 1)); }
+    let mut ready = joining.map(|member| MemberChangeKind::Promote(member.id)).filter(|change| {
+        let all: Vec<Member> = members.list().cloned().collect();
+        health.check(&all, std::slice::from_ref(change)).is_ok()
+    });
+}
+
+// member/space_quota.rs
+seed! { in refuses: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
+
+// operation/liveness.rs
+seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
+
+// operation/members.rs
+seed! { in settled: mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true) }

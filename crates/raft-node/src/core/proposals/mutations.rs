@@ -1,0 +1,28 @@
+//! Behaviour of seeded bugs that needs private parts of the parent module.
+
+use super::*;
+
+impl<T> Proposals<T> {
+    /// M21: gives new ids to commands that were sent.
+    pub(super) fn rename(&mut self, sequences: Vec<(u64, bool)>) -> Vec<(u64, bool)> {
+        let mut renamed = Vec::new();
+        for (sequence, is_urgent) in sequences {
+            let Some(pending) = self.pending.remove(&sequence) else { continue };
+            self.deadlines.remove(&(pending.deadline, sequence));
+            self.deadlines.insert((pending.deadline, self.next_sequence), ());
+            self.pending.insert(self.next_sequence, pending);
+            renamed.push((self.next_sequence, is_urgent));
+            self.next_sequence += 1;
+        }
+        renamed
+    }
+
+    /// M101: exchanges the tickets of two callers with equal commands.
+    pub(super) fn exchange(&mut self, answered: Proposal<T>) -> T {
+        let mut waiting = self.pending.values_mut().rev();
+        match waiting.find(|other| other.payload == answered.payload) {
+            Some(newest) => std::mem::replace(&mut newest.ticket, answered.ticket),
+            None => answered.ticket,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The seeded bugs of this crate. `quorate-mutate` describes the notation.
+
+use quorate_types::seed;
+
+// memory/engine.rs
+seed! { in with_content: Ok(read(&content, mutant!(M16, self.batch, content.newest))) }
+
+// memory/log.rs
+seed! { in crash_tearing:
+    mutant!(M33, { content.forgotten = false });
+    self.shared.latch.clear();
+}
+seed! { in sync:
+    mutant!(M33, {
+        if self.is_forgotten(content) {
+            return Ok(());
+        }
+    });
+    self.check(Operation::Sync)?;
+}
+seed! { in append:
+    added! {
+        = &entries
+            && replaced.len() > batch.entries.len()
+        {
+            mutant!(M30, {
+                let kept = replaced.iter().skip(batch.entries.len());
+                self.entries.extend(kept.cloned());
+            });
+        }
+    }
+    self.note(Undo { hard_state, start, entries });
+}
+
+// raft_engine_log/disk.rs
+seed! { in create: mutant!(M164, self.guard.sync(&folder, || File::open(&folder)?.sync_all()), ()) }
+
+// raft_engine_log/store.rs
+seed! { in write: meta.synced = mutant!(M169, self.synced, self.meta.number); }
+seed! { in write: if mutant!(M166, sync, true) }
+seed! { in begin_at:
+    mutant!(M159, { self.note_ahead()? });
+    self.write(meta, true, |_| Ok(()))?;
+}
+seed! { in drop: let _ = mutant!(M160, self.note(), Ok(())); }
+
+// raft_engine_log/tail_check.rs
+seed! { in run:
+    let file = self.file.open()?;
+    if mutant!(M165, !self.end.is_whole(), false)
+}
