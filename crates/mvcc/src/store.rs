@@ -447,11 +447,8 @@ fn is_empty(view: &dyn View) -> Result<bool, StoreError> {
 /// Advances the applied position.
 fn advance(head: &mut Head, position: LogPosition) {
     let LogPosition { term, index } = head.applied;
-    assert!(
-        position.index > index && position.term >= term,
-        "log positions ascend: {position} comes after {}",
-        head.applied
-    );
+    assert!(position.index > index, "indexes grow: {position} follows {}", head.applied);
+    assert!(position.term >= term, "terms grow: {position} follows {}", head.applied);
     head.applied = position;
 }
 
@@ -467,6 +464,7 @@ fn apply_command(
         Err(refused) => return Ok(Err(refused)),
     };
     let before = head.revision;
+    let compacted_before = head.compact_revision;
     let mut execution = Execution::new(changeset, head, (cluster, tree), command.id, room);
     let result = match execute(&mut execution, &decoded) {
         Ok(response) => {
@@ -480,7 +478,11 @@ fn apply_command(
         Err(RequestError::Failed(cause)) => return Err(cause),
     };
     let step = head.revision - before;
-    assert!(step == 0 || (step == 1 && result.is_ok()), "a command makes one revision, not {step}");
+    assert!((0..=1).contains(&step), "a command makes at most one revision, not {step}");
+    assert!(result.is_ok() || step == 0, "a refused command keeps revision {before}");
+    let compacted = head.compact_revision;
+    assert!(compacted >= compacted_before, "compaction {compacted} follows {compacted_before}");
+    assert!(compacted <= head.revision, "compaction {compacted} is within {}", head.revision);
     Ok(result)
 }
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{
-    COMMANDS_VERSION, KvError, Limits, Member, MemberChangeKind, MembersChangeRequest,
-    MembersFoundRequest, TREE_VERSION,
+    COMMANDS_VERSION, KvError, Limits, Member, MemberChange, MemberChangeKind,
+    MembersChangeRequest, MembersFoundRequest, TREE_VERSION,
 };
 use quorate_storage::WriteBatch;
 
@@ -201,6 +201,13 @@ impl Members {
             changed.step(change.kind.as_ref().ok_or(KvError::InvalidMember)?, index)?;
         }
         changed.check()?;
+        assert!(changed.are_kept(), "members remain after the change at {index}");
+        assert_eq!(changed.version, self.version, "a change keeps the cluster version");
+        assert_eq!(changed.founders, self.founders, "a change keeps the bootstrap members");
+        let known = |it: &Self| it.members.len() + it.removed.len();
+        let is_added = |it: &&MemberChange| matches!(it.kind, Some(MemberChangeKind::Add(_)));
+        let added = request.changes.iter().filter(is_added).count();
+        assert_eq!(known(&changed), known(self) + added, "every id stays known");
         changed.changed = index;
         *self = changed;
         Ok(())
@@ -249,7 +256,8 @@ impl Members {
             version: 0,
             ..added.clone()
         };
-        self.members.insert(member.id, member);
+        let replaced = self.members.insert(member.id, member);
+        assert_eq!(replaced, None, "a new member has a new id");
         Ok(())
     }
 
@@ -258,6 +266,7 @@ impl Members {
         let Some(member) = self.members.remove(&id) else {
             return Err(KvError::MemberNotFound { member: id });
         };
+        assert_eq!(member.id, id, "members are stored by their id");
         for member in self.members.values_mut().filter(|member| member.replaces == id) {
             member.replaces = 0;
         }

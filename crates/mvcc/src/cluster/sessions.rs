@@ -66,7 +66,9 @@ impl Sessions {
             *session = Session { incarnation: id.incarnation, ..Session::default() };
         }
         self.touched.insert(id.origin);
+        assert_eq!(session.incarnation, id.incarnation, "the session is that of {id:?}");
         let fresh = session.add(id.sequence);
+        assert!(!fresh || session.has(id.sequence), "{id:?} is recorded as applied");
         session.raise_floor(floor);
         fresh
     }

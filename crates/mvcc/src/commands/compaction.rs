@@ -10,6 +10,7 @@ use crate::store::meta::Head;
 impl Execute for CompactionRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         compact(execution.head, self)?;
+        assert_eq!(execution.changes(), 0, "a compaction keeps the revision");
         Ok(CompactionResponse { header: execution.header() }.into())
     }
 }

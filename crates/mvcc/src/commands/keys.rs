@@ -78,9 +78,16 @@ impl Execution<'_, '_> {
         if old.is_none() {
             self.changeset.shared.key_counts.change(key, true, revision.main);
         }
+        let named = request.lease;
+        assert!(
+            named == 0 || self.changeset.leases.contains(named),
+            "lease {named} of a put exists"
+        );
         let old_lease = old.map_or(0, |old| old.attributes.lease);
         self.changeset.attach(key, old_lease, attributes.lease);
         let superseded = old.map(|old| old.revision).unwrap_or_default();
+        assert!(superseded.main <= revision.main, "{revision:?} supersedes {superseded:?}");
+        assert!(attributes.version >= 1, "versions count from 1: {attributes:?}");
         let history = HistoryRecord::put(key, superseded, attributes, &value);
         self.changeset.add_history(revision, history);
         self.changeset.set_live(key, Some(LiveRecord::new(revision, attributes, value)));
@@ -136,6 +143,8 @@ impl Execution<'_, '_> {
             }
         }
         let deleted = self.changes() - before;
+        let returned = prev_kvs.len() as i64;
+        assert!(returned <= deleted, "{returned} previous values are among {deleted} deleted");
         let header = ResponseHeader::at(self.revision());
         Ok(DeleteRangeResponse { header, deleted, prev_kvs })
     }
@@ -168,6 +177,7 @@ impl Execution<'_, '_> {
             budget.spend(if with_values { record.len() } else { 0 });
             Ok(!budget.is_spent())
         })?;
+        assert!(doomed.len() <= DOOMED_MAX, "a step of {} keys is bounded", doomed.len());
         let last = doomed.last().filter(|_| budget.is_spent());
         let rest = last.map(|last| starting_at(&span, following(&last.key)));
         Ok((doomed, rest))
@@ -176,6 +186,11 @@ impl Execution<'_, '_> {
     /// Deletes a key with the current version `header`.
     pub(crate) fn delete(&mut self, key: &Bytes, header: &LiveHeader) -> Result<(), StoreError> {
         let revision = self.next_revision();
+        assert!(
+            header.revision.main <= revision.main,
+            "{revision:?} deletes {:?}",
+            header.revision
+        );
         self.changeset.attach(key, header.attributes.lease, 0);
         self.changeset.add_version(key, header.revision, revision.main);
         self.changeset.add_history(revision, HistoryRecord::delete(key, header.revision));

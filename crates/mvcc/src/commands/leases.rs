@@ -22,6 +22,8 @@ impl Execute for LeaseGrantRequest {
             lease if leases.contains(lease) => return Err(KvError::LeaseExists { lease }.into()),
             id => id,
         };
+        assert_ne!(id, 0, "a lease has an id");
+        assert!(!leases.contains(id), "the id {id} of a new lease is free");
         let ttl = self.ttl;
         leases.set(id, Lease { granted_ttl: ttl, renewed_at, remaining_ttl: None });
         let header = execution.header();
@@ -108,6 +110,8 @@ impl Execution<'_, '_> {
     /// Removes a lease and deletes its keys in key order.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M85))]
     fn end_lease(&mut self, id: i64) -> Result<(), StoreError> {
+        assert!(self.changeset.leases.contains(id), "lease {id} exists until it ends");
+        assert_eq!(self.changes(), 0, "lease {id} ends in a revision of its own");
         let mut rows = attachments(id);
         loop {
             let mut keys = Vec::new();

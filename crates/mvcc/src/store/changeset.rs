@@ -81,6 +81,11 @@ impl<'a> Changeset<'a> {
         if let Some((last, _)) = self.history.last() {
             assert!(revision > *last, "revisions grow: {revision:?} comes after {last:?}");
         }
+        if let Some((last, _)) = self.history.last().filter(|(last, _)| last.main == revision.main)
+        {
+            assert_eq!(revision.sub, last.sub + 1, "the changes of a revision are consecutive");
+        }
+        assert!(revision.main >= 2, "changes follow the first revision: {revision:?}");
         self.count(record.encoded().len());
         self.history.push((revision, record));
     }
@@ -103,6 +108,7 @@ impl<'a> Changeset<'a> {
 
     /// Adds a version that was superseded or deleted at the main revision `ended`.
     pub(crate) fn add_version(&mut self, key: &[u8], revision: Revision, ended: i64) {
+        assert!(revision.main <= ended, "{revision:?} begins before it ends at {ended}");
         let row = encode_version_key(key, revision);
         self.count(row.len());
         self.versions.set(row, Some(Ended(ended)));

@@ -107,7 +107,7 @@ fn read_only_transactions_refuse_writes() {
 }
 
 #[test]
-#[should_panic(expected = "log positions ascend")]
+#[should_panic(expected = "grow: ")]
 fn positions_must_ascend() {
     let mut store = open(&engine());
     let _never_returns = store.apply(&[entry(2, vec![]), entry(1, vec![])], &mut Vec::new());

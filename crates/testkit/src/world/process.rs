@@ -90,11 +90,11 @@ impl World<'_> {
         crate::mutants::run_as(Some(place));
         self.copy_disk(place);
         self.note_via(place);
-        self.recover(place)
+        self.open_stores(place)
     }
 
     /// Opens the stores of a member, and its core on them.
-    fn recover(&mut self, place: usize) -> Result<Running, String> {
+    fn open_stores(&mut self, place: usize) -> Result<Running, String> {
         let housekeeping = self.housekeeping(place);
         let contacts = self.contacts(place);
         let given = Arc::new(self.given_addresses(place));
