@@ -48,7 +48,8 @@ use crate::status::Status;
 /// A handle to one member. It is cheap to clone and can be used from any thread. Every member
 /// accepts every call: a follower forwards requests to the leader.
 ///
-/// Calls return immediately with a [`Pending`]. A write is durable on a quorum before it is
+/// [`Node`](crate::Node) dereferences to `Client`, so it has all of these methods. Most of them
+/// send a request and immediately return a [`Pending`]. A write is durable on a quorum before it is
 /// acknowledged. A read sees every write that was acknowledged before it, on any member, unless
 /// [`Range::local`](crate::Range::local) or [`Range::at_least`](crate::Range::at_least) relaxes
 /// that.
@@ -74,8 +75,8 @@ use crate::status::Status;
 ///   A request that breaks a [limit](crate::settings::Limits) of the member is rejected before it
 ///   is sent.
 /// - [`Error::Overloaded`](crate::Error::Overloaded): too many requests are pending on this member.
-/// - [`Error::TimedOut`](crate::Error::TimedOut): no quorum responded within [`Self::timeout`]. A
-///   write was not carried out, and will not be.
+/// - [`Error::TimedOut`](crate::Error::TimedOut): no quorum responded within [`Self::timeout`]. If
+///   the request was a write, it was not applied and never will be.
 /// - [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) and
 ///   [`Error::AnswerLost`](crate::Error::AnswerLost), writes only: the write may have been carried
 ///   out.
@@ -166,7 +167,8 @@ impl Client {
         })
     }
 
-    /// Returns the state of this member. It includes everything that this member has acknowledged.
+    /// Returns the status of this member, such as its revision and whether it is the leader. The
+    /// status reflects every write that this member has acknowledged.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;

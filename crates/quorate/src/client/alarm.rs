@@ -10,7 +10,7 @@ impl Client {
     /// Returns the active alarms, sorted by member and kind.
     ///
     /// If there has been no leader for two election timeouts, the response comes from this member's
-    /// own state, which may be stale: [`Self::known_alarms`] says so.
+    /// own state, which may be stale. Use [`Self::known_alarms`] to find out whether it is current.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -25,8 +25,9 @@ impl Client {
         self.known_alarms().then(|known| Ok(known.value))
     }
 
-    /// Raises an alarm, which rejects writes on all members; see [`AlarmType`]. An alarm that is
-    /// already active stays as it is. The response contains the alarm.
+    /// Raises an alarm for `member`. While it is active, all members reject puts and lease grants
+    /// ([`AlarmType::NoSpace`]) or all writes ([`AlarmType::Corrupt`]). An alarm that is already
+    /// active stays as it is. The response contains the alarm.
     ///
     /// ```
     /// use quorate::api::AlarmType;

@@ -46,7 +46,7 @@ impl Client {
     /// The errors of [`Self::put`];
     /// [`KvError::LeaseNotFound`](crate::error::KvError::LeaseNotFound) if the request names a
     /// lease that does not exist; and [`KvError::KeyNotFound`](crate::error::KvError::KeyNotFound)
-    /// if it keeps the value or the lease of a key that does not exist.
+    /// if the request uses `keep_value` or `keep_lease` and the key does not exist.
     pub fn put_with(&self, request: PutRequest) -> Pending<PutResponse> {
         self.write(request.into())
     }

@@ -107,7 +107,9 @@ impl Client {
     }
 
     /// Renews a lease in the background until the keeper is dropped or the lease is lost. The first
-    /// renewal is sent immediately, further ones after each third of the time to live.
+    /// renewal is sent immediately, and further ones at intervals of a third of the time to live.
+    /// Pass the lease's time to live as `ttl_seconds`: the keeper assumes that this much time is
+    /// left when it starts. The argument does not change the lease.
     ///
     /// ```
     /// use quorate::{Config, MemoryData, Node};

@@ -41,8 +41,8 @@ impl Client {
     ///
     /// - [`KvError::EmptyWatchRange`] if the range cannot contain any key.
     /// - [`KvError::TooManyWatches`] if the member has as many watchers as it allows.
-    /// - [`KvError::Compacted`] for a negative start revision. If another start revision was
-    ///   compacted, the watcher reports it as its first item.
+    /// - [`KvError::Compacted`] for a negative start revision. If a positive start revision was
+    ///   compacted, this call succeeds and the watcher returns the error as its first item.
     /// - Otherwise the [errors of every request](crate::Client#errors).
     pub fn watch(&self, watch: Watch) -> Pending<Watcher> {
         if let Err(refused) = watch.validate() {

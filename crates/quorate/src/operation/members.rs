@@ -114,7 +114,8 @@ impl Client {
     /// change. Empty until the cluster has recorded its members, shortly after bootstrap.
     ///
     /// If there has been no leader for two election timeouts, the response comes from this member's
-    /// own state, which may be stale: [`Self::known_members`] says so.
+    /// own state, which may be stale. Use [`Self::known_members`] to find out whether it is
+    /// current.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -130,8 +131,9 @@ impl Client {
         self.known_members().then(|known| Ok(known.value))
     }
 
-    /// Adds a member and returns its record, with its id. Then start the member with that id, or
-    /// start it with [`Config::join`], which adds the member itself.
+    /// Adds a member and returns its record, with its id. Then start the new member at the same
+    /// address with [`Config::join`]. Adding it first is optional: a joining member is added
+    /// automatically.
     ///
     /// # Errors
     ///
@@ -171,7 +173,8 @@ impl Client {
     /// with the new members when the change is in effect and known to a quorum. A member that moves
     /// must stay at its old address until then, because the others may still contact it there.
     ///
-    /// If the handle is dropped halfway, the change may or may not take effect.
+    /// Nothing is sent until the returned request is awaited or waited for. If it is dropped after
+    /// it has started, the change may or may not take effect.
     ///
     /// ```
     /// use quorate::members::{MemberChange, NewMember};
@@ -188,15 +191,16 @@ impl Client {
     /// - [`Error::OutcomeUnknown`] if the change may have taken effect, but is not known to a
     ///   quorum.
     /// - [`Error::UnsafeChange`] if no quorum of the new voters responds. The error names the
-    ///   silent members, which may be removed. Until three seconds after a crash, the call may wait
-    ///   before it fails.
+    ///   voters that did not respond; you can remove them first. If a member crashed within the
+    ///   last three seconds, the call may wait before it fails.
     /// - [`Error::NoLeader`] if there is no leader for three seconds: no change is possible without
     ///   a quorum.
     /// - [`Error::NotCaughtUp`] if a learner that is to become a voter has not caught up.
     /// - [`KvError::MembersChanged`] if another client changed the members at the same time.
     /// - [`KvError::MemberNotFound`], [`KvError::PeerAddressExists`], [`KvError::NotLearner`],
     ///   [`KvError::NoVoterLeft`], [`KvError::TooManyMembers`], [`KvError::InvalidMember`].
-    /// - [`KvError::MembersNotKept`] while a member may not support membership changes.
+    /// - [`KvError::MembersNotKept`] if the cluster has not recorded its membership yet, because a
+    ///   member runs an older version or has not been heard from since bootstrap.
     pub fn change_members(
         &self,
         changes: impl IntoIterator<Item = MemberChange>,
