@@ -164,12 +164,17 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 12] = [
+const LAYERS: [Layer; 13] = [
+    Layer { folder: "pki", package: "quorate-pki", may_import: &[] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
     Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
     Layer { folder: "storage", package: "quorate-storage", may_import: &["quorate-types"] },
-    Layer { folder: "transport", package: "quorate-transport", may_import: &["quorate-types"] },
-    Layer { folder: "discovery", package: "quorate-discovery", may_import: &[] },
+    Layer {
+        folder: "transport",
+        package: "quorate-transport",
+        may_import: &["quorate-types", "quorate-pki"],
+    },
+    Layer { folder: "discovery", package: "quorate-discovery", may_import: &["quorate-pki"] },
     Layer { folder: "linear", package: "quorate-linear", may_import: &["quorate-types"] },
     Layer { folder: "kv-api", package: "quorate-kv-api", may_import: &["quorate-types"] },
     Layer {
@@ -198,7 +203,7 @@ const LAYERS: [Layer; 12] = [
     Layer {
         folder: "gateway",
         package: "quorate-gateway",
-        may_import: &["quorate-types", "quorate-kv-api", "quorate"],
+        may_import: &["quorate-types", "quorate-pki", "quorate-kv-api", "quorate"],
     },
     Layer {
         folder: "testkit",

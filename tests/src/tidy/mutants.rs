@@ -35,7 +35,7 @@ fn in_production_code(file: &SourceFile) -> Vec<Violation> {
     if !path.contains("/src/") || path.ends_with("/mutations.rs") {
         return Vec::new();
     }
-    let lines = file.text.lines().enumerate();
+    let lines = file.text.lines().take_while(|line| *line != "mod tests {").enumerate();
     let bugs =
         lines.filter(|(_, line)| line.contains("mutant!(") && !line.trim().starts_with("//"));
     let rule = "seeded bugs belong in src/mutations.rs";

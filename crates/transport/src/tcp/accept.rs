@@ -19,7 +19,7 @@ use super::wire::{
     Answer, AnswerCode, FrameKind, HELLO_SIZE, Hello, HelloError, StreamKind, WIRE_VERSION,
     introduction_hello, is_tls_hello,
 };
-use super::{bulk, introduction};
+use super::{bulk, introduction, pages};
 use crate::{Inbox, TlsFault, TransportError};
 
 /// Runs the accepting thread.
@@ -76,7 +76,15 @@ fn serve(
     if let Err(error) = connection.secure(shared.tls.as_ref(), Side::Listener, pace, deadline) {
         return not_secured(shared, connection, error);
     }
-    if let Err(error) = connection.read_exact_by(&mut bytes, deadline) {
+    let (first, rest) = bytes.split_at_mut(pages::GET.len());
+    let begun = connection.read_exact_by(first, deadline);
+    if let Some(pages) = shared.pages.get().filter(|_| first == pages::GET) {
+        if let Err(error) = pages::respond(connection, pages, deadline) {
+            shared.counters.note_handshake(&error);
+        }
+        return Ok(());
+    }
+    if let Err(error) = begun.and_then(|()| connection.read_exact_by(rest, deadline)) {
         shared.counters.note_handshake(&error);
         return Ok(());
     }

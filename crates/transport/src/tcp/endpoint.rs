@@ -13,6 +13,7 @@ use quorate_types::{MemberId, SplitMix64};
 use super::config::{PEER_COUNT_MAX, TcpConfig};
 use super::connection::{Connection, Patience, Registry, dial};
 use super::lobby::Lobby;
+use super::pages::Pages;
 use super::peer::Peer;
 use super::security::Claim;
 use super::stats::Counters;
@@ -44,6 +45,8 @@ pub(super) struct Endpoint {
     pub(super) readers: ThreadGroup,
     /// Slots for incoming connections until their handshake is complete.
     pub(super) lobby: Arc<Lobby>,
+    /// The pages for HTTP requests, if there are any.
+    pub(super) pages: OnceLock<Pages>,
     /// Slots for the requests of unknown peers that this member handles.
     pub(super) strangers: Arc<Strangers>,
     /// Slots for this member's own requests to members that may not know it.
@@ -76,6 +79,7 @@ impl Endpoint {
             stop: Stop::new(),
             running: AtomicBool::new(false),
             lobby: Arc::new(lobby),
+            pages: OnceLock::new(),
             registry,
             workers: ThreadGroup::default(),
             readers: ThreadGroup::default(),

@@ -37,6 +37,7 @@ mod introduction;
 mod line;
 mod lobby;
 mod pace;
+mod pages;
 mod peer;
 mod presence;
 mod security;
@@ -59,7 +60,7 @@ use quorate_types::MemberId;
 
 pub use config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX, TcpConfig};
 pub use introduction::introduce;
-pub use presence::{Presence, find_presence};
+pub use presence::{Presence, find_presence, runs_other_cluster};
 pub use security::Security;
 pub use stats::TcpStats;
 #[cfg(feature = "tls")]
@@ -133,6 +134,12 @@ impl TcpTransport {
     /// Removes a peer, drops all messages queued for it, and closes its connections.
     pub fn remove_peer(&self, member: MemberId) {
         self.shared.forget(member);
+    }
+
+    /// Responds to HTTP `GET` requests with the JSON text that `pages` returns for their path. With
+    /// TLS, callers need the certificate of a member. Only the first call has an effect.
+    pub fn serve_pages(&self, pages: impl Fn(&str) -> Option<String> + Send + Sync + 'static) {
+        self.shared.pages.get_or_init(|| Box::new(pages));
     }
 
     /// Returns the counters of this transport.

@@ -84,3 +84,17 @@ fn call(
     connection.read_exact_by(&mut bytes, deadline).ok()?;
     Answer::decode(&bytes).ok().map(|answer| answer.code)
 }
+
+/// Returns whether a member of another cluster than `cluster` runs at `address`. The arguments are
+/// those of [`find_presence`].
+pub fn runs_other_cluster(
+    address: &str,
+    (cluster, member): (ClusterId, MemberId),
+    security: &Security,
+    timeout: Duration,
+) -> bool {
+    let Ok(source) = security.open(Some((cluster, member))) else { return false };
+    let hello = Hello { cluster, from: member, to: member, kind: StreamKind::Message };
+    let answered = call(address, &hello, source.as_ref(), deadline_after(timeout));
+    matches!(answered, Some(AnswerCode::ForeignCluster))
+}

@@ -1,108 +1,92 @@
 //! The certificate that a member presents, and the authorities that it trusts.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
-};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use quorate_pki::{Certificate, Trust, certified_key, provider};
+use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier as _;
 use rustls::version::TLS13;
-use rustls::{
-    CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig,
-    ServerConnection,
-};
+use rustls::{ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection};
 
 use super::fault::fault_of;
-use super::name::check_allowed;
-use super::verifiers::{Clients, Servers};
+use super::name::{HostCheck, check_allowed};
 use crate::TlsFault;
 use crate::tcp::security::Side;
 
-/// Certificates and a key, decoded but not checked.
+/// A certificate, and the intermediate certificates up to an authority.
+type Chain = Vec<CertificateDer<'static>>;
+
+/// Certificates and keys, decoded but not checked.
 pub(super) struct Parts {
     pub(super) authorities: Vec<CertificateDer<'static>>,
-    /// The member's own certificate, and the intermediate certificates up to an authority.
-    pub(super) chain: Vec<CertificateDer<'static>>,
+    pub(super) chain: Chain,
     pub(super) key: PrivateKeyDer<'static>,
-    pub(super) revocations: Vec<CertificateRevocationListDer<'static>>,
+    /// The certificate for outgoing connections, if it is another one.
+    pub(super) as_client: Option<(Chain, PrivateKeyDer<'static>)>,
+    /// Revocation lists as PEM or DER.
+    pub(super) revocations: Option<Vec<u8>>,
 }
 
 /// Everything that new connections need.
 pub(super) struct Credentials {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    chain: Vec<CertificateDer<'static>>,
-    servers: Arc<Servers>,
-    clients: Arc<Clients>,
+    client_chain: Chain,
+    server_chain: Chain,
+    trust: Arc<Trust>,
     allowed_names: Vec<String>,
+    /// Whether the certificates of incoming connections must name the host of their member.
+    pub(super) caller_hosts: HostCheck,
 }
 
 impl Credentials {
     /// Creates the credentials; an error names the part that cannot be used.
     pub(super) fn new(parts: Parts, allowed_names: Vec<String>) -> Result<Self, String> {
-        let Parts { authorities, chain, key, revocations } = parts;
-        let mut trusted = RootCertStore::empty();
-        for authority in authorities {
-            trusted.add(authority).map_err(|error| format!("invalid authority: {error}"))?;
-        }
-        let trusted = Arc::new(trusted);
-        let provider = provider();
+        let Parts { authorities, chain, key, as_client, revocations } = parts;
         let refused = |error| format!("invalid authorities or revocation lists: {error}");
-        // An authority without a revocation list has revoked nothing.
-        let servers =
-            WebPkiServerVerifier::builder_with_provider(trusted.clone(), provider.clone())
-                .with_crls(revocations.clone())
-                .allow_unknown_revocation_status()
-                .build()
-                .map_err(refused)?;
-        let servers = Arc::new(Servers(servers));
-        let clients = WebPkiClientVerifier::builder_with_provider(trusted, provider.clone())
-            .with_crls(revocations)
-            .allow_unknown_revocation_status()
-            .build()
-            .map_err(refused)?;
-        let clients = Arc::new(Clients(clients));
+        // Names are compared after the handshake, in the same way for both sides.
+        let mut trust = Trust::new(authorities).map_err(refused)?.with_any_server_name();
+        if let Some(revocations) = revocations {
+            trust = trust.without_revoked(&revocations).map_err(refused)?;
+        }
+        let trust = Arc::new(trust);
+        let caller_hosts = if as_client.is_some() { HostCheck::IfNamed } else { HostCheck::Always };
+        let (client_chain, client_key) =
+            as_client.unwrap_or_else(|| (chain.clone(), key.clone_key()));
         let unfit = |error| format!("invalid certificate or key: {error}");
-        let client = client_config(&provider, servers.clone(), chain.clone(), key.clone_key());
-        let server = server_config(&provider, clients.clone(), chain.clone(), key);
+        let client = client_config(trust.clone(), client_chain.clone(), client_key);
+        let server = server_config(trust.clone(), chain.clone(), key);
         Ok(Self {
             client: Arc::new(client.map_err(unfit)?),
             server: Arc::new(server.map_err(unfit)?),
-            chain,
-            servers,
-            clients,
+            client_chain,
+            server_chain: chain,
+            trust,
             allowed_names,
+            caller_hosts,
         })
     }
 
     /// Returns the reason for which members with the same authorities would refuse the own
-    /// certificate.
+    /// certificates.
     pub(super) fn own_fault(&self) -> Option<TlsFault> {
-        let (own, others) = self.chain.split_first()?;
         let now = UnixTime::now();
-        let as_server = self.servers.verify_server_cert(own, others, &no_name(), &[], now);
-        let as_client = self.clients.verify_client_cert(own, others, now);
+        let (server, others) = self.server_chain.split_first()?;
+        let as_server = self.trust.verify_server_cert(server, others, &no_name(), &[], now);
+        let (client, others) = self.client_chain.split_first()?;
+        let as_client = self.trust.verify_client_cert(client, others, now);
         let fault = as_server.err().or(as_client.err()).map(|error| fault_of(&error));
-        fault.or(self.check_allowed(own).err())
+        fault.or(self.check_allowed(server).and(self.check_allowed(client)).err())
     }
 
-    /// Returns when the own certificate expires.
+    /// Returns when the first of the own certificates expires.
     pub(super) fn expiry(&self) -> Option<SystemTime> {
-        let (own, others) = self.chain.split_first()?;
-        // A verification at the end of time fails, and the error contains the expiry date.
-        let end = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-        let judged = self.clients.verify_client_cert(own, others, end);
-        let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
-            judged
-        else {
-            return None;
-        };
-        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
+        let expiry = |chain: &Chain| Certificate::parse(chain.first()?).ok()?.expiry();
+        expiry(&self.server_chain).min(expiry(&self.client_chain))
     }
 
     /// Checks a valid certificate against the allowed names.
@@ -119,23 +103,16 @@ impl Credentials {
     }
 }
 
-/// Returns the algorithms of `ring`. None of them is post-quantum.
-#[expect(deprecated, reason = "what rustls advises builds a large library of C")]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
 fn client_config(
-    provider: &Arc<CryptoProvider>,
-    servers: Arc<Servers>,
+    trust: Arc<Trust>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ClientConfig, Error> {
-    let mut config = ClientConfig::builder_with_provider(provider.clone())
+    let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(servers)
-        .with_client_auth_cert(chain, key)?;
+        .with_custom_certificate_verifier(trust)
+        .with_client_cert_resolver(certified_key(chain, key)?);
     // Each connection must be checked against the certificates that are valid at its time.
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
@@ -143,21 +120,20 @@ fn client_config(
 }
 
 fn server_config(
-    provider: &Arc<CryptoProvider>,
-    clients: Arc<Clients>,
+    trust: Arc<Trust>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, Error> {
-    let mut config = ServerConfig::builder_with_provider(provider.clone())
+    let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(clients)
-        .with_single_cert(chain, key)?;
+        .with_client_cert_verifier(trust)
+        .with_cert_resolver(certified_key(chain, key)?);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
 }
 
-/// Returns a placeholder for the server name that TLS requires. It has no effect: see [`Servers`].
+/// Returns a placeholder for the server name that TLS requires. It has no effect.
 fn no_name() -> ServerName<'static> {
     ServerName::try_from("member").expect("it is a name")
 }

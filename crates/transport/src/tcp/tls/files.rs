@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::{info, warn};
 
 use super::credentials::{Credentials, Parts};
+use super::name::HostCheck;
 use crate::counter::Counter;
 use crate::{TlsFault, TransportError};
 
@@ -54,10 +55,19 @@ pub struct Tls {
 
 struct Shared {
     config: TlsConfig,
+    callers: Callers,
     loaded: RwLock<Option<Loaded>>,
     /// When the files were last checked for changes.
     looked: Mutex<Instant>,
     failures: Counter,
+}
+
+/// Settings for the connecting side.
+#[derive(Clone, PartialEq, Eq, Default)]
+struct Callers {
+    /// The certificate and key for outgoing connections, if they are other ones.
+    own: Option<(Pem, Pem)>,
+    accepts_any_host: bool,
 }
 
 #[derive(Clone)]
@@ -72,15 +82,39 @@ struct Texts {
     authorities: Vec<u8>,
     certificate: Vec<u8>,
     key: Vec<u8>,
+    as_client: Option<(Vec<u8>, Vec<u8>)>,
     revocations: Option<Vec<u8>>,
 }
 
 impl Tls {
     /// Creates the settings without reading any file: that happens when a member is opened.
     pub fn new(config: TlsConfig) -> Self {
+        Self::with_callers(config, Callers::default())
+    }
+
+    /// Presents another certificate on outgoing connections, like etcd's `--peer-client-cert-file`.
+    /// That of the [`TlsConfig`] then only has to be valid for servers. Certificates of incoming
+    /// connections are then also accepted if they name no host at all.
+    #[must_use]
+    pub fn with_client_certificate(self, certificate: Pem, key: Pem) -> Self {
+        let callers = Callers { own: Some((certificate, key)), ..self.shared.callers };
+        Self::with_callers(self.config().clone(), callers)
+    }
+
+    /// Accepts incoming connections whose certificate does not name the host of their member, like
+    /// etcd's `--peer-skip-client-san-verification`. Any trusted certificate with an allowed name
+    /// can then speak for any member.
+    #[must_use]
+    pub fn with_any_client_host(self) -> Self {
+        let callers = Callers { accepts_any_host: true, ..self.shared.callers.clone() };
+        Self::with_callers(self.config().clone(), callers)
+    }
+
+    fn with_callers(config: TlsConfig, callers: Callers) -> Self {
         Self {
             shared: Arc::new(Shared {
                 config,
+                callers,
                 loaded: RwLock::default(),
                 looked: Mutex::new(Instant::now()),
                 failures: Counter::default(),
@@ -101,11 +135,11 @@ impl Tls {
     /// [`TransportError::InvalidTls`] if a file cannot be read, or if the certificates and the key
     /// do not match. Then the certificates that were loaded before stay in use.
     pub fn reload(&self) -> Result<(), TransportError> {
-        let texts = self.config().read()?;
+        let texts = self.shared.read()?;
         if self.shared.loaded.read().as_ref().is_some_and(|loaded| loaded.texts == texts) {
             return Ok(());
         }
-        let credentials = Arc::new(self.config().credentials(&texts)?);
+        let credentials = Arc::new(self.shared.credentials(&texts)?);
         let fault = credentials.own_fault();
         let mut loaded = self.shared.loaded.write();
         match fault {
@@ -151,51 +185,66 @@ impl Tls {
     }
 }
 
-impl TlsConfig {
+impl Shared {
     fn read(&self) -> Result<Texts, TransportError> {
+        let config = &self.config;
+        let as_client = match &self.callers.own {
+            Some((certificate, key)) => Some((certificate.read()?, key.read()?)),
+            None => None,
+        };
         Ok(Texts {
-            authorities: self.authorities.read()?,
-            certificate: self.certificate.read()?,
-            key: self.key.read()?,
-            revocations: self.revocations.as_ref().map(Pem::read).transpose()?,
+            authorities: config.authorities.read()?,
+            certificate: config.certificate.read()?,
+            key: config.key.read()?,
+            as_client,
+            revocations: config.revocations.as_ref().map(Pem::read).transpose()?,
         })
     }
 
     fn credentials(&self, texts: &Texts) -> Result<Credentials, TransportError> {
-        let certificates = |pem: &Pem, text: &[u8]| {
-            let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-            let certificates = certificates.map_err(|error| invalid(pem, error))?;
-            if certificates.is_empty() {
-                return Err(invalid(pem, "it contains no certificate"));
+        let config = &self.config;
+        let authorities = quorate_pki::read_bundle(&texts.authorities);
+        if authorities.is_empty() {
+            return Err(invalid(&config.authorities, "it contains no certificate"));
+        }
+        let as_client = match (&self.callers.own, &texts.as_client) {
+            (Some((certificate, key)), Some((certificate_text, key_text))) => {
+                Some((certificate.chain(certificate_text)?, key.key(key_text)?))
             }
-            Ok(certificates)
+            _ => None,
         };
-        let key = PrivateKeyDer::from_pem_slice(&texts.key);
         let parts = Parts {
-            authorities: certificates(&self.authorities, &texts.authorities)?,
-            chain: certificates(&self.certificate, &texts.certificate)?,
-            key: key.map_err(|error| invalid(&self.key, error))?,
-            revocations: self.revocations(texts)?,
+            authorities,
+            chain: config.certificate.chain(&texts.certificate)?,
+            key: config.key.key(&texts.key)?,
+            as_client,
+            revocations: texts.revocations.clone(),
         };
-        Credentials::new(parts, self.allowed_names.clone())
-            .map_err(|detail| invalid(&self.certificate, detail))
-    }
-
-    fn revocations(
-        &self,
-        texts: &Texts,
-    ) -> Result<Vec<CertificateRevocationListDer<'static>>, TransportError> {
-        let (Some(pem), Some(text)) = (&self.revocations, &texts.revocations) else {
-            return Ok(Vec::new());
-        };
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
-        let lists = lists.map_err(|error| invalid(pem, error))?;
-        let is_der = lists.is_empty();
-        Ok(if is_der { vec![text.clone().into()] } else { lists })
+        let credentials = Credentials::new(parts, config.allowed_names.clone());
+        let mut credentials = credentials.map_err(|detail| invalid(&config.certificate, detail))?;
+        if self.callers.accepts_any_host {
+            credentials.caller_hosts = HostCheck::Never;
+        }
+        Ok(credentials)
     }
 }
 
 impl Pem {
+    /// Decodes the certificates in `text`, which was read from here.
+    fn chain(&self, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TransportError> {
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
+        let chain = chain.map_err(|error| invalid(self, error))?;
+        if chain.is_empty() {
+            return Err(invalid(self, "it contains no certificate"));
+        }
+        Ok(chain)
+    }
+
+    /// Decodes the key in `text`, which was read from here.
+    fn key(&self, text: &[u8]) -> Result<PrivateKeyDer<'static>, TransportError> {
+        PrivateKeyDer::from_pem_slice(text).map_err(|error| invalid(self, error))
+    }
+
     fn read(&self) -> Result<Vec<u8>, TransportError> {
         match self {
             Self::File(path) => fs::read(path).map_err(|error| invalid(self, error)),
@@ -238,7 +287,7 @@ impl fmt::Debug for Pem {
 
 impl PartialEq for Tls {
     fn eq(&self, other: &Self) -> bool {
-        self.config() == other.config()
+        self.config() == other.config() && self.shared.callers == other.shared.callers
     }
 }
 

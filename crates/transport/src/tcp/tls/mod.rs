@@ -12,7 +12,6 @@ mod name;
 mod records;
 mod secret;
 mod session;
-mod verifiers;
 
 use std::io;
 use std::sync::Arc;

@@ -1,23 +1,42 @@
 //! Checks of the names in a certificate.
 
+use quorate_pki::Certificate;
 use quorate_types::{ClusterId, MemberId};
-use rustls::pki_types::{CertificateDer, ServerName};
-use webpki::EndEntityCert;
+use rustls::pki_types::CertificateDer;
 
 use crate::TlsFault;
 use crate::tcp::security::Claim;
 
+/// When a certificate must name the host of its member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum HostCheck {
+    Always,
+    /// Only if it names any host. Certificates that are only for clients often name none.
+    IfNamed,
+    Never,
+}
+
 /// Checks that `certificate` confirms the identity in `claim`. One that contains [member
 /// names](member_uri) is valid for those members only; any other is valid for a member if it names
 /// a host of the member's address.
-pub(super) fn check(certificate: &CertificateDer<'_>, claim: &Claim<'_>) -> Result<(), TlsFault> {
+pub(super) fn check(
+    certificate: &CertificateDer<'_>,
+    claim: &Claim<'_>,
+    hosts: HostCheck,
+) -> Result<(), TlsFault> {
     let certificate = parse(certificate)?;
-    let names = certificate.valid_uri_names().filter_map(|uri| uri.strip_prefix(SCHEME));
+    let names = certificate.uris().filter_map(|uri| uri.strip_prefix(SCHEME));
     let names: Vec<&str> = names.collect();
+    let needs_host = match hosts {
+        HostCheck::Always => true,
+        HostCheck::IfNamed => certificate.has_hosts(),
+        HostCheck::Never => false,
+    };
     let is_named = match claim.ids {
+        _ if names.is_empty() && !needs_host => true,
         _ if names.is_empty() => claim.address.is_none_or(|address| {
             let mut hosts = address.split(',').filter_map(host);
-            hosts.any(|host| names_host(&certificate, host))
+            hosts.any(|host| certificate.names_host(host))
         }),
         Some((cluster, member)) => {
             if !names.iter().any(|name| name.starts_with(&format!("{cluster}/"))) {
@@ -42,22 +61,16 @@ pub(super) fn check_allowed(
     names: &[String],
 ) -> Result<(), TlsFault> {
     let certificate = parse(certificate)?;
-    let common = common_name(certificate.subject());
-    let is_allowed =
-        |name: &String| common == Some(name.as_bytes()) || names_host(&certificate, name.as_str());
+    let common = certificate.common_name();
+    let is_allowed = |name: &String| common == Some(name.as_str()) || certificate.names_host(name);
     if names.is_empty() || names.iter().any(is_allowed) {
         return Ok(());
     }
     Err(TlsFault::NotAllowed)
 }
 
-fn parse<'a>(certificate: &'a CertificateDer<'a>) -> Result<EndEntityCert<'a>, TlsFault> {
-    EndEntityCert::try_from(certificate).map_err(|_| TlsFault::InvalidCertificate)
-}
-
-fn names_host(certificate: &EndEntityCert<'_>, host: &str) -> bool {
-    let name = ServerName::try_from(host);
-    name.is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+fn parse<'a>(certificate: &'a CertificateDer<'a>) -> Result<Certificate<'a>, TlsFault> {
+    Certificate::parse(certificate).map_err(|_| TlsFault::InvalidCertificate)
 }
 
 /// Returns the host of `host:port`, without the brackets of an IPv6 address.
@@ -66,38 +79,5 @@ fn host(address: &str) -> Option<&str> {
     Some(host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host))
 }
 
-/// Returns the last common name in a subject: sets of attributes, each an object identifier and a
-/// text, in DER (X.690). Returns `None` if the subject cannot be parsed.
-fn common_name(mut subject: &[u8]) -> Option<&[u8]> {
-    let mut name = None;
-    while !subject.is_empty() {
-        let (mut set, rest) = element(subject)?;
-        while !set.is_empty() {
-            let (attribute, others) = element(set)?;
-            let (kind, text) = element(attribute)?;
-            if kind == COMMON_NAME {
-                name = Some(element(text)?.0);
-            }
-            set = others;
-        }
-        subject = rest;
-    }
-    name
-}
-
-/// Returns the content of the first element, and the bytes that follow it. Supports lengths below
-/// 256 only, encoded as a single byte or as 0x81 and a byte, since allowed names are short.
-fn element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (size, rest) = match bytes {
-        [_, size, rest @ ..] if *size < 0x80 => (*size, rest),
-        [_, 0x81, size, rest @ ..] => (*size, rest),
-        _ => return None,
-    };
-    rest.split_at_checked(usize::from(size))
-}
-
 /// The prefix of member names in certificates.
 const SCHEME: &str = "quorate:";
-
-/// The object identifier 2.5.4.3.
-const COMMON_NAME: &[u8] = &[85, 4, 3];

@@ -161,7 +161,7 @@ fn certify(
     let key = KeyPair::generate_for(&PKCS_ED25519)?;
     let chain = vec![own.signed_by(&key, &signer)?.der().clone()];
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    Ok(Parts { authorities, chain, key, revocations: Vec::new() })
+    Ok(Parts { authorities, chain, key, as_client: None, revocations: None })
 }
 
 /// 128 random bits, too many for a brute-force search.

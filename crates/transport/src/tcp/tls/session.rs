@@ -18,6 +18,7 @@ pub(in crate::tcp) struct Session {
     /// The peer's certificate.
     certificate: CertificateDer<'static>,
     is_allowed: Result<(), TlsFault>,
+    hosts: name::HostCheck,
 }
 
 impl Session {
@@ -36,13 +37,17 @@ impl Session {
         let certificate = channel.certificate();
         let certificate = certificate.ok_or_else(|| io::Error::other(TlsFault::NoCertificate))?;
         let is_allowed = credentials.check_allowed(&certificate);
-        Ok(Self { channel, certificate, is_allowed })
+        let hosts = match side {
+            Side::Caller => name::HostCheck::Always,
+            Side::Listener => credentials.caller_hosts,
+        };
+        Ok(Self { channel, certificate, is_allowed, hosts })
     }
 
     /// Checks that the peer is the one in `claim`, and that its certificate has an allowed name.
     pub(in crate::tcp) fn check(&self, claim: &Claim<'_>) -> Result<(), TlsFault> {
         self.is_allowed?;
-        name::check(&self.certificate, claim)
+        name::check(&self.certificate, claim, self.hosts)
     }
 
     /// Reads some bytes from the peer.

@@ -1,0 +1,278 @@
+//! The verifier of certificates.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+use tracing::warn;
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Version};
+
+use crate::certificate::{Certificate, SUPPORTED_KEYS};
+use crate::chain::{Chain, Usage, has_signed};
+
+/// Trusted authorities and revoked certificates. It verifies servers and clients, and logs each
+/// refusal with the certificate, the cause and the remedy, at most once a second.
+#[derive(Debug)]
+pub struct Trust {
+    authorities: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
+    clients: Arc<dyn ClientCertVerifier>,
+    /// Issuers and serial numbers.
+    revoked: BTreeSet<(Vec<u8>, Vec<u8>)>,
+    algorithms: WebPkiSupportedAlgorithms,
+    checks_server_names: bool,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl Trust {
+    /// Trusts `authorities`. Unreadable ones are skipped with a warning.
+    ///
+    /// # Errors
+    ///
+    /// Fails if none is left.
+    pub fn new(mut authorities: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        authorities.retain(|authority| {
+            let added = roots.add(authority.clone());
+            added.inspect_err(|error| warn!(%error, "skipped an unreadable authority")).is_ok()
+        });
+        let roots = Arc::new(roots);
+        let provider = crate::provider();
+        let algorithms = provider.signature_verification_algorithms;
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
+        let clients = clients.map_err(|_| Error::General("no readable authority".to_owned()))?;
+        Ok(Self {
+            authorities,
+            roots,
+            clients,
+            revoked: BTreeSet::new(),
+            algorithms,
+            checks_server_names: true,
+            warned_at: Mutex::default(),
+        })
+    }
+
+    /// Refuses the certificates in revocation lists, given as PEM or DER. As in etcd, the lists are
+    /// trusted because the operator provides them: their signatures and dates are not checked.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a list cannot be read.
+    pub fn without_revoked(mut self, text: &[u8]) -> Result<Self, Error> {
+        let unreadable = || Error::General("unreadable revocation list".to_owned());
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
+        let lists = lists.map_err(|_| unreadable())?;
+        for der in if lists.is_empty() { vec![text.into()] } else { lists } {
+            let (_, list) = CertificateRevocationList::from_der(&der).map_err(|_| unreadable())?;
+            for revoked in list.iter_revoked_certificates() {
+                self.revoked
+                    .insert((list.issuer().as_raw().to_vec(), revoked.serial().to_bytes_be()));
+            }
+        }
+        Ok(self)
+    }
+
+    /// Accepts servers with any name. The caller must check the name after the handshake.
+    #[must_use]
+    pub fn with_any_server_name(self) -> Self {
+        Self { checks_server_names: false, ..self }
+    }
+
+    fn verify(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: Usage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let certificate = Certificate::parse(der)?;
+        let fields = &certificate.fields;
+        let algorithms = self.algorithms.all;
+        let authorities = &self.authorities;
+        let is_unusual =
+            fields.version() == X509Version::V1 || fields.is_ca() || authorities.contains(der);
+        let verified = match usage {
+            _ if is_unusual => Chain { authorities, intermediates, algorithms, usage, now }
+                .verify(der)
+                .map_err(Error::from),
+            Usage::Client => self.clients.verify_client_cert(der, intermediates, now).map(drop),
+            Usage::Server => ParsedCertificate::try_from(der).and_then(|parsed| {
+                verify_server_cert_signed_by_trust_anchor(
+                    &parsed,
+                    &self.roots,
+                    intermediates,
+                    now,
+                    algorithms,
+                )
+            }),
+        };
+        let mut presented = std::iter::once(der).chain(intermediates);
+        let verified =
+            verified.and_then(|()| presented.try_for_each(|it| self.check_not_revoked(it)));
+        verified.map_err(explain).inspect_err(|error| self.warn(&certificate, error))
+    }
+
+    fn check_not_revoked(&self, der: &CertificateDer<'_>) -> Result<(), Error> {
+        let fields = Certificate::parse(der)?.fields;
+        let name = (fields.issuer().as_raw().to_vec(), fields.serial.to_bytes_be());
+        if self.revoked.contains(&name) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
+    }
+
+    fn warn(&self, certificate: &Certificate<'_>, error: &Error) {
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+            return;
+        }
+        *warned_at = Some(Instant::now());
+        let subject = certificate.fields.subject().to_string();
+        let issuer = certificate.fields.issuer().to_string();
+        warn!(subject, issuer, %error, "refused a certificate: {}", remedy(error));
+    }
+
+    fn verify_tls12(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let known = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme);
+        let algorithms = known.map_or(&[][..], |(_, algorithms)| algorithms);
+        if !has_signed(&Certificate::parse(der)?, algorithms, message, signature.signature()) {
+            return Err(CertificateError::BadSignature.into());
+        }
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let certificate = Certificate::parse(der)?;
+        let key = certificate.public_key();
+        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+    }
+}
+
+/// Reports a wrong signature as an unknown issuer. It usually means that another authority with the
+/// same name has signed the certificate: operators give a new authority the name of the old one.
+fn explain(error: Error) -> Error {
+    match error {
+        Error::InvalidCertificate(
+            CertificateError::BadSignature
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => CertificateError::UnknownIssuer.into(),
+        other => other,
+    }
+}
+
+fn remedy(error: &Error) -> &'static str {
+    match error {
+        Error::InvalidCertificate(error) => match error {
+            CertificateError::UnknownIssuer => "add its issuer to the trusted authorities",
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => "renew it",
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+                "check the clocks"
+            }
+            CertificateError::Revoked => "replace it, because it was revoked",
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+                "add serverAuth and clientAuth to its extended key usage"
+            }
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. } => SUPPORTED_KEYS,
+            _ => "issue it as X.509 version 3, with CA:FALSE and without unknown extensions",
+        },
+        _ => "replace it",
+    }
+}
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.verify(certificate, intermediates, Usage::Server, now)?;
+        if self.checks_server_names {
+            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls12(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls13(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl ClientCertVerifier for Trust {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.clients.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify(certificate, intermediates, Usage::Client, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls12(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls13(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
