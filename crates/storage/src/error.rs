@@ -108,6 +108,13 @@ pub enum StorageError {
 impl StorageError {
     /// Creates a [`StorageError::Io`].
     pub fn io(action: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
+        // For a member, an exhausted disk quota is a full disk.
+        let source = match source.kind() {
+            io::ErrorKind::QuotaExceeded if source.raw_os_error().is_some() => {
+                io::Error::new(io::ErrorKind::StorageFull, source)
+            }
+            _ => source,
+        };
         Self::Io { action, path: path.into(), cause: Arc::new(source) }
     }
 

@@ -5,7 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_types::ByteSize;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 
 use crate::StorageError;
 use crate::files::options;
@@ -40,7 +42,7 @@ impl Reserve {
             statvfs(folder).map_err(|error| StorageError::io("open", folder, error.into()))?;
         let free = free.f_bavail.saturating_mul(free.f_frsize);
         let is_there = fs::symlink_metadata(&self.path).is_ok();
-        if free < self.size.bytes() {
+        if free < self.size.bytes() || self.exceeds_quota(folder) {
             if is_there {
                 fs::remove_file(&self.path)
                     .map_err(|error| StorageError::io("remove", &self.path, error))?;
@@ -54,6 +56,15 @@ impl Reserve {
             let _ = fs::remove_file(&self.path);
         }
         Ok(false)
+    }
+
+    /// Returns whether a disk quota leaves less than the size of the reserve. The free space does
+    /// not show that, so a file without a name is allocated and dropped.
+    fn exceeds_quota(&self, folder: &Path) -> bool {
+        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+        let size = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX).min(self.size.bytes());
+        let allocate = |file| fallocate(file, FallocateFlags::empty(), 0, size);
+        open(folder, flags, Mode::empty()).and_then(allocate) == Err(Errno::DQUOT)
     }
 
     fn set_aside(&self) -> io::Result<()> {

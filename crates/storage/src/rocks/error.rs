@@ -21,7 +21,7 @@ pub(super) fn translate(action: &'static str, path: &Path, error: &rocksdb::Erro
             corrupt(path, message)
         }
         _ => {
-            let kind = if message.contains("No space left on device") {
+            let kind = if is_disk_full(message) {
                 io::ErrorKind::StorageFull
             } else {
                 io::ErrorKind::Other
@@ -46,7 +46,12 @@ fn corrupt(path: &Path, message: &str) -> StorageError {
 }
 
 fn is_lock_conflict(message: &str) -> bool {
-    message.contains("lock hold by current process") || message.contains("While lock file")
+    message.contains("lock hold by current process")
+        || (message.contains("While lock file") && !message.contains("No locks available"))
+}
+
+fn is_disk_full(message: &str) -> bool {
+    message.contains("No space left on device") || message.contains("Disk quota exceeded")
 }
 
 /// Returns the file of the database that `message` names, if any. RocksDB writes the complete path,
@@ -77,6 +82,16 @@ const DAMAGED_TABLE: &str = "properties unsorted";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotas_are_full_disks_and_missing_locks_are_no_conflict() {
+        assert!(is_disk_full("IO error: While appending to file: 1.sst: Disk quota exceeded"));
+        assert!(is_lock_conflict("While lock file: LOCK: Resource temporarily unavailable"));
+        assert!(!is_lock_conflict("While lock file: LOCK: No locks available"));
+        let error = StorageError::io("write", "log", rustix::io::Errno::DQUOT.into());
+        let StorageError::Io { cause, .. } = error else { panic!("{error}") };
+        assert_eq!(cause.kind(), io::ErrorKind::StorageFull);
+    }
 
     #[test]
     fn messages_of_rocksdb_give_file_and_offset() {

@@ -128,7 +128,10 @@ impl DbOptions {
 /// default, RocksDB would flush: a failed member would write data that it must not write, and a
 /// test that simulates a crash would find more than a crash leaves.
 fn database_options() -> Options {
-    let set = Options::default().get_options_from_string("avoid_flush_during_shutdown=true");
+    // btrfs never releases preallocated space. Elsewhere it only helps the write-ahead log, which
+    // is not used.
+    let options = "avoid_flush_during_shutdown=true;allow_fallocate=false";
+    let set = Options::default().get_options_from_string(options);
     set.expect("RocksDB knows its own option")
 }
 

@@ -239,6 +239,9 @@ int ftruncate64(int file, off64_t size) { return ftruncate(file, size); }
 
 int fallocate(int file, int mode, off_t offset, off_t size) {
     char path[PATH_SIZE];
+    struct stat status;
+    /* A file without a name leaves nothing on the disk. */
+    if (!fstat(file, &status) && !status.st_nlink) return REAL(fallocate)(file, mode, offset, size);
     if (!path_of(file, path)) return REAL(fallocate)(file, mode, offset, size);
     CHANGE("allocate", path, REAL(fallocate)(file, mode, offset, size), {
         /* The other modes, as used here, change no byte below the end of the file. */
