@@ -288,8 +288,7 @@ impl KvError {
             | Self::ValueTooLarge { .. }
             | Self::RequestTooLarge { .. } => INVALID_ARGUMENT,
             Self::LeaseNotFound { .. } | Self::MemberNotFound { .. } => NOT_FOUND,
-            Self::NotKnownToAll => UNAVAILABLE,
-            Self::Tree(_) | Self::NoTreeInNamespace => FAILED_PRECONDITION,
+            Self::NotKnownToAll | Self::Tree(_) | Self::NoTreeInNamespace => FAILED_PRECONDITION,
             Self::NoSpace | Self::TooManyWatches { .. } | Self::ResponseTooLarge { .. } => {
                 RESOURCE_EXHAUSTED
             }
@@ -321,5 +320,4 @@ const RESOURCE_EXHAUSTED: i32 = 8;
 const FAILED_PRECONDITION: i32 = 9;
 const OUT_OF_RANGE: i32 = 11;
 const UNIMPLEMENTED: i32 = 12;
-const UNAVAILABLE: i32 = 14;
 const DATA_LOSS: i32 = 15;

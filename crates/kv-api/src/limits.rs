@@ -15,7 +15,8 @@ pub struct Limits {
     /// `--max-txn-ops`. 0 allows only empty transactions.
     pub txn_ops_max: u32,
     /// The largest size of an encoded [`Command`](crate::Command) in bytes. Default 1,572,864 (1.5
-    /// MiB), etcd's `--max-request-bytes`. Reads are not limited.
+    /// MiB), etcd's `--max-request-bytes`. Reads are not limited. A member raises the limits of
+    /// keys, values and gRPC messages with it, unless they differ from their defaults.
     pub request_bytes_max: u32,
     /// The largest size of a key in a put, in bytes. Default 1,572,864, so that only
     /// `request_bytes_max` applies. 0 allows no puts.

@@ -151,6 +151,8 @@ pub mod security {
 pub mod monitoring {
     pub use quorate_mvcc::{StoreHash, StoreMetrics, TreeCounts};
     pub use quorate_raft_node::core::{Counters, HealthReport, MemberReport, Role};
+    #[doc(hidden)]
+    pub use quorate_raft_node::driver::Histogram;
     pub use quorate_raft_node::driver::{
         DriverMetrics, Durations, PeerMetrics, RoundTrips, SnapshotProgress,
     };
@@ -159,6 +161,8 @@ pub mod monitoring {
     pub use crate::client::known::Known;
     pub use crate::operation::change_stream::{ChangeStream, Leader};
     pub use crate::operation::metrics::Metrics;
+    #[doc(hidden)]
+    pub use crate::operation::metrics::page::Page;
     pub use crate::operation::problems::Problem;
     pub use crate::status::{Consensus, Progress, Status};
 

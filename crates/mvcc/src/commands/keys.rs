@@ -63,7 +63,7 @@ impl Execution<'_, '_> {
         let mut prev_kv = None;
         if let Some(old) = &old {
             attributes.create_revision = old.attributes.create_revision;
-            attributes.version = old.attributes.version + 1;
+            attributes.version = old.attributes.version.saturating_add(1);
             if request.ignore_lease {
                 attributes.lease = old.attributes.lease;
             }

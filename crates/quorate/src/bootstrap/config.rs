@@ -194,7 +194,7 @@ impl Config {
         self
     }
 
-    /// Sets the name of the member, which must be unique in its cluster. 1 to 64 bytes without
+    /// Sets the name of the member, which must be unique in its cluster. 1 to 255 bytes without
     /// control characters. Default: `default`.
     ///
     /// ```
@@ -445,7 +445,17 @@ impl Config {
     pub(crate) fn effective_limits(&self) -> Limits {
         let lease_ttl_min = (self.election_timeout * 3 / 2).as_secs_f64().ceil() as i64;
         let lease_ttl_min = self.limits.lease_ttl_min.max(lease_ttl_min);
-        Limits { lease_ttl_min, ..self.limits }
+        let Limits { request_bytes_max, key_bytes_max, value_bytes_max, .. } = self.limits;
+        // Limits that were left at their default follow that of requests.
+        let default = Limits::default().request_bytes_max;
+        let follow =
+            |limit: u32| if limit == default { limit.max(request_bytes_max) } else { limit };
+        Limits {
+            lease_ttl_min,
+            key_bytes_max: follow(key_bytes_max),
+            value_bytes_max: follow(value_bytes_max),
+            ..self.limits
+        }
     }
 
     pub(crate) fn housekeeping(&self, member: MemberId) -> MaintenanceConfig {
@@ -518,7 +528,7 @@ pub(crate) fn wrong(field: &'static str, found: String, expected: String) -> Con
 }
 
 /// Long enough for any host name, short enough for one line of a file.
-const NAME_LEN_MAX: usize = 64;
+const NAME_LEN_MAX: usize = 255;
 
 /// Recipes use transactions with up to this many comparisons or operations.
 const TXN_OPS_MIN: u32 = 8;

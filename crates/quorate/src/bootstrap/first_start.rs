@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
+use std::time::Duration;
 
 use quorate_kv_api::Limits;
 use quorate_transport::tcp::Security;
+use quorate_transport::tcp::runs_other_cluster;
 use quorate_types::MemberId;
 
 use crate::address;
@@ -17,6 +19,45 @@ use crate::bootstrap::join;
 use crate::error::{ConfigError, OpenError};
 
 impl Config {
+    /// Checks that the described cluster can reach a quorum, as far as its other members run. Call
+    /// it before the first opening, to find a member that should join instead. It contacts the
+    /// other members over TCP, blocks for up to a second, and writes nothing.
+    ///
+    /// ```
+    /// quorate::Config::new("data").check_bootstrap()?;
+    /// # Ok::<(), quorate::error::ConfigError>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] if the configuration is invalid, or if at least half of the members belong
+    /// to another cluster.
+    pub fn check_bootstrap(&self) -> Result<(), ConfigError> {
+        self.validate()?;
+        let (Some(cluster), Network::Tcp(security)) = (&self.cluster, &self.network) else {
+            return Ok(());
+        };
+        let identity = self.founding_identity();
+        let ids = (identity.cluster_id, identity.member_id);
+        let foreign: Vec<&str> = std::thread::scope(|scope| {
+            let mut probes = Vec::new();
+            for (name, address) in cluster.members.iter().filter(|(name, _)| **name != self.name) {
+                let address = address::for_tcp(address);
+                let probe = move || {
+                    runs_other_cluster(&address, ids, security, PROBE_TIMEOUT).then_some(&name[..])
+                };
+                probes.extend(std::thread::Builder::new().spawn_scoped(scope, probe));
+            }
+            probes.into_iter().filter_map(|probe| probe.join().ok()?).collect()
+        });
+        if 2 * foreign.len() < cluster.members.len() {
+            return Ok(());
+        }
+        let found = format!("members of another cluster ({})", foreign.join(", "));
+        let expected = "the same members and token everywhere, or a member that joins";
+        Err(wrong("cluster", found, expected.to_owned()))
+    }
+
     /// Returns the identity of a member that is opened for the first time with this valid
     /// configuration: of a bootstrap member, or of a member that has just joined an existing
     /// cluster.
@@ -219,3 +260,6 @@ pub(crate) const MEMBERS_MAX: usize = 7;
 
 /// The length allows for a discovery URL, which serves as a token.
 const TOKEN_LEN_MAX: usize = 1_000;
+
+/// How long [`Config::check_bootstrap`] waits for a member, as etcd does.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
 //! Metrics of a member.
 
 mod connections;
+pub(crate) mod page;
 mod prometheus;
 
 use std::sync::atomic::Ordering;

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv_api::Member as MemberRecord;
 use quorate_mvcc::RemovedMember;
 use quorate_types::{ClusterId, MemberId};
 
@@ -84,6 +85,18 @@ impl Operator {
     /// ```
     pub fn leaderless_for(&self) -> Option<Duration> {
         self.member.driver.leaderless_for()
+    }
+
+    /// Responds to HTTP `GET` requests at the TCP port for members, with the JSON text that `pages`
+    /// returns for their path and the members. The gateway calls this.
+    #[doc(hidden)]
+    pub fn serve_peer_pages(&self, pages: fn(&str, &[MemberRecord]) -> Option<String>) {
+        let Some(tcp) = &self.member.tcp else { return };
+        let member = Arc::downgrade(&self.member);
+        tcp.serve_pages(move |path| {
+            let members = member.upgrade()?.reader().ok()?.members();
+            pages(path, &members.list().cloned().collect::<Vec<_>>())
+        });
     }
 
     /// Returns the metrics of the member; see [`Node::metrics`](crate::Node::metrics).

@@ -299,3 +299,14 @@ fn client_urls_are_published_and_updated() {
         until(&node, |members| members.iter().any(|member| member.client_urls == [url]));
     }
 }
+
+#[test]
+fn a_wait_for_the_cluster_is_notified_of_the_next_health_report() {
+    let node = Node::open(quorate::Config::in_memory(&quorate::MemoryData::new())).unwrap();
+    node.put("k", "v").wait().unwrap();
+    let seen = node.status().wait().unwrap().consensus.unwrap();
+    let minute = std::time::Duration::from_secs(60);
+    let mut changed = node.seam().on_cluster_change(&seen, minute * 60).unwrap();
+    assert!(changed.wait_timeout(minute).is_some());
+    assert_ne!(node.status().wait().unwrap().consensus.unwrap().survey, seen.survey);
+}

@@ -363,6 +363,11 @@ impl<T, R> Core<T, R> {
         }
     }
 
+    /// Returns whether followers miss a heartbeat if a poll comes so late.
+    pub(crate) fn misses_heartbeat(&self, delay: std::time::Duration) -> bool {
+        delay > self.tuning.heartbeat_interval && self.leads() && !self.decides_alone()
+    }
+
     /// Returns the events counted since the core was opened.
     pub fn counters(&self) -> &Counters {
         &self.counters

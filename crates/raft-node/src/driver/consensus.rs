@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_transport::Transport;
+use quorate_types::Instant;
 
 use super::Leadership;
 use super::actor::{Actor, Work};
@@ -33,6 +34,8 @@ pub(super) struct Consensus<R> {
     /// The full status, published for handles.
     pub(super) published: Arc<Mutex<Probe>>,
     pub(super) jobs: Jobs,
+    /// When the core asked to be polled again.
+    pub(super) due: Option<Instant>,
 }
 
 /// Connections to the other threads, which end when these are dropped.
@@ -88,7 +91,11 @@ impl<R: Send + 'static> Consensus<R> {
     fn poll(&mut self) -> Result<Option<Deadline>, StopCause> {
         let now = self.monitor.clock.now();
         self.monitor.sample(now);
+        if self.due.is_some_and(|due| self.core.misses_heartbeat(now.saturating_since(due))) {
+            self.monitor.metrics.heartbeats_late.fetch_add(1, Ordering::Relaxed);
+        }
         let outputs = self.core.poll(now).map_err(StopCause::Core)?;
+        self.due = outputs.deadline;
         let due = outputs.deadline.map_or(Deadline::NEVER, |due| self.monitor.clock.deadline(due));
         let leadership = Leadership { term: self.core.term(), leads: self.core.leads() };
         self.leadership.store(leadership.pack(), Ordering::Relaxed);

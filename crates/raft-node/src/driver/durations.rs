@@ -23,14 +23,15 @@ impl Durations {
 }
 
 /// A histogram that any thread may add to.
-#[derive(Default)]
-pub(super) struct Histogram {
+#[derive(Debug, Default)]
+pub struct Histogram {
     counts: [AtomicU64; BUCKETS + 1],
     nanos: AtomicU64,
 }
 
 impl Histogram {
-    pub(super) fn add(&self, took: Duration) {
+    /// Adds a duration.
+    pub fn add(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let bucket = (nanos.div_ceil(FIRST_LIMIT)).next_power_of_two().trailing_zeros() as usize;
         self.counts[bucket.min(BUCKETS)].fetch_add(1, Ordering::Relaxed);
@@ -42,7 +43,8 @@ impl Histogram {
         self.nanos.load(Ordering::Relaxed)
     }
 
-    pub(super) fn read(&self) -> Durations {
+    /// Returns the current counts.
+    pub fn read(&self) -> Durations {
         let count = |place: usize| self.counts[place].load(Ordering::Relaxed);
         let limit = |place: usize| Duration::from_nanos(FIRST_LIMIT << place);
         Durations {

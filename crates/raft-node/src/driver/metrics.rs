@@ -35,6 +35,8 @@ pub struct DriverMetrics {
     pub callers_size: ByteSize,
     /// How often this member has learned of a leader.
     pub leader_changes: u64,
+    /// How often the member, as the leader, was delayed by more than a heartbeat interval.
+    pub heartbeats_late: u64,
     /// The traffic to and from each peer, sorted by id.
     pub peers: Vec<PeerMetrics>,
     /// Snapshots that are being transferred now.
@@ -69,6 +71,7 @@ pub(super) struct Metrics {
     answered: [(OnceLock<&'static str>, AtomicU64); KINDS_MAX],
     pub(super) requests_failed: AtomicU64,
     pub(super) leader_changes: AtomicU64,
+    pub(super) heartbeats_late: AtomicU64,
     pub(super) traffic: Traffic,
     /// By transfer number.
     snapshots: Mutex<BTreeMap<u64, SnapshotProgress>>,
@@ -124,6 +127,7 @@ impl Metrics {
             callers: 0,
             callers_size: ByteSize::new(0),
             leader_changes: count(&self.leader_changes),
+            heartbeats_late: count(&self.heartbeats_late),
             peers: self.traffic.read(),
             snapshots: self.snapshots(),
         }

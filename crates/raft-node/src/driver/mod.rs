@@ -49,7 +49,7 @@ use thiserror::Error;
 
 pub use self::clock::{Clock, Deadline};
 pub use self::completion::{Abandoned, Completer, Completion, completion};
-pub use self::durations::Durations;
+pub use self::durations::{Durations, Histogram};
 pub use self::inbox::JoinHandler;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
 pub use self::signal::{Signal, block_on};
@@ -296,6 +296,7 @@ impl<R: Send + 'static> Driver<R> {
             leadership: self.leadership.clone(),
             published: self.published.clone(),
             jobs,
+            due: None,
         };
         let actor = mailbox.consensus().clone();
         let body = move || consensus.run(&actor);

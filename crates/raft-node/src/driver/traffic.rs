@@ -7,6 +7,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use quorate_types::{ByteSize, MemberId};
 
+use super::durations::{Durations, Histogram};
+
 /// The traffic to and from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -26,6 +28,8 @@ pub struct PeerMetrics {
     pub unreachable: u64,
     /// Round-trip times of heartbeats while this member was leader.
     pub round_trips: RoundTrips,
+    /// The same times as a histogram.
+    pub round_trip_times: Durations,
 }
 
 /// Round-trip times of heartbeats.
@@ -56,6 +60,7 @@ struct Counts {
     received: Messages,
     unreachable: AtomicU64,
     round_trips: Mutex<RoundTrips>,
+    round_trip_times: Histogram,
 }
 
 #[derive(Default)]
@@ -111,7 +116,10 @@ impl Traffic {
     }
 
     pub(super) fn round_trip(&self, peer: MemberId, took: Duration) {
-        self.with(peer, |counts| counts.round_trips.lock().add(took));
+        self.with(peer, |counts| {
+            counts.round_trips.lock().add(took);
+            counts.round_trip_times.add(took);
+        });
     }
 
     pub(super) fn read(&self) -> Vec<PeerMetrics> {
@@ -124,6 +132,7 @@ impl Traffic {
             messages_received: count(&counts.received.count),
             unreachable: count(&counts.unreachable),
             round_trips: *counts.round_trips.lock(),
+            round_trip_times: counts.round_trip_times.read(),
         };
         self.0.read().iter().map(peer).collect()
     }

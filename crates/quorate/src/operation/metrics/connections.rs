@@ -5,10 +5,10 @@ use std::time::SystemTime;
 use quorate_transport::tcp::TcpStats;
 
 use super::Metrics;
-use super::prometheus::Text;
+use super::page::Page;
 
 impl Metrics {
-    pub(super) fn connections(&self, text: &mut Text) {
+    pub(super) fn connections(&self, text: &mut Page) {
         let Some(stats) = &self.connections else { return };
         text.count(
             "quorate_connections_failed_total",
@@ -30,7 +30,7 @@ impl Metrics {
             "counter",
             "rejected incoming connections, except for TLS errors",
             "Cause",
-            callers_refused(stats).into_iter(),
+            callers_refused(stats),
         );
         tls(stats, text);
     }
@@ -47,7 +47,7 @@ fn callers_refused(stats: &TcpStats) -> [(&'static str, u64); 6] {
     ]
 }
 
-fn tls(stats: &TcpStats, text: &mut Text) {
+fn tls(stats: &TcpStats, text: &mut Page) {
     for (name, help, faults) in [
         ("quorate_tls_refused_total", "TLS connections rejected by this member", &stats.untrusted),
         (

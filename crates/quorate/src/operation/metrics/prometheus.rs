@@ -1,12 +1,12 @@
 //! Metrics in the text format of Prometheus.
 
-use std::fmt::{Display, Write as _};
+use std::time::Duration;
 
 use quorate_kv_api::TreeAction;
 use quorate_mvcc::TreeCounts;
-use quorate_raft_node::driver::Durations;
 
 use super::Metrics;
+use super::page::Page;
 
 impl Metrics {
     /// Renders the metrics in the text format of Prometheus, version 0.0.4; its media type is
@@ -15,7 +15,7 @@ impl Metrics {
     /// A metric with the meaning of one of etcd's has the same name, so that dashboards for etcd
     /// work. The other names begin with `quorate_`. A closed member has only a few metrics.
     pub fn render_prometheus(&self) -> String {
-        let mut text = Text(String::new());
+        let mut text = Page::default();
         self.consensus(&mut text);
         self.log(&mut text);
         self.requests(&mut text);
@@ -28,7 +28,7 @@ impl Metrics {
         text.0
     }
 
-    fn consensus(&self, text: &mut Text) {
+    fn consensus(&self, text: &mut Page) {
         let status = &self.status;
         text.gauge(
             "etcd_server_has_leader",
@@ -53,9 +53,16 @@ impl Metrics {
             "changes of the leader observed by the member",
             self.work.leader_changes,
         );
+        text.count(
+            "etcd_server_heartbeat_send_failures_total",
+            "heartbeats that the leader sent late",
+            self.work.heartbeats_late,
+        );
+        let id = [(format!("{:x}", status.member_id.get()), 1)];
+        text.labelled("etcd_server_id", "gauge", "id of the member", "server_id", id);
     }
 
-    fn log(&self, text: &mut Text) {
+    fn log(&self, text: &mut Page) {
         let Ok(consensus) = &self.status.consensus else { return };
         let commit = consensus.commit.get();
         let applied = consensus.applied.index.get();
@@ -111,7 +118,7 @@ impl Metrics {
         );
     }
 
-    fn requests(&self, text: &mut Text) {
+    fn requests(&self, text: &mut Page) {
         for (name, help, kind) in [
             ("etcd_mvcc_put_total", "successful puts", "Put"),
             ("etcd_mvcc_delete_total", "successful deletions", "DeleteRange"),
@@ -136,7 +143,7 @@ impl Metrics {
         );
     }
 
-    fn store(&self, text: &mut Text) {
+    fn store(&self, text: &mut Page) {
         let Some(store) = &self.store else { return };
         text.gauge("etcd_debugging_mvcc_current_revision", "newest revision", store.revision);
         text.gauge(
@@ -155,10 +162,18 @@ impl Metrics {
             store.size.bytes(),
         );
         text.gauge(
-            "etcd_server_quota_backend_bytes",
-            "space quota of the state; 0 for none",
-            self.space_quota,
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "disk space used by the state, which needs no defragmentation",
+            store.size.bytes(),
         );
+        // A quota of 0 would fire etcd's alerts for a full database.
+        if self.space_quota > 0 {
+            text.gauge(
+                "etcd_server_quota_backend_bytes",
+                "space quota of the state",
+                self.space_quota,
+            );
+        }
         text.gauge("quorate_store_memory_bytes", "memory used by the state", store.memory.bytes());
         text.gauge("quorate_leases", "active leases", store.leases);
         text.gauge("etcd_debugging_mvcc_watcher_total", "running watches", self.watches);
@@ -171,7 +186,7 @@ impl Metrics {
     }
 
     /// Counts of the operations on the v2 store, with etcd's names.
-    fn tree(&self, text: &mut Text) {
+    fn tree(&self, text: &mut Page) {
         let Some(TreeCounts { succeeded, refused, waiting }) = self.store.map(|it| it.tree) else {
             return;
         };
@@ -192,7 +207,7 @@ impl Metrics {
         text.gauge("etcd_debugging_store_watchers", "watchers of the v2 store", waiting);
     }
 
-    fn disk(&self, text: &mut Text) {
+    fn disk(&self, text: &mut Page) {
         let work = &self.work;
         text.histogram(
             "etcd_disk_wal_fsync_duration_seconds",
@@ -209,10 +224,18 @@ impl Metrics {
             "duration of applying a batch of log entries",
             &work.applies,
         );
+        text.histogram(
+            "etcd_disk_backend_commit_duration_seconds",
+            "duration of applying a batch of log entries and writing it to the engine",
+            &work.applies,
+        );
+        let fast = work.applies.buckets.iter().filter(|(limit, _)| *limit <= SLOW_APPLY);
+        let slow = work.applies.count() - fast.map(|(_, count)| count).sum::<u64>();
+        text.count("etcd_server_slow_apply_total", "batches that took over 131 ms to apply", slow);
     }
 
     /// The descriptors of the whole process.
-    fn descriptors(&self, text: &mut Text) {
+    fn descriptors(&self, text: &mut Page) {
         for (name, help, count) in [
             ("os_fd_used", "The number of used file descriptors.", self.descriptors_used),
             ("os_fd_limit", "The file descriptor limit.", self.descriptors_limit),
@@ -223,7 +246,7 @@ impl Metrics {
         }
     }
 
-    fn peers(&self, text: &mut Text) {
+    fn peers(&self, text: &mut Page) {
         let peers = || self.work.peers.iter();
         let sent = peers().map(|it| (it.peer, it.sent.bytes()));
         text.labelled(
@@ -250,12 +273,24 @@ impl Metrics {
             "To",
             trips,
         );
+        text.labelled(
+            "etcd_network_peer_sent_failures_total",
+            "counter",
+            "times that a peer was unreachable",
+            "To",
+            peers().map(|it| (it.peer, it.unreachable)),
+        );
+        let name = "etcd_network_peer_round_trip_time_seconds";
+        text.head(name, "histogram", "round-trip times of the heartbeats of this member");
+        for peer in peers() {
+            text.buckets(name, &format!("To=\"{}\"", peer.peer), &peer.round_trip_times);
+        }
         self.snapshots(text, "sent", "To", true);
         self.snapshots(text, "received", "From", false);
     }
 
     /// Snapshots that are sent to peers, or received from them.
-    fn snapshots(&self, text: &mut Text, what: &str, label: &str, is_outgoing: bool) {
+    fn snapshots(&self, text: &mut Page, what: &str, label: &str, is_outgoing: bool) {
         let snapshots = || self.work.snapshots.iter().filter(|it| it.is_outgoing == is_outgoing);
         text.labelled(
             &format!("quorate_snapshot_{what}_bytes"),
@@ -274,58 +309,9 @@ impl Metrics {
     }
 }
 
-pub(super) struct Text(String);
+/// The limit of the first bucket above etcd's 100 ms.
+const SLOW_APPLY: Duration = Duration::from_micros(131_072);
 
-impl Text {
-    fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        // Writing to memory does not fail.
-        let _written = self.0.write_fmt(line);
-        self.0.push('\n');
-    }
-
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
-        self.line(format_args!("# HELP {name} {help}"));
-        self.line(format_args!("# TYPE {name} {kind}"));
-    }
-
-    pub(super) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
-        self.head(name, "gauge", help);
-        self.line(format_args!("{name} {value}"));
-    }
-
-    pub(super) fn count(&mut self, name: &str, help: &str, value: u64) {
-        self.head(name, "counter", help);
-        self.line(format_args!("{name} {value}"));
-    }
-
-    pub(super) fn labelled<L: Display, V: Display>(
-        &mut self,
-        name: &str,
-        kind: &str,
-        help: &str,
-        label: &str,
-        values: impl Iterator<Item = (L, V)>,
-    ) {
-        self.head(name, kind, help);
-        for (of, value) in values {
-            self.line(format_args!("{name}{{{label}=\"{of}\"}} {value}"));
-        }
-    }
-
-    fn histogram(&mut self, name: &str, help: &str, durations: &Durations) {
-        self.head(name, "histogram", help);
-        let mut count = 0;
-        for (limit, more) in &durations.buckets {
-            count += more;
-            self.line(format_args!("{name}_bucket{{le=\"{}\"}} {count}", limit.as_secs_f64()));
-        }
-        let all = durations.count();
-        let sum = durations.sum.as_secs_f64();
-        self.line(format_args!("{name}_bucket{{le=\"+Inf\"}} {all}"));
-        self.line(format_args!("{name}_sum {sum}"));
-        self.line(format_args!("{name}_count {all}"));
-    }
-}
 const READS: &[TreeAction] = &[TreeAction::Get];
 const WRITES: &[TreeAction] = &[
     TreeAction::Set,
