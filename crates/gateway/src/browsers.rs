@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use http::header::{HOST, HeaderName, ORIGIN};
+use http::header::{HOST, HeaderName, ORIGIN, UPGRADE};
 use http::{HeaderValue, Method, StatusCode};
 
 use crate::settings::Encrypted;
@@ -31,6 +31,10 @@ pub(crate) async fn admit(
         return (StatusCode::MISDIRECTED_REQUEST, WRONG_HOST).into_response();
     }
     let origin = browsers.allowed(request.headers().get(ORIGIN));
+    // Browsers leave it to the server to refuse the WebSockets of other origins.
+    if origin.is_none() && [ORIGIN, UPGRADE].iter().all(|it| request.headers().contains_key(it)) {
+        return (StatusCode::FORBIDDEN, "This origin may not open a WebSocket.\n").into_response();
+    }
     let mut response = match *request.method() {
         Method::OPTIONS => StatusCode::OK.into_response(),
         _ => next.run(request).await,

@@ -1,14 +1,16 @@
 //! The configuration of a gateway.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::any;
-use quorate::{Node, Operator};
+use quorate::{ByteSize, Node, Operator};
 
 use crate::browsers::{self, Browsers};
 use crate::calls::{Closing, Supervision};
 use crate::json::{self, Json};
+use crate::metrics::Metrics;
 use crate::pages;
 use crate::server::Gateway;
 use crate::server::connection::Offered;
@@ -30,6 +32,9 @@ pub struct Builder {
     browsers: Browsers,
     limits: ClientLimits,
     has_v2: bool,
+    has_json: bool,
+    ping_interval_min: Duration,
+    learners_max: usize,
 }
 
 impl Builder {
@@ -41,6 +46,9 @@ impl Builder {
             browsers: Browsers::default(),
             limits: ClientLimits::default(),
             has_v2: false,
+            has_json: true,
+            ping_interval_min: Duration::ZERO,
+            learners_max: usize::MAX,
         }
     }
 
@@ -102,6 +110,26 @@ impl Builder {
         self
     }
 
+    /// Disables the JSON API below `/v3/`. Default: enabled.
+    pub fn without_json(mut self) -> Self {
+        self.has_json = false;
+        self
+    }
+
+    /// Disconnects clients that repeatedly send HTTP/2 pings at shorter intervals while they get no
+    /// responses, like etcd's `--grpc-keepalive-min-time`. Default 0: no limit.
+    pub fn ping_interval_min(mut self, interval: Duration) -> Self {
+        self.ping_interval_min = interval;
+        self
+    }
+
+    /// Refuses to add a learner to a cluster that has `count` of them, like etcd's
+    /// `--max-learners`. Members that become voters automatically do not count. Default: no limit.
+    pub fn learners_max(mut self, count: usize) -> Self {
+        self.learners_max = count;
+        self
+    }
+
     /// Starts the gateway in its own threads.
     ///
     /// # Errors
@@ -131,24 +159,32 @@ impl Builder {
     }
 
     fn routers(self, closing: Closing) -> Routers {
-        let Self { operator, limits, browsers, has_v2, .. } = self;
-        let access = Access::new(operator.clone(), limits);
-        let supervision = Supervision { closing: closing.clone(), operator: operator.clone() };
-        let size_max = usize::try_from(limits.message_size_max.bytes()).unwrap_or(usize::MAX);
-        let of_member = *operator.seam().limits();
-        let grpc = Services::new(&access, TxnLimits { limits: of_member, size_max }, supervision);
-        let json = Router::new()
-            .route("/v3/{*path}", any(json::serve))
-            .route("/v3beta/{*path}", any(json::serve))
-            .with_state(Json::new(grpc.clone(), size_max, &of_member));
-        let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
-        let http = json.merge(pages::all(operator.clone()));
-        let http = match has_v2 {
-            true => http.merge(v2::router(operator.clone(), closing, size_max)),
-            false => http,
+        let Self { operator, limits, browsers, ping_interval_min, .. } = self;
+        operator.serve_peer_pages(pages::for_peers);
+        let access = Access::new(operator.clone(), limits, self.learners_max);
+        let counters = Arc::new(Metrics::new());
+        let supervision = Supervision {
+            closing: closing.clone(),
+            operator: operator.clone(),
+            metrics: counters.clone(),
         };
-        let http = http.layer(admission.clone());
-        Routers { grpc, http, metrics: pages::watched(operator).layer(admission) }
+        let of_member = *operator.seam().limits();
+        let size_max = message_size_max(&limits, of_member.request_bytes_max);
+        let grpc = Services::new(&access, TxnLimits { limits: of_member, size_max }, supervision);
+        let mut http = pages::all(operator.clone(), counters.clone());
+        if self.has_json {
+            let json = Router::new()
+                .route("/v3/{*path}", any(json::serve))
+                .route("/v3beta/{*path}", any(json::serve))
+                .with_state(Json::new(grpc.clone(), size_max, &of_member));
+            http = http.merge(json);
+        }
+        if self.has_v2 {
+            http = http.merge(v2::router(operator.clone(), closing, size_max));
+        }
+        let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
+        let metrics = pages::watched(operator, counters).layer(admission.clone());
+        Routers { grpc, http: http.layer(admission), metrics, ping_interval_min }
     }
 }
 
@@ -157,6 +193,7 @@ struct Routers {
     grpc: Services,
     http: Router,
     metrics: Router,
+    ping_interval_min: Duration,
 }
 
 impl Routers {
@@ -169,6 +206,21 @@ impl Routers {
             ServiceSet::Http => (http, None),
             ServiceSet::Metrics => (self.metrics.clone(), None),
         };
-        Offered { http, grpc, is_for_monitoring: offer == ServiceSet::Metrics }
+        Offered {
+            http,
+            grpc,
+            ping_interval_min: self.ping_interval_min,
+            is_for_monitoring: offer == ServiceSet::Metrics,
+        }
     }
+}
+
+/// Returns the largest size of a client's message: the configured one, or else enough for every
+/// request that the member accepts.
+fn message_size_max(limits: &ClientLimits, request_bytes_max: u32) -> usize {
+    let mut size = limits.message_size_max.bytes();
+    if limits.message_size_max == ClientLimits::default().message_size_max {
+        size = size.max(u64::from(request_bytes_max) + ByteSize::kib(512).bytes());
+    }
+    usize::try_from(size).unwrap_or(usize::MAX)
 }

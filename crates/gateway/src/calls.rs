@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::metrics::{CountedCall, Metrics};
 use crate::{publication, refusal};
 
 /// Signals that the server is shutting down.
@@ -59,6 +61,7 @@ impl Close {
 pub(crate) struct Supervision {
     pub(crate) closing: Closing,
     pub(crate) operator: Operator,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 /// Returns whether a request is a gRPC call.
@@ -100,6 +103,7 @@ impl Supervision {
         request: Request<Body>,
         answer: impl FnOnce(Request<Body>) -> Answer,
     ) -> Response<Ending> {
+        let mut call = self.metrics.start(request.uri().path());
         let wants_leader = request.headers().get("hasleader").is_some_and(|value| value == "true");
         let response = if !is_call(&request) {
             (StatusCode::NOT_FOUND, "404 page not found\n").into_response().map(Body::new)
@@ -122,7 +126,9 @@ impl Supervision {
             };
             explained(response, uri.path())
         };
+        call.observe(response.headers());
         response.map(|body| Ending {
+            call,
             body,
             supervision: self,
             wants_leader,
@@ -212,6 +218,7 @@ fn parse_timeout(text: &str) -> Option<Duration> {
 /// with a status. Otherwise streams would keep the server open forever or break without an error.
 pub(crate) struct Ending {
     body: Body,
+    call: CountedCall,
     supervision: Arc<Supervision>,
     wants_leader: bool,
     /// Created when the body first has to wait; most responses are complete immediately.
@@ -231,6 +238,11 @@ impl HttpBody for Ending {
             return Poll::Ready(None);
         }
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
+            if let Some(Ok(frame)) = &frame {
+                let size = frame.data_ref().map_or(0, Bytes::len);
+                self.supervision.metrics.sent_bytes.fetch_add(size as u64, Ordering::Relaxed);
+                frame.trailers_ref().into_iter().for_each(|trailers| self.call.observe(trailers));
+            }
             return Poll::Ready(frame);
         }
         let Self { supervision, wants_leader, end, .. } = &mut *self;
@@ -239,6 +251,7 @@ impl HttpBody for Ending {
         self.is_over = true;
         let mut trailers = HeaderMap::new();
         let told = status.add_header(&mut trailers);
+        self.call.observe(&trailers);
         Poll::Ready(told.is_ok().then(|| Ok(Frame::trailers(trailers))))
     }
 

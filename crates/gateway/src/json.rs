@@ -1,13 +1,17 @@
 //! The JSON API: each request is converted into a gRPC call, and the response back into JSON.
 
 mod answer;
+mod objects;
 mod paths;
 mod schema;
+mod websocket;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
-use http::header::{CONTENT_TYPE, HeaderName};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http::header::{CONTENT_TYPE, HeaderName, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use quorate::error::KvError;
 use quorate::settings::Limits;
@@ -17,6 +21,7 @@ use tower::ServiceExt as _;
 use crate::refusal;
 use crate::services::Services;
 use answer::Answer;
+use objects::{Objects, too_large};
 use schema::Call;
 
 /// The handler of the JSON API.
@@ -60,29 +65,46 @@ pub(crate) async fn serve(
 ) -> Response {
     match (request.method(), paths::method(&path)) {
         (_, None) => (StatusCode::NOT_FOUND, "Not Found").into_response(),
-        (&Method::POST, Some(method)) => json.call(method, request).await,
+        (&Method::POST, Some(method)) => json.call(Call::named(method), request).await,
+        (&Method::GET, Some(method)) if request.headers().contains_key(UPGRADE) => {
+            websocket::upgrade(json, Call::named(method), request).await
+        }
         _ => (StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed").into_response(),
     }
 }
 
 impl Json {
-    async fn call(self, method: &'static str, request: Request) -> Response {
+    /// Converts a JSON object into a gRPC frame.
+    fn frame(&self, call: &Call, text: &[u8]) -> Result<Bytes, Status> {
+        self.check(text)?;
+        call.read(text).map_err(Status::invalid_argument)
+    }
+
+    /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
+    async fn frames(self, call: Call, body: Body) -> Result<Body, Status> {
+        if !call.takes_stream() {
+            let text = to_bytes(body, self.body_size_max).await.map_err(|_| too_large())?;
+            return self.frame(&call, &text).map(Body::from);
+        }
+        let objects = Objects::new(body, self.body_size_max);
+        let texts = stream::try_unfold(objects, |mut objects| async move {
+            objects.next().await.map(|text| text.map(|text| (text, objects)))
+        });
+        let mut frames = texts.map(move |text| self.frame(&call, &text?)).fuse().boxed();
+        let first = frames.next().await.transpose()?;
+        Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(frames)))
+    }
+
+    async fn call(self, call: Call, request: Request) -> Response {
         let (head, body) = request.into_parts();
-        let call = Call::named(method);
-        let (uri, read) = match to_bytes(body, self.body_size_max).await {
-            Ok(body) => {
-                let read = self.check(&body);
-                let read = read.and_then(|()| call.read(&body).map_err(Status::invalid_argument));
-                (call.uri(), read)
-            }
-            Err(_) => (call.uri(), Err(Status::resource_exhausted("request body is too large"))),
-        };
+        let uri = call.uri();
+        let read = self.clone().frames(call.clone(), body).await;
         let answer = Answer::to(call);
         let messages = match read {
             Ok(messages) => messages,
             Err(cause) => return answer.refuse(&cause),
         };
-        let mut request = Request::new(Body::from(messages));
+        let mut request = Request::new(messages);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = metadata(&head.headers);

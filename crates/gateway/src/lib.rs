@@ -21,6 +21,7 @@ mod browsers;
 mod builder;
 mod calls;
 mod json;
+mod metrics;
 mod pages;
 mod proto;
 mod publication;

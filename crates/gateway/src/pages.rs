@@ -2,26 +2,33 @@
 
 pub(crate) mod process;
 
-use axum::Router;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use axum::extract::{Path, RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use quorate::api::{AlarmMember, AlarmType};
+use quorate::members::Member;
+use quorate::monitoring::Page;
 use quorate::{Operator, Range};
 use serde_json::json;
 
+use crate::metrics::Metrics;
 use crate::services::maintenance::alarms;
 use crate::version;
 
 /// Returns all pages of a member.
-pub(crate) fn all(operator: Operator) -> Router {
-    watched(operator).route("/version", get(version))
+pub(crate) fn all(operator: Operator, counters: Arc<Metrics>) -> Router {
+    watched(operator, counters).route("/version", get(version))
 }
 
 /// Returns the pages for monitoring.
-pub(crate) fn watched(operator: Operator) -> Router {
+pub(crate) fn watched(operator: Operator, counters: Arc<Metrics>) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/health", get(health))
@@ -29,31 +36,73 @@ pub(crate) fn watched(operator: Operator) -> Router {
         .route("/livez/{check}", get(livez_one))
         .route("/readyz", get(readyz))
         .route("/readyz/{check}", get(readyz_one))
+        .layer(Extension(counters))
         .with_state(operator)
 }
 
-async fn version() -> Response {
+/// Returns a page of the port for members.
+pub(crate) fn for_peers(path: &str, members: &[Member]) -> Option<String> {
+    let describe = |member: &Member| {
+        let mut fields = json!({ "id": member.id, "name": member.name });
+        fields["peerURLs"] = json!(member.peer_urls);
+        fields["clientURLs"] = json!(member.client_urls);
+        if member.is_learner {
+            fields["isLearner"] = json!(true);
+        }
+        fields
+    };
+    match path {
+        "/version" => Some(versions()),
+        "/members" => Some(members.iter().map(describe).collect::<serde_json::Value>().to_string()),
+        _ => None,
+    }
+}
+
+fn versions() -> String {
     let versions = json!({
         "etcdserver": version::SERVER,
         "etcdcluster": version::CLUSTER,
         "storage": version::CLUSTER,
     });
-    ([(CONTENT_TYPE, "application/json")], versions.to_string()).into_response()
+    versions.to_string()
 }
 
-async fn metrics(State(operator): State<Operator>) -> Response {
-    let page = operator.metrics().render_prometheus() + &process::metrics();
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response()
+async fn version() -> Response {
+    ([(CONTENT_TYPE, "application/json")], versions()).into_response()
 }
 
-async fn health(State(operator): State<Operator>, RawQuery(query): RawQuery) -> Response {
+async fn metrics(
+    State(operator): State<Operator>,
+    Extension(counters): Extension<Arc<Metrics>>,
+) -> Response {
+    let mut page = Page(operator.metrics().render_prometheus() + &process::metrics());
+    counters.render(&mut page);
+    for (name, label, version) in [
+        ("etcd_server_version", "server_version", version::SERVER),
+        ("etcd_cluster_version", "cluster_version", version::CLUSTER.trim_end_matches(".0")),
+    ] {
+        page.labelled(name, "gauge", "version of etcd's API", label, [(version, 1)]);
+    }
+    let keys = operator.with_timeout(COUNT_TIMEOUT).range(Range::all().count_only().local());
+    if let Ok(keys) = keys.await {
+        page.gauge("etcd_debugging_mvcc_keys_total", "number of keys", keys.count);
+    }
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
+}
+
+async fn health(
+    State(operator): State<Operator>,
+    Extension(counters): Extension<Arc<Metrics>>,
+    RawQuery(query): RawQuery,
+) -> Response {
     let query = query.unwrap_or_default();
     let is_local = values(&query, "serializable").any(|value| value == "true");
     let reason = unhealthy(&operator, &query, is_local).await.err();
-    let (status, is_well) = match reason {
-        None => (StatusCode::OK, "true"),
-        Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "false"),
+    let (status, is_well, counter) = match reason {
+        None => (StatusCode::OK, "true", &counters.health_successes),
+        Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "false", &counters.health_failures),
     };
+    counter.fetch_add(1, Ordering::Relaxed);
     let told = json!({ "health": is_well, "reason": reason.unwrap_or_default() });
     (status, [(CONTENT_TYPE, "text/plain; charset=utf-8")], format!("{told}\n")).into_response()
 }
@@ -146,6 +195,14 @@ async fn check(operator: &Operator, name: &str) -> Result<(), String> {
             }
         }
         LINEARIZABLE_READ => read(operator, false).await,
+        NON_LEARNER => {
+            let status = operator.status().await.map_err(|error| error.to_string())?;
+            let consensus = status.consensus.map_err(|cause| cause.to_string())?;
+            match consensus.membership.has_voter(status.member_id) {
+                true => Ok(()),
+                false => Err("not supported for learner".to_owned()),
+            }
+        }
         PUBLISHED => match operator.is_published() {
             true => Ok(()),
             false => Err("client addresses of the member are not published yet".to_owned()),
@@ -180,4 +237,10 @@ const LINEARIZABLE_READ: &str = "linearizable_read";
 const LIVEZ: [&str; 1] = [SERIALIZABLE_READ];
 /// Whether clients find the member in the member list.
 const PUBLISHED: &str = "published";
-const READYZ: [&str; 4] = [DATA_CORRUPTION, SERIALIZABLE_READ, LINEARIZABLE_READ, PUBLISHED];
+const NON_LEARNER: &str = "non_learner";
+const READYZ: [&str; 5] =
+    [DATA_CORRUPTION, SERIALIZABLE_READ, LINEARIZABLE_READ, NON_LEARNER, PUBLISHED];
+
+/// The time that one scrape spends on counting keys. The store remembers what was counted, so a
+/// later scrape completes the count of a large store.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(500);

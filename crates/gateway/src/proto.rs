@@ -1,7 +1,11 @@
 //! The services and messages that `tests/generate` generates from `proto`.
 
+use std::sync::LazyLock;
+
 /// The protobuf descriptors of all services and messages, used at run time.
 pub(crate) const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
+
+use prost_reflect::DescriptorPool;
 
 /// The services of etcd's v3 API.
 #[expect(
@@ -31,3 +35,7 @@ pub(crate) mod v3electionpb {
 pub(crate) mod health {
     include!("generated/grpc.health.v1.rs");
 }
+
+/// The decoded [`DESCRIPTORS`].
+pub(crate) static DESCRIPTIONS: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("it was written by the build"));

@@ -2,8 +2,11 @@
 
 pub(crate) mod authority;
 pub(crate) mod connection;
+mod frames;
+mod pings;
 pub(crate) mod socket;
 pub(crate) mod tls;
+mod warnings;
 
 use std::io;
 use std::os::fd::AsFd;
@@ -13,18 +16,20 @@ use std::time::{Duration, Instant};
 
 use quorate::Node;
 use quorate::descriptors::{self, Share};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
 use tokio::sync::Semaphore;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use crate::builder::Builder;
 use crate::calls::{Close, Closing};
 use crate::server::connection::Offered;
 use crate::server::socket::{ListenError, Listener, Socket, SocketFile};
 use crate::server::tls::Credentials;
-use crate::settings::ClientLimits;
+use crate::server::warnings::Warnings;
+use crate::settings::{ClientLimits, ConnectionPermit};
 
 /// A server for clients of etcd. Dropping it shuts it down like [`Self::close`].
 ///
@@ -89,6 +94,7 @@ impl Gateway {
             limits,
             closing,
             share,
+            warnings: Arc::default(),
             clients: places(connections_max),
             monitors: places(MONITORS_MAX),
         };
@@ -112,6 +118,7 @@ struct Server {
     limits: ClientLimits,
     closing: Closing,
     share: Share,
+    warnings: Arc<Warnings>,
     clients: Places,
     /// For addresses that offer only monitoring.
     monitors: Places,
@@ -147,27 +154,32 @@ impl Server {
         }
         runtime.block_on(async {
             self.closing.clone().begun().await;
-            // All permits are available once all connections are closed, which their timeouts
-            // ensure.
+            // All permits are available once all connections are closed. A WebSocket whose client
+            // does not read ends with the runtime.
             for places in [&self.clients, &self.monitors] {
-                let _ended = places.free.acquire_many(places.count).await;
+                let closed = places.free.acquire_many(places.count);
+                let _ended = tokio::time::timeout(self.limits.closing_timeout, closed).await;
             }
         });
     }
 
-    async fn serve(self, io: Box<dyn Io>, credentials: Option<Arc<Credentials>>, offered: Offered) {
-        let Self { limits, closing, .. } = self;
+    async fn serve(
+        self,
+        accepted: Accepted,
+        credentials: Option<Arc<Credentials>>,
+        offered: Offered,
+    ) {
+        let Accepted { io, address, permit } = accepted;
+        let Self { limits, closing, warnings, .. } = self;
         let Some(credentials) = credentials else {
-            return connection::serve(io, false, offered, limits, closing).await;
+            return connection::serve(io, false, permit, offered, limits, closing).await;
         };
         let handshake = credentials.acceptor().accept(io);
-        match tokio::time::timeout(limits.handshake_timeout, handshake).await {
-            Ok(Ok(io)) if credentials.admits(io.get_ref().1) => {
-                connection::serve(io, true, offered, limits, closing).await;
-            }
-            Ok(Ok(_)) => debug!("refused client: its certificate has none of the accepted names"),
-            Ok(Err(error)) => debug!(%error, "TLS handshake with a client failed"),
-            Err(_) => debug!("TLS handshake with a client timed out"),
+        let secured = tokio::time::timeout(limits.handshake_timeout, handshake).await;
+        let secured = secured.map_err(io::Error::from).flatten();
+        match secured.and_then(|io| credentials.check_names(io.get_ref().1).map(|()| io)) {
+            Ok(io) => connection::serve(io, true, permit, offered, limits, closing).await,
+            Err(error) => warnings.handshake_failed(&address, &error),
         }
     }
 
@@ -187,14 +199,16 @@ impl Server {
                 () = closing.as_mut() => return,
             };
             match connected {
-                Ok(io) => {
+                Ok((io, address)) => {
+                    let permit = ConnectionPermit::new(place.expect("it is never closed"));
                     let server = self.clone();
                     let credentials = entrance.credentials.clone();
                     let offered = entrance.offered.clone();
-                    tokio::spawn(async move {
-                        server.serve(io, credentials, offered).await;
-                        drop(place);
-                    });
+                    tokio::spawn(server.serve(
+                        Accepted { io, address, permit },
+                        credentials,
+                        offered,
+                    ));
                 }
                 Err(error) => {
                     // All file descriptors may be in use, so wait before the next attempt.
@@ -207,6 +221,14 @@ impl Server {
             }
         }
     }
+}
+
+/// A new connection.
+struct Accepted {
+    io: Box<dyn Io>,
+    /// The address of the client.
+    address: String,
+    permit: ConnectionPermit,
 }
 
 /// The byte stream of a connection.
@@ -227,21 +249,32 @@ impl Entrance {
 }
 
 impl AsyncListener {
-    async fn accept(&self, share: &Share) -> io::Result<Box<dyn Io>> {
+    async fn accept(&self, share: &Share) -> io::Result<(Box<dyn Io>, String)> {
         match self {
             Self::Tcp(listener) => {
-                let (stream, _) = listener.accept().await?;
+                let (stream, address) = listener.accept().await?;
                 check(share, &stream)?;
                 stream.set_nodelay(true)?;
-                Ok(Box::new(stream))
+                keep_alive(&SockRef::from(&stream))?;
+                Ok((Box::new(stream), address.to_string()))
             }
             Self::Unix { listener, .. } => {
                 let (stream, _) = listener.accept().await?;
                 check(share, &stream)?;
-                Ok(Box::new(stream))
+                Ok((Box::new(stream), "unix socket".to_owned()))
             }
         }
     }
+}
+
+/// Makes the system close the connection of a vanished client after four minutes, whether it is
+/// idle or has unacknowledged data.
+fn keep_alive(socket: &SockRef<'_>) -> io::Result<()> {
+    let minute = Duration::from_secs(60);
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(minute * 4))?;
+    let probes = TcpKeepalive::new().with_time(minute).with_interval(minute / 3).with_retries(9);
+    socket.set_tcp_keepalive(&probes)
 }
 
 /// Refuses a connection that uses one of the last file descriptors.
@@ -280,3 +313,21 @@ const MONITORS_MAX: u32 = 64;
 /// The largest number of concurrent backups; further ones wait. Each one occupies a thread and
 /// keeps its snapshot on disk for as long as its reader takes.
 const BACKUPS_MAX: usize = 16;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use socket2::{Domain, Socket, Type};
+
+    use super::*;
+
+    #[test]
+    fn vanished_clients_are_noticed_within_five_minutes() {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        keep_alive(&SockRef::from(&socket)).unwrap();
+        assert!(socket.keepalive().unwrap());
+        let probes =
+            socket.tcp_keepalive_interval().unwrap() * socket.tcp_keepalive_retries().unwrap();
+        let idle = socket.tcp_keepalive_time().unwrap() + probes;
+        assert!(idle.max(socket.tcp_user_timeout().unwrap().unwrap()).as_secs() < 300);
+    }
+}

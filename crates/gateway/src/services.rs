@@ -16,12 +16,14 @@ pub(crate) mod watch;
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
-use http_body::Body as HttpBody;
+use http_body::{Body as HttpBody, Frame};
+use http_body_util::BodyExt as _;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{BoxError, Service};
@@ -109,7 +111,13 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let all = self.0.clone();
-        let request = request.map(Body::new);
+        let metrics = all.supervision.metrics.clone();
+        let count = move |frame: Frame<Bytes>| {
+            let size = frame.data_ref().map_or(0, Bytes::len);
+            metrics.received_bytes.fetch_add(size as u64, Ordering::Relaxed);
+            frame
+        };
+        let request = request.map(|body| Body::new(body.map_frame(count)));
         Box::pin(async move {
             let supervision = all.supervision.clone();
             let answer = supervision.supervise(request, |request| all.dispatch(request)).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::ByteSize;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The services offered at an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -36,15 +36,17 @@ pub struct ClientLimits {
     /// keys. Default 100,000.
     pub watches_max: u32,
     /// The largest size of a client's message. Default 2 MiB, as in etcd: the default of
-    /// [`Limits::request_bytes_max`](quorate::settings::Limits::request_bytes_max) plus 512 KiB.
+    /// [`Limits::request_bytes_max`](quorate::settings::Limits::request_bytes_max) plus 512 KiB. At
+    /// its default, it grows with that limit.
     pub message_size_max: ByteSize,
     /// The timeout for the TLS handshake, and for the first bytes after it. Default 20 s.
     pub handshake_timeout: Duration,
     /// The timeout between an HTTP/1.1 request and the headers of the next one. Default 1 min.
     pub header_timeout: Duration,
-    /// The idle time after which an HTTP/2 connection is checked with a ping. Default 1 min.
+    /// The idle time after which an HTTP/2 connection is checked with a ping; 0 for never. Default
+    /// 1 min.
     pub ping_interval: Duration,
-    /// The timeout for the response to a ping. Default 20 s, as in etcd.
+    /// The timeout for the response to a ping; 0 disables pings. Default 20 s, as in etcd.
     pub ping_timeout: Duration,
     /// The interval of progress notifications for watches that request them; etcd's
     /// `--watch-progress-notify-interval`. Default 10 min.
@@ -91,4 +93,17 @@ pub(crate) struct WatchSettings {
     pub(crate) progress_interval: Duration,
     /// The remaining watches allowed on the connection.
     pub(crate) places: Arc<Semaphore>,
+}
+
+/// Counts a connection against [`ClientLimits::connections_max`] until all clones are dropped. A
+/// WebSocket holds it after the HTTP server has let go of the connection.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionPermit {
+    _permit: Arc<OwnedSemaphorePermit>,
+}
+
+impl ConnectionPermit {
+    pub(crate) fn new(permit: OwnedSemaphorePermit) -> Self {
+        Self { _permit: Arc::new(permit) }
+    }
 }

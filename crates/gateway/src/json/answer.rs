@@ -43,6 +43,8 @@ impl Answer {
             Err(status) => self.refuse(&status),
             Ok(None) => respond(StatusCode::OK, Body::empty()),
             Ok(Some(value)) if !self.0.is_streaming() => {
+                // Reads the status, without which the call would count as cancelled.
+                let _end = messages.next().await;
                 respond(StatusCode::OK, Body::from(value.to_string()))
             }
             Ok(Some(first)) => {

@@ -1,17 +1,14 @@
 //! Conversion between JSON and gRPC messages, based on the protobuf descriptors.
 
-use std::sync::LazyLock;
-
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::Uri;
 use prost::Message as _;
-use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, MethodDescriptor, SerializeOptions,
-};
+use prost_reflect::{DeserializeOptions, DynamicMessage, MethodDescriptor, SerializeOptions};
 
-use crate::proto::DESCRIPTORS;
+use crate::proto::DESCRIPTIONS;
 
 /// A method that can be called with JSON.
+#[derive(Clone)]
 pub(super) struct Call {
     name: &'static str,
     method: MethodDescriptor,
@@ -37,29 +34,23 @@ impl Call {
         self.method.is_server_streaming()
     }
 
-    /// Converts the JSON objects in a body into gRPC frames: all of them for a client-streaming
-    /// method, otherwise one.
-    pub(super) fn read(&self, body: &[u8]) -> Result<Bytes, String> {
-        let mut frames = BytesMut::new();
-        let mut objects = serde_json::Deserializer::from_slice(body);
+    /// Returns whether the method takes a stream of messages.
+    pub(super) fn takes_stream(&self) -> bool {
+        self.method.is_client_streaming()
+    }
+
+    /// Converts the first JSON object of a text into a gRPC frame. No object is an empty message.
+    pub(super) fn read(&self, text: &[u8]) -> Result<Bytes, String> {
+        let mut objects = serde_json::Deserializer::from_slice(text);
         let options = DeserializeOptions::new().deny_unknown_fields(false);
-        loop {
-            let is_over = objects.end().is_ok();
-            if is_over && (self.method.is_client_streaming() || !frames.is_empty()) {
-                return Ok(frames.freeze());
-            }
-            let message = if is_over {
-                DynamicMessage::new(self.method.input())
-            } else {
-                let input = self.method.input();
-                let read = DynamicMessage::deserialize_with_options(input, &mut objects, &options);
-                read.map_err(|error| error.to_string())?
-            };
-            put_frame(&message, &mut frames)?;
-            if !self.method.is_client_streaming() {
-                return Ok(frames.freeze());
-            }
-        }
+        let input = self.method.input();
+        let message = match objects.end() {
+            Ok(()) => Ok(DynamicMessage::new(input)),
+            Err(_) => DynamicMessage::deserialize_with_options(input, &mut objects, &options),
+        };
+        let mut frame = BytesMut::new();
+        put_frame(&message.map_err(|error| error.to_string())?, &mut frame)?;
+        Ok(frame.freeze())
     }
 
     /// Converts a response message into JSON with etcd's field names and formats.
@@ -78,6 +69,3 @@ fn put_frame(message: &DynamicMessage, frames: &mut BytesMut) -> Result<(), Stri
     frames.put_u32(size);
     message.encode(frames).map_err(|error| error.to_string())
 }
-
-static DESCRIPTIONS: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("it was written by the build"));

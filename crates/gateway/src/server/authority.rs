@@ -1,20 +1,26 @@
-//! Accepts HTTP/2 requests with a whole URL as `:authority`.
+//! Accepts HTTP/2 requests with an invalid `:authority`.
 //!
-//! `etcdctl` 3.4 calls some services with `http://HOST:PORT` as `:authority`, where HTTP/2 requires
-//! `HOST:PORT`. Go's server ignores this; the one used here ends such calls with a `PROTOCOL_ERROR`
-//! before any handler runs. The value is never used, so it is converted into a valid name: `://`
-//! becomes `j--`, which has the same length in bits in the Huffman code of HPACK, and in bytes
-//! without it. A client sends the name once, in its first request, and refers to it in later ones.
+//! etcd's Go clients send `http://HOST:PORT` (3.4), `#initially=[…]` (3.5.0) or the path of a
+//! socket. Go's server ignores the value; `h2` resets the stream before any handler runs. So such a
+//! value is replaced with one letter. The tables of HPACK (RFC 7541) stay in step: entries are
+//! numbered from the newest, and with a shorter one the server only keeps old entries longer.
+//!
+//! If the first request of a connection is valid, the rest of it is not examined.
 
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use httlib_huffman::DecoderSpeed;
+use http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// A connection with the authority of its first request corrected.
+use super::frames::{HEAD_SIZE, HEADERS, Head, PREFACE};
+
+/// A connection with the authorities of its requests corrected.
 pub(crate) struct Repaired<Io> {
     io: Io,
     /// The received bytes that have not been returned yet.
@@ -22,6 +28,8 @@ pub(crate) struct Repaired<Io> {
     /// The number of these bytes that can be returned.
     ready: usize,
     stage: Stage,
+    /// Whether a request was repaired. Its client sends the value again when it leaves the table.
+    has_repaired: bool,
     /// The deadline for the client to show which protocol it speaks.
     patience: Option<Pin<Box<Sleep>>>,
 }
@@ -30,7 +38,7 @@ pub(crate) struct Repaired<Io> {
 enum Stage {
     /// The protocol is not known yet.
     Preface,
-    /// HTTP/2 frames before the first request.
+    /// HTTP/2 frames are examined.
     Frames,
     /// All further bytes are passed through unchanged.
     Through,
@@ -40,7 +48,14 @@ impl<Io> Repaired<Io> {
     /// Wraps a connection. The client must show within `patience` which protocol it speaks.
     pub(crate) fn new(io: Io, patience: Duration) -> Self {
         let patience = Some(Box::pin(tokio::time::sleep(patience)));
-        Self { io, held: Vec::new(), ready: 0, stage: Stage::Preface, patience }
+        Self {
+            io,
+            held: Vec::new(),
+            ready: 0,
+            stage: Stage::Preface,
+            has_repaired: false,
+            patience,
+        }
     }
 
     /// Parses the held bytes and updates how many of them can be returned.
@@ -55,47 +70,100 @@ impl<Io> Repaired<Io> {
             }
         }
         while self.stage == Stage::Frames {
-            let Some(head) = self.held[self.ready..].first_chunk::<FRAME_HEAD_SIZE>() else {
-                return;
-            };
-            let size = head[..3].iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
-            let end = self.ready + FRAME_HEAD_SIZE + size;
-            let is_request = head[3] == HEADERS;
-            if size > FRAME_SIZE_MAX {
+            let Some(head) = Head::read(&self.held[self.ready..]) else { return };
+            if head.size > FRAME_SIZE_MAX {
                 self.stage = Stage::Through;
-            } else if self.held.len() < end {
+            } else if self.held.len() < self.ready + HEAD_SIZE + head.size {
                 return;
+            } else if head.kind == HEADERS {
+                self.repair(head);
             } else {
-                if is_request {
-                    mend(&mut self.held[self.ready + FRAME_HEAD_SIZE..end]);
-                    self.stage = Stage::Through;
-                }
-                self.ready = end;
+                self.ready += HEAD_SIZE + head.size;
             }
         }
         if self.stage == Stage::Through {
             self.ready = self.held.len();
         }
     }
+
+    /// Repairs and releases the next frame, which is complete and starts a request.
+    fn repair(&mut self, Head { mut size, flags, .. }: Head) {
+        let start = self.ready + HEAD_SIZE;
+        if let Some(value) = invalid_authority(&self.held[start..start + size], flags) {
+            size = size + REPLACEMENT.len() - value.len();
+            self.held.splice(start + value.start..start + value.end, REPLACEMENT);
+            self.held[self.ready..][..3].copy_from_slice(&(size as u32).to_be_bytes()[1..]);
+            self.has_repaired = true;
+        } else if !self.has_repaired {
+            self.stage = Stage::Through;
+        }
+        self.ready = start + size;
+    }
 }
 
-/// Replaces the scheme in the authority of a request, if it is a URL.
-fn mend(headers: &mut [u8]) {
-    for Scheme { url, name, last_bits } in SCHEMES {
-        // Only the first bits of the last byte belong to the scheme.
-        let mask = [0xff, 0xff, 0xff, 0xff, 0xff, last_bits];
-        let found = headers.windows(2 + mask.len()).position(|window| {
-            let (start, value) = window.split_at(2);
-            let mut bytes = value.iter().zip(url).zip(mask);
-            start[0] == AUTHORITY
-                && start[1] & HUFFMAN != 0
-                && bytes.all(|((found, wanted), mask)| (found ^ wanted) & mask == 0)
-        });
-        if let Some(place) = found {
-            for ((byte, name), mask) in headers[place + 2..].iter_mut().zip(name).zip(mask) {
-                *byte = *byte & !mask | name;
+/// Returns the position of the encoded authority in the payload of a frame, if it is invalid.
+fn invalid_authority(payload: &[u8], flags: u8) -> Option<Range<usize>> {
+    let position = usize::from(flags & PADDED != 0) + 5 * usize::from(flags & PRIORITY != 0);
+    let mut fields = Fields { payload, position };
+    loop {
+        let (prefix_bits, has_value) = match payload.get(fields.position)? {
+            0x80.. => (7, false), // an entry of the table
+            0x40.. => (6, true),
+            0x20.. => (5, false), // a new size of the table
+            _ => (4, true),
+        };
+        let index = fields.integer(prefix_bits)?;
+        if !has_value {
+            continue;
+        }
+        let is_authority = index == 1 || (index == 0 && fields.text()? == b":authority");
+        let start = fields.position;
+        let value = fields.text()?;
+        if is_authority {
+            let is_invalid = !value.is_empty() && Authority::try_from(value).is_err();
+            return is_invalid.then_some(start..fields.position);
+        }
+    }
+}
+
+/// Reads the primitives of HPACK; `None` stands for malformed or incomplete ones.
+struct Fields<'a> {
+    payload: &'a [u8],
+    position: usize,
+}
+
+impl Fields<'_> {
+    fn take(&mut self, size: usize) -> Option<&[u8]> {
+        self.position += size;
+        self.payload.get(self.position - size..self.position)
+    }
+
+    fn integer(&mut self, prefix_bits: u32) -> Option<usize> {
+        let mask = (1 << prefix_bits) - 1;
+        let mut value = usize::from(self.take(1)?[0]) & mask;
+        if value < mask {
+            return Some(value);
+        }
+        for shift in [0, 7, 14, 21] {
+            let byte = self.take(1)?[0];
+            value += usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(value);
             }
         }
+        None
+    }
+
+    fn text(&mut self) -> Option<Vec<u8>> {
+        let is_plain = *self.payload.get(self.position)? < 0x80;
+        let size = self.integer(7)?;
+        let encoded = self.take(size)?;
+        if is_plain {
+            return Some(encoded.to_vec());
+        }
+        let mut text = Vec::new();
+        httlib_huffman::decode(encoded, &mut text, DecoderSpeed::OneBit).ok()?;
+        Some(text)
     }
 }
 
@@ -154,41 +222,16 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for Repaired<Io> {
     }
 }
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const FRAME_HEAD_SIZE: usize = 9;
-/// The type of the frame that starts a request.
-const HEADERS: u8 = 1;
 /// The largest frame that a client may send before the server allows more.
 const FRAME_SIZE_MAX: usize = 16 << 10;
 const PIECE_SIZE: usize = 4 << 10;
 
-/// A literal header to be indexed, with the first name of HPACK's static table.
-const AUTHORITY: u8 = 0x41;
-/// Marks a value as Huffman-coded.
-const HUFFMAN: u8 = 0x80;
+/// Flags of a frame whose fields follow one, or five, other bytes.
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
 
-/// The scheme of a URL and its replacement, in the Huffman code of HPACK.
-struct Scheme {
-    url: [u8; 6],
-    name: [u8; 6],
-    /// The bits of the last byte that belong to the scheme.
-    last_bits: u8,
-}
-
-const SCHEMES: [Scheme; 2] = [
-    // `http://` and `httpj--`: 41 bits.
-    Scheme {
-        url: [0x9d, 0x29, 0xae, 0xe3, 0x0c, 0x00],
-        name: [0x9d, 0x29, 0xaf, 0xa2, 0xcb, 0x00],
-        last_bits: 0x80,
-    },
-    // `https://` and `httpsj--`: 46 bits.
-    Scheme {
-        url: [0x9d, 0x29, 0xad, 0x17, 0x18, 0x60],
-        name: [0x9d, 0x29, 0xad, 0x1d, 0x16, 0x58],
-        last_bits: 0xfc,
-    },
-];
+/// An encoded text of one letter.
+const REPLACEMENT: [u8; 2] = [1, b'x'];
 
 #[cfg(test)]
 mod tests {
@@ -244,8 +287,33 @@ mod tests {
     fn url_in_authority_becomes_a_name() {
         // `http://0`; the 0 starts within the last byte.
         let url = connection(b"\x83\x41\x86\x9d\x29\xae\xe3\x0c\x03\x86");
-        let name = connection(b"\x83\x41\x86\x9d\x29\xaf\xa2\xcb\x03\x86");
+        let name = connection(b"\x83\x41\x01x\x86");
         check(&url, &name);
+    }
+
+    #[test]
+    fn values_of_any_length_are_found() {
+        for size in 0..40 {
+            let mut encoded = Vec::new();
+            httlib_huffman::encode(format!("#{}", "a".repeat(size)).as_bytes(), &mut encoded)
+                .unwrap();
+            let field = [&[0x41, 0x80 | encoded.len() as u8], &encoded[..]].concat();
+            assert_eq!(invalid_authority(&field, 0), Some(1..field.len()), "{size}");
+        }
+        check(
+            &connection(b"\x20\0\x0a:authority\x02/s"),
+            &connection(b"\x20\0\x0a:authority\x01x"),
+        );
+    }
+
+    #[test]
+    fn damaged_fields_cause_no_panic() {
+        let fields = b"\x83\x41\x86\x9d\x29\xae\xe3\x0c\x03\x86";
+        for (position, byte) in (0..fields.len()).flat_map(|at| (0..=255).map(move |it| (at, it))) {
+            let mut damaged = *fields;
+            damaged[position] = byte;
+            assert!(invalid_authority(&damaged, 0).is_none_or(|it| it.end <= damaged.len()));
+        }
     }
 
     #[test]

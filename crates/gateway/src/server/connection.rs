@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
@@ -17,8 +18,9 @@ use tracing::debug;
 
 use crate::calls::{self, Closing};
 use crate::server::authority::Repaired;
+use crate::server::pings::PingLimit;
 use crate::services::Services;
-use crate::settings::{ClientLimits, Encrypted, WatchPermits};
+use crate::settings::{ClientLimits, ConnectionPermit, Encrypted, WatchPermits};
 
 /// The services offered at an address.
 #[derive(Clone)]
@@ -30,6 +32,8 @@ pub(crate) struct Offered {
     /// Whether the address is for monitoring only, which must work even if clients use up all
     /// connections.
     pub(crate) is_for_monitoring: bool,
+    /// The shortest interval between pings of a client; 0 for any.
+    pub(crate) ping_interval_min: Duration,
 }
 
 /// Handles the requests of a connection, in HTTP/1.1 or HTTP/2, until the client disconnects or the
@@ -37,16 +41,16 @@ pub(crate) struct Offered {
 pub(crate) async fn serve(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     is_encrypted: bool,
+    permit: ConnectionPermit,
     offered: Offered,
     limits: ClientLimits,
     closing: Closing,
 ) {
     let builder = builder(&limits);
-    let service = Requests { offered, places: WatchPermits::new(&limits), is_encrypted };
-    let mut connection = pin!(
-        builder
-            .serve_connection(TokioIo::new(Repaired::new(io, limits.handshake_timeout)), service)
-    );
+    let io = Repaired::new(io, limits.handshake_timeout);
+    let io = TokioIo::new(PingLimit::new(io, offered.ping_interval_min));
+    let service = Requests { offered, places: WatchPermits::new(&limits), permit, is_encrypted };
+    let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = closing.begun() => {
@@ -66,6 +70,7 @@ pub(crate) async fn serve(
 struct Requests {
     offered: Offered,
     places: WatchPermits,
+    permit: ConnectionPermit,
     is_encrypted: bool,
 }
 
@@ -81,6 +86,7 @@ impl Service<Request<Incoming>> for Requests {
         {
             return services.clone().call(request);
         }
+        request.extensions_mut().insert(self.permit.clone());
         if self.is_encrypted {
             request.extensions_mut().insert(Encrypted);
         }
@@ -89,13 +95,14 @@ impl Service<Request<Incoming>> for Requests {
 }
 
 fn builder(limits: &ClientLimits) -> Builder<TokioExecutor> {
+    let sends_pings = !limits.ping_interval.is_zero() && !limits.ping_timeout.is_zero();
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams_max)
-        .keep_alive_interval(limits.ping_interval)
+        .keep_alive_interval(sends_pings.then_some(limits.ping_interval))
         .keep_alive_timeout(limits.ping_timeout);
     builder
 }

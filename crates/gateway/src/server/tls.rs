@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
-use rustls::crypto::{CryptoProvider, ring};
+use quorate_pki::{Certificate, Trust, certified_key, provider, read_bundle};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig, ServerConnection};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ServerConfig, ServerConnection};
 use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
-use webpki::EndEntityCert;
 
 /// The certificates of a gateway, as PEM files. Changed files are read again for new connections.
 /// If they are invalid, the previous certificates stay in use and a warning with the reason is
@@ -26,6 +25,7 @@ pub struct Tls {
     client_authority: Option<PathBuf>,
     revocations: Option<PathBuf>,
     client_names: Vec<String>,
+    allows_tls12: bool,
 }
 
 impl Tls {
@@ -38,6 +38,7 @@ impl Tls {
             client_authority: None,
             revocations: None,
             client_names: Vec::new(),
+            allows_tls12: true,
         }
     }
 
@@ -68,6 +69,13 @@ impl Tls {
         self
     }
 
+    /// Refuses clients that do not support TLS 1.3. Default: TLS 1.2 is accepted, too.
+    #[must_use]
+    pub fn only_tls13(mut self) -> Self {
+        self.allows_tls12 = false;
+        self
+    }
+
     fn files(&self) -> impl Iterator<Item = &Path> {
         let others = [&self.client_authority, &self.revocations].into_iter().flatten();
         [&self.certificate, &self.key].into_iter().chain(others).map(PathBuf::as_path)
@@ -81,46 +89,27 @@ impl Tls {
     fn read(&self) -> io::Result<TlsAcceptor> {
         let chain = certificates(&self.certificate)?;
         let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|it| wrong(&self.key, it))?;
-        let provider = provider();
-        let config = ServerConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()
+        let versions: &[_] = if self.allows_tls12 { &[&TLS13, &TLS12] } else { &[&TLS13] };
+        let config = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(versions)
             .map_err(io::Error::other)?;
         let config = match &self.client_authority {
             None => config.with_no_client_auth(),
-            Some(file) => {
-                let mut roots = RootCertStore::empty();
-                for root in certificates(file)? {
-                    roots.add(root).map_err(|error| wrong(file, error))?;
-                }
-                let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
-                // Certificate authorities without a revocation list are accepted.
-                let clients =
-                    clients.with_crls(self.revocations()?).allow_unknown_revocation_status();
-                let clients = clients.build().map_err(|error| wrong(file, error))?;
-                config.with_client_cert_verifier(clients)
-            }
+            Some(file) => config.with_client_cert_verifier(Arc::new(self.trust(file)?)),
         };
-        let config = config.with_single_cert(chain, key);
-        let mut config = config.map_err(|error| wrong(&self.certificate, error))?;
+        let own = certified_key(chain, key).map_err(|error| wrong(&self.certificate, error))?;
+        let mut config = config.with_cert_resolver(own);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config).into())
     }
 
-    /// Returns the certificate revocation lists, stored as PEM or DER.
-    fn revocations(&self) -> io::Result<Vec<CertificateRevocationListDer<'static>>> {
-        let Some(file) = &self.revocations else { return Ok(Vec::new()) };
-        let text = fs::read(file).map_err(|error| wrong(file, error))?;
-        let lists =
-            CertificateRevocationListDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
-        let lists = lists.map_err(|error| wrong(file, error))?;
-        Ok(if lists.is_empty() { vec![text.into()] } else { lists })
+    fn trust(&self, authorities: &Path) -> io::Result<Trust> {
+        let read = |file: &Path| fs::read(file).map_err(|error| wrong(file, error));
+        let trust = Trust::new(read_bundle(&read(authorities)?));
+        let trust = trust.map_err(|error| wrong(authorities, error))?;
+        let Some(file) = &self.revocations else { return Ok(trust) };
+        trust.without_revoked(&read(file)?).map_err(|error| wrong(file, error))
     }
-}
-
-/// Returns the cryptography of `ring`, which is also used between members.
-#[expect(deprecated, reason = "what rustls advises builds a large library of C")]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
@@ -162,19 +151,17 @@ impl Credentials {
         }
         current.1.clone()
     }
-}
 
-impl Credentials {
-    /// Returns whether a client with a valid certificate is accepted.
-    pub(crate) fn admits(&self, connection: &ServerConnection) -> bool {
+    /// Checks the names in the valid certificate of a client.
+    pub(crate) fn check_names(&self, connection: &ServerConnection) -> io::Result<()> {
         let names = &self.tls.client_names;
-        let Some([own, ..]) = connection.peer_certificates() else { return true };
-        let Ok(own) = EndEntityCert::try_from(own) else { return false };
-        let is_named = |name: &String| {
-            let name = ServerName::try_from(name.as_str());
-            name.is_ok_and(|name| own.verify_is_valid_for_subject_name(&name).is_ok())
-        };
-        names.is_empty() || names.iter().any(is_named)
+        let Some([own, ..]) = connection.peer_certificates() else { return Ok(()) };
+        let own = Certificate::parse(own).map_err(|error| io::Error::other(error.to_string()))?;
+        if names.is_empty() || names.iter().any(|name| own.names_host(name)) {
+            return Ok(());
+        }
+        let subject = own.common_name().unwrap_or_default();
+        Err(io::Error::other(format!("the certificate of {subject:?} must name one of {names:?}")))
     }
 }
 

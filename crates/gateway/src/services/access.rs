@@ -13,11 +13,12 @@ use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
 pub(crate) struct Access {
     operator: Operator,
     limits: ClientLimits,
+    pub(super) learners_max: usize,
 }
 
 impl Access {
-    pub(crate) fn new(operator: Operator, limits: ClientLimits) -> Self {
-        Self { operator, limits }
+    pub(crate) fn new(operator: Operator, limits: ClientLimits, learners_max: usize) -> Self {
+        Self { operator, limits, learners_max }
     }
 
     /// Returns the settings for a stream of watches. If the application runs the server itself, the

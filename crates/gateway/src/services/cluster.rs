@@ -25,6 +25,14 @@ impl Cluster for Access {
         let (client, request) = self.admit_operator(request)?;
         check_urls(&request.peer_ur_ls)?;
         publication::over(&client).await?;
+        if request.is_learner {
+            let all = client.members().await.map_err(refusal::status)?;
+            let learners = all.members.iter().filter(|it| it.is_learner && !it.is_joining);
+            if learners.count() >= self.learners_max {
+                let text = "etcdserver: too many learner members in cluster";
+                return Err(Status::failed_precondition(text));
+            }
+        }
         // Several addresses of one member are separated by commas.
         let member = NewMember::at(request.peer_ur_ls.join(","));
         let member = if request.is_learner { member.learner() } else { member };

@@ -31,9 +31,10 @@ impl Health for Serving {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let first = self.check_now(&request);
-        let is_last = first.as_ref().map_or(true, |told| *told == SERVING);
-        let first = stream::once(std::future::ready(first));
+        let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown as i32 };
+        let first = self.check_now(&request).unwrap_or(unknown);
+        let is_last = first == SERVING || first == unknown;
+        let first = stream::once(std::future::ready(Ok(first)));
         let operator = self.0.clone();
         let published = stream::once(async move {
             while !operator.is_published() {

@@ -11,7 +11,6 @@ use quorate::tree::{TreeAction, TreeErrorKind, TreeRequest};
 
 use super::form::Form;
 use super::{V2, wrong_method};
-use crate::server::tls;
 use crate::settings::Encrypted;
 
 /// Creates a token for a cluster with `size` members, by default three, and returns the discovery
@@ -41,7 +40,7 @@ impl V2 {
     async fn new_token(&self, size: u64) -> Option<String> {
         for _ in 0..ATTEMPTS_MAX {
             let mut random = [0; 16];
-            tls::provider().secure_random.fill(&mut random).ok()?;
+            quorate_pki::provider().secure_random.fill(&mut random).ok()?;
             let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
             let path = format!("{REGISTRY}/{token}/_config/size");
             let create = TreeRequest {

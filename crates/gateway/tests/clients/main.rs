@@ -4,6 +4,8 @@ mod etcdctl;
 mod founding;
 mod go;
 mod http;
+mod http2;
+mod streams;
 mod tls;
 mod without_leader;
 

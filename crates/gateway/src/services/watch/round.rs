@@ -1,9 +1,7 @@
 //! Progress notifications for all watches of a stream.
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
-use quorate::api::ResponseHeader;
-use quorate::{Client, Range};
+use quorate::api::{RangeResponse, ResponseHeader, WatchResponse};
+use quorate::{Client, Event, Pending, Range};
 use tonic::Status;
 
 use super::watches::Watches;
@@ -15,11 +13,15 @@ use crate::services::auth::header;
 /// The thread that applies an event wakes the matching watches before it reports the event as
 /// applied. Once a linearizable read is complete, all watches with events up to the previously seen
 /// revision have therefore been woken. When these have been polled, all their events are delivered.
+///
+/// The revision must not be lower than an event that the client has seen. If newer events overtake
+/// a round, a second one holds them back until it ends. That takes one round trip, because all
+/// watches have caught up in the first.
 pub(super) struct Round {
     now: ResponseHeader,
-    passing: Option<BoxFuture<'static, Result<ResponseHeader, Status>>>,
-    /// The number of remaining restarts.
-    rounds_left: u32,
+    passing: Option<Pending<RangeResponse>>,
+    /// Responses with later revisions by watch id; `None` if they are delivered.
+    held: Option<Vec<(i64, WatchResponse)>>,
 }
 
 /// The result of a [`Round`].
@@ -28,18 +30,52 @@ pub(super) enum Reached {
     All(ResponseHeader),
     /// Some watches have events to deliver first.
     NotYet,
-    /// The round was restarted.
-    Again,
-    /// No common revision was found. Like etcd, the server then sends nothing, and clients ask
-    /// again.
-    Never,
+    /// Some watches are beyond the revision.
+    Overtaken,
 }
 
 impl Round {
-    pub(super) fn begin(client: &Client) -> Self {
-        let now = ResponseHeader::default();
-        let passing = Some(pass(client.clone()));
-        Self { now, passing, rounds_left: ROUNDS_MAX }
+    pub(super) async fn begin(client: &Client) -> Result<Self, Status> {
+        let now = header(client).await?;
+        let passing = Some(client.range(Range::key(&b"\0"[..]).count_only()));
+        Ok(Self { now, passing, held: None })
+    }
+
+    /// Makes a new round hold back later events. Returns `None` if a watch starts in the future.
+    /// Like etcd, the server then sends nothing.
+    pub(super) fn holding(self, watches: &Watches) -> Option<Self> {
+        (!self.is_overtaken(watches)).then(|| Self { held: Some(Vec::new()), ..self })
+    }
+
+    pub(super) fn is_holding(&self) -> bool {
+        self.held.is_some()
+    }
+
+    /// Returns the part of a response that may be delivered now. If a part is held back, its watch
+    /// is paused.
+    pub(super) fn admit(
+        &mut self,
+        id: i64,
+        mut response: WatchResponse,
+        watches: &mut Watches,
+    ) -> Option<WatchResponse> {
+        let revision = self.now.revision;
+        let Some(held) = &mut self.held else { return Some(response) };
+        let is_progress = response.events.is_empty();
+        let is_due = |event: &Event| event.kv.mod_revision <= revision;
+        let later = response.events.split_off(response.events.partition_point(is_due));
+        if !later.is_empty() {
+            held.push((id, WatchResponse { events: later, ..response }));
+            response.fragment = false;
+            watches.pause(id);
+        }
+        response.header.revision = response.header.revision.min(revision);
+        (is_progress || !response.events.is_empty()).then_some(response)
+    }
+
+    /// Ends the round, and returns what it has held back.
+    pub(super) fn into_held(self) -> Vec<(i64, WatchResponse)> {
+        self.held.unwrap_or_default()
     }
 
     /// Waits until all watches with events are woken; pending forever if this was already reported.
@@ -47,40 +83,21 @@ impl Round {
         let Some(passing) = &mut self.passing else { return std::future::pending().await };
         let passed = passing.await;
         self.passing = None;
-        self.now = passed?;
-        Ok(())
+        passed.map(drop).map_err(refusal::status)
     }
 
     /// Checks all positions. Must be called when the mark set after [`Self::passed`] is reached.
-    pub(super) fn reached(&mut self, client: &Client, watches: &Watches) -> Reached {
-        let revision = self.now.revision;
-        if watches.is_behind(revision) {
-            return Reached::NotYet;
+    pub(super) fn reached(&self, watches: &Watches) -> Reached {
+        if watches.is_behind(self.now.revision) {
+            Reached::NotYet
+        } else if !self.is_holding() && self.is_overtaken(watches) {
+            Reached::Overtaken
+        } else {
+            Reached::All(self.now)
         }
-        // The revision must not be lower than what the client has already seen, and a watch may
-        // start at a later one.
-        if watches.positions().all(|next| next <= revision + 1) {
-            return Reached::All(self.now);
-        }
-        if self.rounds_left == 0 {
-            return Reached::Never;
-        }
-        self.rounds_left -= 1;
-        self.passing = Some(pass(client.clone()));
-        Reached::Again
+    }
+
+    fn is_overtaken(&self, watches: &Watches) -> bool {
+        watches.positions().any(|next| next > self.now.revision + 1)
     }
 }
-
-/// Returns the state of the member from before a linearizable read, once that read is complete.
-async fn seen_and_passed(client: Client) -> Result<ResponseHeader, Status> {
-    let now = header(&client).await?;
-    let read = client.range(Range::key(&b"\0"[..]).count_only());
-    read.await.map_err(refusal::status)?;
-    Ok(now)
-}
-
-fn pass(client: Client) -> BoxFuture<'static, Result<ResponseHeader, Status>> {
-    seen_and_passed(client).boxed()
-}
-
-const ROUNDS_MAX: u32 = 8;

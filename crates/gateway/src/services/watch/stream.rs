@@ -7,7 +7,7 @@ use quorate::api::ResponseHeader;
 use quorate::error::KvError;
 use quorate::{ByteSize, Client, Error, Watch};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::round::{Reached, Round};
 use super::watches::{Told, Watches};
@@ -30,6 +30,8 @@ pub(super) struct WatchStream {
     /// The responses to be sent.
     answers: VecDeque<WatchResponse>,
     round: Option<Round>,
+    /// Whether progress was requested after the last round began.
+    wants_round: bool,
 }
 
 /// The next event of the stream.
@@ -53,6 +55,7 @@ impl WatchStream {
             next_id: 0,
             answers: VecDeque::new(),
             round: None,
+            wants_round: false,
         }
     }
 
@@ -64,6 +67,11 @@ impl WatchStream {
             }
             let answered = match self.step().await {
                 Step::Requested(Some(Ok(request))) => self.take(request).await,
+                Step::Requested(Some(Err(status)))
+                    if matches!(status.code(), Code::InvalidArgument | Code::ResourceExhausted) =>
+                {
+                    Err(status)
+                }
                 // The client has cancelled the stream.
                 Step::Requested(Some(Err(_))) => return None,
                 Step::Requested(None) => {
@@ -71,24 +79,22 @@ impl WatchStream {
                     Ok(())
                 }
                 Step::Told(Told::By(id, Ok(told))) => {
-                    self.tell(id, told);
+                    let admitted = match &mut self.round {
+                        Some(round) => round.admit(id, told, &mut self.watches),
+                        None => Some(told),
+                    };
+                    admitted.into_iter().for_each(|told| self.tell(id, told));
                     Ok(())
                 }
                 Step::Told(Told::By(_, Err(Error::Stopped(_)))) => Err(refusal::stopped()),
                 Step::Told(Told::By(id, Err(error))) => self.end(id, error).await,
-                Step::Told(Told::Mark) => {
-                    self.reached();
-                    Ok(())
-                }
+                Step::Told(Told::Mark) => self.reached().await,
                 Step::Passed(Ok(())) => {
                     self.watches.mark();
                     Ok(())
                 }
                 // There is no quorum; the client will ask again.
-                Step::Passed(Err(_)) => {
-                    self.round = None;
-                    Ok(())
-                }
+                Step::Passed(Err(_)) => self.next_round().await,
             };
             if let Err(status) = answered {
                 return Some(Err(status));
@@ -99,8 +105,10 @@ impl WatchStream {
     /// Waits for the next event. Cancelling it loses no other event.
     async fn step(&mut self) -> Step {
         let Self { requests, watches, round, .. } = self;
+        // No watch begins or ends while events are held back.
+        let is_holding = round.as_ref().is_some_and(Round::is_holding);
         let requested = async {
-            match requests {
+            match requests.as_mut().filter(|_| !is_holding) {
                 Some(requests) => requests.message().await.transpose(),
                 None => std::future::pending().await,
             }
@@ -132,7 +140,10 @@ impl WatchStream {
                 }
             }
             Some(RequestUnion::ProgressRequest(_)) if !self.watches.is_empty() => {
-                self.round.get_or_insert_with(|| Round::begin(&self.client));
+                self.wants_round = true;
+                if self.round.is_none() {
+                    self.next_round().await?;
+                }
             }
             Some(RequestUnion::ProgressRequest(_)) | None => {}
         }
@@ -235,19 +246,34 @@ impl WatchStream {
     }
 
     /// Continues the round after all watches woken before the mark were polled.
-    fn reached(&mut self) {
-        let Some(round) = &mut self.round else { return };
-        match round.reached(&self.client, &self.watches) {
+    async fn reached(&mut self) -> Result<(), Status> {
+        let Some(round) = &self.round else { return Ok(()) };
+        match round.reached(&self.watches) {
             Reached::All(header) => {
                 let header = Some(header);
                 let watch_id = NO_WATCH;
                 self.answers.push_back(WatchResponse { header, watch_id, ..Default::default() });
-                self.round = None;
+                self.next_round().await?;
             }
             Reached::NotYet => self.watches.mark(),
-            Reached::Again => {}
-            Reached::Never => self.round = None,
+            Reached::Overtaken => {
+                self.wants_round = false;
+                self.round = Round::begin(&self.client).await?.holding(&self.watches);
+            }
         }
+        Ok(())
+    }
+
+    /// Ends the current round, and begins another one if that was requested.
+    async fn next_round(&mut self) -> Result<(), Status> {
+        for (id, response) in self.round.take().into_iter().flat_map(Round::into_held) {
+            self.tell(id, response);
+            self.watches.resume(id);
+        }
+        if std::mem::take(&mut self.wants_round) {
+            self.round = Some(Round::begin(&self.client).await?);
+        }
+        Ok(())
     }
 }
 

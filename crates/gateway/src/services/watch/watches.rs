@@ -22,6 +22,7 @@ pub(super) struct Watches {
 struct Running {
     watcher: Watcher,
     bell: Arc<Bell>,
+    is_paused: bool,
     /// Returned to the connection's limit together with the watch.
     _places: OwnedSemaphorePermit,
 }
@@ -69,12 +70,24 @@ impl Watches {
         let bell = Bell { id, is_rung: AtomicBool::new(false), bells: self.bells.clone() };
         let bell = Arc::new(bell);
         bell.wake_by_ref();
-        self.running.insert(id, Running { watcher, bell, _places });
+        self.running.insert(id, Running { watcher, bell, is_paused: false, _places });
     }
 
     /// Removes a watch; returns whether it existed.
     pub(super) fn remove(&mut self, id: i64) -> bool {
         self.running.remove(&id).is_some()
+    }
+
+    /// Stops polling a watch until [`Self::resume`].
+    pub(super) fn pause(&mut self, id: i64) {
+        self.running.entry(id).and_modify(|running| running.is_paused = true);
+    }
+
+    pub(super) fn resume(&mut self, id: i64) {
+        if let Some(running) = self.running.get_mut(&id) {
+            running.is_paused = false;
+            running.bell.wake_by_ref();
+        }
     }
 
     /// Returns the next revision of each watch.
@@ -128,6 +141,9 @@ impl Running {
     fn poll(&mut self) -> Poll<Option<Result<WatchResponse, Error>>> {
         // Reset before polling, so that no concurrent wake-up is missed.
         self.bell.is_rung.store(false, Ordering::SeqCst);
+        if self.is_paused {
+            return Poll::Pending;
+        }
         let waker = Waker::from(self.bell.clone());
         let polled = self.watcher.poll_next(&mut Context::from_waker(&waker));
         if polled.is_ready() {

@@ -1,0 +1,64 @@
+//! The JSON API over a WebSocket: each message is one request or one response.
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use axum::extract::{FromRequestParts as _, Request};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::{SinkExt as _, StreamExt as _, stream};
+use http::request::Parts;
+use tokio::sync::mpsc;
+
+use super::Json;
+use super::schema::Call;
+use crate::settings::ConnectionPermit;
+
+/// Accepts a request for a WebSocket.
+pub(super) async fn upgrade(json: Json, call: Call, request: Request) -> Response {
+    let (mut head, _) = request.into_parts();
+    match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
+        Ok(upgrade) => upgrade
+            .read_buffer_size(READ_BUFFER_SIZE)
+            .max_write_buffer_size(WRITE_BUFFER_SIZE_MAX)
+            .max_frame_size(json.body_size_max)
+            .max_message_size(json.body_size_max)
+            .on_upgrade(|socket| relay(json, call, head, socket)),
+        Err(refused) => refused.into_response(),
+    }
+}
+
+/// Runs the call until it ends or the client disconnects.
+async fn relay(json: Json, call: Call, head: Parts, socket: WebSocket) {
+    let _permit = head.extensions.get::<ConnectionPermit>().cloned();
+    let (mut outgoing, mut incoming) = socket.split();
+    let (requests, mut received) = mpsc::channel(1);
+    let body = stream::poll_fn(move |context| received.poll_recv(context));
+    let body = Body::from_stream(body.take(if call.takes_stream() { usize::MAX } else { 1 }));
+    let receive = async {
+        while let Some(Ok(message)) = incoming.next().await {
+            if let Message::Text(_) | Message::Binary(_) = message {
+                // A call with a single request ignores further ones.
+                let _sent = requests.send(Ok::<_, Infallible>(message.into_data())).await;
+            }
+        }
+    };
+    let respond = async {
+        let response = json.call(call, Request::from_parts(head, body)).await;
+        let mut lines = response.into_body().into_data_stream();
+        while let Some(Ok(line)) = lines.next().await {
+            outgoing.send(Message::text(String::from_utf8_lossy(&line).trim_end())).await?;
+        }
+        outgoing.close().await
+    };
+    tokio::select! {
+        () = receive => {}
+        _closed = respond => {}
+    }
+}
+
+/// Requests are short, and thousands of connections may be idle.
+const READ_BUFFER_SIZE: usize = 4 << 10;
+
+/// The largest response. It also limits the replies to the pings of a client that does not read.
+const WRITE_BUFFER_SIZE_MAX: usize = 64 << 20;

@@ -1,0 +1,101 @@
+//! Tests with a client that writes the frames of HTTP/2 itself.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use crate::Served;
+
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const GOAWAY: u8 = 7;
+
+struct Connection(TcpStream);
+
+impl Connection {
+    fn to(served: &Served) -> Self {
+        let mut stream = TcpStream::connect(&served.url()["http://".len()..]).expect("it listens");
+        stream.set_read_timeout(Some(Duration::from_secs(120))).expect("the timeout is valid");
+        stream.set_nodelay(true).expect("it is TCP");
+        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").expect("it reads");
+        let mut connection = Self(stream);
+        connection.send(SETTINGS, 0, 0, b"");
+        connection
+    }
+
+    fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+        let size = (payload.len() as u32).to_be_bytes();
+        let frame = [&size[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat();
+        self.0.write_all(&frame).expect("it reads");
+    }
+
+    /// Returns the kind and the payload of the next frame with data, a ping or an error.
+    fn receive(&mut self) -> (u8, Vec<u8>) {
+        loop {
+            let mut head = [0; 9];
+            self.0.read_exact(&mut head).expect("a frame");
+            let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+            self.0.read_exact(&mut payload).expect("its payload");
+            if [DATA, RST_STREAM, PING, GOAWAY].contains(&head[3]) {
+                return (head[3], payload);
+            }
+        }
+    }
+
+    /// Makes a call with an encoded authority, and returns the first message of the response.
+    fn call(&mut self, stream: u32, authority: &[u8], path: &str, message: &[u8]) -> Vec<u8> {
+        let path = [&[0x04, path.len() as u8], path.as_bytes()].concat();
+        let fields = [b"\x83\x86", &path[..], authority, b"\x0f\x10\x10application/grpc"].concat();
+        self.send(HEADERS, 4, stream, &fields);
+        self.send(DATA, 1, stream, &[&[0, 0, 0, 0, message.len() as u8], message].concat());
+        let (kind, payload) = self.receive();
+        assert_eq!(kind, DATA, "{payload:?}");
+        payload[5..].to_vec()
+    }
+}
+
+const CHECK: &str = "/grpc.health.v1.Health/Check";
+const SERVING: [u8; 2] = [8, 1];
+
+#[test]
+fn invalid_authorities_are_accepted_each_time_they_are_sent() {
+    let served = Served::new();
+    for authority in ["#initially=[http://127.0.0.1:2379]", "http://127.0.0.1:2379", "/run/socket"]
+    {
+        let mut connection = Connection::to(&served);
+        let literal = [&[0x41, authority.len() as u8], authority.as_bytes()].concat();
+        for round in 0..150 {
+            assert_eq!(connection.call(4 * round + 1, &literal, CHECK, b""), SERVING);
+            // The newest entry of the table.
+            assert_eq!(connection.call(4 * round + 3, &[0xbe], CHECK, b""), SERVING);
+        }
+    }
+}
+
+#[test]
+fn a_health_watch_reports_an_unknown_service() {
+    let served = Served::new();
+    let path = "/grpc.health.v1.Health/Watch";
+    assert_eq!(Connection::to(&served).call(1, b"\x01\x01x", path, b"\x0a\x01a"), [8, 3]);
+}
+
+#[test]
+fn a_client_that_pings_too_often_is_disconnected() {
+    let hour = Duration::from_secs(3_600);
+    let served = Served::with(|gateway| gateway.listen("127.0.0.1:0").ping_interval_min(hour));
+    let mut connection = Connection::to(&served);
+    let ping = |connection: &mut Connection| {
+        connection.send(PING, 0, 0, &[0; 8]);
+        connection.receive()
+    };
+    // Each response allows further pings.
+    for stream in [1, 3, 5] {
+        connection.call(stream, b"\x01\x01x", CHECK, b"");
+        (0..3).for_each(|_| assert_eq!(ping(&mut connection).0, PING));
+    }
+    let (kind, reason) = (0..3).map(|_| ping(&mut connection)).find(|it| it.0 != PING).unwrap();
+    assert_eq!((kind, &reason[8..]), (GOAWAY, &b"too_many_pings"[..]));
+}
