@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::course::{Course, Progress, Shared};
+use crate::credentials::Credentials;
 use crate::dns::Records;
 use crate::error::DiscoveryError;
 use crate::token::Token;
@@ -86,13 +87,18 @@ impl Discovery {
     /// Uses a token in the keys of an etcd, like `--discovery-token` and `--discovery-endpoints` of
     /// etcd from 3.6 on. The key `/_etcd/registry/TOKEN/_config/size` contains the number of
     /// members. The endpoints are URLs without a path, and are tried in turn. Requests are JSON
-    /// over HTTP, which etcd has supported since 3.0.
+    /// over HTTP, or gRPC where that fails.
     pub fn token<E: Into<String>>(
         token: impl Into<String>,
         endpoints: impl IntoIterator<Item = E>,
     ) -> Self {
         let endpoints = endpoints.into_iter().map(Into::into).collect();
-        Self::new(Way::Token(Token { token: token.into(), endpoints }))
+        Self::new(Way::Token(Token {
+            token: token.into(),
+            endpoints,
+            credentials: Credentials::default(),
+            timeout: http::TIMEOUT,
+        }))
     }
 
     /// Uses the SRV records of a domain, like `--discovery-srv` of etcd:
@@ -133,6 +139,25 @@ impl Discovery {
     pub fn name_server(mut self, address: SocketAddr) -> Self {
         if let Way::Dns(records) = &mut self.way {
             records.servers = vec![address];
+        }
+        self
+    }
+
+    /// Sets the credentials for [`Self::token`]. Requests are then gRPC, and use no proxy.
+    #[must_use]
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        if let Way::Token(token) = &mut self.way {
+            token.credentials = credentials;
+        }
+        self
+    }
+
+    /// Sets the time after which [`Self::token`] repeats a request, including the time to connect.
+    /// Default 5 s.
+    #[must_use]
+    pub fn request_timeout(mut self, timeout: Duration) -> Self {
+        if let Way::Token(token) = &mut self.way {
+            token.timeout = timeout;
         }
         self
     }

@@ -68,7 +68,7 @@ impl Records {
             });
             for Target { host, port } in targets {
                 let place = format!("{host}:{port}");
-                match place.to_socket_addrs() {
+                match resolve(&host, port) {
                     Ok(found) => {
                         records.push(Record { scheme, place, addresses: found.collect() });
                     }
@@ -84,6 +84,16 @@ impl Records {
         let services = services.map(|(_, service)| service).join(" and ");
         Err(DiscoveryError::NoRecords { services, detail })
     }
+}
+
+/// Returns the addresses of a target. It is a full name, so it is resolved with its final dot,
+/// which excludes search domains. The hosts file knows names only without that dot.
+fn resolve(host: &str, port: u16) -> std::io::Result<impl Iterator<Item = SocketAddr> + use<>> {
+    let is_domain = host.contains('.') && host.parse::<std::net::IpAddr>().is_err();
+    if is_domain && let Ok(found) = (format!("{host}."), port).to_socket_addrs() {
+        return Ok(found);
+    }
+    (host, port).to_socket_addrs()
 }
 
 /// Keeps one record for each member. If members have records of both kinds, those with the scheme

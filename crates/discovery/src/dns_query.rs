@@ -1,6 +1,5 @@
 //! DNS queries for SRV records, which the operating system's resolver functions do not support.
 
-use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
@@ -8,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
+
+use crate::resolver::Resolver;
 
 /// The host and port of a service in a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,10 +20,26 @@ pub(crate) struct Target {
 /// Queries `servers` in turn, or those in the machine's configuration, for the records of
 /// `service`. Returns an empty list if there are none.
 pub(crate) fn look_up(service: &str, servers: &[SocketAddr]) -> Result<Vec<Target>, String> {
-    let servers = if servers.is_empty() { configured_servers() } else { servers.to_vec() };
+    let resolver = Resolver::new(servers);
+    let mut outcome = Ok(Vec::new());
+    for name in resolver.candidates(service) {
+        match ask_any(&name, &resolver) {
+            Ok(targets) if targets.is_empty() => {}
+            Ok(targets) => return Ok(targets),
+            Err(error) => outcome = Err(error),
+        }
+    }
+    outcome
+}
+
+/// Returns the answer of the first server that gives one.
+fn ask_any(name: &str, resolver: &Resolver) -> Result<Vec<Target>, String> {
+    let Resolver { servers, attempts, timeout, rotates, .. } = resolver;
+    let first =
+        if *rotates { RandomState::new().hash_one(name) as usize % servers.len() } else { 0 };
     let mut last = String::new();
-    for server in std::iter::repeat_n(&servers, ATTEMPTS).flatten() {
-        match ask(service, *server) {
+    for server in servers.iter().cycle().skip(first).take(attempts * servers.len()) {
+        match ask(name, *server, *timeout) {
             Ok(targets) => return Ok(targets),
             Err(error) => last = format!("name server {server}: {error}"),
         }
@@ -30,30 +47,14 @@ pub(crate) fn look_up(service: &str, servers: &[SocketAddr]) -> Result<Vec<Targe
     Err(last)
 }
 
-fn configured_servers() -> Vec<SocketAddr> {
-    let configuration = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let servers = servers_in(&configuration);
-    // The C library has the same default.
-    if servers.is_empty() { vec![(Ipv4Addr::LOCALHOST, PORT).into()] } else { servers }
-}
-
-fn servers_in(configuration: &str) -> Vec<SocketAddr> {
-    let addresses = configuration.lines().filter_map(|line| {
-        let mut words = line.split_whitespace();
-        let address = words.next().filter(|word| *word == "nameserver").and(words.next());
-        address?.parse::<IpAddr>().ok()
-    });
-    addresses.map(|address| (address, PORT).into()).take(SERVERS_MAX).collect()
-}
-
-fn ask(service: &str, server: SocketAddr) -> io::Result<Vec<Target>> {
+fn ask(service: &str, server: SocketAddr, timeout: Duration) -> io::Result<Vec<Target>> {
     let id = RandomState::new().hash_one(service) as u16;
     let question = question(id, service)?;
-    let answer = ask_by_udp(&question, id, server)?;
+    let answer = ask_by_udp(&question, id, server, timeout)?;
     match read(&answer, id)? {
         Some(targets) => Ok(targets),
         None => {
-            let answer = ask_by_tcp(&question, server)?;
+            let answer = ask_by_tcp(&question, server, timeout)?;
             read(&answer, id)?.ok_or_else(|| invalid("the answer over TCP is truncated"))
         }
     }
@@ -68,7 +69,12 @@ fn question(id: u16, service: &str) -> io::Result<Vec<u8>> {
 }
 
 /// Sends the query, and waits for the matching answer.
-fn ask_by_udp(question: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
+fn ask_by_udp(
+    question: &[u8],
+    id: u16,
+    server: SocketAddr,
+    timeout: Duration,
+) -> io::Result<Vec<u8>> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -76,7 +82,7 @@ fn ask_by_udp(question: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(server)?;
     socket.send(question)?;
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + timeout;
     let mut answer = vec![0; ANSWER_SIZE_MAX];
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -94,10 +100,10 @@ fn ask_by_udp(question: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8
 
 /// Queries over TCP, for answers that are too long for a datagram. Each message is preceded by its
 /// length.
-fn ask_by_tcp(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
-    let deadline = Instant::now() + TIMEOUT;
-    let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
+fn ask_by_tcp(question: &[u8], server: SocketAddr, timeout: Duration) -> io::Result<Vec<u8>> {
+    let deadline = Instant::now() + timeout;
+    let mut stream = TcpStream::connect_timeout(&server, timeout)?;
+    stream.set_write_timeout(Some(timeout))?;
     let size = u16::try_from(question.len()).map_err(|_| invalid("the name is too long"))?;
     stream.write_all(&[&size.to_be_bytes(), question].concat())?;
     let mut answer = Vec::new();
@@ -145,14 +151,6 @@ fn invalid(detail: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, detail.to_owned())
 }
 
-/// The port of name servers.
-const PORT: u16 = 53;
-
-/// The limits of the C library: the number of servers, of attempts for each, and the timeout.
-const SERVERS_MAX: usize = 3;
-const ATTEMPTS: usize = 2;
-const TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The longest DNS message.
 const ANSWER_SIZE_MAX: usize = 1 << 16;
 
@@ -165,15 +163,6 @@ mod tests {
     use simple_dns::rdata::SRV;
 
     use super::*;
-
-    #[test]
-    fn name_servers_are_read_from_the_configuration() {
-        let text =
-            "# nameserver 9.9.9.9\nsearch x\nnameserver 10.0.0.1\nnameserver\t::1 \nnameserver";
-        let expected =
-            ["10.0.0.1:53", "[::1]:53"].map(|server| server.parse().expect("an address"));
-        assert_eq!(servers_in(text), expected);
-    }
 
     fn answer() -> Vec<u8> {
         let name = || Name::new_unchecked("_etcd-server._tcp.example.org");

@@ -6,6 +6,12 @@ use thiserror::Error;
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum DiscoveryError {
+    /// A file of the credentials cannot be used, or etcd has refused the user.
+    #[error("invalid credentials for the discovery: {detail}")]
+    InvalidCredentials {
+        /// The file and its fault, or the response of etcd.
+        detail: String,
+    },
     /// The URL or endpoint is invalid.
     #[error("discovery: invalid URL: found {url:?}, expected {expected}")]
     InvalidUrl {

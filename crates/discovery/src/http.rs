@@ -1,7 +1,6 @@
 //! HTTP requests with limits for time, size and redirects.
 
 use std::io::Read as _;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ureq::Agent;
@@ -59,7 +58,7 @@ pub(crate) fn agent(proxy: Option<&str>) -> Result<Agent, DiscoveryError> {
     let proxy = proxy.map(|url| ureq::Proxy::new(url).map_err(|_| invalid(url))).transpose()?;
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::PlatformVerifier)
-        .unversioned_rustls_crypto_provider(provider())
+        .unversioned_rustls_crypto_provider(quorate_pki::provider())
         .build();
     let config = Agent::config_builder()
         .http_status_as_error(false)
@@ -69,11 +68,6 @@ pub(crate) fn agent(proxy: Option<&str>) -> Result<Agent, DiscoveryError> {
         .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
         .build();
     Ok(config.new_agent())
-}
-
-#[expect(deprecated, reason = "the provider that it recommends takes minutes to compile")]
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Sends a request, and follows redirects with the same method and body.
@@ -156,6 +150,6 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: u32 = 10;
 
 /// The largest response. A registry of 7 members has a few hundred bytes for each.
-const BODY_SIZE_MAX: usize = 1 << 20;
+pub(crate) const BODY_SIZE_MAX: usize = 1 << 20;
 
 const PART_SIZE: usize = 16 << 10;

@@ -12,15 +12,19 @@
 #![warn(missing_debug_implementations)]
 
 mod course;
+mod credentials;
 mod discovery;
 mod dns;
 mod dns_query;
 mod error;
+mod grpc;
 mod http;
 mod registration;
+mod resolver;
 mod token;
 mod url;
 
 pub use course::Progress;
+pub use credentials::Credentials;
 pub use discovery::{Discovery, Newcomer, Registration};
 pub use error::DiscoveryError;

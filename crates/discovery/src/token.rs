@@ -1,8 +1,12 @@
 //! Tokens: members register in the keys of an etcd through its v3 API, and wait there for each
 //! other.
 //!
-//! The keys are those of etcd 3.6. The requests are JSON over HTTP, which etcd's gateway
-//! translates, so that no gRPC is needed.
+//! The keys are those of etcd 3.6. Requests are JSON over HTTP, which passes proxies. They are gRPC
+//! if an endpoint serves no JSON, or if there are credentials.
+
+mod grpc_calls;
+
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -12,6 +16,7 @@ use serde_json::{Value, json};
 use ureq::Agent;
 
 use crate::course::Course;
+use crate::credentials::Credentials;
 use crate::discovery::Newcomer;
 use crate::error::DiscoveryError;
 use crate::http::{self, Answer, Failure, Request, WAIT_TIMEOUT};
@@ -23,6 +28,9 @@ pub(crate) struct Token {
     pub(crate) token: String,
     /// URLs without a path.
     pub(crate) endpoints: Vec<String>,
+    pub(crate) credentials: Credentials,
+    /// The timeout of each request that does not wait for other members.
+    pub(crate) timeout: Duration,
 }
 
 impl Token {
@@ -35,13 +43,20 @@ impl Token {
     ) -> Result<String, DiscoveryError> {
         self.check()?;
         let prefix = format!("/_etcd/registry/{}", self.token);
-        let mut registry = Registry { token: self, prefix, agent, course, api: 0, endpoint: 0 };
+        let mut registry = Registry {
+            token: self,
+            prefix,
+            agent,
+            course,
+            api: self.first_api(),
+            endpoint: 0,
+            json_trouble: String::new(),
+        };
         registry.members(&newcomer)?;
         // Writing the same value again is harmless, so no record of the registration is needed.
         let value = registration::describe(newcomer.name, newcomer.urls);
         let own = format!("{}/members/{}", registry.prefix, newcomer.id);
-        let put = json!({ "key": BASE64.encode(own), "value": BASE64.encode(value) });
-        registry.ask("kv/put", &put)?;
+        registry.ask(PUT, &own, &value)?;
         let mut listing = registry.members(&newcomer)?;
         while listing.members.len() < listing.size {
             let is_written = registry.wait(listing.revision)?;
@@ -54,6 +69,11 @@ impl Token {
             }
         }
         registration::cluster(&listing.members)
+    }
+
+    /// Returns the index in [`APIS`] with which each endpoint is tried first.
+    fn first_api(&self) -> usize {
+        if self.credentials == Credentials::default() { 0 } else { GRPC }
     }
 
     fn check(&self) -> Result<(), DiscoveryError> {
@@ -81,6 +101,8 @@ struct Registry<'a> {
     api: usize,
     /// The index of the current endpoint.
     endpoint: usize,
+    /// Why JSON has failed at the current endpoint, for the log if gRPC fails, too.
+    json_trouble: String,
 }
 
 struct Listing {
@@ -93,10 +115,11 @@ impl Registry<'_> {
     /// Requests the size and the members. Fails if the cluster is full.
     fn members(&mut self, newcomer: &Newcomer<'_>) -> Result<Listing, DiscoveryError> {
         let key = format!("{}/_config/size", self.prefix);
-        let size = self.ask("kv/range", &json!({ "key": BASE64.encode(&key) }))?;
+        let size = self.ask(RANGE, &key, "")?;
         let size = size.kvs.first().ok_or(DiscoveryError::SizeNotFound { key })?;
         let size = registration::read_size(&size.value, newcomer.size_max)?;
-        let Answered { header, kvs } = self.ask("kv/range", &self.span())?;
+        let (first, end) = self.span();
+        let Answered { header, kvs } = self.ask(RANGE, &first, &end)?;
         let members = kvs.into_iter().filter(|member| member.value.contains('='));
         let member = |kv: KeyValue| Registered {
             id: kv.key.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -110,16 +133,18 @@ impl Registry<'_> {
     }
 
     /// Returns the key range of the members.
-    fn span(&self) -> Value {
-        let first = format!("{}/members/", self.prefix);
-        let end = format!("{}/members0", self.prefix);
-        json!({ "key": BASE64.encode(first), "range_end": BASE64.encode(end) })
+    fn span(&self) -> (String, String) {
+        (format!("{}/members/", self.prefix), format!("{}/members0", self.prefix))
     }
 
     /// Waits until a member's key is written after `revision`. Returns false if that did not happen
     /// within the timeout.
     fn wait(&mut self, revision: u64) -> Result<bool, DiscoveryError> {
-        let mut watch = self.span();
+        if self.api == GRPC {
+            return self.wait_by_grpc(revision);
+        }
+        let (first, end) = self.span();
+        let mut watch = json!({ "key": BASE64.encode(first), "range_end": BASE64.encode(end) });
         watch["start_revision"] = json!(revision.saturating_add(1).to_string());
         let request = Request {
             timeout: WAIT_TIMEOUT,
@@ -137,9 +162,16 @@ impl Registry<'_> {
     }
 
     /// Repeats the request until a server answers it.
-    fn ask(&mut self, method: &str, question: &Value) -> Result<Answered, DiscoveryError> {
+    fn ask(&mut self, method: Method, key: &str, second: &str) -> Result<Answered, DiscoveryError> {
+        let question = json!({ "key": BASE64.encode(key), method.field: BASE64.encode(second) });
         loop {
-            let answer = self.send(self.request(method, question))?;
+            if self.api == GRPC {
+                match self.ask_by_grpc(method, key, second)? {
+                    Some(answer) => return Ok(answer),
+                    None => continue,
+                }
+            }
+            let answer = self.send(self.request(method.path, &question))?;
             match answer {
                 Ok(Answer { status: 200, body, .. }) => {
                     return serde_json::from_slice(&body).map_err(|error| {
@@ -158,6 +190,7 @@ impl Registry<'_> {
             method: "POST",
             headers: vec![("content-type", "application/json".to_owned())],
             body: question.to_string(),
+            timeout: self.token.timeout,
             ..Request::get(format!("{endpoint}/{}/{method}", APIS[self.api]))
         }
     }
@@ -167,7 +200,7 @@ impl Registry<'_> {
         self.course.run(move || http::send(&agent, request))
     }
 
-    /// Switches to the next endpoint, or to an older name of the API, after a failure.
+    /// Switches to an older name of the API, to gRPC, or to the next endpoint after a failure.
     fn try_another(&mut self, answer: Result<Answer, Failure>) -> Result<(), DiscoveryError> {
         let trouble = match answer {
             Ok(Answer { status: 404, .. }) if self.api + 1 < APIS.len() => {
@@ -182,35 +215,51 @@ impl Registry<'_> {
             Err(Failure::TimedOut) => "request timed out".to_owned(),
             Err(Failure::Broken(detail)) => detail,
         };
-        self.api = 0;
+        if self.agent.config().proxy().is_none() {
+            self.api = GRPC;
+            self.json_trouble = format!("{trouble}; ");
+            return Ok(());
+        }
+        self.try_next_endpoint(trouble)
+    }
+
+    fn try_next_endpoint(&mut self, trouble: String) -> Result<(), DiscoveryError> {
+        let trouble = std::mem::take(&mut self.json_trouble) + &trouble;
+        self.api = self.token.first_api();
         self.endpoint = (self.endpoint + 1) % self.token.endpoints.len();
         self.course.back_off(trouble)
     }
 }
 
 /// The relevant part of etcd's response.
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, prost::Message)]
 #[serde(default)]
 struct Answered {
+    #[prost(message, required, tag = "1")]
     header: Header,
+    #[prost(message, repeated, tag = "2")]
     kvs: Vec<KeyValue>,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, prost::Message)]
 #[serde(default)]
 struct Header {
     #[serde(deserialize_with = "number")]
+    #[prost(uint64, tag = "3")]
     revision: u64,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, prost::Message)]
 #[serde(default)]
 struct KeyValue {
     #[serde(deserialize_with = "text")]
+    #[prost(string, tag = "1")]
     key: String,
     #[serde(deserialize_with = "text")]
+    #[prost(string, tag = "5")]
     value: String,
     #[serde(deserialize_with = "number")]
+    #[prost(uint64, tag = "2")]
     create_revision: u64,
 }
 
@@ -228,3 +277,17 @@ fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 
 /// Names of the API, newest first: since 3.4, of 3.3, of 3.0 to 3.2.
 const APIS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
+
+/// The index after [`APIS`], which stands for gRPC.
+const GRPC: usize = APIS.len();
+
+/// A request with a key and one more field.
+#[derive(Clone, Copy)]
+struct Method {
+    path: &'static str,
+    field: &'static str,
+    grpc: &'static str,
+}
+
+const PUT: Method = Method { path: "kv/put", field: "value", grpc: "KV/Put" };
+const RANGE: Method = Method { path: "kv/range", field: "range_end", grpc: "KV/Range" };
