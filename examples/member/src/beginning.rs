@@ -4,15 +4,15 @@
 use quorate::Cluster;
 use quorate::discovery::Discovery;
 
+use crate::discovery;
 use crate::given::{Given, Unusable};
-use crate::settings::urls;
+use crate::urls::urls;
 
 /// The data that a new member gets about its cluster.
 pub(crate) struct Beginning {
     /// Addresses of this member for the others, separated by commas.
     pub(crate) address: String,
     pub(crate) way: Way,
-    pub(crate) addresses: Addresses,
 }
 
 /// The addresses of members, as far as the flags contain them. A member with data uses them, too.
@@ -37,19 +37,9 @@ impl Beginning {
     pub(crate) fn read(given: &Given) -> Result<Self, Unusable> {
         let name = given.text("name");
         let token = given.text("initial-cluster-token");
-        let described = match given.some_text("initial-cluster") {
-            None => None,
-            Some(members) => {
-                let cluster = Cluster::parse(members);
-                let cluster = cluster.map_err(|error| given.wrong("initial-cluster", error))?;
-                Some(cluster.with_token(token))
-            }
-        };
+        let described = described(given)?;
         let address = address(given, described.as_ref())?;
-        let own = given.has("initial-advertise-peer-urls").then(|| address.clone());
-        let own = own.filter(|own| !own.is_empty());
-        let addresses = Addresses { own, members: described.clone() };
-        let discovery = discovery(given)?;
+        let discovery = discovery::read(given)?;
         let way = match (given.text("initial-cluster-state"), described, discovery) {
             ("new", None, None) => Way::Found(Cluster::new(token).member(name, &address)),
             ("new", Some(cluster), None) => Way::Found(cluster),
@@ -60,6 +50,9 @@ impl Beginning {
                     given.wrong("initial-cluster", "it must contain the members of the cluster")
                 );
             }
+            ("existing", None, Some(dns)) if given.has("discovery-srv") => {
+                Way::Join(doors(given, &discovery::members_in_dns(given, &dns)?)?)
+            }
             ("existing", _, Some(_)) => {
                 let why = "an existing cluster is joined by --initial-cluster, not discovered";
                 return Err(given.wrong("initial-cluster-state", why));
@@ -69,8 +62,27 @@ impl Beginning {
             }
             _ => return Err(given.wrong("initial-cluster-state", "expected new or existing")),
         };
-        Ok(Self { address, way, addresses })
+        Ok(Self { address, way })
     }
+}
+
+impl Addresses {
+    /// Reads the flags for a member with data. They may be outdated, so errors are only warnings.
+    pub(crate) fn read(given: &Given) -> Self {
+        let ignore = |error: &Unusable| tracing::warn!("{error}; it is ignored");
+        let flag = "initial-advertise-peer-urls";
+        let own = urls(given, flag).inspect_err(ignore).ok().map(|urls| urls.join(","));
+        Self {
+            own: own.filter(|own| given.has(flag) && !own.is_empty()),
+            members: described(given).inspect_err(ignore).ok().flatten(),
+        }
+    }
+}
+
+fn described(given: &Given) -> Result<Option<Cluster>, Unusable> {
+    let Some(members) = given.some_text("initial-cluster") else { return Ok(None) };
+    let cluster = Cluster::parse(members).map_err(|error| given.wrong("initial-cluster", error))?;
+    Ok(Some(cluster.with_token(given.text("initial-cluster-token"))))
 }
 
 /// Returns the address of this member for the others: its own flag, or its address in the
@@ -94,36 +106,4 @@ fn doors(given: &Given, cluster: &Cluster) -> Result<Vec<String>, Unusable> {
         return Err(given.wrong("initial-cluster", "it contains no existing member"));
     }
     Ok(doors)
-}
-
-/// Returns the discovery service for the other members.
-fn discovery(given: &Given) -> Result<Option<Discovery>, Unusable> {
-    let flags = ["discovery", "discovery-token", "discovery-srv"];
-    let mut ways = flags.into_iter().filter(|flag| given.some_text(flag).is_some());
-    let Some(way) = ways.next() else { return Ok(None) };
-    if let Some(other) = ways.next() {
-        return Err(given.wrong(other, format!("it cannot be combined with --{way}")));
-    }
-    if given.text("discovery-fallback") != "exit" {
-        let why = "there are no proxies: a member exits if the cluster is full";
-        return Err(given.wrong("discovery-fallback", why));
-    }
-    let text = given.text(way);
-    let discovery = match way {
-        "discovery" => Discovery::url(text),
-        "discovery-token" => {
-            let endpoints = urls(given, "discovery-endpoints")?;
-            if endpoints.is_empty() {
-                return Err(given.wrong("discovery-endpoints", "--discovery-token needs them"));
-            }
-            Discovery::token(text, endpoints)
-        }
-        _ => Discovery::dns(text)
-            .service_suffix(given.text("discovery-srv-name"))
-            .with_token(given.text("initial-cluster-token")),
-    };
-    Ok(Some(match given.some_text("discovery-proxy") {
-        Some(proxy) => discovery.through_proxy(proxy),
-        None => discovery,
-    }))
 }

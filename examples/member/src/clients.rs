@@ -1,5 +1,6 @@
 //! Serves clients of etcd, as configured by the flags.
 
+use std::path::Path;
 use std::time::Duration;
 
 use quorate::Node;
@@ -9,7 +10,8 @@ use tracing::{info, warn};
 use crate::failure::Failure;
 use crate::given::{Given, Unusable};
 use crate::security::warn_of_useless;
-use crate::settings::urls;
+use crate::self_signed::SelfSigned;
+use crate::urls::client_urls;
 
 /// The flags about clients.
 pub(crate) struct Clients {
@@ -17,33 +19,50 @@ pub(crate) struct Clients {
     tls: Option<Tls>,
     hosts: Vec<String>,
     origins: Vec<String>,
-    bounds: ClientLimits,
+    limits: ClientLimits,
     has_v2: bool,
+    has_json: bool,
+    self_signed: Option<SelfSigned>,
+    ping_interval_min: Duration,
+    learners_max: usize,
 }
 
 impl Clients {
-    pub(crate) fn read(given: &Given) -> Result<Self, Unusable> {
+    pub(crate) fn read(given: &Given, folder: &Path) -> Result<Self, Unusable> {
         let addresses = addresses(given)?;
-        let tls = tls(given)?;
-        if tls.is_none() && addresses.iter().any(|(_, url)| url.starts_with("https://")) {
+        let urls = [given.list("listen-client-urls"), given.list("advertise-client-urls")].concat();
+        let signs_itself = given.parse("auto-tls")? && !given.has("cert-file");
+        let self_signed = signs_itself.then(|| SelfSigned::new(folder, &urls));
+        let tls = tls(given, self_signed.as_ref())?;
+        if tls.is_none() && addresses.iter().any(|(_, url)| url.contains("s://")) {
             return Err(given.wrong("listen-client-urls", "https needs --cert-file and --key-file"));
         }
-        let second = Duration::from_secs(1);
-        let bounds = ClientLimits {
-            streams_max: given.parse("max-concurrent-streams")?,
-            ping_interval: given.time("grpc-keepalive-interval", second)?,
-            ping_timeout: given.time("grpc-keepalive-timeout", second)?,
-            ..ClientLimits::default()
-        };
-        let hosts = unless_all(given, "host-whitelist");
-        let origins = unless_all(given, "cors");
-        let has_v2 = given.parse("enable-v2")?;
-        Ok(Self { addresses, tls, hosts, origins, bounds, has_v2 })
+        Ok(Self {
+            addresses,
+            tls,
+            hosts: unless_all(given, "host-whitelist"),
+            origins: unless_all(given, "cors"),
+            limits: limits(given)?,
+            has_v2: given.parse("enable-v2")?,
+            has_json: given.parse("enable-grpc-gateway")?,
+            self_signed,
+            ping_interval_min: given.duration("grpc-keepalive-min-time")?,
+            learners_max: given.parse("max-learners")?,
+        })
     }
 
     /// Starts the server for clients of the member.
     pub(crate) fn serve(&self, node: &Node) -> Result<Gateway, Failure> {
-        let mut gateway = Gateway::builder(node).limits(self.bounds);
+        if let Some(self_signed) = &self.self_signed {
+            self_signed.create().map_err(quorate_gateway::ListenError::Certificates)?;
+        }
+        let mut gateway = Gateway::builder(node)
+            .limits(self.limits)
+            .ping_interval_min(self.ping_interval_min)
+            .learners_max(self.learners_max);
+        if !self.has_json {
+            gateway = gateway.without_json();
+        }
         gateway = gateway.hosts(&self.hosts).origins(&self.origins);
         for (offer, url) in &self.addresses {
             gateway = gateway.listen_for(*offer, url);
@@ -62,12 +81,12 @@ impl Clients {
 
 /// Returns the addresses to listen at, and the protocols of each.
 fn addresses(given: &Given) -> Result<Vec<(ServiceSet, String)>, Unusable> {
-    let http = urls(given, "listen-client-http-urls")?;
+    let http = client_urls(given, "listen-client-http-urls")?;
     // As with etcd, separate addresses for HTTP mean that the other ones serve gRPC only.
     let offer = if http.is_empty() { ServiceSet::Everything } else { ServiceSet::Grpc };
-    let clients = urls(given, "listen-client-urls")?.into_iter().map(|url| (offer, url));
+    let clients = client_urls(given, "listen-client-urls")?.into_iter().map(|url| (offer, url));
     let metrics =
-        urls(given, "listen-metrics-urls")?.into_iter().map(|it| (ServiceSet::Metrics, it));
+        client_urls(given, "listen-metrics-urls")?.into_iter().map(|it| (ServiceSet::Metrics, it));
     Ok(clients.chain(http.into_iter().map(|url| (ServiceSet::Http, url))).chain(metrics).collect())
 }
 
@@ -76,27 +95,51 @@ fn unless_all(given: &Given, name: &str) -> Vec<String> {
     Some(given.list(name)).filter(|list| !list.iter().any(|it| it == "*")).unwrap_or_default()
 }
 
+/// Returns the limits. Intervals have the lower bounds that they have in etcd.
+fn limits(given: &Given) -> Result<ClientLimits, Unusable> {
+    let ping = |name| {
+        given
+            .duration(name)
+            .map(|it| if it.is_zero() { it } else { it.max(Duration::from_secs(1)) })
+    };
+    let default = ClientLimits::default();
+    let progress = given.some_duration("watch-progress-notify-interval")?;
+    let progress = progress.unwrap_or(default.progress_interval);
+    Ok(ClientLimits {
+        streams_max: given.limit("max-concurrent-streams", u32::MAX)?,
+        ping_interval: ping("grpc-keepalive-interval")?,
+        ping_timeout: ping("grpc-keepalive-timeout")?,
+        progress_interval: progress.max(Duration::from_millis(100)),
+        ..default
+    })
+}
+
 /// Returns the certificates for clients, if there are any.
-fn tls(given: &Given) -> Result<Option<Tls>, Unusable> {
+fn tls(given: &Given, self_signed: Option<&SelfSigned>) -> Result<Option<Tls>, Unusable> {
     let asks_for_certificates: bool = given.parse("client-cert-auth")?;
-    let makes_certificate: bool = given.parse("auto-tls")?;
-    let (certificate, key) = match (given.some_text("cert-file"), given.some_text("key-file")) {
-        (Some(certificate), Some(key)) => (certificate, key),
-        (None, None) if makes_certificate => {
-            let why = "clients could not check the certificate: give --cert-file and --key-file";
-            return Err(given.wrong("auto-tls", why));
+    let is_plain = given.list("listen-client-urls").iter().any(|url| url.starts_with("http://"));
+    if asks_for_certificates && is_plain {
+        warn!("--client-cert-auth does not restrict access at URLs with http");
+    }
+    let tls = match (given.both("cert-file", "key-file")?, self_signed) {
+        (Some((certificate, key)), _) => {
+            if given.parse("auto-tls")? {
+                warn!("--auto-tls is ignored because there is a certificate for clients");
+            }
+            Tls::new(certificate, key)
         }
-        (None, None) if !asks_for_certificates => {
+        (None, Some(own)) => Tls::new(&own.certificate, &own.key),
+        (None, None) => {
             warn_of_useless(given, "--cert-file", &CLIENT_CHECKS);
             return Ok(None);
         }
-        _ => return Err(Unusable("--cert-file and --key-file are needed together".to_owned())),
     };
-    if makes_certificate {
-        warn!("--auto-tls is ignored because there is a certificate for clients");
+    let mut tls = tls.clients_named(given.list("client-cert-allowed-hostname"));
+    match given.text("tls-min-version") {
+        "TLS1.2" => {}
+        "TLS1.3" => tls = tls.only_tls13(),
+        _ => return Err(given.wrong("tls-min-version", "expected TLS1.2 or TLS1.3")),
     }
-    let mut tls =
-        Tls::new(certificate, key).clients_named(given.list("client-cert-allowed-hostname"));
     if let Some(revocations) = given.some_text("client-crl-file") {
         tls = tls.without_revoked(revocations);
     }

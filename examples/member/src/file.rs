@@ -1,6 +1,8 @@
 //! The configuration file: YAML with the names of the flags, like that of etcd.
 
-use saphyr_parser::{Event, Parser, Span};
+use std::collections::BTreeMap;
+
+use saphyr_parser::{Event, Parser, ScalarStyle, Span};
 
 /// One value of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,11 +17,12 @@ pub(crate) struct Entry {
 
 /// Reads a file with one mapping, which may contain nested mappings for groups of flags.
 pub(crate) fn read(text: &str) -> Result<Vec<Entry>, String> {
-    let mut reading = Reading { events: Parser::new_from_str(text), entries: Vec::new() };
+    let events = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
+    let mut reading = Reading { events, entries: Vec::new(), anchors: BTreeMap::new() };
     loop {
         match reading.next()? {
             (Event::StreamStart | Event::DocumentStart(_), _) => {}
-            (Event::MappingStart(..), _) => reading.mapping("")?,
+            (Event::MappingStart(..), _) => reading.mapping("", 0)?,
             (Event::StreamEnd | Event::DocumentEnd, _) => return Ok(reading.entries),
             // An empty file is a document with an empty value.
             (Event::Scalar(value, ..), _) if value.is_empty() || &*value == "~" => {}
@@ -31,6 +34,8 @@ pub(crate) fn read(text: &str) -> Result<Vec<Entry>, String> {
 struct Reading<'a> {
     events: Parser<'a, saphyr_parser::StrInput<'a>>,
     entries: Vec<Entry>,
+    /// The values that aliases can refer to.
+    anchors: BTreeMap<usize, String>,
 }
 
 impl<'a> Reading<'a> {
@@ -41,59 +46,81 @@ impl<'a> Reading<'a> {
     }
 
     /// Reads a mapping and adds `prefix` to its names.
-    fn mapping(&mut self, prefix: &str) -> Result<(), String> {
+    fn mapping(&mut self, prefix: &str, depth: u32) -> Result<(), String> {
         loop {
-            let (key, line) = match self.next()? {
+            let (name, line) = match self.next()? {
                 (Event::MappingEnd, _) => return Ok(()),
-                (Event::Scalar(key, ..), line) => (key.into_owned(), line),
+                (Event::Scalar(key, ..), line) => (format!("{prefix}{key}"), line),
                 (_, line) => return Err(format!("line {line}: expected the name of a setting")),
             };
-            let name = format!("{prefix}{key}");
-            match self.next()? {
-                (Event::Scalar(value, ..), _) => {
-                    let text = if &*value == "~" || &*value == "null" { "" } else { &*value };
-                    self.add(name, text.to_owned(), line);
-                }
-                (Event::SequenceStart(..), _) => {
-                    let items = self.items()?;
-                    self.add(name, items.join(","), line);
-                }
-                (Event::MappingStart(..), _) if prefix.is_empty() => {
-                    let prefix = group(&name).ok_or(format!("line {line}: no group {name:?}"))?;
-                    self.mapping(prefix)?;
-                }
-                _ => return Err(format!("line {line}: expected a value of {name:?}")),
-            }
+            let text = self.value(&name, depth)?.unwrap_or_default();
+            self.entries.push(Entry { name: flag_name(&name).to_owned(), text, line });
         }
     }
 
-    fn items(&mut self) -> Result<Vec<String>, String> {
-        let mut items = Vec::new();
-        loop {
-            match self.next()? {
-                (Event::SequenceEnd, _) => return Ok(items),
-                (Event::Scalar(item, ..), _) => items.push(item.into_owned()),
-                (_, line) => return Err(format!("line {line}: expected a value in a list")),
+    /// Reads the value of `name`; `None` at the end of a list. A group adds its own entries.
+    fn value(&mut self, name: &str, depth: u32) -> Result<Option<String>, String> {
+        let (event, line) = self.next()?;
+        let (text, anchor) = match event {
+            _ if depth > DEPTH_MAX => return Err(format!("line {line}: nested too deeply")),
+            Event::SequenceEnd => return Ok(None),
+            Event::Scalar(text, ScalarStyle::Plain, anchor, _) if NULLS.contains(&&*text) => {
+                (String::new(), anchor)
             }
-        }
-    }
-
-    fn add(&mut self, name: String, text: String, line: usize) {
-        // Within their group these two have other names than the flags.
-        let name = match name.as_str() {
-            "peer-allowed-cn" => "peer-cert-allowed-cn".to_owned(),
-            "peer-allowed-hostname" => "peer-cert-allowed-hostname".to_owned(),
-            _ => name,
+            Event::Scalar(text, _, anchor, _) => (text.trim_end().to_owned(), anchor),
+            Event::SequenceStart(anchor, ..) => {
+                let items = std::iter::from_fn(|| self.value(name, depth + 1).transpose());
+                (items.collect::<Result<Vec<_>, _>>()?.join(","), anchor)
+            }
+            Event::MappingStart(..) => {
+                self.mapping(&group_prefix(name), depth + 1)?;
+                return Ok(Some(String::new()));
+            }
+            Event::Alias(anchor) => {
+                let text = self.anchors.get(&anchor).cloned();
+                return text
+                    .map(Some)
+                    .ok_or(format!("line {line}: aliases of groups are unsupported"));
+            }
+            _ => return Err(format!("line {line}: expected a value of {name:?}")),
         };
-        self.entries.push(Entry { name, text, line });
+        if text.len() > VALUE_SIZE_MAX {
+            return Err(format!("line {line}: the value has more than {VALUE_SIZE_MAX} bytes"));
+        }
+        self.anchors.insert(anchor, text.clone());
+        Ok(Some(text))
     }
 }
 
 /// Returns the prefix that turns the names of a group into those of flags.
-fn group(name: &str) -> Option<&'static str> {
+fn group_prefix(name: &str) -> String {
+    let prefix = match name {
+        "client-transport-security" => "",
+        "peer-transport-security" => "peer-",
+        "socket-options" => "socket-",
+        "discovery-config" | "discovery-client" | "discovery-secure" | "discovery-auth" => {
+            "discovery-"
+        }
+        unknown => return format!("{unknown}."),
+    };
+    prefix.to_owned()
+}
+
+/// Returns the name of a flag that has another one within its group.
+fn flag_name(name: &str) -> &str {
     match name {
-        "client-transport-security" => Some(""),
-        "peer-transport-security" => Some("peer-"),
-        _ => None,
+        "allowed-hostname" => "client-cert-allowed-hostname",
+        "peer-allowed-cn" => "peer-cert-allowed-cn",
+        "peer-allowed-hostname" => "peer-cert-allowed-hostname",
+        "discovery-username" => "discovery-user",
+        other => other,
     }
 }
+
+const NULLS: [&str; 4] = ["~", "null", "Null", "NULL"];
+
+/// etcd's groups have three levels.
+const DEPTH_MAX: u32 = 16;
+
+/// Lists of aliases could otherwise grow exponentially.
+const VALUE_SIZE_MAX: usize = 1 << 20;

@@ -47,14 +47,26 @@ impl Flag {
     }
 
     /// Returns the environment variable with the same meaning.
+    #[cfg(test)]
     pub(crate) fn variable(&self) -> String {
         format!("ETCD_{}", self.name.replace('-', "_").to_uppercase())
     }
 }
 
-/// Returns the flag with this name.
+/// Returns the flag with this name, or with this former name.
 pub(crate) fn find(name: &str) -> Option<&'static Flag> {
-    all().find(|flag| flag.name == name)
+    let name = match name {
+        "log-output" => "log-outputs",
+        "experimental-snapshot-catch-up-entries" => "snapshot-catchup-entries",
+        other => other,
+    };
+    let stable = name.strip_prefix("experimental-");
+    all().find(|flag| flag.name == name || Some(flag.name) == stable)
+}
+
+/// Returns the flag that an environment variable sets.
+pub(crate) fn of_variable(variable: &str) -> Option<&'static Flag> {
+    find(&variable.strip_prefix("ETCD_")?.replace('_', "-").to_lowercase())
 }
 
 /// Returns every flag.
@@ -69,7 +81,11 @@ const V2_STAYS: &str = "the v2 API is permanently supported, see --enable-v2";
 const NO_PROXY: &str = "this program is always a member, never a proxy";
 const NO_TRACES: &str = "there are no traces, only log events and metrics";
 const NO_ROTATION: &str = "rotation is up to the program that stores the output";
-const TLS_VERSION: &str = "connections use TLS 1.3 with its own cipher suites";
+const TLS_VERSION: &str = "TLS 1.3 is always offered, and all cipher suites have ECDHE and AEAD";
+const NEW_CONNECTIONS: &str = "the discovery connects again at least once a minute";
+const PEER_TIMEOUTS: &str = "connections between members have their own timeouts";
+const NO_DOWNGRADE: &str = "there is no downgrade to a version of etcd";
+const NO_SELF_CALLS: &str = "the JSON API calls the member without a connection";
 const ALWAYS: &str = "this is always done";
 
 /// All flags in the order of `--help`.
@@ -121,6 +137,13 @@ pub(crate) const SECTIONS: &[Section] = &[
             without("socket-reuse-port", "false", "a port is only used by one process"),
             without("socket-reuse-address", "false", ALWAYS),
             without("snapshot-catchup-entries", "5000", "see --snapshot-count"),
+            flag("max-learners", "32", "Most learners that clients may add."),
+            flag("feature-gates", "", "NAME=true,NAME=false. Only CompactHashCheck has an effect."),
+            without("raft-read-timeout", "5s", PEER_TIMEOUTS),
+            without("raft-write-timeout", "5s", PEER_TIMEOUTS),
+            without("downgrade-check-time", "5s", NO_DOWNGRADE),
+            without("next-cluster-version-compatible", "false", NO_DOWNGRADE),
+            without("experimental-stop-grpc-service-on-defrag", "false", ENGINE),
         ],
     },
     Section {
@@ -155,14 +178,29 @@ pub(crate) const SECTIONS: &[Section] = &[
             ),
             flag("discovery", "", "URL of a token at a discovery service (v2 protocol)."),
             flag("discovery-token", "", "Token of a discovery through an etcd cluster (v3)."),
-            flag("discovery-endpoints", "", "URLs of that cluster."),
+            flag("discovery-endpoints", "", "URLs of that cluster, or its hosts with ports."),
+            flag("discovery-cacert", "", "Authority for the certificates of that cluster."),
+            flag("discovery-cert", "", "Certificate that is presented to that cluster."),
+            flag("discovery-key", "", "Its key."),
+            flag("discovery-user", "", "User of that cluster: NAME or NAME:PASSWORD."),
+            flag("discovery-password", "", "Password of that user."),
+            flag(
+                "discovery-insecure-transport",
+                "true",
+                "Whether endpoints without a scheme use no TLS, unless certificates are given.",
+            ),
+            without(
+                "discovery-insecure-skip-tls-verify",
+                "false",
+                "certificates are always verified, see --discovery-cacert",
+            ),
+            flag("discovery-dial-timeout", "2s", "Time to connect; added to the request timeout."),
+            flag("discovery-request-timeout", "5s", "Time after which a request is repeated."),
+            without("discovery-keepalive-time", "2s", NEW_CONNECTIONS),
+            without("discovery-keepalive-timeout", "6s", NEW_CONNECTIONS),
             flag("discovery-srv", "", "Domain with SRV records of the members."),
             flag("discovery-srv-name", "", "Suffix of the names of these records."),
-            flag(
-                "discovery-fallback",
-                "exit",
-                "Behavior if the cluster is already full. Only 'exit' is supported.",
-            ),
+            without("discovery-fallback", "exit", NO_PROXY),
             flag("discovery-proxy", "", "HTTP proxy between this member and the service."),
             without("strict-reconfig-check", "true", ALWAYS),
             without("pre-vote", "true", ALWAYS),
@@ -194,6 +232,15 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag("client-crl-file", "", "Revoked certificates of clients."),
             flag("peer-cert-file", "", "Certificate for connections between members (PEM)."),
             flag("peer-key-file", "", "Its key."),
+            flag("peer-client-cert-file", "", "Another certificate for connections to members."),
+            flag("peer-client-key-file", "", "Its key."),
+            flag(
+                "peer-skip-client-san-verification",
+                "false",
+                "Whether connecting members may have certificates for other hosts.",
+            ),
+            without("client-cert-file", "", NO_SELF_CALLS),
+            without("client-key-file", "", NO_SELF_CALLS),
             flag("peer-trusted-ca-file", "", "Authority for certificates of members."),
             flag("peer-crl-file", "", "Revoked certificates of members."),
             flag("peer-cert-allowed-cn", "", "Permitted common names of members."),
@@ -213,17 +260,12 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag(
                 "auto-tls",
                 "false",
-                "Has no effect with --cert-file, and is rejected without it: clients could not \
-                 check such a certificate.",
+                "Whether a self-signed certificate is created if there is no --cert-file.",
             ),
             flag("client-cert-allowed-hostname", "", "Permitted host names of clients."),
-            without(
-                "self-signed-cert-validity",
-                "1",
-                "such certificates are renewed automatically",
-            ),
+            without("self-signed-cert-validity", "1", "such certificates need no renewal"),
             without("cipher-suites", "", TLS_VERSION),
-            without("tls-min-version", "TLS1.2", TLS_VERSION),
+            flag("tls-min-version", "TLS1.2", "TLS1.2 or TLS1.3, for clients."),
             without("tls-max-version", "", TLS_VERSION),
             flag(
                 "cors",
@@ -248,8 +290,14 @@ pub(crate) const SECTIONS: &[Section] = &[
                 "16384",
                 "Maximum number of concurrent requests on one connection.",
             ),
-            without("grpc-keepalive-min-time", "5s", "there is no limit on pings of clients"),
-            flag("grpc-keepalive-interval", "2h", "Interval of pings to idle clients."),
+            flag("enable-grpc-gateway", "true", "Whether the JSON API below /v3/ is served."),
+            flag(
+                "watch-progress-notify-interval",
+                "10m",
+                "Interval of progress notifications for watches that request them.",
+            ),
+            flag("grpc-keepalive-min-time", "0s", "Shortest interval of client pings. 0: any."),
+            flag("grpc-keepalive-interval", "2h", "Interval of pings to idle clients. 0: none."),
             flag("grpc-keepalive-timeout", "20s", "Timeout of these pings."),
             flag("listen-metrics-urls", "", "URLs that only serve metrics and health."),
             flag(
@@ -264,7 +312,7 @@ pub(crate) const SECTIONS: &[Section] = &[
         flags: &[
             flag("log-level", "info", "debug, info, warn or error."),
             flag("log-format", "console", "'console' for people, 'json' for programs."),
-            flag("log-outputs", "default", "'stderr' or 'stdout'."),
+            flag("log-outputs", "default", "Any of stderr, stdout, systemd/journal and files."),
             without("logger", "zap", "events have only one format"),
             without("debug", "false", "see --log-level"),
             without("log-package-levels", "", "see --log-level"),
@@ -273,36 +321,35 @@ pub(crate) const SECTIONS: &[Section] = &[
             without("metrics", "basic", "all metrics are always available"),
             without("enable-pprof", "false", "use a profiler of the operating system"),
             flag(
-                "experimental-corrupt-check-time",
+                "corrupt-check-time",
                 "24h",
                 "Interval at which the members compare their data. 0: never.",
             ),
+            flag("warning-apply-duration", "300ms", "Requests that take longer are logged."),
+            flag("warning-unary-request-duration", "300ms", "The same; the shorter one counts."),
             flag(
-                "experimental-warning-apply-duration",
-                "300ms",
-                "Requests that take longer are logged.",
+                "experimental-compact-hash-check-enabled",
+                "false",
+                "The same as the feature gate CompactHashCheck.",
             ),
-            without("experimental-initial-corrupt-check", "false", "see the other comparison"),
-            without("experimental-watch-progress-notify-interval", "10m", "it is always 10m"),
+            flag(
+                "compact-hash-check-time",
+                "1m",
+                "With CompactHashCheck, the members compare their data at least this often.",
+            ),
+            without("experimental-initial-corrupt-check", "false", "see --corrupt-check-time"),
             without("experimental-enable-lease-checkpoint", "true", ALWAYS),
             without("experimental-enable-lease-checkpoint-persist", "true", ALWAYS),
-            without("experimental-compaction-batch-limit", "1000", ENGINE),
-            without("experimental-compaction-sleep-interval", "", ENGINE),
-            without("experimental-bootstrap-defrag-threshold-megabytes", "0", ENGINE),
+            without("compaction-batch-limit", "1000", ENGINE),
+            without("compaction-sleep-interval", "", ENGINE),
+            without("bootstrap-defrag-threshold-megabytes", "0", ENGINE),
             without("experimental-txn-mode-write-with-shared-buffer", "true", ENGINE),
-            without("experimental-backend-bbolt-freelist-type", "map", ENGINE),
-            without("experimental-memory-mlock", "false", ENGINE),
-            without(
-                "experimental-peer-skip-client-san-verification",
-                "false",
-                "members always authenticate each other",
-            ),
             without("experimental-enable-v2v3", "", V2_STAYS),
-            without("experimental-enable-distributed-tracing", "false", NO_TRACES),
-            without("experimental-distributed-tracing-address", "", NO_TRACES),
-            without("experimental-distributed-tracing-service-name", "", NO_TRACES),
-            without("experimental-distributed-tracing-instance-id", "", NO_TRACES),
-            without("experimental-distributed-tracing-sampling-rate", "0", NO_TRACES),
+            without("enable-distributed-tracing", "false", NO_TRACES),
+            without("distributed-tracing-address", "", NO_TRACES),
+            without("distributed-tracing-service-name", "", NO_TRACES),
+            without("distributed-tracing-instance-id", "", NO_TRACES),
+            without("distributed-tracing-sampling-rate", "0", NO_TRACES),
         ],
     },
     Section {
@@ -332,6 +379,15 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn all_flags_of_etcd_are_known() {
+        let lines = include_str!("../tests/etcd-flags.txt").lines();
+        for line in lines.filter(|line| !line.starts_with('#')) {
+            let (name, kind) = line.split_once(' ').expect("a name and a kind");
+            assert_eq!(find(name).map(Flag::is_switch), Some(kind == "switch"), "{name}");
+        }
+    }
 
     #[test]
     fn flags_are_unique() {

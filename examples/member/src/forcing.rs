@@ -29,8 +29,7 @@ impl Force {
         };
         // The description may contain the present addresses of other members.
         let described = given.some_text("initial-cluster").map(Cluster::parse);
-        let described = described.transpose();
-        let described = described.map_err(|error| given.wrong("initial-cluster", error))?;
+        let described = described.and_then(Result::ok);
         let config = described.map_or(config.clone(), |members| config.clone().cluster(members));
         Ok(Some(Self { config, cluster }))
     }

@@ -14,6 +14,8 @@ use crate::flags::{self, Flag, Meaning};
 #[derive(Debug, Default)]
 pub(crate) struct Given {
     values: BTreeMap<&'static str, Value>,
+    /// Whether the values come from a configuration file.
+    pub(crate) is_from_file: bool,
     /// Warnings that are logged when the program starts.
     pub(crate) warnings: Vec<String>,
 }
@@ -48,7 +50,7 @@ impl Given {
         let mut given = Self::default();
         let mut config_file = None;
         for (name, text) in environment {
-            match flags::all().find(|flag| flag.variable() == name) {
+            match flags::of_variable(&name) {
                 Some(flag) => given.set(flag, text, name)?,
                 None if name == "ETCD_CONFIG_FILE" => config_file = Some(text),
                 None if name.starts_with("ETCD_") => {
@@ -91,16 +93,18 @@ impl Given {
     fn of_file(path: &std::path::Path, beside: &Self) -> Result<Self, Unusable> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| Unusable(format!("cannot read {}: {error}", path.display())))?;
-        let mut given = Self::default();
+        let mut given = Self { is_from_file: true, ..Self::default() };
         for Value { place, .. } in beside.values.values() {
             let warning = format!("{place} is ignored, because there is a configuration file");
             given.warnings.push(warning);
         }
         for entry in file::read(&text).map_err(|what| at(path, what))? {
             let place = format!("{}:{} ({})", path.display(), entry.line, entry.name);
-            let flag = flags::find(&entry.name)
-                .ok_or_else(|| Unusable(format!("{place} is not a setting of a member")))?;
-            given.set(flag, entry.text, place)?;
+            match flags::find(&entry.name) {
+                Some(flag) => given.set(flag, entry.text, place)?,
+                None if entry.text.is_empty() => {}
+                None => given.warnings.push(format!("{place} is unknown, and has no effect")),
+            }
         }
         Ok(given)
     }
@@ -111,6 +115,10 @@ impl Given {
         if text.is_empty() {
             return Ok(());
         }
+        let text = match switch(&text) {
+            Some(value) if flag.is_switch() => value.to_string(),
+            _ => text,
+        };
         let is_default = text == flag.default;
         match flag.meaning {
             Meaning::Heeded(_) => {
@@ -143,6 +151,14 @@ impl Given {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
+    /// Returns the texts of two flags that are needed together, or `None` if neither is given.
+    pub(crate) fn both(&self, one: &str, other: &str) -> Result<Option<(&str, &str)>, Unusable> {
+        if self.has(one) != self.has(other) {
+            return Err(Unusable(format!("--{one} and --{other} are needed together")));
+        }
+        Ok(self.some_text(one).zip(self.some_text(other)))
+    }
+
     /// Returns the items of a list separated by commas, without empty ones.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         let parts = self.text(name).split(',').map(str::trim).filter(|part| !part.is_empty());
@@ -154,7 +170,7 @@ impl Given {
     where
         T: std::str::FromStr<Err: Display>,
     {
-        self.text(name).parse().map_err(|error| self.wrong(name, error))
+        self.text(name).trim().parse().map_err(|error| self.wrong(name, error))
     }
 
     /// Returns a time such as `10m` or `1h30m`; a number without a unit counts `unit`.
@@ -166,10 +182,45 @@ impl Given {
         humantime::parse_duration(text).map_err(|error| self.wrong(name, error))
     }
 
+    /// Returns a duration. In a file, a number without a unit counts nanoseconds, as with etcd.
+    pub(crate) fn duration(&self, name: &str) -> Result<Duration, Unusable> {
+        match self.text(name).parse() {
+            Ok(nanos) if self.is_from_file => Ok(Duration::from_nanos(nanos)),
+            _ => self.time(name, Duration::from_secs(1)),
+        }
+    }
+
+    /// Returns a duration that was given and is not 0, which etcd takes for its default.
+    pub(crate) fn some_duration(&self, name: &str) -> Result<Option<Duration>, Unusable> {
+        Ok(Some(self.duration(name)?).filter(|time| self.has(name) && !time.is_zero()))
+    }
+
+    /// Returns a limit, where 0 stands for the default. etcd allows any number, and people write
+    /// huge ones for "no limit", so a number above `max` is reduced with a warning.
+    pub(crate) fn limit(&self, name: &str, max: u32) -> Result<u32, Unusable> {
+        match u32::try_from(self.parse::<u64>(name)?) {
+            Ok(0) => Self::default().parse(name),
+            Ok(limit) if limit <= max => Ok(limit),
+            _ => {
+                tracing::warn!("--{name} is reduced to {max}, the most that is supported");
+                Ok(max)
+            }
+        }
+    }
+
     /// Returns the error for an invalid value of a flag.
     pub(crate) fn wrong(&self, name: &str, why: impl Display) -> Unusable {
         let place = self.values.get(name).map_or_else(|| format!("--{name}"), |v| v.place.clone());
         Unusable(format!("{place} cannot be {:?}: {why}", self.text(name)))
+    }
+}
+
+/// Parses a switch as Go and YAML write it.
+pub(crate) fn switch(text: &str) -> Option<bool> {
+    match &text.trim().to_lowercase()[..] {
+        "true" | "t" | "1" | "yes" | "y" | "on" => Some(true),
+        "false" | "f" | "0" | "no" | "n" | "off" => Some(false),
+        _ => None,
     }
 }
 
@@ -258,6 +309,45 @@ mod tests {
         let given = read(&[], &[("ETCD_MAX_TXN_OPS", "many")]).expect("it is not parsed yet");
         let found = given.parse::<u32>("max-txn-ops").expect_err("it is not a number").to_string();
         assert_eq!(found, "ETCD_MAX_TXN_OPS cannot be \"many\": invalid digit found in string");
+    }
+
+    #[test]
+    fn switches_and_former_names_are_read_as_etcd_reads_them() {
+        for (text, expected) in [("True", true), ("1", true), ("t", true), ("0", false)] {
+            let given = read(&[], &[("ETCD_CLIENT_CERT_AUTH", text)]).expect("it is good");
+            assert_eq!(given.parse("client-cert-auth"), Ok(expected));
+        }
+        let former = [("ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME", "1.5s")];
+        let given = read(&["--unsafe-no-fsync=F"], &former).expect("it is good");
+        assert_eq!(given.duration("corrupt-check-time"), Ok(Duration::from_millis(1_500)));
+    }
+
+    #[test]
+    fn files_have_groups_anchors_nanoseconds_and_unknown_keys() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let lines = [
+            "\u{feff}grpc-keepalive-timeout: 20000000000",
+            "client-transport-security: {cert-file: &cert a.pem, allowed-hostname: [b, c]}",
+            "peer-transport-security: {cert-file: *cert, skip-client-san-verification: yes}",
+            "discovery-config: {token: t, client: {auth: {username: u}, secure: {cacert: ca}}}",
+            "socket-options: {reuse-port: false}",
+            "unknown: {name: x, list: [{a: b}]}",
+        ];
+        std::fs::write(&file, lines.join("\r\n")).expect("it can be written");
+        let given = Given::of_file(file.path(), &Given::default()).expect("it is good");
+        assert_eq!(given.duration("grpc-keepalive-timeout"), Ok(Duration::from_secs(20)));
+        for (name, expected) in [
+            ("peer-cert-file", "a.pem"),
+            ("client-cert-allowed-hostname", "b,c"),
+            ("peer-skip-client-san-verification", "true"),
+            ("discovery-token", "t"),
+            ("discovery-user", "u"),
+            ("discovery-cacert", "ca"),
+            ("name", "default"),
+        ] {
+            assert_eq!(given.text(name), expected);
+        }
+        assert_eq!(given.warnings.len(), 2, "{:?}", given.warnings);
     }
 
     #[test]

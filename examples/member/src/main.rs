@@ -6,6 +6,7 @@
 
 mod beginning;
 mod clients;
+mod discovery;
 mod failure;
 mod file;
 mod flags;
@@ -15,8 +16,10 @@ mod help;
 mod log;
 mod run;
 mod security;
+mod self_signed;
 mod settings;
 mod signals;
+mod urls;
 
 use std::process::ExitCode;
 
@@ -24,7 +27,9 @@ use failure::Failure;
 use given::{Given, Request};
 
 fn main() -> ExitCode {
-    match Given::read(std::env::args(), std::env::vars()) {
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+    match Given::read(std::env::args_os().map(text), variables) {
         Ok(Request::Help) => print!("{}", help::text()),
         Ok(Request::Version) => println!("member {}", env!("CARGO_PKG_VERSION")),
         Ok(Request::Run(given)) => {

@@ -68,13 +68,20 @@ fn certificates(given: &Given) -> Result<Security, Unusable> {
         None => Err(Unusable(format!("--{flag} is missing: it authenticates the members"))),
     };
     let names = [given.list("peer-cert-allowed-cn"), given.list("peer-cert-allowed-hostname")];
-    Ok(Security::Tls(Tls::new(TlsConfig {
+    let mut tls = Tls::new(TlsConfig {
         authorities: file("peer-trusted-ca-file")?,
         certificate: file("peer-cert-file")?,
         key: file("peer-key-file")?,
         revocations: given.some_text("peer-crl-file").map(|path| Pem::File(path.into())),
         allowed_names: names.concat(),
-    })))
+    });
+    if let Some((certificate, key)) = given.both("peer-client-cert-file", "peer-client-key-file")? {
+        tls = tls.with_client_certificate(certificate.into(), key.into());
+    }
+    if given.parse("peer-skip-client-san-verification")? {
+        tls = tls.with_any_client_host();
+    }
+    Ok(Security::Tls(tls))
 }
 
 /// Flags that have no effect without a certificate.

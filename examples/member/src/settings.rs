@@ -10,12 +10,13 @@ use tracing::warn;
 
 use crate::beginning::{Addresses, Beginning, Way};
 use crate::forcing::Force;
-use crate::given::{Given, Unusable};
+use crate::given::{Given, Unusable, switch};
 use crate::security;
+use crate::urls::{advertised_to_clients, host_and_port, urls};
 
 /// Everything that is needed to open the member.
 pub(crate) struct Settings {
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
     /// The new cluster to force, if requested.
     pub(crate) force: Option<Force>,
     config: Config,
@@ -39,19 +40,18 @@ impl Settings {
         let listen = urls(given, "listen-peer-urls")?;
         let listen: Vec<&str> = listen.iter().filter_map(|url| host_and_port(url).ok()).collect();
         let config = config
-            .client_urls(urls(given, "advertise-client-urls")?)
+            .client_urls(advertised_to_clients(given)?)
             .over_tcp(security)
             .listen(listen.join(","));
-        let beginning = Beginning::read(given)?;
         let force = Force::read(given, &config)?;
         let doors = Vec::new();
         let mut settings = Self { folder, force, config, doors, discovery: None };
         // An existing folder belongs to a cluster; the flags can only add present addresses of
         // members.
         if settings.folder.join("IDENTITY").exists() {
-            settings.find_members(beginning.addresses);
+            settings.find_members(Addresses::read(given));
         } else {
-            settings.begin(beginning);
+            settings.begin(Beginning::read(given)?)?;
         }
         Ok(settings)
     }
@@ -91,7 +91,7 @@ impl Settings {
         }
     }
 
-    fn begin(&mut self, beginning: Beginning) {
+    fn begin(&mut self, beginning: Beginning) -> Result<(), Unusable> {
         let config = self.config.clone().at(beginning.address);
         self.config = match beginning.way {
             Way::Found(cluster) => config.cluster(cluster),
@@ -104,24 +104,56 @@ impl Settings {
                 config.discover(discovery)
             }
         };
+        // Other errors of the configuration are reported when the member is opened.
+        match self.config.validate().map(|()| self.config.check_bootstrap()) {
+            Ok(Err(error)) => {
+                Err(Unusable(format!("{error} with --initial-cluster-state existing")))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
 fn with_times(given: &Given, config: Config) -> Result<Config, Unusable> {
-    let second = Duration::from_secs(1);
-    let interval = given.time("experimental-corrupt-check-time", second)?;
+    let slow = [
+        given.some_duration("warning-apply-duration")?,
+        given.some_duration("warning-unary-request-duration")?,
+    ];
+    let slow = slow.into_iter().flatten().min().unwrap_or(SLOW_REQUEST);
     Ok(config
         .heartbeat_interval(Duration::from_millis(given.parse("heartbeat-interval")?))
         .election_timeout(Duration::from_millis(given.parse("election-timeout")?))
-        .slow_request(given.time("experimental-warning-apply-duration", second)?)
-        .hash_check_interval(Some(interval).filter(|interval| !interval.is_zero()))
+        .slow_request(slow.max(Duration::from_millis(1)))
+        .hash_check_interval(hash_check_interval(given)?)
         .auto_compaction(auto_compaction(given)?))
+}
+
+/// Returns the shorter interval of etcd's two comparisons of the members' data, which are one here.
+fn hash_check_interval(given: &Given) -> Result<Option<Duration>, Unusable> {
+    let mut is_frequent = given.parse("experimental-compact-hash-check-enabled")?;
+    for gate in given.list("feature-gates") {
+        match gate.split_once('=').and_then(|(name, text)| Some((name.trim(), switch(text)?))) {
+            Some(("CompactHashCheck", value)) => is_frequent = value,
+            Some((name, _)) => warn!("the feature gate {name} has no effect"),
+            None => return Err(given.wrong("feature-gates", "expected NAME=true or NAME=false")),
+        }
+    }
+    let mut intervals = vec![given.duration("corrupt-check-time")?];
+    if is_frequent {
+        intervals.push(given.duration("compact-hash-check-time")?);
+    }
+    let shortest = intervals.into_iter().filter(|interval| !interval.is_zero()).min();
+    Ok(shortest.map(|interval| interval.max(Duration::from_secs(1))))
 }
 
 fn auto_compaction(given: &Given) -> Result<AutoCompaction, Unusable> {
     let retention = "auto-compaction-retention";
     match given.text("auto-compaction-mode") {
-        _ if ["", "0"].contains(&given.text(retention)) => Ok(AutoCompaction::Off),
+        _ if given.duration(retention).is_ok_and(|time| time.is_zero()) => Ok(AutoCompaction::Off),
+        "revision" if humantime::parse_duration(given.text(retention)).is_ok() => {
+            warn!("--{retention} is a time, but the mode is revision: nothing is compacted");
+            Ok(AutoCompaction::Off)
+        }
         "revision" => Ok(AutoCompaction::Revisions(given.parse(retention)?)),
         "periodic" => {
             let hour = Duration::from_secs(3_600);
@@ -133,8 +165,8 @@ fn auto_compaction(given: &Given) -> Result<AutoCompaction, Unusable> {
 
 fn with_limits(given: &Given, config: Config) -> Result<Config, Unusable> {
     let limits = Limits {
-        request_bytes_max: given.parse("max-request-bytes")?,
-        txn_ops_max: given.parse("max-txn-ops")?,
+        request_bytes_max: given.limit("max-request-bytes", 32 << 20)?,
+        txn_ops_max: given.limit("max-txn-ops", 65_536)?,
         ..Limits::default()
     };
     let quota = match given.parse::<i64>("quota-backend-bytes")? {
@@ -143,29 +175,6 @@ fn with_limits(given: &Given, config: Config) -> Result<Config, Unusable> {
         quota => Some(ByteSize::new(quota.unsigned_abs())),
     };
     Ok(config.limits(limits).log_keep_entries(given.parse("snapshot-count")?).space_quota(quota))
-}
-
-/// Returns the URLs of a flag.
-pub(crate) fn urls(given: &Given, name: &str) -> Result<Vec<String>, Unusable> {
-    let urls = given.list(name);
-    for url in &urls {
-        host_and_port(url).map_err(|why| given.wrong(name, why))?;
-    }
-    Ok(urls)
-}
-
-/// Returns a URL without its scheme.
-pub(crate) fn host_and_port(url: &str) -> Result<&str, String> {
-    let rest = ["http://", "https://"].iter().find_map(|scheme| url.strip_prefix(scheme));
-    let rest = rest.ok_or_else(|| format!("URL scheme must be http or https: {url}"))?;
-    let rest = rest.strip_suffix('/').unwrap_or(rest);
-    if rest.contains('/') {
-        return Err(format!("URL must not contain a path: {url}"));
-    }
-    match rest.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(rest),
-        _ => Err(format!("URL address does not have the form \"host:port\": {url}")),
-    }
 }
 
 /// Refuses a folder with data of etcd. Its files would not be damaged, but the member would start
@@ -180,5 +189,6 @@ fn refuse_data_of_etcd(folder: &Path) -> Result<(), Unusable> {
     Ok(())
 }
 
-/// Default of etcd.
-const DEFAULT_QUOTA: ByteSize = ByteSize::gib(2);
+/// Defaults of etcd. The checkpoint engine holds less.
+const DEFAULT_QUOTA: ByteSize = ByteSize::gib(if cfg!(feature = "rocksdb") { 2 } else { 1 });
+const SLOW_REQUEST: Duration = Duration::from_millis(300);
