@@ -141,6 +141,9 @@ A line that begins with `{\"` is parsed as JSON. Invalid lines are reported and
 skipped. If a key occurs twice, the later line wins. All entries are kept in
 memory, up to 1 GiB of input.
 
+The input may also be one JSON document: an array of such entries, an object of
+keys and values, or the output of `etcdctl get --prefix KEY -w json`.
+
 Exit status: 0 if everything acknowledged was found on every member,
 1 if anything is missing or differs or the cluster failed,
 2 if the command line, the input or the folder is invalid.

@@ -1,11 +1,12 @@
-//! Reads the entries to load, line by line.
+//! Reads the entries to load.
 
+mod document;
 mod line;
 mod lines;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read as _};
 
 use bytes::Bytes;
 
@@ -13,7 +14,6 @@ use crate::arguments::Source;
 use crate::failure::Failure;
 use crate::text;
 use line::{Line, Reason};
-use lines::Lines;
 
 pub(crate) use line::LINE_SIZE_MAX;
 
@@ -23,7 +23,7 @@ pub(crate) use line::LINE_SIZE_MAX;
 pub(crate) struct Input {
     /// The value of each key, from the last line with that key.
     pub(crate) entries: BTreeMap<Bytes, Bytes>,
-    /// Number of lines.
+    /// Number of lines. Each entry of a JSON document counts as one.
     pub(crate) line_count: u64,
     /// Number of blank lines and comments.
     pub(crate) skipped_count: u64,
@@ -79,20 +79,30 @@ impl Input {
 
     /// Reads lines; returns `None` if they have more than `size_max` bytes.
     fn read_lines(source: impl BufRead, size_max: u64) -> io::Result<Option<Self>> {
-        let mut input = Self::default();
-        let mut lines = Lines::new(source, size_max);
-        while let Some(line) = lines.next()? {
-            input.line_count += 1;
-            match Line::parse(line) {
-                Line::Skipped => input.skipped_count += 1,
-                Line::Entry { key, value } => {
-                    let before = input.entries.insert(key, value);
-                    input.repeated_count += u64::from(before.is_some());
-                }
-                Line::Bad(reason) => input.add_bad(line, reason),
-            }
+        let mut bytes = Vec::new();
+        if source.take(size_max + 1).read_to_end(&mut bytes)? as u64 > size_max {
+            return Ok(None);
         }
-        Ok(if lines.is_too_large() { None } else { Some(input) })
+        let text = lines::decode(&bytes)?;
+        let mut input = Self::default();
+        match document::parse(&text)? {
+            Some(entries) => {
+                entries.into_iter().for_each(|(it, text)| input.add(it, text.as_bytes()))
+            }
+            None => lines::split(&text).for_each(|text| input.add(Line::parse(text), text)),
+        }
+        Ok(Some(input))
+    }
+
+    fn add(&mut self, line: Line, text: &[u8]) {
+        self.line_count += 1;
+        match line {
+            Line::Skipped => self.skipped_count += 1,
+            Line::Entry { key, value } => {
+                self.repeated_count += u64::from(self.entries.insert(key, value).is_some())
+            }
+            Line::Bad(reason) => self.add_bad(text, reason),
+        }
     }
 
     fn add_bad(&mut self, line: &[u8], reason: Reason) {
@@ -203,6 +213,31 @@ mod tests {
         assert_eq!((full.entries.len(), full.bad_count, full.repeated_count), (15_758, 0, 0));
         let counted = full.entries.len() as u64 + full.skipped_count;
         assert_eq!(counted, full.line_count);
+    }
+
+    #[test]
+    fn all_forms_of_the_input_have_the_same_entries() {
+        let expected = read(b"a=1\nb=\n").entries;
+        let utf16: Vec<u8> =
+            "\u{feff}a=1\r\nb=".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for text in [
+            &utf16[..],
+            b"\xef\xbb\xbfa=1\r\rb=\r",
+            b"[\n{\"key\": \"a\", \"value\": 1},\n{\"key\": \"b\", \"value\": \"\"}]",
+            br#"{"a": "1", "b": ""}"#,
+            br#"{"header":{"revision":3},"kvs":[{"key":"YQ==","value":"MQ=="},{"key":"Yg=="}]}"#,
+        ] {
+            let input = read(text);
+            assert_eq!(
+                (&input.entries, input.bad_count),
+                (&expected, 0),
+                "{}",
+                text.escape_ascii()
+            );
+        }
+        assert!(read(br#"{"header":{"revision":3}}"#).entries.is_empty());
+        let error = Input::read_lines(&b"[\n{\"key\": \"a=\""[..], 100).unwrap_err().to_string();
+        assert!(error.starts_with("broken JSON") && error.contains("line 2"), "{error}");
     }
 
     #[test]

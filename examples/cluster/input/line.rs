@@ -37,6 +37,8 @@ pub(crate) enum Reason {
     NoJsonValue,
     #[error("\"value\" is not a valid text")]
     InvalidJsonValue,
+    #[error("invalid base64")]
+    InvalidBase64,
 }
 
 impl Line {
@@ -46,9 +48,17 @@ impl Line {
         if start.is_empty() || start.starts_with(b"#") {
             return Self::Skipped;
         }
-        match entry(line) {
+        Self::of(entry(line))
+    }
+
+    /// Checks a parsed key and value.
+    pub(super) fn of<T: Into<Bytes>>(entry: Result<(T, T), Reason>) -> Self {
+        match entry.map(|(key, value)| -> (Bytes, Bytes) { (key.into(), value.into()) }) {
             Ok((key, _)) if key.is_empty() => Self::Bad(Reason::EmptyKey),
-            Ok((key, value)) => Self::Entry { key: key.into(), value: value.into() },
+            Ok((key, value)) if key.len() + value.len() > LINE_SIZE_MAX => {
+                Self::Bad(Reason::TooLong)
+            }
+            Ok((key, value)) => Self::Entry { key, value },
             Err(reason) => Self::Bad(reason),
         }
     }
@@ -73,19 +83,22 @@ fn is_json(line: &str) -> bool {
     inside.is_some_and(|inside| inside.trim_start().starts_with('"'))
 }
 
-fn json_entry(line: &str) -> Result<(String, String), Reason> {
+pub(super) fn json_entry(line: &str) -> Result<(String, String), Reason> {
     let fields: BTreeMap<String, &RawValue> = serde_json::from_str(line)
         .map_err(|error| Reason::BrokenJson { column: error.column() })?;
     let key = fields.get("key").ok_or(Reason::NoJsonKey)?;
     let key = serde_json::from_str(key.get()).map_err(|_| Reason::InvalidJsonKey)?;
-    let value = fields.get("value").ok_or(Reason::NoJsonValue)?.get();
+    Ok((key, json_value(fields.get("value").ok_or(Reason::NoJsonValue)?)?))
+}
+
+pub(super) fn json_value(value: &RawValue) -> Result<String, Reason> {
+    let value = value.get();
     if value.starts_with('"') {
-        let value = serde_json::from_str(value).map_err(|_| Reason::InvalidJsonValue)?;
-        return Ok((key, value));
+        return serde_json::from_str(value).map_err(|_| Reason::InvalidJsonValue);
     }
     // Other values than texts keep their original form: `1.10` parsed as a number would lose a
     // digit.
-    Ok((key, value.to_owned()))
+    Ok(value.to_owned())
 }
 
 /// Largest length of a line without its end, in bytes. It keeps a transaction of many lines within
