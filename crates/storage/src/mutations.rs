@@ -20,7 +20,7 @@ seed! { in sync:
 }
 seed! { in append:
     added! {
-        = &entries
+        if let UndoEntries::Suffix { replaced, .. } = &entries
             && replaced.len() > batch.entries.len()
         {
             mutant!(M30, {
