@@ -1,6 +1,7 @@
 //! The JSON API over a WebSocket: each message is one request or one response.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
@@ -20,7 +21,6 @@ pub(super) async fn upgrade(json: Json, call: Call, request: Request) -> Respons
     match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
         Ok(upgrade) => upgrade
             .read_buffer_size(READ_BUFFER_SIZE)
-            .max_write_buffer_size(WRITE_BUFFER_SIZE_MAX)
             .max_frame_size(json.body_size_max)
             .max_message_size(json.body_size_max)
             .on_upgrade(|socket| relay(json, call, head, socket)),
@@ -32,6 +32,10 @@ pub(super) async fn upgrade(json: Json, call: Call, request: Request) -> Respons
 async fn relay(json: Json, call: Call, head: Parts, socket: WebSocket) {
     let _permit = head.extensions.get::<ConnectionPermit>().cloned();
     let (mut outgoing, mut incoming) = socket.split();
+    let Ok(first) = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, incoming.next()).await else {
+        return;
+    };
+    let mut incoming = stream::iter(first).chain(incoming);
     let (requests, mut received) = mpsc::channel(1);
     let body = stream::poll_fn(move |context| received.poll_recv(context));
     let body = Body::from_stream(body.take(if call.takes_stream() { usize::MAX } else { 1 }));
@@ -40,6 +44,8 @@ async fn relay(json: Json, call: Call, head: Parts, socket: WebSocket) {
             if let Message::Text(_) | Message::Binary(_) = message {
                 // A call with a single request ignores further ones.
                 let _sent = requests.send(Ok::<_, Infallible>(message.into_data())).await;
+            } else if let Message::Ping(_) = message {
+                tokio::time::sleep(PING_PAUSE).await;
             }
         }
     };
@@ -60,5 +66,8 @@ async fn relay(json: Json, call: Call, head: Parts, socket: WebSocket) {
 /// Requests are short, and thousands of connections may be idle.
 const READ_BUFFER_SIZE: usize = 4 << 10;
 
-/// The largest response. It also limits the replies to the pings of a client that does not read.
-const WRITE_BUFFER_SIZE_MAX: usize = 64 << 20;
+/// Keeps the replies to the pings of a client that does not read from filling the memory.
+const PING_PAUSE: Duration = Duration::from_millis(100);
+
+/// A silent client is disconnected after the same time as without a WebSocket.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);

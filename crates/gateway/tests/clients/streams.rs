@@ -102,3 +102,27 @@ fn requested_progress_is_exact_while_events_arrive_all_the_time() {
     drop(is_running);
     writer.join().unwrap();
 }
+
+#[test]
+fn nothing_is_sent_between_the_fragments_of_a_revision() {
+    let served = Served::new();
+    for key in ["a1", "a2", "a3", "a4"] {
+        served.node.put(key, vec![0; 1 << 20]).wait().unwrap();
+    }
+    let mut socket = websocket(&served, "http://a").unwrap();
+    let fields = r#"{"key":"YQ==","range_end":"Yg==","prev_kv":true,"fragment":true}"#;
+    for _ in 0..2 {
+        socket.send(Message::text(format!(r#"{{"create_request":{fields}}}"#))).unwrap();
+        next(&mut socket);
+    }
+    served.node.delete_prefix("a").wait().unwrap();
+    for _ in 0..2 {
+        let mut response = next(&mut socket);
+        let id = response["watch_id"].clone();
+        assert_eq!(response["fragment"], true);
+        while response["fragment"] == true {
+            response = next(&mut socket);
+            assert_eq!(response["watch_id"], id);
+        }
+    }
+}

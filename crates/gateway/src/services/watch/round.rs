@@ -51,26 +51,21 @@ impl Round {
         self.held.is_some()
     }
 
-    /// Returns the part of a response that may be delivered now. If a part is held back, its watch
-    /// is paused.
-    pub(super) fn admit(
-        &mut self,
-        id: i64,
-        mut response: WatchResponse,
-        watches: &mut Watches,
-    ) -> Option<WatchResponse> {
+    /// Removes the events that may not be delivered yet from a response. Returns whether there were
+    /// any; their watch must then be paused.
+    pub(super) fn hold_back(&mut self, id: i64, response: &mut WatchResponse) -> bool {
         let revision = self.now.revision;
-        let Some(held) = &mut self.held else { return Some(response) };
-        let is_progress = response.events.is_empty();
+        let Some(held) = &mut self.held else { return false };
         let is_due = |event: &Event| event.kv.mod_revision <= revision;
-        let later = response.events.split_off(response.events.partition_point(is_due));
-        if !later.is_empty() {
-            held.push((id, WatchResponse { events: later, ..response }));
-            response.fragment = false;
-            watches.pause(id);
-        }
+        let events = response.events.split_off(response.events.partition_point(is_due));
+        let later = WatchResponse { events, ..*response };
         response.header.revision = response.header.revision.min(revision);
-        (is_progress || !response.events.is_empty()).then_some(response)
+        if later.events.is_empty() {
+            return false;
+        }
+        response.fragment = false;
+        held.push((id, later));
+        true
     }
 
     /// Ends the round, and returns what it has held back.

@@ -29,6 +29,11 @@ pub(super) struct WatchStream {
     next_id: i64,
     /// The responses to be sent.
     answers: VecDeque<WatchResponse>,
+    /// The watch whose last response was a fragment. Clients join fragments with whatever follows
+    /// on the stream, so nothing else is sent until the last one.
+    fragmented: Option<i64>,
+    /// The responses that the last round held back.
+    released: Vec<(i64, quorate::api::WatchResponse)>,
     round: Option<Round>,
     /// Whether progress was requested after the last round began.
     wants_round: bool,
@@ -54,6 +59,8 @@ impl WatchStream {
             settings,
             next_id: 0,
             answers: VecDeque::new(),
+            fragmented: None,
+            released: Vec::new(),
             round: None,
             wants_round: false,
         }
@@ -79,11 +86,7 @@ impl WatchStream {
                     Ok(())
                 }
                 Step::Told(Told::By(id, Ok(told))) => {
-                    let admitted = match &mut self.round {
-                        Some(round) => round.admit(id, told, &mut self.watches),
-                        None => Some(told),
-                    };
-                    admitted.into_iter().for_each(|told| self.tell(id, told));
+                    self.tell(id, told);
                     Ok(())
                 }
                 Step::Told(Told::By(_, Err(Error::Stopped(_)))) => Err(refusal::stopped()),
@@ -104,6 +107,13 @@ impl WatchStream {
 
     /// Waits for the next event. Cancelling it loses no other event.
     async fn step(&mut self) -> Step {
+        if let Some(id) = self.fragmented {
+            return Step::Told(self.watches.next_of(id).await);
+        }
+        if let Some((id, response)) = self.released.pop() {
+            self.watches.resume(id);
+            return Step::Told(Told::By(id, Ok(response)));
+        }
         let Self { requests, watches, round, .. } = self;
         // No watch begins or ends while events are held back.
         let is_holding = round.as_ref().is_some_and(Round::is_holding);
@@ -214,7 +224,14 @@ impl WatchStream {
         self.next_id - 1
     }
 
-    fn tell(&mut self, watch_id: i64, told: quorate::api::WatchResponse) {
+    fn tell(&mut self, watch_id: i64, mut told: quorate::api::WatchResponse) {
+        if self.round.as_mut().is_some_and(|round| round.hold_back(watch_id, &mut told)) {
+            self.watches.pause(watch_id);
+            if told.events.is_empty() && self.fragmented.is_none() {
+                return;
+            }
+        }
+        self.fragmented = told.fragment.then_some(watch_id);
         let quorate::api::WatchResponse { header, events, fragment } = told;
         let header = Some(header);
         let told = WatchResponse { header, watch_id, events, fragment, ..Default::default() };
@@ -223,6 +240,7 @@ impl WatchStream {
 
     /// Reports the end of a watch as etcd does: without a reason if its position is compacted.
     async fn end(&mut self, watch_id: i64, error: Error) -> Result<(), Status> {
+        self.fragmented = None;
         let mut header = header(&self.client).await?;
         let (compact_revision, cancel_reason) = match error {
             Error::Refused(KvError::Compacted { compact_revision, .. }) => {
@@ -266,10 +284,7 @@ impl WatchStream {
 
     /// Ends the current round, and begins another one if that was requested.
     async fn next_round(&mut self) -> Result<(), Status> {
-        for (id, response) in self.round.take().into_iter().flat_map(Round::into_held) {
-            self.tell(id, response);
-            self.watches.resume(id);
-        }
+        self.released.extend(self.round.take().into_iter().flat_map(Round::into_held));
         if std::mem::take(&mut self.wants_round) {
             self.round = Some(Round::begin(&self.client).await?);
         }

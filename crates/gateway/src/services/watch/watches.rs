@@ -117,6 +117,18 @@ impl Watches {
         std::future::poll_fn(|context| self.poll_next(context)).await
     }
 
+    /// Waits for the next result of one watch. The others keep their places in the queue.
+    pub(super) async fn next_of(&mut self, id: i64) -> Told {
+        let running = self.running.get_mut(&id).expect("a watch runs until it fails");
+        let told = std::future::poll_fn(|context| running.watcher.poll_next(context)).await;
+        let told = told.expect("a watch ends only after an error");
+        running.bell.wake_by_ref();
+        if told.is_err() {
+            self.running.remove(&id);
+        }
+        Told::By(id, told)
+    }
+
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Told> {
         self.bells.stream.register(context.waker());
         for _ in 0..TURN_MAX {
