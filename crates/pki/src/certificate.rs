@@ -33,7 +33,7 @@ impl<'a> Certificate<'a> {
 
     /// Returns the last common name of the subject, which is the one that Go uses.
     pub fn common_name(&self) -> Option<&str> {
-        self.fields.subject().iter_common_name().last()?.as_str().ok()
+        str::from_utf8(self.fields.subject().iter_common_name().last()?.as_slice()).ok()
     }
 
     /// Returns whether the certificate is for a host name or an IP address.
@@ -60,6 +60,16 @@ impl<'a> Certificate<'a> {
     pub fn expiry(&self) -> Option<SystemTime> {
         let seconds = u64::try_from(self.fields.validity().not_after.timestamp()).ok()?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
+    }
+
+    /// Returns whether the certificate may issue others if it is trusted. Old roots are self-signed
+    /// without saying what they are.
+    pub(crate) fn may_be_root(&self) -> bool {
+        match self.fields.basic_constraints() {
+            Ok(Some(constraints)) => constraints.value.ca,
+            Ok(None) => self.fields.subject() == self.fields.issuer(),
+            Err(_) => false,
+        }
     }
 
     pub(crate) fn public_key(&self) -> SubjectPublicKeyInfoDer<'_> {

@@ -6,7 +6,7 @@
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use webpki::RawPublicKeyEntity;
-use x509_parser::prelude::{ParsedExtension, X509Version};
+use x509_parser::prelude::ParsedExtension;
 
 use crate::Certificate;
 
@@ -36,8 +36,12 @@ impl<'a> Chain<'a> {
                 return Ok(());
             }
             let presented = self.intermediates.iter().take(LENGTH_MAX as usize);
-            let mut candidates = self.authorities.iter().chain(presented);
-            let issuer = candidates.find(|it| self.has_issued(it, &certificate, authorities_below));
+            let candidates = self.authorities.iter().chain(presented);
+            let issuers =
+                candidates.filter(|it| self.has_issued(it, &certificate, authorities_below));
+            // A bundle may have an expired authority beside its renewal.
+            let issuer = issuers
+                .min_by_key(|it| Certificate::parse(it).and_then(|it| self.check(&it)).is_err());
             der = issuer.ok_or(CertificateError::UnknownIssuer)?;
         }
         Err(CertificateError::UnknownIssuer)
@@ -94,9 +98,7 @@ impl<'a> Chain<'a> {
                     && it.value.path_len_constraint.is_none_or(|max| authorities_below <= max)
             }
             // Version 1 cannot say what it is. Only the operator can make it an authority.
-            Ok(None) => {
-                issuer.fields.version() == X509Version::V1 && self.authorities.contains(der)
-            }
+            Ok(None) => issuer.may_be_root() && self.authorities.contains(der),
             Err(_) => false,
         };
         let usage = issuer.fields.key_usage();

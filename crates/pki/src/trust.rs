@@ -17,7 +17,7 @@ use rustls::{
     SignatureScheme,
 };
 use tracing::warn;
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Version};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Name, X509Version};
 
 use crate::certificate::{Certificate, SUPPORTED_KEYS};
 use crate::chain::{Chain, Usage, has_signed};
@@ -28,9 +28,11 @@ use crate::chain::{Chain, Usage, has_signed};
 pub struct Trust {
     authorities: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
-    /// Issuers and serial numbers.
-    revoked: BTreeSet<(Vec<u8>, Vec<u8>)>,
+    /// `None` without roots.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
+    subjects: Vec<DistinguishedName>,
+    /// Issuers, as in [`decoded`], and serial numbers.
+    revoked: BTreeSet<(String, Vec<u8>)>,
     algorithms: WebPkiSupportedAlgorithms,
     checks_server_names: bool,
     warned_at: Mutex<Option<Instant>>,
@@ -43,20 +45,29 @@ impl Trust {
     ///
     /// Fails if none is left.
     pub fn new(mut authorities: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
-        let mut roots = RootCertStore::empty();
+        let mut readable = RootCertStore::empty();
         authorities.retain(|authority| {
-            let added = roots.add(authority.clone());
+            let added = readable.add(authority.clone());
             added.inspect_err(|error| warn!(%error, "skipped an unreadable authority")).is_ok()
         });
+        if authorities.is_empty() {
+            return Err(Error::General("no readable authority".to_owned()));
+        }
+        // `webpki` lets every root issue certificates.
+        let may_issue =
+            |der: &&CertificateDer<'_>| Certificate::parse(der).is_ok_and(|it| it.may_be_root());
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(authorities.iter().filter(may_issue).cloned());
         let roots = Arc::new(roots);
         let provider = crate::provider();
         let algorithms = provider.signature_verification_algorithms;
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
-        let clients = clients.map_err(|_| Error::General("no readable authority".to_owned()))?;
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build().ok();
         Ok(Self {
             authorities,
             roots,
             clients,
+            subjects: readable.subjects(),
             revoked: BTreeSet::new(),
             algorithms,
             checks_server_names: true,
@@ -77,8 +88,7 @@ impl Trust {
         for der in if lists.is_empty() { vec![text.into()] } else { lists } {
             let (_, list) = CertificateRevocationList::from_der(&der).map_err(|_| unreadable())?;
             for revoked in list.iter_revoked_certificates() {
-                self.revoked
-                    .insert((list.issuer().as_raw().to_vec(), revoked.serial().to_bytes_be()));
+                self.revoked.insert((decoded(list.issuer()), revoked.serial().to_bytes_be()));
             }
         }
         Ok(self)
@@ -107,7 +117,10 @@ impl Trust {
             _ if is_unusual => Chain { authorities, intermediates, algorithms, usage, now }
                 .verify(der)
                 .map_err(Error::from),
-            Usage::Client => self.clients.verify_client_cert(der, intermediates, now).map(drop),
+            Usage::Client => match &self.clients {
+                Some(clients) => clients.verify_client_cert(der, intermediates, now).map(drop),
+                None => Err(CertificateError::UnknownIssuer.into()),
+            },
             Usage::Server => ParsedCertificate::try_from(der).and_then(|parsed| {
                 verify_server_cert_signed_by_trust_anchor(
                     &parsed,
@@ -126,7 +139,7 @@ impl Trust {
 
     fn check_not_revoked(&self, der: &CertificateDer<'_>) -> Result<(), Error> {
         let fields = Certificate::parse(der)?.fields;
-        let name = (fields.issuer().as_raw().to_vec(), fields.serial.to_bytes_be());
+        let name = (decoded(fields.issuer()), fields.serial.to_bytes_be());
         if self.revoked.contains(&name) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
     }
 
@@ -177,6 +190,12 @@ fn explain(error: Error) -> Error {
         ) => CertificateError::UnknownIssuer.into(),
         other => other,
     }
+}
+
+/// Returns the common name of an issuer. Tools that write revocation lists may encode the whole
+/// name differently than the certificates do.
+fn decoded(name: &X509Name<'_>) -> String {
+    name.iter_common_name().map(|it| String::from_utf8_lossy(it.as_slice())).collect()
 }
 
 fn remedy(error: &Error) -> &'static str {
@@ -241,7 +260,7 @@ impl ServerCertVerifier for Trust {
 
 impl ClientCertVerifier for Trust {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.clients.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(

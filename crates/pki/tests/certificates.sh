@@ -25,6 +25,7 @@ issue below-old-root old-root
 issue server root 'basicConstraints=CA:FALSE\nextendedKeyUsage=serverAuth\nsubjectAltName=IP:127.0.0.1'
 issue plain root 'basicConstraints=CA:FALSE'
 issue below-plain plain
+issue ordinary-below-plain plain 'basicConstraints=CA:FALSE'
 issue middle root 'basicConstraints=CA:TRUE,pathlen:0'
 issue below-middle middle
 issue deep middle 'basicConstraints=CA:TRUE'

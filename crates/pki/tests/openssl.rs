@@ -108,3 +108,14 @@ fn a_trusted_server_must_have_the_right_name() {
         }
     }
 }
+
+#[test]
+fn a_trusted_certificate_that_is_no_authority_issues_none() {
+    let Some(files) = Files::new() else { return };
+    for trust in [files.trust("plain old"), files.trust("plain old root")] {
+        files.check(&trust, "plain", 0, None);
+        for names in ["below-plain", "below-old", "ordinary-below-plain"] {
+            files.check(&trust, names, 0, Some(UnknownIssuer));
+        }
+    }
+}
