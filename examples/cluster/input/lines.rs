@@ -17,10 +17,11 @@ pub(super) fn decode(bytes: &[u8]) -> io::Result<Cow<'_, [u8]>> {
     }
 }
 
-/// Returns the lines without their ends: `\n`, `\r\n` or `\r`.
+/// Returns the lines without their ends: `\n`, `\r\n`, or `\r` in a text without other ones.
 pub(super) fn split(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    text.split_inclusive(|byte| *byte == b'\n').flat_map(|line| {
+    let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
+    text.split_inclusive(move |byte| *byte == end).map(|line| {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
-        line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\r')
+        line.strip_suffix(b"\r").unwrap_or(line)
     })
 }

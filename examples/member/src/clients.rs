@@ -1,6 +1,5 @@
 //! Serves clients of etcd, as configured by the flags.
 
-use std::path::Path;
 use std::time::Duration;
 
 use quorate::Node;
@@ -11,6 +10,7 @@ use crate::failure::Failure;
 use crate::given::{Given, Unusable};
 use crate::security::warn_of_useless;
 use crate::self_signed::SelfSigned;
+use crate::settings::Settings;
 use crate::urls::client_urls;
 
 /// The flags about clients.
@@ -28,11 +28,11 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn read(given: &Given, folder: &Path) -> Result<Self, Unusable> {
+    pub(crate) fn read(given: &Given, settings: &Settings) -> Result<Self, Unusable> {
         let addresses = addresses(given)?;
-        let urls = [given.list("listen-client-urls"), given.list("advertise-client-urls")].concat();
+        let urls = [given.list("listen-client-urls"), settings.client_urls.clone()].concat();
         let signs_itself = given.parse("auto-tls")? && !given.has("cert-file");
-        let self_signed = signs_itself.then(|| SelfSigned::new(folder, &urls));
+        let self_signed = signs_itself.then(|| SelfSigned::new(&settings.folder, &urls));
         let tls = tls(given, self_signed.as_ref())?;
         if tls.is_none() && addresses.iter().any(|(_, url)| url.contains("s://")) {
             return Err(given.wrong("listen-client-urls", "https needs --cert-file and --key-file"));

@@ -1,6 +1,6 @@
 //! Reads the values of flags from the command line, the environment or the configuration file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -159,10 +159,11 @@ impl Given {
         Ok(self.some_text(one).zip(self.some_text(other)))
     }
 
-    /// Returns the items of a list separated by commas, without empty ones.
+    /// Returns the items of a list separated by commas, without empty and repeated ones.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         let parts = self.text(name).split(',').map(str::trim).filter(|part| !part.is_empty());
-        parts.map(str::to_owned).collect()
+        let mut seen = BTreeSet::new();
+        parts.filter(|part| seen.insert(*part)).map(str::to_owned).collect()
     }
 
     /// Returns the value of a number or switch.

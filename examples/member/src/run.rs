@@ -30,7 +30,7 @@ pub(crate) fn run(given: &Given) -> Result<(), Failure> {
         warn!(%error, "cannot raise the limit of open files");
     }
     let settings = Settings::read(given)?;
-    let clients = Clients::read(given, &settings.folder)?;
+    let clients = Clients::read(given, &settings)?;
     given.warnings.iter().for_each(|warning| warn!("{warning}"));
     let (sender, events) = mpsc::channel();
     // Installed before the member opens, so that no signal is lost during that time.

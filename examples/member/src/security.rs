@@ -8,8 +8,9 @@ use tracing::warn;
 
 use crate::given::{Given, Unusable};
 
-/// Returns the security between members. Their URLs must match it.
-pub(crate) fn between_members(given: &Given) -> Result<Security, Unusable> {
+/// Returns the security between members. Their URLs must match it; the initial ones only if the
+/// data folder is new.
+pub(crate) fn between_members(given: &Given, is_new: bool) -> Result<Security, Unusable> {
     let has_certificate = given.has("peer-cert-file") || given.has("peer-key-file");
     let makes_certificates = given.parse("peer-auto-tls")?;
     let security = match (has_certificate, makes_certificates) {
@@ -26,7 +27,8 @@ pub(crate) fn between_members(given: &Given) -> Result<Security, Unusable> {
         warn_of_useless(given, "--peer-cert-file", &PEER_CHECKS);
     }
     let is_insecure = security == Security::Insecure;
-    for flag in ["listen-peer-urls", "initial-advertise-peer-urls"] {
+    let initial = is_new.then_some("initial-advertise-peer-urls");
+    for flag in ["listen-peer-urls"].into_iter().chain(initial) {
         let urls = given.list(flag);
         if urls.iter().any(|url| url.starts_with("https://")) && is_insecure {
             return Err(given.wrong(flag, "https needs --peer-cert-file or --peer-auto-tls"));

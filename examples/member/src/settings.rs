@@ -9,6 +9,7 @@ use quorate::{ByteSize, Config, Node, OpenError};
 use tracing::warn;
 
 use crate::beginning::{Addresses, Beginning, Way};
+use crate::discovery::members_in_dns;
 use crate::forcing::Force;
 use crate::given::{Given, Unusable, switch};
 use crate::security;
@@ -17,6 +18,8 @@ use crate::urls::{advertised_to_clients, host_and_port, urls};
 /// Everything that is needed to open the member.
 pub(crate) struct Settings {
     pub(crate) folder: PathBuf,
+    /// The advertised URLs for clients.
+    pub(crate) client_urls: Vec<String>,
     /// The new cluster to force, if requested.
     pub(crate) force: Option<Force>,
     config: Config,
@@ -36,22 +39,22 @@ impl Settings {
         refuse_data_of_etcd(&folder)?;
         let config = Config::new(&folder).named(name);
         let config = with_limits(given, with_times(given, config)?)?;
-        let security = security::between_members(given)?;
+        let is_new = !folder.join("IDENTITY").exists();
+        let client_urls = advertised_to_clients(given)?;
+        let security = security::between_members(given, is_new)?;
         let listen = urls(given, "listen-peer-urls")?;
         let listen: Vec<&str> = listen.iter().filter_map(|url| host_and_port(url).ok()).collect();
-        let config = config
-            .client_urls(advertised_to_clients(given)?)
-            .over_tcp(security)
-            .listen(listen.join(","));
+        let config =
+            config.client_urls(client_urls.clone()).over_tcp(security).listen(listen.join(","));
         let force = Force::read(given, &config)?;
         let doors = Vec::new();
-        let mut settings = Self { folder, force, config, doors, discovery: None };
+        let mut settings = Self { folder, client_urls, force, config, doors, discovery: None };
         // An existing folder belongs to a cluster; the flags can only add present addresses of
         // members.
-        if settings.folder.join("IDENTITY").exists() {
+        if !is_new {
             settings.find_members(Addresses::read(given));
         } else {
-            settings.begin(Beginning::read(given)?)?;
+            settings.begin(given, Beginning::read(given)?)?;
         }
         Ok(settings)
     }
@@ -91,26 +94,34 @@ impl Settings {
         }
     }
 
-    fn begin(&mut self, beginning: Beginning) -> Result<(), Unusable> {
+    fn begin(&mut self, given: &Given, beginning: Beginning) -> Result<(), Unusable> {
         let config = self.config.clone().at(beginning.address);
         self.config = match beginning.way {
-            Way::Found(cluster) => config.cluster(cluster),
+            Way::Found(cluster) => checked(config.cluster(cluster))?,
             Way::Join(doors) => {
                 self.doors = doors;
                 config
             }
             Way::Discover(discovery) => {
+                if given.has("discovery-srv")
+                    && let Ok(cluster) = members_in_dns(given, &discovery)
+                {
+                    checked(config.clone().cluster(cluster.with_token(discovery.cluster_token())))?;
+                }
                 self.discovery = Some(discovery.clone());
                 config.discover(discovery)
             }
         };
-        // Other errors of the configuration are reported when the member is opened.
-        match self.config.validate().map(|()| self.config.check_bootstrap()) {
-            Ok(Err(error)) => {
-                Err(Unusable(format!("{error} with --initial-cluster-state existing")))
-            }
-            _ => Ok(()),
-        }
+        Ok(())
+    }
+}
+
+/// Refuses to bootstrap a cluster whose other members already run in another one.
+fn checked(config: Config) -> Result<Config, Unusable> {
+    // Other errors of the configuration are reported when the member is opened.
+    match config.validate().map(|()| config.check_bootstrap()) {
+        Ok(Err(error)) => Err(Unusable(format!("{error} with --initial-cluster-state existing"))),
+        _ => Ok(config),
     }
 }
 

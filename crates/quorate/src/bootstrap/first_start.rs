@@ -21,7 +21,7 @@ use crate::error::{ConfigError, OpenError};
 impl Config {
     /// Checks that the described cluster can reach a quorum, as far as its other members run. Call
     /// it before the first opening, to find a member that should join instead. It contacts the
-    /// other members over TCP, blocks for up to a second, and writes nothing.
+    /// other members over TCP, blocks for up to five seconds, and writes nothing.
     ///
     /// ```
     /// quorate::Config::new("data").check_bootstrap()?;
@@ -261,5 +261,5 @@ pub(crate) const MEMBERS_MAX: usize = 7;
 /// The length allows for a discovery URL, which serves as a token.
 const TOKEN_LEN_MAX: usize = 1_000;
 
-/// How long [`Config::check_bootstrap`] waits for a member, as etcd does.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long [`Config::check_bootstrap`] waits for a member that neither responds nor refuses.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

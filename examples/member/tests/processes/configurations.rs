@@ -51,6 +51,7 @@ fn flags_for_a_new_cluster_never_prevent_a_restart() {
     let mut cluster = serving(&[]);
     for flags in [
         "--initial-cluster-state=existing",
+        "--initial-advertise-peer-urls=https://127.0.0.1:1",
         "--initial-cluster=garbage --initial-advertise-peer-urls=garbage",
         "--discovery=http://127.0.0.1:1/x --discovery-token=t --initial-cluster-token=other",
     ] {

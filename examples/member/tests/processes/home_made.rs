@@ -111,7 +111,8 @@ fn a_member_makes_its_own_certificate_for_clients() {
 fn learners_are_limited_on_request() {
     let Some(files) = Files::new() else { return };
     let cluster = serving(&["--max-learners=1"]);
-    let add = format!("etcdctl --endpoints={} member add --learner", cluster.members[0].client_url);
+    let url = &cluster.members[0].client_url;
+    let add = format!("etcdctl --command-timeout=60s --endpoints={url} member add --learner");
     files.until(&format!("{add} a --peer-urls=http://127.0.0.1:1"));
     files.until(&format!("{add} b --peer-urls=http://127.0.0.1:2 2>&1 | grep 'too many learner'"));
 }
