@@ -142,6 +142,12 @@ impl Error {
 
     /// Returns whether the write may have been carried out, or may still be, although the request
     /// failed.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// assert!(Error::OutcomeUnknown.is_outcome_unknown());
+    /// assert!(!Error::TimedOut.is_outcome_unknown());
+    /// ```
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::OutcomeUnknown | Self::AnswerLost | Self::Stopped(_) => true,

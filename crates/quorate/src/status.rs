@@ -100,6 +100,13 @@ pub struct Consensus {
 
 impl Status {
     /// Returns whether the member is the leader.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.on_ready().wait()?;
+    /// assert!(node.status().wait()?.is_leader());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_leader(&self) -> bool {
         self.consensus.as_ref().is_ok_and(|consensus| consensus.role == Role::Leader)
     }

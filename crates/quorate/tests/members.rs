@@ -61,7 +61,7 @@ fn three_members_agree_and_survive_the_leader() {
         assert_eq!(node.range(Range::all().count_only()).wait().expect("read").count, 300);
     }
     let leader = (0..3).find(|i| leads(nodes[*i].as_ref().expect("open")));
-    let leader = leader.expect("somebody leads");
+    let leader = leader.expect("there is a leader");
     nodes[leader].take().expect("open").kill();
     let other = nodes[(leader + 1) % 3].as_ref().expect("open");
     let swapped = other.txn().when(value("k7").equals("v")).then(put("k7", "w")).commit();

@@ -42,7 +42,7 @@ fn invalid_tokens_and_endpoints_are_refused() {
         let error = find(&Discovery::token(token, [endpoint]), "a", &mut Disk::default());
         assert!(matches!(error, Err(DiscoveryError::InvalidUrl { .. })), "{error:?}");
     }
-    let nobody: [&str; 0] = [];
-    let error = find(&Discovery::token("t", nobody), "a", &mut Disk::default());
+    let no_endpoints: [&str; 0] = [];
+    let error = find(&Discovery::token("t", no_endpoints), "a", &mut Disk::default());
     assert!(matches!(error, Err(DiscoveryError::InvalidUrl { .. })), "{error:?}");
 }

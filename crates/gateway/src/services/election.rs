@@ -128,8 +128,8 @@ impl Observer {
         let (header, leader) = first(&self.client, &self.name).await?;
         let next = header.revision + 1;
         let Some(leader) = leader else {
-            let anybody = Watch::prefix(below(&self.name)).from_revision(next).without_deletes();
-            return wait_for(&self.client, anybody).await;
+            let candidates = Watch::prefix(below(&self.name)).from_revision(next).without_deletes();
+            return wait_for(&self.client, candidates).await;
         };
         let watch = Watch::key(leader.key.clone()).from_revision(next);
         self.leader = Some(self.client.watch(watch).await.map_err(raw)?.stream());

@@ -206,6 +206,6 @@ fn browser_requests_are_checked_by_host_and_origin() {
     assert!(good.contains(&format!("{allowed}https://good.example\r\n")), "{good}");
     let evil = ask("GET /health", "Host: localhost\r\nOrigin: https://evil.example\r\n");
     assert!(!evil.contains(allowed), "{evil}");
-    let anybody = begin(Served::new().url(), "GET /health", "Host: any\r\n", "").0;
-    assert!(anybody.contains(&format!("{allowed}*\r\n")), "{anybody}");
+    let unrestricted = begin(Served::new().url(), "GET /health", "Host: any\r\n", "").0;
+    assert!(unrestricted.contains(&format!("{allowed}*\r\n")), "{unrestricted}");
 }

@@ -450,8 +450,8 @@ mod tests {
         }
         let late = MembersChangeRequest { after: 2, changes: vec![Remove(1).into()] };
         assert_eq!(members.change(&late, 9), Err(KvError::MembersChanged));
-        let nobody = Members::default().change(&late, 9);
-        assert_eq!(nobody, Err(KvError::MembersNotKept));
+        let unrecorded = Members::default().change(&late, 9);
+        assert_eq!(unrecorded, Err(KvError::MembersNotKept));
     }
 
     #[test]

@@ -33,6 +33,11 @@ pub struct Cluster {
 impl Cluster {
     /// Creates a cluster without members. The token distinguishes clusters that have the same
     /// member names and addresses.
+    ///
+    /// ```
+    /// # use quorate::Cluster;
+    /// assert_eq!(Cluster::new("orders").names().count(), 0);
+    /// ```
     pub fn new(token: impl Into<String>) -> Self {
         Self { token: token.into(), members: BTreeMap::new(), ambiguous: None }
     }
@@ -105,6 +110,12 @@ impl Cluster {
     ///
     /// Each member needs a unique name; [`Config::validate`](crate::Config::validate) rejects a
     /// cluster with duplicates.
+    ///
+    /// ```
+    /// # use quorate::Cluster;
+    /// let cluster = Cluster::new("orders").member("a", "10.0.0.1:2380");
+    /// assert!(cluster.addresses("a").eq(["10.0.0.1:2380"]));
+    /// ```
     #[must_use]
     pub fn member(mut self, name: impl Into<String>, address: impl Into<String>) -> Self {
         let name = name.into();
@@ -116,6 +127,11 @@ impl Cluster {
     }
 
     /// Returns the names of all members in ascending order.
+    ///
+    /// ```
+    /// # use quorate::Cluster;
+    /// assert!(Cluster::of_names("orders", ["a", "b"]).names().eq(["a", "b"]));
+    /// ```
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.members.keys().map(String::as_str)
     }
@@ -132,6 +148,12 @@ impl Cluster {
     }
 
     /// Returns the id of the member called `name`; `None` if there is none.
+    ///
+    /// ```
+    /// # use quorate::Cluster;
+    /// let cluster = Cluster::of_names("orders", ["a"]);
+    /// assert!(cluster.member_id("a").is_some() && cluster.member_id("b").is_none());
+    /// ```
     pub fn member_id(&self, name: &str) -> Option<MemberId> {
         let addresses = self.members.get(name)?;
         let hasher = if addresses.is_empty() {
@@ -143,6 +165,11 @@ impl Cluster {
     }
 
     /// Returns the id of the cluster; `None` if it has no members.
+    ///
+    /// ```
+    /// # use quorate::Cluster;
+    /// assert_ne!(Cluster::of_names("one", ["a"]).id(), Cluster::of_names("two", ["a"]).id());
+    /// ```
     pub fn id(&self) -> Option<ClusterId> {
         let mut ids: Vec<u64> = self.ids().values().map(|id| id.get()).collect();
         ids.sort_unstable();

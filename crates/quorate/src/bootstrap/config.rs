@@ -138,11 +138,21 @@ impl std::fmt::Debug for Network {
 
 impl Config {
     /// Creates the configuration of a member with its data in `folder`.
+    ///
+    /// ```
+    /// # use quorate::Config;
+    /// assert!(Config::new("data").named("a").validate().is_ok());
+    /// ```
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         Self::with_data(Data::Folder(folder.into()))
     }
 
     /// Creates the configuration of a member with its data in memory, for tests.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node};
+    /// assert!(Node::open(Config::in_memory(&MemoryData::new())).is_ok());
+    /// ```
     pub fn in_memory(data: &MemoryData) -> Self {
         Self::with_data(Data::Memory(data.clone()))
     }
@@ -212,6 +222,11 @@ impl Config {
     ///
     /// Later only its token, if there is one, must match, and its addresses are used like those of
     /// [`Self::members_at`].
+    ///
+    /// ```
+    /// # use quorate::{Cluster, Config};
+    /// let config = Config::new("data").named("a").cluster(Cluster::of_names("orders", ["a"]));
+    /// ```
     #[must_use]
     pub fn cluster(mut self, cluster: Cluster) -> Self {
         self.cluster = Some(cluster);
@@ -266,6 +281,11 @@ impl Config {
 
     /// Joins a cluster as [`Self::join`] does, and replaces the member that had the same address
     /// and has lost its data. That member is removed permanently.
+    ///
+    /// ```
+    /// # use quorate::Config;
+    /// let config = Config::new("empty").at("10.0.0.3:2380").rejoin("10.0.0.1:2380");
+    /// ```
     #[must_use]
     pub fn rejoin(mut self, via: impl Into<String>) -> Self {
         self.join = Some(Join { takes_over: true, ..Join::via(via.into()) });
@@ -304,6 +324,11 @@ impl Config {
     /// If the address differs from the one at the previous opening, the member has moved, and
     /// announces the new address as soon as there is a leader. While the setting stays the same,
     /// the address that the cluster has recorded takes precedence.
+    ///
+    /// ```
+    /// # use quorate::Config;
+    /// let config = Config::new("data").at("10.0.0.4:2380").join("10.0.0.1:2380");
+    /// ```
     #[must_use]
     pub fn at(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
@@ -311,6 +336,13 @@ impl Config {
     }
 
     /// Connects to the other members through a hub in this process.
+    ///
+    /// ```
+    /// # use quorate::Config;
+    /// # use quorate::hub::Hub;
+    /// let hub = Hub::new();
+    /// let configs = ["a", "b"].map(|name| Config::new(name).named(name).in_process(&hub));
+    /// ```
     #[must_use]
     pub fn in_process(mut self, hub: &Hub) -> Self {
         self.network = Network::Hub(hub.clone());
@@ -338,6 +370,11 @@ impl Config {
     /// other members use: host and port, or several of them, separated by commas. Needed if the
     /// other members use several addresses. `0.0.0.0:2380` listens on all IPv4 addresses of the
     /// machine.
+    ///
+    /// ```
+    /// # use quorate::Config;
+    /// let config = Config::new("data").at("a.example:2380").listen("0.0.0.0:2380");
+    /// ```
     #[must_use]
     pub fn listen(mut self, listen: impl Into<String>) -> Self {
         self.listen = Some(listen.into());

@@ -48,6 +48,15 @@ impl Client {
 
     /// Clears an alarm. The response contains the alarm, or nothing if it was not active.
     ///
+    /// ```
+    /// # use quorate::api::AlarmType;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait()?;
+    /// node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait()?;
+    /// node.put("k", "v").wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).

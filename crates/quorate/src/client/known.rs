@@ -53,6 +53,13 @@ impl<T> Deref for Known<T> {
 impl Client {
     /// Returns the members as [`Self::members`] does, and whether they are current.
     ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let known = node.known_members().wait()?;
+    /// println!("{} members, confirmed: {}", known.members.len(), known.is_current);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::members`].

@@ -40,6 +40,15 @@ impl<T> LazyRequest<T> {
 
     /// Blocks the thread until the sequence has completed.
     ///
+    /// ```
+    /// # use quorate::recipes::Session;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let opening = Session::open(&node, 60);
+    /// assert!(node.leases().wait()?.leases.is_empty());
+    /// let session = opening.wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [`Error`] of the first request that fails; see the call that returned this handle.

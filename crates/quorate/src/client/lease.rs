@@ -254,6 +254,13 @@ impl Liveness {
 
 impl LeaseKeeper {
     /// Returns the id of the lease.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let keeper = node.lease_keeper(node.lease_grant(60).wait()?.id, 60);
+    /// node.lease_revoke(keeper.lease()).wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn lease(&self) -> i64 {
         self.lease
     }
@@ -262,6 +269,13 @@ impl LeaseKeeper {
     /// renewed in time, or the member has stopped. This becomes `true` before the cluster may end
     /// the lease. A caller that checks it before an action is therefore late by at most the time
     /// between the check and the action.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let keeper = node.lease_keeper(node.lease_grant(60).wait()?.id, 60);
+    /// assert!(!keeper.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_lost(&self) -> bool {
         self.shared.is_lost_at(self.seam.now())
     }
@@ -273,6 +287,14 @@ impl LeaseKeeper {
 
     /// Returns a future that completes when the lease is lost; see [`Self::is_lost`]. Dropping the
     /// future leaves nothing behind.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let unknown = node.lease_keeper(7, 60);
+    /// unknown.lost().wait()?;
+    /// assert!(unknown.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -72,6 +72,14 @@ impl<T> Pending<T> {
     /// Blocks the thread until the response arrives, for at most a little more than the request
     /// timeout.
     ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let first = node.put("a", "1");
+    /// let second = node.put("b", "2");
+    /// assert!(first.wait()?.header.revision < second.wait()?.header.revision);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [`Error`] of the request; see the call that returned this handle.

@@ -17,6 +17,15 @@ impl Client {
     ///
     /// The range may have a limit and a revision.
     ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("row/1", "x").wait()?;
+    /// let mut parts = node.range_parts(Range::prefix("row/"));
+    /// assert_eq!(parts.next().unwrap()?.kvs.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returned as the last item:

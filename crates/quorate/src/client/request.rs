@@ -1,10 +1,13 @@
 //! Builders of requests: which keys to read, what to compare, what to write.
 
+mod compare;
+
 use bytes::Bytes;
 use quorate_kv_api::{
-    Compare, CompareResult, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, SortOrder,
-    SortTarget, TargetUnion, prefix_end,
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, prefix_end,
 };
+
+pub use self::compare::{Comparand, create_revision, lease, mod_revision, value, version};
 
 /// A range of keys to read, with the revision, the order and the consistency of the read.
 ///
@@ -51,11 +54,28 @@ pub struct Range {
 
 impl Range {
     /// Creates a range of one key.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// assert_eq!(node.range(Range::key("a")).wait()?.count, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn key(key: impl Into<Bytes>) -> Self {
         Self { request: RangeRequest::key(key), at_least: None, by_clock: false }
     }
 
     /// Creates a range of all keys that start with `prefix`; an empty prefix means all keys.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("jobs/1", "").wait()?;
+    /// assert_eq!(node.range(Range::prefix("jobs/")).wait()?.count, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let prefix = prefix.into();
         if prefix.is_empty() {
@@ -66,6 +86,15 @@ impl Range {
     }
 
     /// Creates a range of the keys from `start` (included) to `end` (excluded).
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// assert_eq!(node.range(Range::between("a", "b")).wait()?.count, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn between(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         let mut range = Self::key(start);
         range.request.range_end = end.into();
@@ -73,12 +102,30 @@ impl Range {
     }
 
     /// Creates a range of all keys.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// assert_eq!(node.range(Range::all()).wait()?.count, 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn all() -> Self {
         Self::between(&b"\0"[..], &b"\0"[..])
     }
 
     /// Limits the number of keys in the response, which says whether there are more. Zero or less
     /// means no limit.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// assert!(node.range(Range::all().limit(1)).wait()?.more);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn limit(mut self, limit: i64) -> Self {
         self.request.limit = limit;
@@ -86,6 +133,15 @@ impl Range {
     }
 
     /// Reads the store as it was at `revision`. Zero or less means the newest revision.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("a", "1").wait()?.header.revision;
+    /// node.delete("a").wait()?;
+    /// assert!(node.get(Range::key("a").revision(revision)).wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn revision(mut self, revision: i64) -> Self {
         self.request.revision = revision;
@@ -93,6 +149,14 @@ impl Range {
     }
 
     /// Omits the values from the response.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// assert_eq!(node.range(Range::all().keys_only()).wait()?.kvs[0].value, "");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn keys_only(mut self) -> Self {
         self.request.keys_only = true;
@@ -100,6 +164,15 @@ impl Range {
     }
 
     /// Returns only the number of keys.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// let found = node.range(Range::all().count_only()).wait()?;
+    /// assert_eq!((found.count, found.kvs.len()), (1, 0));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn count_only(mut self) -> Self {
         self.request.count_only = true;
@@ -107,6 +180,17 @@ impl Range {
     }
 
     /// Sorts the response by `target`. The default order is by ascending keys.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # use quorate::api::{SortOrder, SortTarget};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// let backwards = Range::all().sort(SortTarget::Key, SortOrder::Descend);
+    /// assert_eq!(node.range(backwards).wait()?.kvs[0].key, "b");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn sort(mut self, target: SortTarget, order: SortOrder) -> Self {
         self.request.set_sort_target(target);
@@ -116,6 +200,14 @@ impl Range {
 
     /// Reads from this member's own state, without contacting a quorum: fast, available without a
     /// leader, and possibly stale. The header of the response has the revision that was read.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// assert!(node.get(Range::key("a").local()).wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn local(mut self) -> Self {
         self.request.serializable = true;
@@ -128,6 +220,14 @@ impl Range {
     /// [`Self::local`] while the member keeps up, and never older than what the caller has seen
     /// elsewhere. The read fails with [`Error::TimedOut`](crate::Error::TimedOut) if the member
     /// does not reach the revision within the request timeout.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("a", "1").wait()?.header.revision;
+    /// assert!(node.get(Range::key("a").at_least(revision)).wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn at_least(mut self, revision: i64) -> Self {
         self.request.serializable = true;
@@ -177,6 +277,14 @@ impl Range {
     /// Keeps only keys that were last put at `revision` or later. As in etcd, the filters by
     /// revision do not change [`RangeResponse::count`](crate::api::RangeResponse::count). 0
     /// disables this filter and the following ones.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("a", "1").wait()?.header.revision;
+    /// assert!(node.get(Range::all().min_mod_revision(revision + 1)).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn min_mod_revision(mut self, revision: i64) -> Self {
         self.request.min_mod_revision = revision;
@@ -184,6 +292,15 @@ impl Range {
     }
 
     /// Keeps only keys that were last put at `revision` or earlier.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("a", "1").wait()?.header.revision;
+    /// node.put("a", "2").wait()?;
+    /// assert!(node.get(Range::all().max_mod_revision(revision)).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn max_mod_revision(mut self, revision: i64) -> Self {
         self.request.max_mod_revision = revision;
@@ -191,6 +308,15 @@ impl Range {
     }
 
     /// Keeps only keys that were created at `revision` or later.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("a", "1").wait()?.header.revision;
+    /// node.put("a", "2").wait()?;
+    /// assert!(node.get(Range::all().min_create_revision(revision + 1)).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn min_create_revision(mut self, revision: i64) -> Self {
         self.request.min_create_revision = revision;
@@ -198,6 +324,15 @@ impl Range {
     }
 
     /// Keeps only keys that were created at `revision` or earlier.
+    ///
+    /// ```
+    /// # use quorate::Range;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.put("a", "1").wait()?.header.revision;
+    /// node.put("a", "2").wait()?;
+    /// assert!(node.get(Range::all().max_create_revision(revision)).wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn max_create_revision(mut self, revision: i64) -> Self {
         self.request.max_create_revision = revision;
@@ -309,105 +444,4 @@ pub fn delete_prefix(prefix: impl Into<Bytes>) -> DeleteRangeRequest {
 /// ```
 pub fn range(range: Range) -> TxnOp {
     range.into()
-}
-
-/// The left side of a comparison in a transaction. See [`value`], [`version`], [`create_revision`],
-/// [`mod_revision`] and [`lease`].
-///
-/// ```
-/// use quorate::{create_revision, lease, mod_revision, value, version};
-/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-/// let revision = node.put("size", "5").wait()?.header.revision;
-/// let txn = node.txn().when(create_revision("size").equals(revision));
-/// let txn = txn.when(mod_revision("size").less(revision + 1)).when(lease("size").equals(0));
-/// let txn = txn.when(value("size").differs("6")).when(version("size").greater(0));
-/// let txn = txn.when(version("absent/").prefix().equals(0));
-/// assert!(txn.when(version("a").up_to("b").equals(0)).commit().wait()?.succeeded);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-#[derive(Clone, Debug)]
-pub struct Comparand<T> {
-    key: Bytes,
-    range_end: Bytes,
-    target: fn(T) -> TargetUnion,
-}
-
-/// Compares the value of `key`. If the key does not exist, every comparison fails, even an unequal
-/// one.
-pub fn value(key: impl Into<Bytes>) -> Comparand<Bytes> {
-    Comparand::new(key, TargetUnion::Value)
-}
-
-/// Compares the version of `key`: the number of puts since it was created, or 0 if it does not
-/// exist.
-pub fn version(key: impl Into<Bytes>) -> Comparand<i64> {
-    Comparand::new(key, TargetUnion::Version)
-}
-
-/// Compares the revision that created `key`, or 0 if it does not exist.
-pub fn create_revision(key: impl Into<Bytes>) -> Comparand<i64> {
-    Comparand::new(key, TargetUnion::CreateRevision)
-}
-
-/// Compares the revision of the last put of `key`, or 0 if it does not exist.
-pub fn mod_revision(key: impl Into<Bytes>) -> Comparand<i64> {
-    Comparand::new(key, TargetUnion::ModRevision)
-}
-
-/// Compares the lease to which `key` is attached, or 0 if it has none or does not exist.
-pub fn lease(key: impl Into<Bytes>) -> Comparand<i64> {
-    Comparand::new(key, TargetUnion::Lease)
-}
-
-impl<T> Comparand<T> {
-    fn new(key: impl Into<Bytes>, target: fn(T) -> TargetUnion) -> Self {
-        Self { key: key.into(), range_end: Bytes::new(), target }
-    }
-
-    /// Extends the comparison to all keys from this one to `end` (excluded). Every one of them must
-    /// satisfy it; if there are none, a key that does not exist must.
-    #[must_use]
-    pub fn up_to(mut self, end: impl Into<Bytes>) -> Self {
-        self.range_end = end.into();
-        self
-    }
-
-    /// Extends the comparison to all keys that start with this one, as [`Self::up_to`] does.
-    #[must_use]
-    pub fn prefix(self) -> Self {
-        let end = prefix_end(&self.key);
-        self.up_to(end)
-    }
-
-    /// Does the same as [`Self::prefix`], its present name.
-    #[deprecated(since = "0.2.0", note = "use `prefix`")]
-    #[must_use]
-    pub fn all_below(self) -> Self {
-        self.prefix()
-    }
-
-    /// Requires equality with `right`.
-    pub fn equals(self, right: impl Into<T>) -> Compare {
-        self.compare(CompareResult::Equal, right)
-    }
-
-    /// Requires a difference from `right`.
-    pub fn differs(self, right: impl Into<T>) -> Compare {
-        self.compare(CompareResult::NotEqual, right)
-    }
-
-    /// Requires a left side greater than `right`.
-    pub fn greater(self, right: impl Into<T>) -> Compare {
-        self.compare(CompareResult::Greater, right)
-    }
-
-    /// Requires a left side less than `right`.
-    pub fn less(self, right: impl Into<T>) -> Compare {
-        self.compare(CompareResult::Less, right)
-    }
-
-    fn compare(self, result: CompareResult, right: impl Into<T>) -> Compare {
-        let compare = Compare::key(self.key, result, (self.target)(right.into()));
-        Compare { range_end: self.range_end, ..compare }
-    }
 }

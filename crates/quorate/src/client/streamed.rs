@@ -56,6 +56,13 @@ impl<I: Iterator> Streamed<I> {
 
     /// Converts the stream back into the iterator. No items are lost. See the example of
     /// [`Self::get_ref`].
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let stream = node.leader_changes().stream();
+    /// assert!(stream.into_inner().next().is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn into_inner(self) -> I {
         self.iterator
     }

@@ -24,6 +24,13 @@ use crate::error::Error;
 
 impl Client {
     /// Returns a handle to the v2 store, a tree of directories and files beside the keys.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.tree().set("/hosts/a", "up").wait()?;
+    /// assert!(node.get("/hosts/a").wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn tree(&self) -> Tree {
         Tree { client: self.clone() }
     }
@@ -90,6 +97,14 @@ impl Tree {
 
     /// Reads a node with all its descendants.
     ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tree = node.tree();
+    /// tree.set("/hosts/a", "up").wait()?;
+    /// assert_eq!(tree.list("/hosts").wait()?.event.node.nodes[0].path, "/hosts/a");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::get`].
@@ -111,6 +126,13 @@ impl Tree {
 
     /// Creates or replaces a file. Missing parent directories are created. The file does not
     /// expire, even if an existing one did.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tree = node.tree();
+    /// assert_eq!(tree.set("/hosts/a", "up").wait()?.event.node.path, "/hosts/a");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -196,6 +218,15 @@ impl Tree {
 
     /// Replaces the value of a file if it is `expected`, which must not be empty.
     ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tree = node.tree();
+    /// tree.set("/a", "up").wait()?;
+    /// tree.compare_and_swap("/a", "up", "down").wait()?;
+    /// assert!(tree.compare_and_swap("/a", "up", "down").wait().is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of the tree](Tree#errors), for example if the file has another value or does not
@@ -229,6 +260,15 @@ impl Tree {
     }
 
     /// Deletes a file, or a directory with all its descendants.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tree = node.tree();
+    /// tree.set("/hosts/a", "up").wait()?;
+    /// tree.delete_all("/hosts").wait()?;
+    /// assert!(tree.list("/hosts").wait().is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -269,6 +309,15 @@ impl Tree {
     }
 
     /// Watches a node and all its descendants from now on. See [`TreeWatcher`].
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tree = node.tree();
+    /// let mut watcher = tree.watch("/a").wait()?;
+    /// tree.set("/a", "up").wait()?;
+    /// assert_eq!(watcher.next().unwrap()?.node.path, "/a");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -12,6 +12,14 @@ use crate::client::seam::{Request, Response};
 
 impl Client {
     /// Starts a transaction. Nothing is sent before [`Txn::commit`].
+    ///
+    /// ```
+    /// # use quorate::{put, version};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let create = node.txn().when(version("k").equals(0)).then(put("k", "v"));
+    /// assert!(create.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn txn(&self) -> Txn {
         Txn { client: self.clone(), request: TxnRequest::default(), at_least: None }
     }
@@ -72,12 +80,28 @@ impl std::fmt::Debug for Txn {
 
 impl Txn {
     /// Adds a comparison. The `then` branch runs if all comparisons hold, or if there are none.
+    ///
+    /// ```
+    /// # use quorate::version;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let both = node.txn().when(version("a").equals(0)).when(version("b").equals(1));
+    /// assert!(!both.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn when(mut self, compare: Compare) -> Self {
         self.request.compare.push(compare);
         self
     }
 
     /// Adds an operation to the branch that runs if all comparisons hold.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let both = node.txn().then(put("a", "1")).then(put("b", "2"));
+    /// assert_eq!(both.commit().wait()?.responses.len(), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn then(mut self, op: impl Into<TxnOp>) -> Self {
         let op = self.take(op.into());
         self.request.success.push(op);
@@ -85,6 +109,14 @@ impl Txn {
     }
 
     /// Adds an operation to the branch that runs if a comparison fails.
+    ///
+    /// ```
+    /// # use quorate::{put, version};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.txn().when(version("k").greater(0)).or_else(put("k", "default")).commit().wait()?;
+    /// assert_eq!(node.get("k").wait()?.unwrap().value, "default");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn or_else(mut self, op: impl Into<TxnOp>) -> Self {
         let op = self.take(op.into());
         self.request.failure.push(op);
@@ -101,6 +133,14 @@ impl Txn {
     ///
     /// If the transaction has a read with [`Range::at_least`], it is sent once the member has
     /// reached that revision, even if the returned handle is dropped before.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.txn().then(put("k", "v")).commit().wait()?.header.revision;
+    /// assert_eq!(node.get("k").wait()?.unwrap().mod_revision, revision);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -147,6 +187,14 @@ impl From<Txn> for TxnOp {
 }
 
 /// Nests a transaction in another one, as one of its operations.
+///
+/// ```
+/// # use quorate::{nested, put, version};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let create = node.txn().when(version("a").equals(0)).then(put("a", "1"));
+/// node.txn().then(nested(create)).then(put("b", "2")).commit().wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub fn nested(txn: Txn) -> TxnOp {
     txn.into()
 }

@@ -128,6 +128,13 @@ impl<T, E> Typed<T, E> {
     }
 
     /// Returns a request that deletes a value, for a transaction.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// node.txn().then(sizes.deleting("pool")).then(sizes.deleting("cache")).commit().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn deleting(&self, name: &str) -> DeleteRangeRequest {
         DeleteRangeRequest::key(self.key(name))
     }
@@ -173,6 +180,14 @@ impl<T: Serialize, E: Encoding> Typed<T, E> {
     }
 
     /// Returns a request that stores a value, for a transaction or to attach a lease.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// node.txn().then(sizes.putting("pool", &8)?).commit().wait()?;
+    /// assert_eq!(node.get("sizes/pool").wait()?.unwrap().value, "8");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -1,6 +1,7 @@
 //! Watches: all changes since a given revision, in order, without loss or repetition.
 
 mod events;
+mod selection;
 
 use std::iter::FusedIterator;
 use std::pin::Pin;
@@ -8,12 +9,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_kv_api::{Event, KeySpan, KvError, ResponseHeader, prefix_end};
-use quorate_mvcc::{WatchPosition, WatchQuery};
-use quorate_types::ByteSize;
+use quorate_kv_api::{Event, ResponseHeader};
+use quorate_mvcc::WatchQuery;
 
 pub use self::events::Events;
+pub use self::selection::Watch;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
@@ -39,10 +39,13 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// - [`KvError::EmptyWatchRange`] if the range cannot contain any key.
-    /// - [`KvError::TooManyWatches`] if the member has as many watchers as it allows.
-    /// - [`KvError::Compacted`] for a negative start revision. If a positive start revision was
-    ///   compacted, this call succeeds and the watcher returns the error as its first item.
+    /// - [`KvError::EmptyWatchRange`](crate::error::KvError::EmptyWatchRange) if the range cannot
+    ///   contain any key.
+    /// - [`KvError::TooManyWatches`](crate::error::KvError::TooManyWatches) if the member has as
+    ///   many watchers as it allows.
+    /// - [`KvError::Compacted`](crate::error::KvError::Compacted) for a negative start revision. If
+    ///   a positive start revision was compacted, this call succeeds and the watcher returns the
+    ///   error as its first item.
     /// - Otherwise the [errors of every request](crate::Client#errors).
     pub fn watch(&self, watch: Watch) -> Pending<Watcher> {
         if let Err(refused) = watch.validate() {
@@ -65,175 +68,6 @@ impl Client {
     }
 }
 
-/// The keys to watch, the start revision and the form of the events.
-///
-/// ```
-/// use quorate::Watch;
-/// let jobs = Watch::prefix("job/").prev_kv();
-/// let again = Watch::key("job/7").from_revision(42).without_deletes();
-/// # let _ = (jobs, again);
-/// ```
-///
-/// The effect of the options:
-///
-/// ```
-/// use std::time::Duration;
-/// use quorate::{ByteSize, Error, Watch, api::WatchResponse};
-/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-/// let revision = node.put("job/1", "a").wait()?.header.revision;
-/// node.delete("job/1").wait()?;
-/// let first = |watch: Watch| -> Result<WatchResponse, Error> {
-///     let mut watcher = node.watch(watch.from_revision(revision)).wait()?;
-///     watcher.next().expect("a watch goes on")
-/// };
-/// assert!(first(Watch::all().without_deletes())?.events[0].is_create());
-/// assert!(first(Watch::between("a", "z").without_puts())?.events[0].is_delete());
-/// assert!(first(Watch::all().without_puts().prev_kv())?.events[0].prev_kv.is_some());
-/// assert!(!first(Watch::all().fragmented(ByteSize::kib(1)))?.fragment);
-/// assert!(first(Watch::key("absent").progress_notify(Duration::from_millis(1)))?.is_progress());
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-#[derive(Clone, Debug, PartialEq)]
-pub struct Watch {
-    key: Bytes,
-    range_end: Bytes,
-    from_revision: Option<i64>,
-    puts: bool,
-    deletes: bool,
-    prev_kv: bool,
-    fragment_size: Option<ByteSize>,
-    progress_interval: Option<Duration>,
-}
-
-impl Watch {
-    /// Watches one key; an empty one stands for the first possible key.
-    pub fn key(key: impl Into<Bytes>) -> Self {
-        Self {
-            key: key.into(),
-            range_end: Bytes::new(),
-            from_revision: None,
-            puts: true,
-            deletes: true,
-            prev_kv: false,
-            fragment_size: None,
-            progress_interval: None,
-        }
-    }
-
-    /// Watches all keys that start with `prefix`; an empty prefix means all keys.
-    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
-        let prefix = prefix.into();
-        let end = prefix_end(&prefix);
-        Self::between(prefix, end)
-    }
-
-    /// Watches the keys from `start` (included) to `end` (excluded).
-    pub fn between(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
-        Self { range_end: end.into(), ..Self::key(start) }
-    }
-
-    /// Watches all keys.
-    pub fn all() -> Self {
-        Self::prefix(Bytes::new())
-    }
-
-    /// Starts the watch at `revision`, included. It may lie in the future, or in the past unless it
-    /// was compacted. Zero means from now on, which is the default; a negative revision counts as
-    /// compacted.
-    #[must_use]
-    pub fn from_revision(mut self, revision: i64) -> Self {
-        self.from_revision = (revision != 0).then_some(revision);
-        self
-    }
-
-    /// Omits puts.
-    #[must_use]
-    pub fn without_puts(mut self) -> Self {
-        self.puts = false;
-        self
-    }
-
-    /// Omits deletions.
-    #[must_use]
-    pub fn without_deletes(mut self) -> Self {
-        self.deletes = false;
-        self
-    }
-
-    /// Adds the previous value of the key to each event, unless it was compacted.
-    #[must_use]
-    pub fn prev_kv(mut self) -> Self {
-        self.prev_kv = true;
-        self
-    }
-
-    /// Splits a revision into several responses, between events, if its keys and values take more
-    /// than `size`. By default, all events of one revision come in one response, unless there are
-    /// more than 100,000 of them or they take more than 64 MiB. In either case,
-    /// [`WatchResponse::fragment`] says that more events follow.
-    #[must_use]
-    pub fn fragmented(mut self, size: ByteSize) -> Self {
-        self.fragment_size = Some(size);
-        self
-    }
-
-    /// Requests a progress notification, a response without events, whenever nothing was delivered
-    /// for `interval`. It says up to which revision all events were delivered.
-    #[must_use]
-    pub fn progress_notify(mut self, interval: Duration) -> Self {
-        self.progress_interval = Some(interval);
-        self
-    }
-
-    /// The former name of [`Self::progress_notify`].
-    #[deprecated(since = "0.2.0", note = "use `progress_notify`")]
-    pub fn progress_every(self, interval: Duration) -> Self {
-        self.progress_notify(interval)
-    }
-
-    /// The first key. Unlike `key`, it must not be empty in a query.
-    fn first_key(&self) -> Bytes {
-        if self.key.is_empty() { Bytes::from_static(b"\0") } else { self.key.clone() }
-    }
-
-    /// The watched keys.
-    pub(crate) fn span(&self) -> KeySpan {
-        KeySpan::new(&self.first_key(), &self.range_end)
-    }
-
-    pub(crate) fn start(&self) -> Option<i64> {
-        self.from_revision
-    }
-
-    /// Checks the range and the start revision.
-    ///
-    /// # Errors
-    ///
-    /// [`KvError::EmptyWatchRange`]; [`KvError::Compacted`] for a negative revision.
-    pub(crate) fn validate(&self) -> Result<(), KvError> {
-        if self.span().is_empty() {
-            return Err(KvError::EmptyWatchRange);
-        }
-        match self.from_revision {
-            Some(requested) if requested < 0 => {
-                Err(KvError::Compacted { requested, compact_revision: 0 })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn query(&self, revision: i64) -> WatchQuery {
-        WatchQuery {
-            span: self.span(),
-            from: WatchPosition { revision, event: 0 },
-            puts: self.puts,
-            deletes: self.deletes,
-            prev_kv: self.prev_kv,
-            fragment_bytes: self.fragment_size.map(ByteSize::bytes),
-        }
-    }
-}
-
 /// An item of a [`Watcher`]: the events of one or more whole revisions, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WatchResponse {
@@ -248,6 +82,15 @@ pub struct WatchResponse {
 
 impl WatchResponse {
     /// Returns whether this is a progress notification, which has no events.
+    ///
+    /// ```
+    /// # use quorate::Watch;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(Watch::all()).wait()?;
+    /// node.put("a", "1").wait()?;
+    /// assert!(!watcher.next().unwrap()?.is_progress());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_progress(&self) -> bool {
         self.events.is_empty()
     }
@@ -259,7 +102,8 @@ impl WatchResponse {
 /// Every change of the watched keys is delivered exactly once and in order, beginning with the
 /// start revision: also to a slow reader, after a change of the leader, and after the member
 /// received a snapshot. Undelivered events stay in the store and take no memory. Only a compaction
-/// can overtake a slow reader; the watch then ends with [`KvError::Compacted`].
+/// can overtake a slow reader; the watch then ends with
+/// [`KvError::Compacted`](crate::error::KvError::Compacted).
 ///
 /// A watch ends with its first error. To resume it, on this member after a restart or on another
 /// member, start a new watch at [`Self::next_revision`].
@@ -278,8 +122,9 @@ impl WatchResponse {
 ///
 /// # Errors
 ///
-/// The last item is [`KvError::Compacted`] if the next revision was compacted, [`Error::Stopped`]
-/// if the member has stopped, or [`Error::Store`] if its state could not be read.
+/// The last item is [`KvError::Compacted`](crate::error::KvError::Compacted) if the next revision
+/// was compacted, [`Error::Stopped`] if the member has stopped, or [`Error::Store`] if its state
+/// could not be read.
 pub struct Watcher {
     seam: Arc<dyn Seam>,
     /// Held only to be dropped with the watch.
@@ -376,8 +221,8 @@ impl Watcher {
     ///
     /// # Errors
     ///
-    /// [`KvError::Compacted`] if the next revision was compacted, and the [errors of every
-    /// request](crate::Client#errors).
+    /// [`KvError::Compacted`](crate::error::KvError::Compacted) if the next revision was compacted,
+    /// and the [errors of every request](crate::Client#errors).
     pub fn progress(&self) -> Pending<Option<i64>> {
         if self.begun.is_some() {
             return Pending::ready(Ok(None));

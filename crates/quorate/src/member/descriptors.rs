@@ -14,6 +14,10 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Returns how many descriptors the process may have open; `None` if there is no limit.
+///
+/// ```
+/// println!("{:?} files may be open", quorate::descriptors::limit());
+/// ```
 pub fn limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
@@ -84,6 +88,10 @@ impl Share {
     }
 
     /// Returns how many connections the server may hold at the same time; at least 1.
+    ///
+    /// ```
+    /// println!("accept {} connections", quorate::descriptors::Share::now().connections_max());
+    /// ```
     pub fn connections_max(&self) -> u32 {
         self.connections_max
     }

@@ -168,6 +168,13 @@ impl Node {
     }
 
     /// Returns a handle for administration, which can be cloned and sent to other threads.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let operator = node.operator();
+    /// std::thread::spawn(move || println!("{:?}", operator.problems())).join().unwrap();
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn operator(&self) -> Operator {
         self.operator.clone()
     }
@@ -190,6 +197,12 @@ impl Node {
     }
 
     /// Returns the id of the member's cluster.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert_eq!(node.status().wait()?.cluster_id, node.cluster_id());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn cluster_id(&self) -> ClusterId {
         self.operator.cluster_id()
     }

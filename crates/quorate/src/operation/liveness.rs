@@ -233,6 +233,6 @@ mod tests {
         let refused = check_until(900, &[1, 2, 3, 4], 900, &promote);
         assert!(refused.is_err(), "it has nothing of a short log");
         let unknown = [MemberChangeKind::Promote(9)];
-        assert_eq!(check(&[1, 2, 3], 0, &unknown), Ok(()), "the state tells that nobody is there");
+        assert_eq!(check(&[1, 2, 3], 0, &unknown), Ok(()), "the state refuses unknown members");
     }
 }

@@ -61,6 +61,11 @@ pub enum MemberChange {
 impl NewMember {
     /// Describes a member that is reached at `address`, in the form of the transport; with a hub,
     /// its name. Several addresses, separated by commas, are tried in turn.
+    ///
+    /// ```
+    /// # use quorate::members::NewMember;
+    /// let in_two_networks = NewMember::at("10.0.0.4:2380,10.1.0.4:2380");
+    /// ```
     pub fn at(address: impl Into<String>) -> Self {
         let addresses = address::each(&address.into()).map(str::to_owned).collect();
         Self { addresses, name: String::new(), votes: true }
@@ -80,6 +85,11 @@ impl NewMember {
     }
 
     /// Keeps the member a learner, which does not become a voter automatically.
+    ///
+    /// ```
+    /// # use quorate::members::NewMember;
+    /// let read_replica = NewMember::at("10.0.0.5:2380").learner();
+    /// ```
     #[must_use]
     pub fn learner(mut self) -> Self {
         self.votes = false;
@@ -134,6 +144,14 @@ impl Client {
     /// Adds a member and returns its record, with its id. Then start the new member at the same
     /// address with [`Config::join`]. Adding it first is optional: a joining member is added
     /// automatically.
+    ///
+    /// ```
+    /// # use quorate::members::NewMember;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.member_changes().find(|members| !members.is_empty());
+    /// assert!(node.add_member(NewMember::at("b")).wait()?.is_learner);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -49,6 +49,14 @@ pub struct Metrics {
 impl Metrics {
     /// Returns the number of successful requests of a kind: `Put`, `DeleteRange`, `Txn`,
     /// `LeaseGrant` and so on; `read` for all reads that a quorum has confirmed.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// assert_eq!(node.metrics().answered("Put"), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn answered(&self, what: &str) -> u64 {
         let counts = self.work.answered.iter().filter(|(kind, _)| *kind == what);
         counts.map(|(_, count)| count).sum()
@@ -73,6 +81,14 @@ impl Member {
 impl Node {
     /// Returns the current metrics of the member. The call never blocks for long, so it can be made
     /// at any rate.
+    ///
+    /// ```
+    /// # use quorate::Watch;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let watcher = node.watch(Watch::all()).wait()?;
+    /// assert_eq!(node.metrics().watches, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn metrics(&self) -> Metrics {
         self.operator.metrics()
     }

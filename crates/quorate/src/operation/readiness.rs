@@ -45,6 +45,12 @@ impl Operator {
 
     /// Returns a future that completes when the member is ready; see [`Node::on_ready`].
     ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.operator().on_ready().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Node::on_ready`].

@@ -27,8 +27,8 @@ fn first_responding_address_is_used() {
     let expected = [format!("http://127.0.0.1:{dead}"), format!("http://127.0.0.2:{one}")];
     assert_eq!(urls.expect("it is a member")[..], expected);
     // A member that joins later gets all addresses, and publishes all of its own.
-    let [four, nobody] = free_ports();
-    let own = format!("http://127.0.0.1:{nobody},http://127.0.0.1:{four}");
+    let [four, closed] = free_ports();
+    let own = format!("http://127.0.0.1:{closed},http://127.0.0.1:{four}");
     let mut late = config("d", &MemoryData::new()).at(own).join(format!("127.0.0.3:{two}"));
     late = late.listen(format!("127.0.0.1:{four}"));
     let late = Node::open(late).expect("it is taken in");

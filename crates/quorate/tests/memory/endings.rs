@@ -97,9 +97,9 @@ fn leadership_is_transferred() {
     let moved = nodes[(from + 2) % 3].transfer_leader(to);
     assert_eq!(pollster::block_on(moved).unwrap(), to);
     assert_eq!(nodes[(from + 2) % 3].transfer_leader(to).wait().unwrap(), to, "it leads already");
-    let nobody = MemberId::new(7);
-    let error = nodes[0].transfer_leader(nobody).wait().unwrap_err();
-    assert!(matches!(error, Error::NoSuchMember { member } if member == nobody), "{error}");
+    let unknown = MemberId::new(7);
+    let error = nodes[0].transfer_leader(unknown).wait().unwrap_err();
+    assert!(matches!(error, Error::NoSuchMember { member } if member == unknown), "{error}");
     let away = nodes[from].member_id();
     hub.isolate(away);
     let error = nodes[(from + 1) % 3].transfer_leader(away).wait().unwrap_err();

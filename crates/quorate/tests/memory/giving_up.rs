@@ -78,7 +78,7 @@ fn holder_learns_first_that_its_session_is_closed() {
 #[test]
 fn keys_dropped_during_a_partition_are_deleted_later() {
     let (hub, nodes) = open_three();
-    nodes[0].put("k", "v").wait().expect("somebody leads");
+    nodes[0].put("k", "v").wait().expect("there is a leader");
     let limit = Duration::from_millis(500);
     let cut_off = nodes[0].client().with_timeout(limit);
     let session = Session::open(&cut_off, 300).wait().unwrap();
@@ -143,5 +143,5 @@ fn slow_parser_does_not_block_other_tasks() {
     is_in.recv().unwrap();
     let later = slow.changed(slow.state().revision);
     assert_eq!(*later.wait().unwrap().value, 5);
-    assert!(!session.is_lost(), "nobody renewed the lease meanwhile");
+    assert!(!session.is_lost(), "the lease was not renewed meanwhile");
 }

@@ -66,7 +66,7 @@ impl Scene {
         let member = cluster.member_id(NAMES[2]).expect("it is a member");
         let hostile = hub.join(scene_id, member, nodes.each_ref().map(|node| node.member_id()));
         let heard = Arc::new(Heard::default());
-        hostile.start(heard.clone()).expect("nobody else has this place");
+        hostile.start(heard.clone()).expect("the address is free");
         let scene = Self { hub, cluster, nodes, hostile, heard };
         // Everything that two members send to a silent third one.
         for number in 0..50 {
@@ -134,14 +134,14 @@ fn unknown_peer_has_no_effect() {
     let members = scene.nodes.each_ref().map(|node| node.member_id());
     let id = scene.cluster.id().expect("it has members");
     let transport = scene.hub.join(id, stranger, members);
-    transport.start(Arc::new(Heard::default())).expect("nobody else has this place");
+    transport.start(Arc::new(Heard::default())).expect("the address is free");
     let mut random = SplitMix64::new(1);
     let elections = scene.elections();
     for round in 0..20 {
         scene.attack(&*transport, stranger, &ALL_KINDS, &mut random);
         scene.serves(round);
     }
-    assert_eq!(scene.elections(), elections, "nobody was deposed");
+    assert_eq!(scene.elections(), elections, "the leader remains");
 }
 
 /// It may send any votes, responses and requests. There is no protection from a leader that lies

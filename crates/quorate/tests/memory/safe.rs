@@ -44,7 +44,7 @@ fn members_without_the_secret_cannot_join() {
         (Security::shared_secret("somebody guesses this"), TlsFault::UnknownAuthority),
         (Security::Insecure, TlsFault::PlaintextCaller),
     ] {
-        let error = joining(security).expect_err("he is not taken in");
+        let error = joining(security).expect_err("the join is refused");
         let OpenError::NotTakenIn { cause: source, .. } = &error else { panic!("{error:?}") };
         let (TransportError::Untrusted { fault: found, .. }
         | TransportError::Distrusted { fault: found, .. }) = source

@@ -148,7 +148,7 @@ struct Told {
     /// Version of the key at that revision.
     version: i64,
     /// Whether the observer has restarted since.
-    anew: bool,
+    has_restarted: bool,
 }
 
 impl Checker for Elections {
@@ -167,17 +167,18 @@ impl Checker for Elections {
             let (name, numbers) = parts(note)?;
             let told = told.entry((note.actor, name)).or_default();
             match (note.name.as_str(), &numbers[..]) {
-                ("observes", []) => told.anew = true,
+                ("observes", []) => told.has_restarted = true,
                 ("observed", [token, revision, version]) => {
                     let next = (*token, *revision);
-                    if next < told.last || (next == told.last && !told.anew) {
+                    if next < told.last || (next == told.last && !told.has_restarted) {
                         return Err(format!("{:?} was observed before: {note:?}", told.last));
                     }
-                    if *token == told.last.0 && !told.anew && *version != told.version + 1 {
+                    if *token == told.last.0 && !told.has_restarted && *version != told.version + 1
+                    {
                         let missed = told.version + 1;
                         return Err(format!("version {missed} was not observed before: {note:?}"));
                     }
-                    *told = Told { last: next, version: *version, anew: false };
+                    *told = Told { last: next, version: *version, has_restarted: false };
                 }
                 _ => return Err(format!("an invalid note: {note:?}")),
             }

@@ -40,8 +40,8 @@ impl Search<'_> {
     }
 
     fn fails_without_actors(&mut self, actors: &PlannedActors) -> bool {
-        let nobody = PlannedActors { numbers: Vec::new(), ..actors.clone() };
-        self.fails(&Plan { actors: Some(nobody), ..self.plan.clone() }).is_some()
+        let no_actors = PlannedActors { numbers: Vec::new(), ..actors.clone() };
+        self.fails(&Plan { actors: Some(no_actors), ..self.plan.clone() }).is_some()
     }
 }
 

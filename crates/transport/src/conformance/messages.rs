@@ -24,12 +24,12 @@ pub fn arrive_unaltered(network: &dyn Network) {
 /// Checks that a message to an unknown peer is dropped without an effect.
 pub fn to_unknown_peers_are_dropped(network: &dyn Network) {
     let members = members(network, 2);
-    let nobody = MemberId::new(99);
-    members[0].transport.send(nobody, Bytes::from_static(b"dropped"));
+    let unknown = MemberId::new(99);
+    members[0].transport.send(unknown, Bytes::from_static(b"dropped"));
     members[0].send_until_arrived(&members[1], &Bytes::from_static(b"delivered"));
-    let opened = members[0].transport.open_bulk(nobody, Bytes::new(), 0);
+    let opened = members[0].transport.open_bulk(unknown, Bytes::new(), 0);
     let error = opened.err().expect("an unknown peer cannot be reached");
-    assert!(matches!(error, TransportError::Unreachable { peer, .. } if peer == nobody));
+    assert!(matches!(error, TransportError::Unreachable { peer, .. } if peer == unknown));
     let seen = members[1].recorder.seen();
     assert!(seen.messages.iter().all(|(_, message)| message == "delivered"));
 }

@@ -45,6 +45,14 @@ pub struct MemoryData {
 
 impl MemoryData {
     /// Creates empty data.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node};
+    /// let data = MemoryData::new();
+    /// Node::open(Config::in_memory(&data))?.put("k", "v").wait()?;
+    /// assert!(Node::open(Config::in_memory(&data))?.get("k").wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new() -> Self {
         Self {
             engine: MemoryEngine::new(TABLES),

@@ -67,11 +67,27 @@ impl Client {
 
 impl Lease {
     /// Returns the id of the lease, which is valid on all members.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// node.put_with(put("k", "v").lease(&lease)).wait()?;
+    /// assert_eq!(node.get("k").wait()?.unwrap().lease, lease.id());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn id(&self) -> i64 {
         self.id
     }
 
     /// Returns the time to live after each renewal: the requested one, or more.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// assert_eq!(lease.ttl().as_secs(), 60);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn ttl(&self) -> Duration {
         self.ttl
     }
@@ -100,6 +116,14 @@ impl Lease {
 
     /// Renews the lease in the background until the keeper is dropped; see
     /// [`Client::lease_keeper`].
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// let keeper = lease.keep();
+    /// assert!(!keeper.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn keep(&self) -> LeaseKeeper {
         let ttl = i64::try_from(self.ttl.as_secs()).unwrap_or(i64::MAX);
         self.client.lease_keeper_since(self.id, ttl, self.since)
@@ -107,6 +131,15 @@ impl Lease {
 
     /// Returns the remaining time to live in whole seconds, rounded down; `None` if the lease has
     /// ended.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// assert!(lease.time_left().wait()?.is_some());
+    /// lease.revoke().wait()?;
+    /// assert_eq!(lease.time_left().wait()?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -136,6 +169,16 @@ impl Lease {
     }
 
     /// Revokes the lease and deletes the keys attached to it.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// node.put_with(put("k", "v").lease(&lease)).wait()?;
+    /// lease.revoke().wait()?;
+    /// assert!(node.get("k").wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -39,6 +39,14 @@ pub struct Barrier {
 impl Barrier {
     /// Creates a handle to the barrier with this name, which must not be empty. Nothing is sent
     /// yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::Barrier;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let barrier = Barrier::new(&node, "start");
+    /// barrier.hold().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
         Self { client: client.clone(), name: name.into() }
     }
@@ -46,6 +54,15 @@ impl Barrier {
     /// Closes the barrier until it is released, by any client, even if the caller crashes. Returns
     /// whether it was open; a closed barrier stays as it is. The call may be repeated if its
     /// outcome is unknown.
+    ///
+    /// ```
+    /// # use quorate::recipes::Barrier;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let barrier = Barrier::new(&node, "start");
+    /// assert!(barrier.hold().wait()?);
+    /// assert!(!barrier.hold().wait()?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -82,6 +99,15 @@ impl Barrier {
 
     /// Opens the barrier, even if another client closed it. Returns whether it was closed.
     ///
+    /// ```
+    /// # use quorate::recipes::Barrier;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let barrier = Barrier::new(&node, "start");
+    /// barrier.hold().wait()?;
+    /// assert!(barrier.release().wait()?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
@@ -92,6 +118,17 @@ impl Barrier {
     /// Waits until the barrier is open, as long as necessary. Returns immediately if it is open.
     ///
     /// If the barrier is opened and closed again, everything that waited before passes.
+    ///
+    /// ```
+    /// # use quorate::recipes::Barrier;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let barrier = Barrier::new(&node, "start");
+    /// barrier.hold().wait()?;
+    /// let released = barrier.wait();
+    /// barrier.release().wait()?;
+    /// released.wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -60,12 +60,29 @@ pub struct DoubleBarrier {
 
 impl DoubleBarrier {
     /// Creates a double barrier with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::{DoubleBarrier, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let of_three_workers = DoubleBarrier::new(&session, "round", 3);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(session: &Session, name: impl Into<String>, count: u32) -> Self {
         Self { session: session.clone(), name: name.into(), count }
     }
 
     /// Arrives at the barrier and waits until `count` participants are present, as long as
     /// necessary. Dropping the handle halfway withdraws the participant.
+    ///
+    /// ```
+    /// # use quorate::recipes::{DoubleBarrier, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
+    /// participation.leave().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -334,11 +351,30 @@ impl Participation {
     }
 
     /// Returns whether the participation may have ended with the session; see [`Session::is_lost`].
+    ///
+    /// ```
+    /// # use quorate::recipes::{DoubleBarrier, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
+    /// assert!(!participation.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_lost(&self) -> bool {
         self.barrier.session.is_lost()
     }
 
     /// Returns a future that completes when the participation has ended with the session.
+    ///
+    /// ```
+    /// # use quorate::recipes::{DoubleBarrier, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
+    /// session.close().wait()?;
+    /// participation.lost().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -349,6 +385,15 @@ impl Participation {
 
     /// Leaves the round and waits until all its participants have left, as long as necessary. The
     /// caller has left even if the call fails or the handle is dropped halfway.
+    ///
+    /// ```
+    /// # use quorate::recipes::{DoubleBarrier, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
+    /// participation.leave().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

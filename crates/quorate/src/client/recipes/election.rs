@@ -31,7 +31,7 @@ use crate::error::Error;
 /// let session = Session::open(&node, 5).wait()?;
 /// let election = Election::new("scheduler");
 /// let leads = election.campaign(&session, "host-a").wait()?;
-/// let leader = election.leader(&node).wait()?.expect("somebody leads");
+/// let leader = election.leader(&node).wait()?.expect("there is a leader");
 /// assert_eq!(&leader.value[..], b"host-a");
 /// leads.resign().wait()?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -43,12 +43,29 @@ pub struct Election {
 
 impl Election {
     /// Creates an election with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::Election;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert!(Election::new("scheduler").leader(&node).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into() }
     }
 
     /// Becomes a candidate and waits until it is elected, as long as necessary. Dropping the handle
     /// halfway withdraws the candidacy.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// assert!(!leadership.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -107,6 +124,16 @@ impl Election {
     /// Returns the key of the current leader, with its proclamation as the value; `None` if there
     /// is no leader.
     ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// assert_eq!(election.leader(&node).wait()?.unwrap().value, "host-a");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
@@ -116,6 +143,16 @@ impl Election {
 
     /// Observes the leader and its proclamations: returns the current one, then every change; see
     /// [`Observer`].
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// assert_eq!(election.observe(&node).next().unwrap()?.value, "host-a");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -142,21 +179,65 @@ pub struct Leadership {
 
 impl Leadership {
     /// Returns the fencing token. Every later leader has a greater one.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// let first = leadership.token();
+    /// leadership.resign().wait()?;
+    /// assert!(election.campaign(&session, "host-b").wait()?.token() > first);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn token(&self) -> i64 {
         self.place.revision()
     }
 
     /// Returns the key of the leader.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// assert!(leadership.key().starts_with("scheduler/"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn key(&self) -> &str {
         self.place.key()
     }
 
     /// Returns a comparison for a transaction: this candidate is still the leader.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// let write = node.txn().when(leadership.held()).then(put("plan", "new"));
+    /// assert!(write.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn held(&self) -> Compare {
         self.place.held()
     }
 
     /// Returns whether leadership may be lost because the session ended; see [`Session::is_lost`].
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// assert!(!leadership.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_lost(&self) -> bool {
         self.place.session().is_lost()
     }
@@ -208,6 +289,17 @@ impl Leadership {
 
     /// Resigns, and waits until the key of the leader is deleted. If that fails or the handle is
     /// dropped, the deletion is retried in the background until the session ends.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// leadership.resign().wait()?;
+    /// assert!(election.leader(&node).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -360,6 +452,18 @@ impl Iterator for Observer {
 
 impl Observer {
     /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// let mut leaders = election.observe(&node);
+    /// let next = std::future::poll_fn(|context| leaders.poll_next(context));
+    /// assert!(pollster::block_on(next).is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -21,26 +21,80 @@ impl Guard {
     /// Returns the fencing token. Every later holder has a greater one. A service that remembers
     /// the greatest token it has seen can reject a holder that has lost the lock without knowing
     /// it.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let mutex = Mutex::new(&session, "report");
+    /// let guard = mutex.lock().wait()?;
+    /// let first = guard.token();
+    /// guard.unlock().wait()?;
+    /// assert!(mutex.lock().wait()?.token() > first);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn token(&self) -> i64 {
         self.place.revision()
     }
 
     /// Returns the key that represents the lock or permit.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let mutex = Mutex::new(&session, "report");
+    /// let guard = mutex.lock().wait()?;
+    /// assert!(guard.key().starts_with("report/"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn key(&self) -> &str {
         self.place.key()
     }
 
     /// Returns a comparison for a transaction: the lock or permit is still held.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let mutex = Mutex::new(&session, "report");
+    /// let guard = mutex.lock().wait()?;
+    /// let write = node.txn().when(guard.held()).then(put("total", "7"));
+    /// assert!(write.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn held(&self) -> Compare {
         self.place.held()
     }
 
     /// Returns the session that holds it.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let mutex = Mutex::new(&session, "report");
+    /// let guard = mutex.lock().wait()?;
+    /// assert_eq!(guard.session().lease(), session.lease());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn session(&self) -> &Session {
         self.place.session()
     }
 
     /// Returns whether it may be lost because the session ended; see [`Session::is_lost`].
+    ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let mutex = Mutex::new(&session, "report");
+    /// let guard = mutex.lock().wait()?;
+    /// assert!(!guard.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_lost(&self) -> bool {
         self.place.session().is_lost()
     }

@@ -57,7 +57,7 @@ impl Items {
         let txn = txn.when(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
         let error = match txn.commit().await {
             Ok(created) => {
-                assert!(created.succeeded, "the key is nobody else's");
+                assert!(created.succeeded, "the key is unique");
                 return Ok(());
             }
             Err(error) => error,

@@ -66,6 +66,15 @@ impl<T: FromStr<Err: Display> + Send + Sync + 'static> LiveConfig<T> {
     /// Follows a key with text that `T` can be parsed from. Whitespace around the value is ignored.
     /// Otherwise it works as [`Self::open`].
     ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("workers", "16").wait()?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// assert_eq!(*workers.get(), 16);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::open`].
@@ -117,17 +126,44 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     }
 
     /// Returns the last valid value, or the default.
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// assert_eq!(*workers.get(), 4);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn get(&self) -> Arc<T> {
         self.shared.state().value
     }
 
     /// Returns the value, its revision, and the problem of a newer value.
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("workers", "many").wait()?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// assert!(workers.state().problem.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn state(&self) -> LiveState<T> {
         self.shared.state()
     }
 
     /// Waits for a state that is newer than `after`, the [revision](LiveState::revision) of an
     /// earlier state. The new value may be valid or not.
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// let seen = workers.state().revision;
+    /// node.put("workers", "16").wait()?;
+    /// assert_eq!(*workers.changed(seen).wait()?.value, 16);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -35,12 +35,30 @@ pub struct Mutex {
 
 impl Mutex {
     /// Creates a lock with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let mutex = Mutex::new(&session, "locks/report");
+    /// assert!(mutex.try_lock().wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Self {
         Self { session: session.clone(), name: name.into() }
     }
 
     /// Acquires the lock, and waits for it as long as necessary. Dropping the handle halfway leaves
     /// no keys behind.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
+    /// guard.unlock().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

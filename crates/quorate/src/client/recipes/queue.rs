@@ -44,6 +44,14 @@ impl std::fmt::Debug for Queue {
 
 impl Queue {
     /// Creates a handle to the queue with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::Queue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// Queue::new(&node, "jobs").add("resize").wait()?;
+    /// assert_eq!(Queue::new(&node, "jobs").take().wait()?, "resize");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
         Self { items: Items::new(client, name.into(), 0) }
     }
@@ -53,6 +61,15 @@ impl Queue {
     /// The item is added once, even if a response is lost: the call then finds out whether it was
     /// added, which may take several times the request timeout. If the handle is dropped halfway,
     /// the item may or may not be added.
+    ///
+    /// ```
+    /// # use quorate::recipes::Queue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let queue = Queue::new(&node, "jobs");
+    /// queue.add("resize").wait()?;
+    /// assert_eq!(queue.count().wait()?, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -70,6 +87,16 @@ impl Queue {
 
     /// Takes the oldest item, and waits for one as long as necessary. If the handle is dropped
     /// halfway, an item that was taken already is put back, at the end of the queue.
+    ///
+    /// ```
+    /// # use quorate::recipes::Queue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let queue = Queue::new(&node, "jobs");
+    /// queue.add("first").wait()?;
+    /// queue.add("second").wait()?;
+    /// assert_eq!(queue.take().wait()?, "first");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -103,6 +130,14 @@ impl Queue {
     }
 
     /// Takes the oldest item if there is one; otherwise returns `None`.
+    ///
+    /// ```
+    /// # use quorate::recipes::Queue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let queue = Queue::new(&node, "jobs");
+    /// assert_eq!(queue.try_take().wait()?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -158,11 +193,27 @@ impl std::fmt::Debug for PriorityQueue {
 
 impl PriorityQueue {
     /// Creates a handle to the queue with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::PriorityQueue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert_eq!(PriorityQueue::new(&node, "tasks").count().wait()?, 0);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
         Self { items: Items::new(client, name.into(), rank(0).len()) }
     }
 
     /// Adds an item after those of the same priority; see [`Queue::add`].
+    ///
+    /// ```
+    /// # use quorate::recipes::PriorityQueue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tasks = PriorityQueue::new(&node, "tasks");
+    /// tasks.add(5, "resize").wait()?;
+    /// assert_eq!(tasks.take().wait()?, "resize");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -175,6 +226,16 @@ impl PriorityQueue {
     }
 
     /// Takes the first item, and waits for one as long as necessary; see [`Queue::take`].
+    ///
+    /// ```
+    /// # use quorate::recipes::PriorityQueue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tasks = PriorityQueue::new(&node, "tasks");
+    /// tasks.add(9, "later").wait()?;
+    /// tasks.add(1, "urgent").wait()?;
+    /// assert_eq!(tasks.take().wait()?, "urgent");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -225,6 +286,15 @@ impl PriorityQueue {
     }
 
     /// Returns the number of items in the queue.
+    ///
+    /// ```
+    /// # use quorate::recipes::PriorityQueue;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let tasks = PriorityQueue::new(&node, "tasks");
+    /// tasks.add(5, "resize").wait()?;
+    /// assert_eq!(tasks.count().wait()?, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -51,6 +51,11 @@ pub struct ServiceRegistry {
 
 impl ServiceRegistry {
     /// Creates a registry below `prefix`, which has no slash at its end.
+    ///
+    /// ```
+    /// # use quorate::recipes::ServiceRegistry;
+    /// let services = ServiceRegistry::new("services");
+    /// ```
     pub fn new(prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into() }
     }
@@ -61,6 +66,17 @@ impl ServiceRegistry {
     ///
     /// When the session is lost (see [`Registration::lost`]), register the instance again with a
     /// new session.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let services = ServiceRegistry::new("services");
+    /// let instance = Instance::new("a", "10.0.0.1:80");
+    /// let registration = services.register(&session, "search", &instance).wait()?;
+    /// assert_eq!(services.instances(&node, "search").wait()?, [instance]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -112,6 +128,14 @@ impl ServiceRegistry {
 
     /// Returns the live instances of a service, sorted by name.
     ///
+    /// ```
+    /// # use quorate::recipes::ServiceRegistry;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let services = ServiceRegistry::new("services");
+    /// assert!(services.instances(&node, "search").wait()?.is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RecipeError::InvalidName`] if the name is empty or contains a slash, and the [errors of
@@ -128,6 +152,18 @@ impl ServiceRegistry {
 
     /// Watches the instances of a service: returns the instances that are live when the iterator is
     /// first polled, then every change.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Instance, InstanceChange, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let services = ServiceRegistry::new("services");
+    /// let instance = Instance::new("a", "10.0.0.1:80");
+    /// let mut changes = services.watch(&node, "search")?;
+    /// let registration = services.register(&session, "search", &instance).wait()?;
+    /// assert_eq!(changes.next().unwrap()?, InstanceChange::Joined(instance));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -172,12 +208,34 @@ pub struct Registration {
 
 impl Registration {
     /// Returns the key of the instance.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let services = ServiceRegistry::new("services");
+    /// let instance = Instance::new("a", "10.0.0.1:80");
+    /// let registration = services.register(&session, "search", &instance).wait()?;
+    /// assert!(registration.key().starts_with("services/search/"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn key(&self) -> &str {
         &self.key
     }
 
     /// Returns whether the registration may be lost because the session ended; see
     /// [`Session::is_lost`].
+    ///
+    /// ```
+    /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let services = ServiceRegistry::new("services");
+    /// let instance = Instance::new("a", "10.0.0.1:80");
+    /// let registration = services.register(&session, "search", &instance).wait()?;
+    /// assert!(!registration.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_lost(&self) -> bool {
         self.session.is_lost()
     }
@@ -243,6 +301,18 @@ impl Registration {
 
     /// Removes the instance and waits until that is done. If the request fails or the handle is
     /// dropped, the removal is retried in the background until the session ends.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let services = ServiceRegistry::new("services");
+    /// let instance = Instance::new("a", "10.0.0.1:80");
+    /// let registration = services.register(&session, "search", &instance).wait()?;
+    /// registration.deregister().wait()?;
+    /// assert!(services.instances(&node, "search").wait()?.is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

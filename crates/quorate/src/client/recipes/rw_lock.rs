@@ -37,12 +37,32 @@ pub struct RwLock {
 
 impl RwLock {
     /// Creates a lock with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let lock = RwLock::new(&session, "index");
+    /// let reader = lock.read().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Self {
         Self { session: session.clone(), name: name.into() }
     }
 
     /// Acquires the lock for reading, and waits for it as long as necessary. Dropping the handle
     /// halfway leaves no keys behind.
+    ///
+    /// ```
+    /// # use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let lock = RwLock::new(&session, "index");
+    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let reader = lock.read().wait()?;
+    /// let second_reader = other.read().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -96,6 +116,18 @@ impl RwLock {
     /// Acquires the lock for writing, or returns `None` if that takes longer than `timeout`; see
     /// [`Self::read_timeout`].
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let lock = RwLock::new(&session, "index");
+    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let reader = other.read().wait()?;
+    /// assert!(lock.write_timeout(Duration::from_millis(10)).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::read`].
@@ -106,6 +138,17 @@ impl RwLock {
     /// Acquires the lock for reading if no writer holds it or waits for it; otherwise returns
     /// `None`.
     ///
+    /// ```
+    /// # use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let lock = RwLock::new(&session, "index");
+    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let writer = other.write().wait()?;
+    /// assert!(lock.try_read().wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::read`].
@@ -114,6 +157,17 @@ impl RwLock {
     }
 
     /// Acquires the lock for writing if it is free and has no waiters; otherwise returns `None`.
+    ///
+    /// ```
+    /// # use quorate::recipes::{RwLock, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let lock = RwLock::new(&session, "index");
+    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let reader = other.read().wait()?;
+    /// assert!(lock.try_write().wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -40,12 +40,30 @@ pub struct Semaphore {
 
 impl Semaphore {
     /// Creates a semaphore with this name. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Semaphore, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let uploads = Semaphore::new(&session, "uploads", 3);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn new(session: &Session, name: impl Into<String>, permits: u32) -> Self {
         Self { session: session.clone(), name: name.into(), permits }
     }
 
     /// Acquires a permit, and waits for it as long as necessary. Dropping the handle halfway leaves
     /// no keys behind.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Semaphore, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let uploads = Semaphore::new(&session, "uploads", 3);
+    /// let permit = uploads.acquire().wait()?;
+    /// permit.unlock().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -80,6 +98,15 @@ impl Semaphore {
     }
 
     /// Acquires a permit if one is free and has no waiters; otherwise returns `None`.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Semaphore, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let uploads = Semaphore::new(&session, "uploads", 3);
+    /// assert!(uploads.try_acquire().wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -50,6 +50,14 @@ impl Session {
     /// [`Client::lease_grant`]. If the handle is dropped halfway, the lease is revoked in the
     /// background.
     ///
+    /// ```
+    /// # use quorate::recipes::{Mutex, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Client::lease_grant`].
@@ -89,17 +97,42 @@ impl Session {
     }
 
     /// Returns the handle with which the session sends its requests.
+    ///
+    /// ```
+    /// # use quorate::recipes::Session;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// session.client().put("k", "v").wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn client(&self) -> &Client {
         &self.shared.client
     }
 
     /// Returns the id of the lease.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # use quorate::recipes::Session;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// node.put_with(put("online/a", "").lease(session.lease())).wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn lease(&self) -> i64 {
         self.shared.keeper.lease()
     }
 
     /// Returns whether the session may have ended, and with it everything that it holds; see
     /// [`LeaseKeeper::is_lost`].
+    ///
+    /// ```
+    /// # use quorate::recipes::Session;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// assert!(!session.is_lost());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn is_lost(&self) -> bool {
         self.shared.keeper.is_lost()
     }
@@ -125,6 +158,17 @@ impl Session {
     /// Ends the session for all its clones: revokes the lease, which deletes all keys attached to
     /// it. [`Self::is_lost`] returns `true` before that. If the request fails or the handle is
     /// dropped, the revocation is retried in the background until the lease has expired.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # use quorate::recipes::Session;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// node.put_with(put("online/a", "").lease(session.lease())).wait()?;
+    /// session.close().wait()?;
+    /// assert!(node.get("online/a").wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

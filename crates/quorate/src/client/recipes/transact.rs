@@ -179,6 +179,14 @@ impl Transaction {
 
     /// Reads the value of `key`; `None` if it does not exist.
     ///
+    /// ```
+    /// # use quorate::recipes::transact;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// assert_eq!(transact(&node, |txn| txn.get("k"))?.value.unwrap(), "v");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors). Return the error from `body`: the
@@ -199,6 +207,14 @@ impl Transaction {
     /// prefix means all keys. A key that is created or deleted in the meantime is a conflict, just
     /// as a changed one.
     ///
+    /// ```
+    /// # use quorate::recipes::transact;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("jobs/1", "").wait()?;
+    /// assert_eq!(transact(&node, |txn| txn.prefix("jobs/"))?.value.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::get`].
@@ -210,6 +226,14 @@ impl Transaction {
     }
 
     /// Reads the keys from `start` (included) to `end` (excluded), as [`Self::prefix`] does.
+    ///
+    /// ```
+    /// # use quorate::recipes::transact;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("b", "").wait()?;
+    /// assert_eq!(transact(&node, |txn| txn.between("a", "c"))?.value.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -238,17 +262,46 @@ impl Transaction {
     }
 
     /// Sets `key` to `value`.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::transact;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// transact(&node, |txn| Ok::<_, Error>(txn.put("k", "v")))?;
+    /// assert!(node.get("k").wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.put_with_lease(key, value, 0);
     }
 
     /// Sets `key` to `value`, attached to `lease`.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::transact;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let id = node.lease_grant(60).wait()?.id;
+    /// transact(&node, |txn| Ok::<_, Error>(txn.put_with_lease("k", "v", id)))?;
+    /// assert_eq!(node.get("k").wait()?.unwrap().lease, id);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn put_with_lease(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
         let write = Write::Put { value: value.into(), lease };
         self.writes.insert(key.into(), write);
     }
 
     /// Deletes `key`.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::transact;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// transact(&node, |txn| Ok::<_, Error>(txn.delete("k")))?;
+    /// assert!(node.get("k").wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn delete(&mut self, key: impl Into<Bytes>) {
         self.writes.insert(key.into(), Write::Delete);
     }

@@ -35,6 +35,16 @@ impl<W: BorrowMut<Watcher>> Events<W> {
 
     /// Looks for the next event without blocking, as [`Stream::poll_next`] does.
     ///
+    /// ```
+    /// # use quorate::Watch;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut events = node.watch(Watch::all()).wait()?.into_events();
+    /// node.put("a", "1").wait()?;
+    /// let next = std::future::poll_fn(|context| events.poll_next(context));
+    /// assert!(pollster::block_on(next).is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The error that ends the watch; see [`Watcher`].
@@ -61,6 +71,14 @@ impl<W: BorrowMut<Watcher>> Events<W> {
 
 impl Events {
     /// Converts this back into a watcher of whole responses, which continues with the next event.
+    ///
+    /// ```
+    /// # use quorate::Watch;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let events = node.watch(Watch::all().from_revision(7)).wait()?.into_events();
+    /// assert_eq!(events.into_inner().next_revision(), 7);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn into_inner(self) -> Watcher {
         self.0
     }

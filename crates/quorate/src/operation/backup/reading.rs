@@ -11,6 +11,16 @@ use super::{BackupError, BackupInfo};
 /// Reads a whole backup and checks every byte, as [`restore`](super::restore) does, without writing
 /// anything. It needs memory for one block.
 ///
+/// ```
+/// # use quorate::backup;
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let mut file = Vec::new();
+/// let info = node.backup(&mut file)?;
+/// assert_eq!(backup::verify(&file[..])?, info);
+/// assert!(backup::verify(&file[..file.len() - 1]).is_err());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
 /// # Errors
 ///
 /// - [`BackupError::NoBackup`] or [`BackupError::NewerFormat`] if the file is not a backup, or a

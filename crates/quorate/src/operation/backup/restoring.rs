@@ -53,6 +53,17 @@ pub struct Restore {
 /// crash, the data cannot be opened, and the restore can be repeated. It needs memory for one block
 /// and the buffers of the stores, whatever the size of the backup.
 ///
+/// ```
+/// # use quorate::{Config, MemoryData, Node, backup};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let mut file = Vec::new();
+/// node.backup(&mut file)?;
+/// let config = Config::in_memory(&MemoryData::new());
+/// backup::restore(&file[..], &config, &backup::Restore::default())?;
+/// let restored = Node::open(config)?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
 /// # Errors
 ///
 /// - The errors of [`verify`](super::verify).

@@ -32,6 +32,14 @@ impl<'a> Options<'a> {
     /// Limits the write rate to about `bytes` per second, at least 1, to leave disk bandwidth to
     /// other work. The longer the backup takes, the longer the member keeps data that is deleted in
     /// the meantime.
+    ///
+    /// ```
+    /// # use quorate::{ByteSize, backup};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let options = backup::Options::new().rate_max(ByteSize::mib(50));
+    /// node.backup_source().write(Vec::new(), options)?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn rate_max(mut self, bytes: ByteSize) -> Self {
         self.rate_max = Some(bytes);
@@ -40,6 +48,14 @@ impl<'a> Options<'a> {
 
     /// Calls `progress` after each block, with the number of bytes written and the maximum size of
     /// the file. At the end, both are equal.
+    ///
+    /// ```
+    /// # use quorate::backup;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let options = backup::Options::new().progress(|done, all| println!("{done} of {all}"));
+    /// node.backup_source().write(Vec::new(), options)?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn progress(mut self, progress: impl FnMut(u64, u64) + 'a) -> Self {
         self.progress = Some(Box::new(progress));
@@ -77,6 +93,15 @@ impl Node {
     /// file; call `File::sync_all` before you rely on it. See [`backup`](crate::backup) for how to
     /// use the backup.
     ///
+    /// ```
+    /// # use quorate::backup;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut file = Vec::new();
+    /// node.backup(&mut file)?;
+    /// backup::verify(&file[..])?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// - [`BackupError::Write`] if `writer` fails.
@@ -90,6 +115,15 @@ impl Node {
 
     /// Returns a handle that writes backups on any thread. It does not keep the member open:
     /// closing the member aborts the backups in progress.
+    ///
+    /// ```
+    /// # use quorate::backup;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let source = node.backup_source();
+    /// let writing = std::thread::spawn(move || source.write(Vec::new(), backup::Options::new()));
+    /// writing.join().unwrap()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn backup_source(&self) -> Source {
         self.operator.backup_source()
     }
@@ -121,6 +155,14 @@ impl Source {
     }
 
     /// Writes a backup as [`Node::backup`] does, with options.
+    ///
+    /// ```
+    /// # use quorate::backup;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut file = Vec::new();
+    /// node.backup_source().write(&mut file, backup::Options::new())?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -14,6 +14,12 @@ impl Metrics {
     ///
     /// A metric with the meaning of one of etcd's has the same name, so that dashboards for etcd
     /// work. The other names begin with `quorate_`. A closed member has only a few metrics.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert!(node.metrics().render_prometheus().contains("etcd_server_has_leader"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn render_prometheus(&self) -> String {
         let mut text = Page::default();
         self.consensus(&mut text);

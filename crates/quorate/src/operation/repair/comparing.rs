@@ -18,7 +18,7 @@ use crate::bootstrap::config::{Config, Data};
 /// Node::open(Config::in_memory(&data[0]))?.put("k", "v").wait()?;
 /// let found = repair::compare(&data);
 /// assert_eq!(found.newest(), Some(0));
-/// assert!(found.found[1].holding.is_err(), "nobody used it");
+/// assert!(found.found[1].holding.is_err(), "it was never used");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///

@@ -147,6 +147,15 @@ impl ForcedCluster {
     }
 
     /// Returns the last log entry of the member. All later ones are lost.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node, repair};
+    /// let data = MemoryData::new();
+    /// Node::open(Config::in_memory(&data))?.put("k", "v").wait()?;
+    /// let plan = repair::force_new_cluster(&data)?;
+    /// println!("the log ends at {}", plan.last());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn last(&self) -> LogPosition {
         self.survivor.last
     }
@@ -154,6 +163,15 @@ impl ForcedCluster {
     /// Returns how many entries at the end of the log are kept although this member does not know
     /// whether they were committed. Their callers may have got
     /// [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown).
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node, repair};
+    /// let data = MemoryData::new();
+    /// Node::open(Config::in_memory(&data))?.put("k", "v").wait()?;
+    /// let plan = repair::force_new_cluster(&data)?;
+    /// println!("{} entries may not have been committed", plan.unconfirmed());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn unconfirmed(&self) -> u64 {
         self.survivor.last.index.get().saturating_sub(self.survivor.commit.get())
     }
@@ -178,6 +196,15 @@ impl ForcedCluster {
     /// `config` says how members are reached. The call takes 10 s if an address does not respond.
     /// Members with a transport that the application provides cannot be checked.
     ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node, repair};
+    /// let data = MemoryData::new();
+    /// Node::open(Config::in_memory(&data))?.put("k", "v").wait()?;
+    /// let plan = repair::force_new_cluster(&data)?;
+    /// assert!(plan.running_members(&Config::in_memory(&data))?.is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`OpenError::Transport`] if the TLS configuration cannot be used; [`RepairError::Log`] or
@@ -188,6 +215,16 @@ impl ForcedCluster {
 
     /// Creates the new cluster durably, and returns its id. The member gets a new id, too. Open it
     /// as before; other members can [join](Config::join) it with empty data.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node, repair};
+    /// let data = MemoryData::new();
+    /// Node::open(Config::in_memory(&data))?.put("k", "v").wait()?;
+    /// let plan = repair::force_new_cluster(&data)?;
+    /// let cluster = plan.carry_out()?;
+    /// assert_eq!(Node::open(Config::in_memory(&data))?.cluster_id(), cluster);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -18,6 +18,11 @@ pub struct Instance {
 
 impl Instance {
     /// Creates an instance without metadata.
+    ///
+    /// ```
+    /// # use quorate::recipes::Instance;
+    /// let instance = Instance::new("a", "10.0.0.1:80").with("zone", "north");
+    /// ```
     pub fn new(name: impl Into<String>, address: impl Into<String>) -> Self {
         Self { name: name.into(), address: address.into(), metadata: BTreeMap::new() }
     }
