@@ -6,9 +6,9 @@ use std::path::Path;
 use quorate_testkit::coverage::{EXEMPT, SURFACE};
 use quorate_testkit::{FaultClass, Faults, Level, Options, run_seed};
 
-/// The files of the crate `quorate` with the API that its users call.
-const FILES: [&str; 8] =
-    ["client", "request", "node", "lease", "alarm", "watch", "members", "tree"];
+/// The parts of the crate `quorate` with the API that its users call.
+const FILES: [&str; 9] =
+    ["client", "request", "node", "lease", "alarm", "watch", "members", "tree", "txn"];
 
 /// Reads a source file below `crates`, or all files of a folder.
 fn source(path: &str) -> String {
@@ -20,6 +20,21 @@ fn source(path: &str) -> String {
     let files = entries.map(|entry| entry.expect("the folder can be listed").path());
     let read = |file| std::fs::read_to_string(file).expect("source files are text");
     files.filter(|file| file.is_file()).map(read).collect()
+}
+
+/// Reads the files of a part of the crate `quorate`, as the table names it.
+fn source_of(part: &str) -> String {
+    let own = format!("client/{part}.rs");
+    let paths: &[&str] = match part {
+        "client" => &["client.rs", "client/keys.rs", "client/history.rs"],
+        "request" => &[&own, "client/request"],
+        "watch" => &[&own, "client/watch"],
+        "node" => &["member/node.rs"],
+        "members" => &["operation/members.rs"],
+        "error" => &["error.rs"],
+        _ => &[&own],
+    };
+    paths.iter().map(|path| source(&format!("quorate/src/{path}"))).collect()
 }
 
 /// Returns the names of the public functions of a source text.
@@ -37,7 +52,7 @@ fn every_public_call_is_in_the_table() {
         .collect();
     let mut found = 0;
     for file in FILES {
-        for function in public_functions(&source(&format!("quorate/src/{file}.rs"))) {
+        for function in public_functions(&source_of(file)) {
             let call = format!("{file}::{function}");
             assert!(known.contains(call.as_str()), "{call} has no generator and no checker");
             found += 1;
@@ -51,7 +66,7 @@ fn every_row_of_the_table_refers_to_existing_code() {
     let calls = SURFACE.iter().map(|covered| covered.call);
     for call in calls.chain(EXEMPT.iter().map(|exempt| exempt.call)) {
         let (file, name) = call.split_once("::").expect("a file and a name");
-        let text = source(&format!("quorate/src/{file}.rs"));
+        let text = source_of(file);
         let exists = match name.starts_with("impl ") {
             true => text.contains(name),
             false => public_functions(&text).iter().any(|function| function == name),
@@ -61,7 +76,7 @@ fn every_row_of_the_table_refers_to_existing_code() {
     let draw = ["draw", "watches", "faults", "trees"]
         .map(|file| source(&format!("testkit/src/plan/{file}.rs")))
         .concat();
-    let checkers = ["checkers", "checkers/history", "checkers/watch", "world"]
+    let checkers = ["oracle", "oracle/history", "oracle/watch", "world"]
         .map(|folder| source(&format!("testkit/src/{folder}")))
         .concat();
     for covered in SURFACE {

@@ -46,8 +46,8 @@ fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     let heard = HalfWay(Arc::default());
     let calls = heard.0.clone();
     recipes::half_way().check(heard).seeds(0..150).run();
-    let waits = files("quorate/src/recipes").into_iter().flat_map(|file| {
-        let waits = waits(&source(&format!("quorate/src/recipes/{file}.rs")));
+    let waits = files("quorate/src/client/recipes").into_iter().flat_map(|file| {
+        let waits = waits(&source(&format!("quorate/src/client/recipes/{file}.rs")));
         waits.into_iter().map(move |wait| format!("{file}::{wait}"))
     });
     assert_eq!(*calls.lock().expect("all threads ended"), waits.collect::<BTreeSet<_>>());
@@ -148,7 +148,7 @@ fn name(signature: &str) -> String {
 
 /// Returns the public functions that return a future.
 fn waits(text: &str) -> BTreeSet<String> {
-    let is_wait = |text: &&str| text.contains("-> Pending<") || text.contains("-> Steps<");
+    let is_wait = |text: &&str| text.contains("-> Pending<") || text.contains("-> LazyRequest<");
     let waits = signatures(text).filter(is_wait);
     waits.map(name).collect()
 }
@@ -162,15 +162,15 @@ fn every_call_of_the_recipes_is_simulated_or_exempt() {
         .chain([source("testkit/src/recipes.rs"), source("testkit/src/actors/background_tests.rs")])
         .collect();
     let simulations = simulations.concat();
-    for file in files("quorate/src/recipes") {
+    for file in files("quorate/src/client/recipes") {
         let file = format!("recipes/{file}");
-        let has_calls = source(&format!("quorate/src/{file}.rs")).contains("pub fn ");
+        let has_calls = source(&format!("quorate/src/client/{file}.rs")).contains("pub fn ");
         let is_known = PLAYED.contains(&file.as_str()) || exempt.contains(file.as_str());
         assert!(is_known || !has_calls, "{file} is neither simulated nor exempt");
     }
     let mut unplayed = BTreeSet::new();
     for file in PLAYED {
-        for function in public_functions(&source(&format!("quorate/src/{file}.rs"))) {
+        for function in public_functions(&source(&format!("quorate/src/client/{file}.rs"))) {
             let is_played = [".", "::", " "]
                 .iter()
                 .any(|before| simulations.contains(&format!("{before}{function}(")));

@@ -62,7 +62,7 @@ fn a_wrong_configuration_names_the_field() {
     );
     check(
         |config| config.named(""),
-        "invalid config field name: \"\", expected 1 to 64 bytes without control characters",
+        "invalid config field name: \"\", expected 1 to 255 bytes without control characters",
     );
     check(
         |config| config.cluster(Cluster::of_names("t", ["a", "b"])),

@@ -157,7 +157,7 @@ const SEED: u64 = 0xe10;
 const WORKERS: usize = 2;
 
 /// Kinds of calls, each with a part of the paths that it must be made on.
-const CALLS: [(&str, &str); 30] = [
+const CALLS: [(&str, &str); 29] = [
     ("open", "/log"),
     ("open", "/state"),
     ("folder", "/log"),
@@ -173,7 +173,6 @@ const CALLS: [(&str, &str); 30] = [
     ("write", ".sst"),
     ("write", "/CURRENT-GENERATION"),
     ("allocate", "/log/"),
-    ("allocate", "/state/"),
     ("truncate", "/log/"),
     ("truncate", ".sst"),
     ("sync", "/log"),

@@ -69,7 +69,7 @@ pub const SURFACE: &[Covered] = &[
     write("alarm::alarm_with", &["alarm.raise", "alarm.clear"], "alarm"),
     // Transactions.
     txn("txn::txn", &["txn"], "txn"),
-    txn("client::txn_with", &["txn", "txn.read_only"], "txn"),
+    txn("txn::txn_with", &["txn", "txn.read_only"], "txn"),
     txn("txn::commit", &["txn", "txn.read_only", "txn.only_compares"], "txn"),
     txn("txn::when", COMPARE, "compare"),
     txn("txn::then", &["txn.success"], "ops"),

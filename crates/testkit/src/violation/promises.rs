@@ -163,7 +163,7 @@ mod tests {
     fn every_checker_of_the_simulator_has_a_description() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut names = BTreeSet::new();
-        ["checkers", "world"].iter().for_each(|part| collect_names(&source.join(part), &mut names));
+        ["oracle", "world"].iter().for_each(|part| collect_names(&source.join(part), &mut names));
         assert!(names.len() > 60, "{names:?}");
         let of_tests = ["actor-panicked", "user-check"];
         let without: Vec<&String> = names
