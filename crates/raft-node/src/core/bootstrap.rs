@@ -53,7 +53,7 @@ impl<T, R> Core<T, R> {
         Some(Entry { data: batch.encode_to_vec().into(), ..Entry::default() })
     }
 
-    /// Whether the log has its first entry and contains only the empty entries that leaders write
+    /// Whether the log contains only the empty entries that leaders write
     /// when they are elected.
     fn has_no_commands(&self) -> bool {
         let unstable = &self.raw.raft.raft_log.unstable.entries;

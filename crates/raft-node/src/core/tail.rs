@@ -213,9 +213,14 @@ impl Tail {
         }
     }
 
-    /// Whether the log goes back to the first entry of the cluster and contains empty entries only.
+    /// Whether the log contains only the empty entries with which leaders begin their terms.
+    /// Entries that are not in memory are recognized by their terms; purged ones are unknown,
+    /// except the first.
     pub(super) fn is_empty_but_for_terms(&self) -> bool {
-        self.first == 1 && self.entries.iter().all(|entry| entry.data.is_empty())
+        let begins_term = |index: u64| self.term_at(index) != self.term_at(index - 1);
+        self.start.index.get() <= 1
+            && (2..self.first).all(begins_term)
+            && self.entries.iter().all(|entry| entry.data.is_empty())
     }
 
     /// Returns the position before the first entry of the log.
