@@ -481,7 +481,7 @@ impl<T, R> Core<T, R> {
 
     /// Asks all peers whether this member still takes part, if its leader is silent. A member
     /// without a vote starts no elections, so it would never learn of its own removal or of new
-    /// members. The message is an empty contact list.
+    /// members. The message is a contact list that is empty, or has the address of a new member.
     pub(super) fn ask_if_forgotten(&mut self, now: Instant) {
         if now < self.next_question || self.raw.raft.promotable() {
             return;
@@ -494,11 +494,19 @@ impl<T, R> Core<T, R> {
         let mut others = self.membership_shown.members();
         others.extend(self.peers.told_at_first());
         others.extend(self.peers.roster().into_iter().flat_map(|roster| roster.ids(true)));
+        let mut question = Contacts::default();
+        if self.peers.roster.is_none() {
+            // A member without state cannot publish a new address, and the leader may not know it.
+            let contacts = || self.peers.contacts_of_peers();
+            others.extend(contacts().filter_map(|contact| MemberId::from_u64(contact.member)));
+            let own = contacts().filter(|contact| contact.member == self.member.get());
+            question.members.extend(own.max_by_key(|contact| contact.address.len()).cloned());
+        }
         others.sort_unstable();
         others.dedup();
         others.retain(|other| *other != self.member);
         for other in others {
-            self.send(other, PeerBody::Contacts(Contacts::default()));
+            self.send(other, PeerBody::Contacts(question.clone()));
         }
     }
 }
