@@ -74,6 +74,14 @@ func watches(ctx context.Context, client *clientv3.Client) {
 
 	_, err = client.Compact(ctx, start+1, clientv3.WithCompactPhysical())
 	check(err)
+	// The watch may reach any member. After a linearizable read, each has applied the compaction.
+	for _, endpoint := range client.Endpoints() {
+		one, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+		check(err)
+		_, err = one.Get(ctx, "watch/a")
+		check(err)
+		one.Close()
+	}
 	late := <-client.Watch(ctx, "watch/a", clientv3.WithRev(start))
 	same(late.Err(), rpctypes.ErrCompacted)
 	same(late.CompactRevision, start+1)

@@ -71,6 +71,10 @@ pub async fn watches(client: &mut Client) -> Outcome {
     assert!(stream.message().await?.ok_or("it has ended")?.canceled());
 
     client.compact(start + 1, None).await?;
+    // The watch may reach any member. After a linearizable read, each has applied the compaction.
+    for endpoint in std::env::var("ENDPOINTS")?.split(',') {
+        Client::connect([endpoint], None).await?.get("watch/a", None).await?;
+    }
     let late = WatchOptions::new().with_start_revision(start);
     let mut stream = client.watch("watch/a", Some(late)).await?;
     assert!(stream.message().await?.ok_or("it has ended")?.created());
