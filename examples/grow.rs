@@ -19,7 +19,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> Outcome {
     let folder = tempfile::tempdir()?;
-    let addresses: Vec<String> = (0..8).map(|_| free_address()).collect::<Outcome<_>>()?;
+    let addresses = free_addresses()?;
     let cluster = Cluster::new("grow").member("1", &addresses[0]);
     let first = Config::new(folder.path().join("1"))
         .named("1")
@@ -100,6 +100,8 @@ fn write(client: &Mutex<Client>, ends: &AtomicBool) -> Outcome<(i64, Duration)> 
     Ok((count, longest))
 }
 
-fn free_address() -> Outcome<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+/// Returns eight addresses. All are bound at the same time, so that they differ.
+fn free_addresses() -> Outcome<Vec<String>> {
+    let listeners = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0"));
+    listeners.into_iter().map(|listener| Ok(listener?.local_addr()?.to_string())).collect()
 }
