@@ -76,6 +76,8 @@ seed! { in hear: mutant!(M119, part.name != Some(picture.name), false) }
 
 // core/opening.rs
 seed! { in first_number:
+    // Random sequences would hide M74.
+    mutant!(M74, { return 1 });
     mutant!(M161, 1 + SplitMix64::new(!seed).below(CommandId::FIRST_SEQUENCE_MAX), 1)
 }
 seed! { in checked_hard_state:

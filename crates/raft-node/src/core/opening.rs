@@ -11,7 +11,7 @@ use super::{CoreError, Tuning, config};
 /// Returns the number of the first command of a member that was opened with `seed`. Its read
 /// requests and snapshots are numbered from there, too. An earlier incarnation that the disk has
 /// lost may have had the same incarnation number, so the first number must differ.
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M161))]
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M74, M161))]
 pub(super) fn first_number(seed: u64) -> u64 {
     1 + SplitMix64::new(!seed).below(CommandId::FIRST_SEQUENCE_MAX)
 }
