@@ -117,6 +117,14 @@ impl GivenAddresses {
         peers
     }
 
+    /// Adds this member to `contacts` if it has a new address that is not published yet.
+    pub fn with_own(&self, mut contacts: Vec<PeerAddress>) -> Vec<PeerAddress> {
+        if let Own::New(address) = &*self.own.lock() {
+            contacts.push(PeerAddress { member: self.member, address: address::for_tcp(address) });
+        }
+        contacts
+    }
+
     /// Logs the configured names that no member has.
     pub(crate) fn warn_of_unknown(&self, members: &Members, identity: &Identity) {
         if !members.are_kept() && matches!(identity.beginning, Beginning::Joined { .. }) {

@@ -24,7 +24,8 @@ pub struct CoreConfig {
     /// a member that joined later.
     pub initial_membership: Membership,
     /// The members and their addresses when this member joined the cluster. It exchanges messages
-    /// with them as long as its state machine records no members.
+    /// with them as long as its state machine records no members. An entry for this member itself
+    /// is an address that they may not know.
     pub contacts: Vec<PeerAddress>,
     /// An address of some member of the cluster. This member contacts it while there is no leader.
     pub via: Option<String>,

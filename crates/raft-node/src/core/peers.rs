@@ -153,7 +153,8 @@ impl Peers {
     /// newer.
     fn told_at_first(&self) -> impl Iterator<Item = MemberId> + '_ {
         let counts = self.roster.is_none();
-        self.first_contacts.iter().filter(move |_| counts).map(|contact| contact.member)
+        let all = self.first_contacts.iter().map(|contact| contact.member);
+        all.filter(move |member| counts && *member != self.member)
     }
 
     /// Returns every contact received from other members.
@@ -497,10 +498,8 @@ impl<T, R> Core<T, R> {
         let mut question = Contacts::default();
         if self.peers.roster.is_none() {
             // A member without state cannot publish a new address, and the leader may not know it.
-            let contacts = || self.peers.contacts_of_peers();
-            others.extend(contacts().filter_map(|contact| MemberId::from_u64(contact.member)));
-            let own = contacts().filter(|contact| contact.member == self.member.get());
-            question.members.extend(own.max_by_key(|contact| contact.address.len()).cloned());
+            others.extend(self.peers.addresses().into_keys());
+            question.members.extend(self.peers.own_contact());
         }
         others.sort_unstable();
         others.dedup();

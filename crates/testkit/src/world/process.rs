@@ -96,8 +96,8 @@ impl World<'_> {
     /// Opens the stores of a member, and its core on them.
     fn open_stores(&mut self, place: usize) -> Result<Running, String> {
         let housekeeping = self.housekeeping(place);
-        let contacts = self.contacts(place);
         let given = Arc::new(self.given_addresses(place));
+        let contacts = given.with_own(self.contacts(place));
         let founders = self.founders(place);
         let member = &mut self.members[place];
         let limits = &self.plan.limits;

@@ -59,6 +59,18 @@ impl Peers {
         addresses
     }
 
+    /// Returns the addresses of this member while it has no state: the configured one, and those
+    /// that peers have for it.
+    pub(super) fn own_contact(&self) -> Option<Contact> {
+        let configured = self.first_contacts.iter().filter(|it| it.member == self.member);
+        let told = self.contacts_of_peers().filter(|it| it.member == self.member.get());
+        let mut address = String::new();
+        for more in configured.map(|it| &it.address).chain(told.map(|it| &it.address)) {
+            add_addresses(&mut address, more);
+        }
+        (!address.is_empty()).then(|| Contact { member: self.member.get(), address })
+    }
+
     /// Handles the address that a peer reports for itself.
     pub(super) fn take_own_address(&mut self, from: MemberId, contacts: &Contacts) {
         let own = contacts.members.iter().find(|contact| contact.member == from.get());
