@@ -10,6 +10,8 @@ use quorate::{ByteSize, Node, Operator};
 use crate::browsers::{self, Browsers};
 use crate::calls::{Closing, Supervision};
 use crate::json::{self, Json};
+use crate::login::Authenticator;
+use crate::login::settings::AuthSettings;
 use crate::metrics::Metrics;
 use crate::pages;
 use crate::server::Gateway;
@@ -35,6 +37,7 @@ pub struct Builder {
     has_json: bool,
     ping_interval_min: Duration,
     learners_max: usize,
+    auth: AuthSettings,
 }
 
 impl Builder {
@@ -49,6 +52,7 @@ impl Builder {
             has_json: true,
             ping_interval_min: Duration::ZERO,
             learners_max: usize::MAX,
+            auth: AuthSettings::default(),
         }
     }
 
@@ -87,6 +91,12 @@ impl Builder {
         origins: impl IntoIterator<Item = Origin>,
     ) -> Self {
         self.browsers.origins = origins.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets how clients are identified while authentication is enabled.
+    pub fn auth(mut self, settings: AuthSettings) -> Self {
+        self.auth = settings;
         self
     }
 
@@ -154,6 +164,7 @@ impl Builder {
     ///
     /// That server must reserve file descriptors for the member's stores, or clients can stop the
     /// member: [`Share`](quorate::descriptors::Share) returns how many connections it may hold.
+    /// It must also limit failed logins, and its certificates name no users.
     pub fn into_router(self) -> Router {
         self.routers(Closing::never()).of(ServiceSet::Everything).http
     }
@@ -161,7 +172,9 @@ impl Builder {
     fn routers(self, closing: Closing) -> Routers {
         let Self { operator, limits, browsers, ping_interval_min, .. } = self;
         operator.serve_peer_pages(pages::for_peers);
-        let access = Access::new(operator.clone(), limits, self.learners_max);
+        let authenticator = Arc::new(Authenticator::new(operator.clone(), self.auth));
+        let access =
+            Access::new(operator.clone(), authenticator.clone(), limits, self.learners_max);
         let counters = Arc::new(Metrics::new());
         let supervision = Supervision {
             closing: closing.clone(),
@@ -180,7 +193,7 @@ impl Builder {
             http = http.merge(json);
         }
         if self.has_v2 {
-            http = http.merge(v2::router(operator.clone(), closing, size_max));
+            http = http.merge(v2::router(operator.clone(), authenticator, closing, size_max));
         }
         let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
         let metrics = pages::watched(operator, counters).layer(admission.clone());

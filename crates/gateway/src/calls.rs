@@ -76,7 +76,6 @@ fn explained(response: Response<Body>, method: &str) -> Response<Body> {
     match status.code() {
         Code::Unimplemented if status.message().is_empty() => {
             let text = match method.trim_start_matches('/').split_once('/') {
-                Some(("etcdserverpb.Auth", _)) => "users and roles are not supported".to_owned(),
                 Some((service, method)) => {
                     format!("unknown method {method} for service {service}")
                 }
@@ -265,7 +264,8 @@ impl HttpBody for Ending {
 }
 
 /// Calls that are most needed while a member has no quorum. They are answered from its own state.
-const OF_THE_MEMBER: [&str; 5] = [
+const OF_THE_MEMBER: [&str; 6] = [
+    "/etcdserverpb.Auth/Authenticate",
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/HashKV",
     "/etcdserverpb.Cluster/MemberList",

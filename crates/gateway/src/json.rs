@@ -18,6 +18,7 @@ use quorate::settings::Limits;
 use tonic::Status;
 use tower::ServiceExt as _;
 
+use crate::login::attempts::CommonName;
 use crate::refusal;
 use crate::services::Services;
 use answer::Answer;
@@ -110,6 +111,8 @@ impl Json {
         *request.headers_mut() = metadata(&head.headers);
         // The extensions contain the data about the connection.
         *request.extensions_mut() = head.extensions;
+        // A browser also presents its certificate for the requests of other sites.
+        request.extensions_mut().remove::<CommonName>();
         match self.services.oneshot(request).await {
             Ok(response) => answer.write(response).await,
             Err(never) => match never {},

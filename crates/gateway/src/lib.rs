@@ -21,6 +21,7 @@ mod browsers;
 mod builder;
 mod calls;
 mod json;
+mod login;
 mod metrics;
 mod pages;
 mod proto;
@@ -34,6 +35,8 @@ mod v2;
 mod version;
 
 pub use builder::Builder;
+pub use login::jwt::Jwt;
+pub use login::settings::{AuthSettings, AuthSettingsError};
 pub use server::Gateway;
 pub use server::socket::ListenError;
 pub use server::tls::Tls;

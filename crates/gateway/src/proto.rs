@@ -18,6 +18,12 @@ pub(crate) mod etcdserverpb {
     include!("generated/etcdserverpb.rs");
 }
 
+/// Options of users.
+#[expect(unreachable_pub, reason = "it is generated")]
+pub(crate) mod authpb {
+    include!("generated/authpb.rs");
+}
+
 /// The lock service.
 #[expect(clippy::allow_attributes, unreachable_pub, reason = "it is generated")]
 pub(crate) mod v3lockpb {

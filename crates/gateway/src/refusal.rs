@@ -1,6 +1,7 @@
 //! Errors as in etcd: clients compare codes and texts.
 
 use quorate::Error;
+use quorate::auth::AuthError;
 use quorate::error::KvError;
 use tonic::{Code, Status};
 
@@ -58,4 +59,20 @@ pub(crate) fn no_member() -> Status {
 /// Returns the error for a member that cannot become the leader.
 pub(crate) fn bad_transferee() -> Status {
     Status::failed_precondition("etcdserver: bad leader transferee")
+}
+
+/// Converts an error about users and roles.
+pub(crate) fn auth(cause: AuthError) -> Status {
+    status(Error::Refused(cause.into()))
+}
+
+/// Returns why a watch is refused or has ended. Go's client compares the text to log in again.
+pub(crate) fn cancel_reason(error: Error) -> String {
+    match error {
+        Error::Refused(cause @ KvError::Auth(_)) => {
+            format!("rpc error: code = {:?} desc = {}", code(&cause), cause.etcd_message())
+        }
+        Error::Refused(cause) => cause.etcd_message().to_owned(),
+        other => other.to_string(),
+    }
 }

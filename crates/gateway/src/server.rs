@@ -172,13 +172,15 @@ impl Server {
         let Accepted { io, address, permit } = accepted;
         let Self { limits, closing, warnings, .. } = self;
         let Some(credentials) = credentials else {
-            return connection::serve(io, false, permit, offered, limits, closing).await;
+            return connection::serve(io, None, permit, offered, limits, closing).await;
         };
         let handshake = credentials.acceptor().accept(io);
         let secured = tokio::time::timeout(limits.handshake_timeout, handshake).await;
         let secured = secured.map_err(io::Error::from).flatten();
-        match secured.and_then(|io| credentials.check_names(io.get_ref().1).map(|()| io)) {
-            Ok(io) => connection::serve(io, true, permit, offered, limits, closing).await,
+        match secured.and_then(|io| credentials.check_names(io.get_ref().1).map(|tls| (io, tls))) {
+            Ok((io, tls)) => {
+                connection::serve(io, Some(tls), permit, offered, limits, closing).await
+            }
             Err(error) => warnings.handshake_failed(&address, &error),
         }
     }

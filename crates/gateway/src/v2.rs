@@ -20,18 +20,23 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use bytes::Bytes;
 use http::header::{ALLOW, HeaderName};
+use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
-use quorate::Operator;
+use quorate::auth::Constraint;
+use quorate::{Client, Error, Operator};
+use quorate_kv_api::{CommandKind, TreeRequest, TreeResponse};
 
 use crate::calls::Closing;
+use crate::login::Authenticator;
 use crate::publication;
 use stats::Terms;
 
-/// The handler of v2 requests. It does not authorize callers. All its handlers access the member
-/// through `operator`, so authorization would belong there.
+/// The handler of v2 requests.
 #[derive(Clone)]
 pub(crate) struct V2 {
+    /// It has all rights. Keys and changes go through [`Self::client`].
     operator: Operator,
+    authenticator: Arc<Authenticator>,
     closing: Closing,
     /// The largest size of a request body in bytes.
     body_size_max: usize,
@@ -39,10 +44,15 @@ pub(crate) struct V2 {
 }
 
 /// Returns all paths of the v2 API, and the one that creates discovery tokens.
-pub(crate) fn router(operator: Operator, closing: Closing, message_size_max: usize) -> Router {
+pub(crate) fn router(
+    operator: Operator,
+    authenticator: Arc<Authenticator>,
+    closing: Closing,
+    message_size_max: usize,
+) -> Router {
     // In a form, bytes other than letters are encoded with three characters.
     let body_size_max = message_size_max.saturating_mul(3);
-    let v2 = V2 { operator, closing, body_size_max, terms: Arc::default() };
+    let v2 = V2 { operator, authenticator, closing, body_size_max, terms: Arc::default() };
     Router::new()
         .route("/v2/keys", any(keys::serve))
         .route("/v2/keys/", any(keys::serve))
@@ -69,6 +79,19 @@ async fn begin(State(operator): State<Operator>, request: Request, next: Next) -
 }
 
 impl V2 {
+    /// Returns a handle with the rights of the sender of a request.
+    async fn client(&self, head: &Parts) -> Result<Client, Error> {
+        let mut client = self.authenticator.identify_v2(&head.headers, &head.extensions).await?;
+        client.has_trailing_slash = head.uri.path().ends_with('/');
+        Ok(self.operator.narrowed(Constraint::Client(client)))
+    }
+
+    /// Changes the v2 store. A client without the permission cannot write to the log.
+    async fn write(&self, client: &Client, request: TreeRequest) -> Result<TreeResponse, Error> {
+        self.operator.logins().check(client, &CommandKind::Tree(request.clone())).await?;
+        client.tree().change(request).await
+    }
+
     /// Returns the header with the cluster id.
     fn cluster_id(&self) -> (HeaderName, HeaderValue) {
         let id = format!("{:x}", self.operator.cluster_id().get());

@@ -9,6 +9,7 @@ use crate::{
     HashReportRequest, KeyVisitor, KvError, LeaseCheckpointRequest, LeaseExpireRequest,
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, Limits, MemberPublishRequest,
     MembersChangeRequest, MembersFoundRequest, PutRequest, TreeRequest, TxnRequest, VersionRequest,
+    proposal,
 };
 
 /// Lists every command with its kind, request type and protobuf field number, and passes the list
@@ -182,9 +183,9 @@ impl Command {
         }
     }
 
-    /// Returns whether an encoded command is urgent: it concerns leases, alarms or members. Such
-    /// commands are short and other commands depend on them, so they may overtake commands that
-    /// write data. Urgent commands keep their order among each other.
+    /// Returns whether an encoded command is urgent: it concerns leases, alarms, members or users.
+    /// Such commands are short and other commands depend on them, so they may overtake commands
+    /// that write data. Urgent commands keep their order among each other.
     ///
     /// ```
     /// use quorate_kv_api::{Command, LeaseKeepAliveRequest, PutRequest};
@@ -204,8 +205,8 @@ impl Command {
     }
 }
 
-/// Field numbers of the urgent commands: leases, alarms, members and the cluster version.
-const URGENT: [u32; 10] = [8, 9, 10, 11, 2000, 2001, 2004, 2005, 2006, 2007];
+/// Field numbers of the urgent commands: leases, alarms, members, cluster version, users.
+const URGENT: [u32; 11] = [8, 9, 10, 11, 2000, 2001, 2004, 2005, 2006, 2007, proposal::AUTH];
 
 #[cfg(test)]
 mod tests {

@@ -98,7 +98,7 @@ fn parts_of_txn(bytes: &[u8], depth: u32) -> Option<usize> {
 
 /// Calls `visit` with the number and content of each length-delimited field. Returns `None` if a
 /// field is malformed or `visit` returns `None`.
-fn for_each_message(
+pub(crate) fn for_each_message(
     mut bytes: &[u8],
     mut visit: impl FnMut(u32, &[u8]) -> Option<()>,
 ) -> Option<()> {

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::TreeError;
+use crate::{AuthError, TreeError};
 
 /// A definite refusal by the key-value store: nothing was changed.
 ///
@@ -205,6 +205,9 @@ pub enum KvError {
     /// The v2 store belongs to the whole cluster and cannot be used within a namespace.
     #[error("v2 store is not available within a namespace")]
     NoTreeInNamespace,
+    /// The caller lacks a permission, or a change of users and roles is invalid.
+    #[error(transparent)]
+    Auth(#[from] AuthError),
 }
 
 impl KvError {
@@ -266,6 +269,7 @@ impl KvError {
             Self::MalformedCommand => "malformed command",
             Self::NotReadOnly => "transaction is not read-only",
             Self::NotKnownToAll => "etcdserver: not capable",
+            Self::Auth(cause) => cause.etcd_status().1,
             Self::Tree(cause) => cause.kind.message(),
             Self::NoTreeInNamespace => "v2 store is not available within a namespace",
         }
@@ -305,6 +309,7 @@ impl KvError {
             | Self::LeaseTtlTooLarge { .. } => OUT_OF_RANGE,
             Self::UnorderedStream => UNIMPLEMENTED,
             Self::Corrupt => DATA_LOSS,
+            Self::Auth(cause) => cause.etcd_status().0,
             Self::EmptyWatchRange
             | Self::MalformedCommand
             | Self::NotReadOnly
@@ -314,10 +319,10 @@ impl KvError {
 }
 
 const UNKNOWN: i32 = 2;
-const INVALID_ARGUMENT: i32 = 3;
+pub(crate) const INVALID_ARGUMENT: i32 = 3;
 const NOT_FOUND: i32 = 5;
 const RESOURCE_EXHAUSTED: i32 = 8;
-const FAILED_PRECONDITION: i32 = 9;
+pub(crate) const FAILED_PRECONDITION: i32 = 9;
 const OUT_OF_RANGE: i32 = 11;
 const UNIMPLEMENTED: i32 = 12;
 const DATA_LOSS: i32 = 15;

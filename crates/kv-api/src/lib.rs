@@ -5,10 +5,9 @@
 //!
 //! This crate does no I/O. [`Command::validate`], [`RangeRequest::validate`] and
 //! [`TxnRequest::validate`] are the checks that etcd makes before it proposes a request.
-//!
-//! There are no messages for authentication.
 
 mod alarm;
+mod auth;
 mod command;
 mod compaction;
 mod decode;
@@ -19,6 +18,7 @@ mod limits;
 mod maintenance;
 mod members;
 mod overlap;
+mod proposal;
 mod range;
 mod request;
 mod response;
@@ -31,6 +31,10 @@ mod watch;
 mod write;
 
 pub use alarm::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
+pub use auth::{
+    AUTH_VERSION, Access, Api, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, AuthStep,
+    Caller, Constraint, Credentials, GUEST, Login, Permission, ROOT, Secret,
+};
 pub use command::{Command, CommandKind};
 pub use compaction::{CompactionRequest, CompactionResponse};
 pub use error::KvError;
@@ -47,6 +51,7 @@ pub use members::{
     COMMANDS_VERSION, Member, MemberChange, MemberChangeKind, MemberPublishRequest,
     MembersChangeRequest, MembersFoundRequest, MembersResponse, VersionRequest,
 };
+pub use proposal::Proposal;
 pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};
 pub use response::CommandResponse;

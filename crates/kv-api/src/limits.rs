@@ -59,6 +59,21 @@ impl Limits {
     /// The largest size of a member's name or of one of its addresses, in bytes.
     pub const MEMBER_TEXT_MAX: usize = 300;
 
+    /// The largest number of users, and of roles, of one API. Members keep them in memory.
+    pub const USERS_MAX: usize = 100_000;
+
+    /// The largest size of one user with the names of its roles, or of one role with its
+    /// permissions, in bytes. Each is written as a whole when it changes.
+    pub const AUTH_RECORD_SIZE_MAX: usize = 1 << 20;
+
+    /// The largest size of all users and roles of one API, in bytes. The space quota does not apply
+    /// to them.
+    pub const AUTH_SIZE_MAX: usize = 64 << 20;
+
+    /// The largest size of one change of users and roles, and of a caller, in bytes. Such changes
+    /// overtake other commands, so they must be short.
+    pub const AUTH_CHANGE_SIZE_MAX: u32 = 64 << 10;
+
     /// The longest time to live of a lease or a v2 node, in seconds; the same as in etcd.
     pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
 }

@@ -13,7 +13,8 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 0 | the commands of the first version of Quorate |
 /// | 1 | replicated membership, which can change |
 /// | 2 | the v2 store |
-pub const COMMANDS_VERSION: u32 = 2;
+/// | 3 | users, roles and callers |
+pub const COMMANDS_VERSION: u32 = 3;
 
 /// A member of a cluster: etcd's `Member` with additional fields.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]

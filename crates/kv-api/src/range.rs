@@ -80,6 +80,18 @@ pub struct RangeRequest {
 }
 
 impl RangeRequest {
+    /// Creates a request for the header of a response alone. It counts an empty range, so it needs
+    /// no permission.
+    pub fn header_only() -> Self {
+        let key = Bytes::from_static(b"\x01");
+        Self { range_end: key.clone(), count_only: true, ..Self::key(key) }
+    }
+
+    /// Returns whether the request is like [`Self::header_only`], with any key.
+    pub fn is_header_only(&self) -> bool {
+        self.count_only && self.key == self.range_end && self.span().is_empty()
+    }
+
     /// Creates a request for one key.
     pub fn key(key: impl Into<Bytes>) -> Self {
         Self { key: key.into(), ..Self::default() }

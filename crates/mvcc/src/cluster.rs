@@ -11,17 +11,19 @@ use std::sync::Arc;
 
 use quorate_storage::{View, WriteBatch};
 
+use crate::auth::rows::AuthRows;
 use crate::cluster::alarm::{ALARMS_KEY, Alarms};
 use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
 use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::store::meta::{self, FORMAT_KEY};
 use crate::{META, StoreError};
 
-/// Members, alarms and the current hash comparison.
+/// Members, alarms, users and the current hash comparison.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterState {
     pub(crate) alarms: Alarms,
     pub(crate) comparison: Comparison,
+    pub(crate) auth: AuthRows,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -35,6 +37,7 @@ impl ClusterState {
             comparison: Comparison::load(view.get(META, COMPARISON_KEY)?)?,
             members: Arc::new(Members::load(view.get(META, MEMBERS_KEY)?)?),
             members_touched: false,
+            auth: AuthRows::load(view)?,
         })
     }
 
@@ -48,7 +51,7 @@ impl ClusterState {
         Arc::make_mut(&mut self.members)
     }
 
-    /// Appends the changed records to `batch`; returns whether there are any.
+    /// Appends the changed records to `batch`, except users; returns whether there are any.
     pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> bool {
         let alarms = self.alarms.write_changed(batch);
         let comparison = self.comparison.write_changed(batch);

@@ -4,6 +4,7 @@
 //! of these files.
 
 mod compaction;
+mod dispatch;
 pub(crate) mod execute;
 mod health;
 mod keys;

@@ -70,10 +70,12 @@
 //! The directories and files of etcd's v2 API have their own tables and their own index: see
 //! [`Reader::tree`].
 //!
-//! # Limitations
+//! # Permissions
 //!
-//! Authentication is not supported.
+//! A command carries its caller, and is authorized when it is applied. For reads, see
+//! [`Reader::authorized`].
 
+mod auth;
 mod budget;
 mod cluster;
 mod codec;
@@ -90,6 +92,9 @@ mod watch;
 
 use quorate_storage::Table;
 
+pub use auth::audit::{AuditOutcome, AuditRecord, Journal};
+pub use auth::needs::Operation;
+pub use auth::{AuthState, Realm, User};
 pub use budget::ReadLimits;
 pub use cluster::comparison::HashMark;
 pub use cluster::membership::{Members, RemovedMember};
@@ -128,7 +133,7 @@ pub type Ranging = RangeReading;
 /// | `nodes` | path | the nodes of the v2 store |
 /// | `node_events` | index | the event history of the v2 store |
 /// | `node_ttls` | index | the nodes with a time to live |
-/// | `meta` | name | format, revisions, applied position, members, alarms, comparison, v2 index … |
+/// | `meta` | name | format, revisions, applied position, members, alarms, users, v2 index … |
 pub const TABLES: &[Table] =
     &[LIVE, HISTORY, VERSIONS, SESSIONS, LEASES, LEASE_KEYS, NODES, NODE_EVENTS, NODE_TTLS, META];
 

@@ -2,6 +2,29 @@
 
 use quorate_types::seed;
 
+// auth.rs
+seed! { in verified_user: mutant!(M209, user.password_set_at, self.revision()) }
+seed! { in verified_user: mutant!(M210, verified_at >= valid_from, true) }
+
+// auth/key_set.rs
+seed! { in range: mutant!(M207, End::Never, End::Before(range_end.clone())) }
+
+// auth/needs.rs
+seed! { in of_txn: mutant!(M200, of_txn(nested, check)?, ()) }
+seed! { in of_put: if mutant!(M201, *prev_kv, false) }
+seed! { in of_put: mutant!(M202, *lease != 0, false) }
+seed! { in needs: mutant!(M203, keys(Read, start, b"\0"), keys(Read, start, b"")) }
+seed! { in needs: mutant!(M204, check(Need::AnyUser), Ok(())) }
+seed! { in needs: mutant!(M205, request.keys, false) }
+seed! { in needs: mutant!(M212, range.is_header_only(), false) }
+seed! { in of_command: mutant!(M213, check(Need::Root), Ok(())) }
+
+// auth/rows.rs
+seed! { in decode:
+    mutant!(M208, RealmHead::decode(record).ok()?,
+        RealmHead { is_enabled: false, ..RealmHead::decode(record).ok()? })
+}
+
 // cluster/membership.rs
 seed! { in change: mutant!(M133, request.after != self.changed, false) }
 seed! { in remove:
@@ -81,13 +104,18 @@ seed! { in rows_block: builder.add(&key, &mutant!(M16, value, self.as_promised(&
 
 // store.rs
 seed! { in apply_run: mutant!(M02, batch.put(META, HEAD_KEY, head.encode()), ()) }
-seed! { in apply_run:
-    mutant!(M01, { self.engine().write(&mutations::head_alone(&head))? });
+seed! { in write_run:
+    mutant!(M01, { self.engine().write(&mutations::head_alone(head))? });
     self.engine().write(&batch)?;
 }
 seed! { in apply_run:
     mutant!(M02, { self.engine().write(&mutations::head_alone(&head))? });
     self.shared.lessor().tell(&leases, self.leases.count());
+}
+seed! { in apply_run: mutant!(M211, self.shared.wake_watches(), ()) }
+seed! { in install:
+    mutant!(M206, { derived.cluster.auth = std::mem::take(&mut self.cluster.auth) });
+    self.shared.reveal_with(&derived.cluster.auth.state);
 }
 seed! { in install: mutant!(M64, self.sessions = derived.sessions, ()) }
 seed! { in install: mutant!(M86, self.leases = derived.leases, ()) }

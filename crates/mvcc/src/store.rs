@@ -13,15 +13,15 @@ pub(crate) mod shared;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::{Command, CommandResponse, KvError, TREE_VERSION};
+use quorate_kv_api::{CommandResponse, KvError};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
-use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, LoggedCommand, MemberId};
+use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
 
+use crate::auth::audit::Journal;
 use crate::budget::ReadLimits;
 use crate::cluster::ClusterState;
 use crate::cluster::sessions::Sessions;
 use crate::commands::execute::Execution;
-use crate::commands::of_kind;
 use crate::keys::metadata_cache::{HEADERS_SIZE, MetadataCache};
 use crate::keys::response::Room;
 use crate::lease::{Leases, Lessor};
@@ -32,8 +32,7 @@ use crate::store::reader::Reader;
 use crate::store::shared::SharedState;
 use crate::v2::{Tree, TreeBoard, TreeHistory};
 use crate::{
-    GarbageCollector, LEASES, META, RequestError, SESSIONS, SnapshotReader, StagedSnapshot,
-    StoreError, TABLES,
+    GarbageCollector, LEASES, META, SESSIONS, SnapshotReader, StagedSnapshot, StoreError, TABLES,
 };
 
 /// The outcome of a command.
@@ -64,6 +63,7 @@ pub struct Store {
     read_limits: ReadLimits,
     /// The only member with callers that wait for responses here; `None` for all members.
     answers_to: Option<MemberId>,
+    journal: Journal,
     /// The first failure. The content of the tables is unknown after it.
     failure: Option<Arc<StoreError>>,
 }
@@ -90,6 +90,7 @@ impl Store {
         let board = TreeBoard::new(&derived.tree);
         let shared = SharedState::new(engine, &derived.head, derived.swept, lessor, board);
         shared.publish_cluster(&derived.cluster);
+        shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&shared, &derived.head, &mut derived.leases)?;
         Ok(Self {
             shared: Arc::new(shared),
@@ -103,6 +104,7 @@ impl Store {
             part_size: PART_SIZE,
             read_limits: ReadLimits::default(),
             answers_to: None,
+            journal: Journal::default(),
             failure: None,
         })
     }
@@ -188,6 +190,11 @@ impl Store {
         self.membership.clone()
     }
 
+    /// Returns what applied commands have reported. The owner of the store takes it from there.
+    pub fn journal(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
+
     /// Returns the engine.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         self.shared.engine()
@@ -243,7 +250,7 @@ impl Store {
         })
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M02, M01))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M02, M211))]
     fn apply_run(
         &mut self,
         entries: &[CommittedEntry],
@@ -265,7 +272,8 @@ impl Store {
                         self.answers_to.is_none_or(|member| member == command.id.origin);
                     let room = Room::new(is_wanted);
                     let rest = (&mut self.cluster, &mut self.tree);
-                    let result = apply_command(&mut changeset, &mut head, rest, command, room)?;
+                    let result = Execution::new(&mut changeset, &mut head, rest, command.id, room)
+                        .apply(&command.payload, &mut self.journal)?;
                     outcomes.push(Outcome { id: command.id, result });
                 }
             }
@@ -291,8 +299,7 @@ impl Store {
             self.membership = membership.clone();
         }
         batch.put(META, HEAD_KEY, head.encode());
-        self.shared.begin(head.revision);
-        self.engine().write(&batch)?;
+        self.write_run(&head, batch)?;
         self.shared.lessor().tell(&leases, self.leases.count());
         if has_cluster_changed {
             self.shared.publish_cluster(&self.cluster);
@@ -306,7 +313,25 @@ impl Store {
         if let Some(changes) = tree {
             self.shared.tree().publish(changes, self.tree.timers.count());
         }
+        if std::mem::take(&mut self.cluster.auth.takes_rights) {
+            self.shared.wake_watches();
+        }
         self.head = head;
+        Ok(())
+    }
+
+    /// Writes the batch of a run. Its changes of users become visible together with its keys.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M01))]
+    fn write_run(&mut self, head: &Head, mut batch: WriteBatch) -> Result<(), StoreError> {
+        let has_auth_changed = self.cluster.auth.write_changed(&mut batch);
+        if has_auth_changed {
+            self.shared.conceal()?;
+        }
+        self.shared.begin(head.revision);
+        self.engine().write(&batch)?;
+        if has_auth_changed {
+            self.shared.reveal_with(&self.cluster.auth.state);
+        }
         Ok(())
     }
 
@@ -326,7 +351,7 @@ impl Store {
     ///
     /// [`StoreError::IncompleteSnapshot`] if its last block is missing; nothing is changed then.
     /// [`StoreError::Storage`], [`StoreError::Corrupt`]; the store then refuses all later writes.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M64, M86, M04, M65))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M64, M86, M04, M65, M206))]
     pub fn install(&mut self, staged: StagedSnapshot) -> Result<(), StoreError> {
         self.check_running()?;
         let restore = staged.into_restore()?;
@@ -335,10 +360,12 @@ impl Store {
         sweeping.end();
         self.shared.begin(i64::MAX);
         self.shared.key_counts.clear(i64::MAX);
+        self.shared.conceal().map_err(|failure| self.stop(failure.into()))?;
         restore.commit().map_err(|failure| self.stop(failure.into()))?;
         meta::upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
         let view = self.engine().view().map_err(|failure| self.stop(failure.into()))?;
         let mut derived = Derived::load(&*view).map_err(|failure| self.stop(failure))?;
+        self.shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&self.shared, &derived.head, &mut derived.leases)
             .map_err(|failure| self.stop(failure))?;
         sweeping.restart();
@@ -450,55 +477,4 @@ fn advance(head: &mut Head, position: LogPosition) {
     assert!(position.index > index, "indexes grow: {position} follows {}", head.applied);
     assert!(position.term >= term, "terms grow: {position} follows {}", head.applied);
     head.applied = position;
-}
-
-fn apply_command(
-    changeset: &mut Changeset<'_>,
-    head: &mut Head,
-    (cluster, tree): (&mut ClusterState, &mut Tree),
-    command: &LoggedCommand,
-    room: Room,
-) -> Result<Result<CommandResponse, KvError>, StoreError> {
-    let decoded = match Command::from_payload(command.payload.clone()) {
-        Ok(decoded) => decoded,
-        Err(refused) => return Ok(Err(refused)),
-    };
-    let before = head.revision;
-    let compacted_before = head.compact_revision;
-    let mut execution = Execution::new(changeset, head, (cluster, tree), command.id, room);
-    let result = match execute(&mut execution, &decoded) {
-        Ok(response) => {
-            execution.finish();
-            Ok(response)
-        }
-        Err(RequestError::Refused(cause)) => {
-            changeset.take_back(before)?;
-            Err(cause)
-        }
-        Err(RequestError::Failed(cause)) => return Err(cause),
-    };
-    let step = head.revision - before;
-    assert!((0..=1).contains(&step), "a command makes at most one revision, not {step}");
-    assert!(result.is_ok() || step == 0, "a refused command keeps revision {before}");
-    let compacted = head.compact_revision;
-    assert!(compacted >= compacted_before, "compaction {compacted} follows {compacted_before}");
-    assert!(compacted <= head.revision, "compaction {compacted} is within {}", head.revision);
-    Ok(result)
-}
-
-fn execute(
-    execution: &mut Execution<'_, '_>,
-    command: &Command,
-) -> Result<CommandResponse, RequestError> {
-    // A command that requires a newer cluster version is refused, even by members that support it,
-    // so that members of different versions decide in the same way.
-    if command.since > execution.cluster.members().version() {
-        let is_about_members = command.since < TREE_VERSION;
-        let cause = if is_about_members { KvError::MembersNotKept } else { KvError::NotKnownToAll };
-        return Err(cause.into());
-    }
-    let Some(kind) = &command.kind else { return Err(KvError::MalformedCommand.into()) };
-    let executed = of_kind(kind);
-    execution.cluster.alarms.check(command, executed.changes_content())?;
-    executed.execute(execution)
 }

@@ -7,11 +7,14 @@
 //! - certificates of X.509 version 1;
 //! - revocation lists of version 1, or without `nextUpdate`;
 //! - a bundle of authorities in which some cannot be read.
+//!
+//! [`TokenKey`] signs tokens with keys in the same formats.
 
 #![warn(missing_debug_implementations)]
 
 mod certificate;
 mod chain;
+mod token_key;
 mod trust;
 
 use std::sync::Arc;
@@ -19,6 +22,7 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 
 pub use certificate::{Certificate, certified_key, read_bundle};
+pub use token_key::TokenKey;
 pub use trust::Trust;
 
 /// Returns the algorithms of `ring`. None of them is post-quantum, and P-521 is missing.

@@ -22,6 +22,8 @@ pub mod tree;
 
 pub mod recipes;
 
+pub(crate) mod auth;
+
 pub(crate) mod known;
 
 pub(crate) mod history;
@@ -38,11 +40,12 @@ pub(crate) mod streamed;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::{Command, CommandResponse};
+use quorate_kv_api::{Command, CommandResponse, KvError};
 use quorate_types::Instant;
 
 use crate::client::pending::Pending;
 use crate::client::seam::{Promise, Request, Response, Seam, Task};
+use crate::error::Error;
 use crate::status::Status;
 
 /// A handle to one member. It is cheap to clone and can be used from any thread. Every member
@@ -71,18 +74,18 @@ use crate::status::Status;
 ///
 /// Every request can fail with the following errors. The methods list the errors that they add.
 ///
-/// - [`Error::Refused`](crate::Error::Refused): the store rejected the request; its cause says why.
+/// - [`Error::Refused`]: the store rejected the request; its cause says why.
 ///   A request that breaks a [limit](crate::settings::Limits) of the member is rejected before it
-///   is sent.
-/// - [`Error::Overloaded`](crate::Error::Overloaded): too many requests are pending on this member.
-/// - [`Error::TimedOut`](crate::Error::TimedOut): no quorum responded within [`Self::timeout`]. If
+///   is sent. A [restricted handle](crate::auth) may lack a permission.
+/// - [`Error::Overloaded`]: too many requests are pending on this member.
+/// - [`Error::TimedOut`]: no quorum responded within [`Self::timeout`]. If
 ///   the request was a write, it was not applied and never will be.
-/// - [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) and
-///   [`Error::AnswerLost`](crate::Error::AnswerLost), writes only: the write may have been carried
+/// - [`Error::OutcomeUnknown`] and
+///   [`Error::AnswerLost`], writes only: the write may have been carried
 ///   out.
-/// - [`Error::Stopped`](crate::Error::Stopped): the member has stopped. A pending write may have
+/// - [`Error::Stopped`]: the member has stopped. A pending write may have
 ///   been carried out.
-/// - [`Error::Store`](crate::Error::Store): the member's state could not be read.
+/// - [`Error::Store`]: the member's state could not be read.
 #[derive(Clone)]
 pub struct Client {
     seam: Arc<dyn Seam>,
@@ -155,7 +158,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Stopped`](crate::Error::Stopped) if the member stops before that.
+    /// [`Error::Stopped`] if the member stops before that.
     #[doc(hidden)]
     pub fn after(&self, duration: Duration) -> Pending<()> {
         let (promise, pending) = self.seam.promise();
@@ -223,6 +226,26 @@ impl Client {
         }
     }
 
+    /// Sends a command, and repeats it while the members of a new cluster announce their versions.
+    pub(crate) fn once_supported<T: Send + Unpin + 'static>(
+        &self,
+        send: impl Fn(&Self) -> Pending<T> + Send + 'static,
+    ) -> Pending<T> {
+        let first = send(self);
+        let client = self.clone();
+        Pending::steps(self.seam(), async move {
+            let until = client.now() + client.timeout().min(KNOWN_WITHIN);
+            let mut answer = first.await;
+            while let Err(Error::Refused(KvError::NotKnownToAll)) = &answer
+                && client.now() < until
+            {
+                client.after(RETRY_INTERVAL).await?;
+                answer = send(&client).await;
+            }
+            answer
+        })
+    }
+
     pub(crate) fn submit<T: 'static>(
         &self,
         request: Request,
@@ -250,3 +273,7 @@ impl Task for Delay {
         None
     }
 }
+
+/// Members check several times a second whether they have something to announce to the cluster.
+const KNOWN_WITHIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -103,6 +103,19 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns whether the handle lacks a permission; [`KvError::Auth`] says which.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node, auth::*};
+    /// # let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// let reader = node.restricted_to("", Access::Read);
+    /// assert!(reader.put("k", "v").wait().unwrap_err().is_permission_denied());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn is_permission_denied(&self) -> bool {
+        matches!(self, Self::Refused(KvError::Auth(cause)) if cause.is_denial())
+    }
+
     /// Returns whether the same request may succeed later, without reopening the member. If
     /// [`Self::is_outcome_unknown`] holds for a write, a retry may carry it out twice.
     ///

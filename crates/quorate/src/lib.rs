@@ -128,6 +128,22 @@ pub mod api {
     pub use crate::client::watch::{Events, WatchResponse};
 }
 
+/// Users, roles, permissions and the audit.
+///
+/// Start with [`Client::restricted_to`], [`Client::as_user`], [`Client::auth`] and [`Node::audit`].
+pub mod auth {
+    pub use quorate_kv_api::{Access, AuthError, Caller, Constraint, Permission};
+    pub use quorate_mvcc::{AuditOutcome, AuditRecord};
+    #[doc(hidden)]
+    pub use quorate_mvcc::{AuthState, Realm};
+
+    pub use crate::client::auth::Auth;
+    pub use crate::client::auth::password::{PasswordError, PasswordHash};
+    pub use crate::operation::audit::{Audit, Missed};
+    #[doc(hidden)]
+    pub use crate::operation::logins::Logins;
+}
+
 /// Types of individual [`Config`] settings.
 pub mod settings {
     pub use quorate_kv_api::Limits;

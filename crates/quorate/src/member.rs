@@ -1,8 +1,10 @@
 //! A running member: its node, stores and background maintenance, and the state that all its
 //! handles share.
 
+pub(crate) mod audit_log;
 pub mod descriptors;
 pub(crate) mod foreign_tasks;
+pub(crate) mod gate;
 pub(crate) mod leadership;
 pub(crate) mod long_reads;
 pub(crate) mod machine;
@@ -14,6 +16,7 @@ pub(crate) mod parked;
 pub(crate) mod requests;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
+pub(crate) mod tokens;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
@@ -31,9 +34,11 @@ use quorate_types::{ClusterId, MemberId};
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::client::seam::Response;
 use crate::error::Error;
+use crate::member::audit_log::AuditLog;
 use crate::member::foreign_tasks::ForeignTasks;
 use crate::member::open_store::OpenStore;
 use crate::member::space_quota::SpaceQuota;
+use crate::member::tokens::Tokens;
 use crate::status::{Consensus, Progress, Status};
 
 /// The result of a command, as consensus returns it.
@@ -58,6 +63,8 @@ pub(crate) struct Member {
     /// The configured addresses of members, in addition to those in the store.
     pub(crate) given: Arc<GivenAddresses>,
     pub(crate) store: OpenStore,
+    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) tokens: Arc<Tokens>,
     pub(crate) limits: Limits,
     pub(crate) space_quota: SpaceQuota,
     /// Whether the disk was full when the member was opened, so that it is read-only.

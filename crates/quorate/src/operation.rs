@@ -1,9 +1,11 @@
 //! What operators use: membership changes, health, metrics, backups and repair.
 
+pub(crate) mod audit;
 pub mod backup;
 pub(crate) mod change_stream;
 pub(crate) mod health;
 pub(crate) mod liveness;
+pub(crate) mod logins;
 pub mod members;
 pub(crate) mod metrics;
 pub(crate) mod operator;

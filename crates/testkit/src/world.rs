@@ -14,6 +14,7 @@ mod manual;
 mod memberships;
 mod open_snapshots;
 mod parked;
+mod permissions;
 mod process;
 pub(crate) mod queue;
 mod space;
@@ -94,6 +95,8 @@ pub(crate) struct World<'a> {
     stage: Option<Arc<Stage>>,
     /// The waiting caller of each call.
     callers: BTreeMap<Ticket, Caller>,
+    /// The open calls of callers other than the application.
+    restricted: BTreeMap<Ticket, permissions::Restricted>,
     administration: Administration,
     /// The last membership change that the world has processed.
     members_changed: u64,
@@ -139,6 +142,7 @@ impl<'a> World<'a> {
             players: None,
             stage: (plan.newcomers > 0).then(|| Arc::new(Stage::new(0))),
             callers: BTreeMap::new(),
+            restricted: BTreeMap::new(),
             administration: Administration::default(),
             members_changed: 0,
             introductions: 0,

@@ -22,6 +22,11 @@ fn there_is_one_leader_at_a_time_and_observers_see_the_order() {
 }
 
 #[test]
+fn every_request_is_decided_by_the_permissions_at_its_position() {
+    recipes::permissions().seeds(0..100).run();
+}
+
+#[test]
 fn failed_attempts_leave_no_keys_behind() {
     recipes::giving_up().seeds(0..200).run();
 }

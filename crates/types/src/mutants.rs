@@ -468,6 +468,34 @@ mutants! {
     M192,
     /// The urgent commands of a member's own callers wait behind others.
     M193,
+    /// Operations of nested transactions need no permission.
+    M200,
+    /// A put returns the previous value without the permission to read.
+    M201,
+    /// A put may attach its key to any lease.
+    M202,
+    /// A watch from a key on needs only the permission for that key.
+    M203,
+    /// Members, alarms and leases can be read without a user.
+    M204,
+    /// Every user can list the keys of a lease.
+    M205,
+    /// A member keeps its old permissions when it installs a snapshot.
+    M206,
+    /// A permission from a key on covers nothing.
+    M207,
+    /// Authentication is disabled after a restart.
+    M208,
+    /// Any change of users or roles invalidates all tokens.
+    M209,
+    /// A token stays valid after a new password.
+    M210,
+    /// A waiting watch outlives its permission.
+    M211,
+    /// The requests that watches and locks make on their own are refused.
+    M212,
+    /// Every caller can compact.
+    M213,
     /// A leader does not send its contact list to silent peers.
     M151,
     /// A leader serves lease reads again after a leadership transfer that failed.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::Node;
-use quorate_gateway::{ClientLimits, Gateway, ServiceSet, Tls};
+use quorate_gateway::{AuthSettings, ClientLimits, Gateway, ServiceSet, Tls};
 use tracing::{info, warn};
 
 use crate::failure::Failure;
@@ -25,6 +25,7 @@ pub(crate) struct Clients {
     self_signed: Option<SelfSigned>,
     ping_interval_min: Duration,
     learners_max: usize,
+    auth: AuthSettings,
 }
 
 impl Clients {
@@ -46,6 +47,7 @@ impl Clients {
             has_v2: given.parse("enable-v2")?,
             has_json: given.parse("enable-grpc-gateway")?,
             self_signed,
+            auth: crate::auth::settings(given)?,
             ping_interval_min: given.duration("grpc-keepalive-min-time")?,
             learners_max: given.parse("max-learners")?,
         })
@@ -58,6 +60,7 @@ impl Clients {
         }
         let mut gateway = Gateway::builder(node)
             .limits(self.limits)
+            .auth(self.auth.clone())
             .ping_interval_min(self.ping_interval_min)
             .learners_max(self.learners_max);
         if !self.has_json {

@@ -76,7 +76,6 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Flag> {
 
 const ONE_FOLDER: &str = "log and state are in the data folder";
 const ENGINE: &str = "the state uses another engine, which needs no such setting";
-const NO_USERS: &str = "there are no users and roles";
 const V2_STAYS: &str = "the v2 API is permanently supported, see --enable-v2";
 const NO_PROXY: &str = "this program is always a member, never a proxy";
 const NO_TRACES: &str = "there are no traces, only log events and metrics";
@@ -227,7 +226,11 @@ pub(crate) const SECTIONS: &[Section] = &[
         flags: &[
             flag("cert-file", "", "Certificate for connections of clients (PEM)."),
             flag("key-file", "", "Its key."),
-            flag("client-cert-auth", "false", "Whether clients need a certificate."),
+            flag(
+                "client-cert-auth",
+                "false",
+                "Whether clients need a certificate. Its common name is their user.",
+            ),
             flag("trusted-ca-file", "", "Authority for certificates of clients."),
             flag("client-crl-file", "", "Revoked certificates of clients."),
             flag("peer-cert-file", "", "Certificate for connections between members (PEM)."),
@@ -277,9 +280,13 @@ pub(crate) const SECTIONS: &[Section] = &[
                 "*",
                 "Host names that are accepted in unencrypted HTTP requests of clients.",
             ),
-            without("auth-token", "simple", NO_USERS),
-            without("auth-token-ttl", "300", NO_USERS),
-            without("bcrypt-cost", "10", NO_USERS),
+            flag(
+                "auth-token",
+                "simple",
+                "Tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m.",
+            ),
+            flag("auth-token-ttl", "300", "Seconds without use after which a simple token ends."),
+            flag("bcrypt-cost", "10", "Cost of hashing new passwords, from 4 to 31."),
         ],
     },
     Section {

@@ -4,6 +4,7 @@
 //! cargo run --release -p quorate-member -- --help
 //! ```
 
+mod auth;
 mod beginning;
 mod clients;
 mod discovery;

@@ -1,7 +1,7 @@
 //! A Quorate member that serves clients of etcd.
 
 use quorate::{Config, MemoryData, Node};
-use quorate_gateway::{Builder, ClientLimits, Gateway};
+use quorate_gateway::{AuthSettings, Builder, ClientLimits, Gateway};
 
 /// A cluster of one member, in memory, behind a gateway on loopback.
 pub struct Served {
@@ -34,7 +34,8 @@ impl Served {
     ///
     /// Returns the same errors as [`Self::open`].
     pub fn open_as(config: Config) -> Result<Self, String> {
-        Self::serve(config, Builder::with_v2)
+        let quick = AuthSettings::default().bcrypt_cost(4).map_err(|error| error.to_string())?;
+        Self::serve(config, |builder| builder.with_v2().auth(quick))
     }
 
     fn serve(config: Config, with: impl FnOnce(Builder) -> Builder) -> Result<Self, String> {

@@ -7,7 +7,7 @@ use std::time::Instant;
 use quorate_etcd_tests::etcd::{Binary, HOW_TO_GET, Version, binaries};
 use quorate_etcd_tests::generate::{ALL, IN_JSON, Shares};
 use quorate_etcd_tests::run::{Protocol, Settings, Subject, run};
-use quorate_etcd_tests::tree;
+use quorate_etcd_tests::{tree, users};
 
 /// Default of `QUORATE_DIFFERENTIAL_OPERATIONS`, for each etcd.
 const OPERATIONS: u64 = 5_000;
@@ -23,6 +23,17 @@ fn quorate_responds_like_etcd() {
     let settings = settings(OPERATIONS);
     for peer in &peers(1) {
         compare("quorate", Subject::Quorate, peer, ALL, settings);
+    }
+}
+
+#[test]
+fn users_and_roles_behave_like_those_of_etcd() {
+    let Settings { operations, seed } = settings(OPERATIONS);
+    for peer in &peers(1) {
+        let refusals = users::compare(peer, operations, seed);
+        let refusals = refusals.unwrap_or_else(|cause| panic!("etcd {}: {cause}", peer.version));
+        say(&format!("users and etcd {}: {} kinds of refusals", peer.version, refusals.len()));
+        assert!(operations < OPERATIONS || refusals.len() >= 13, "{refusals:?}");
     }
 }
 

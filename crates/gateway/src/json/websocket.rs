@@ -8,7 +8,9 @@ use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{FromRequestParts as _, Request};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{SinkExt as _, StreamExt as _, stream};
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::request::Parts;
+use http::{HeaderMap, HeaderValue};
 use tokio::sync::mpsc;
 
 use super::Json;
@@ -18,14 +20,24 @@ use crate::settings::ConnectionPermit;
 /// Accepts a request for a WebSocket.
 pub(super) async fn upgrade(json: Json, call: Call, request: Request) -> Response {
     let (mut head, _) = request.into_parts();
+    if let Some(token) = offered_token(&head.headers) {
+        head.headers.insert(AUTHORIZATION, token);
+    }
     match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
         Ok(upgrade) => upgrade
+            .protocols(["Bearer"])
             .read_buffer_size(READ_BUFFER_SIZE)
             .max_frame_size(json.body_size_max)
             .max_message_size(json.body_size_max)
             .on_upgrade(|socket| relay(json, call, head, socket)),
         Err(refused) => refused.into_response(),
     }
+}
+
+/// Returns the token of a browser, which can set no header and offers it as a protocol.
+fn offered_token(headers: &HeaderMap) -> Option<HeaderValue> {
+    let offered = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
+    offered.strip_prefix("Bearer,")?.trim().parse().ok()
 }
 
 /// Runs the call until it ends or the client disconnects.

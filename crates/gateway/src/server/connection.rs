@@ -17,8 +17,10 @@ use tower::Service as _;
 use tracing::debug;
 
 use crate::calls::{self, Closing};
+use crate::login::attempts::Attempts;
 use crate::server::authority::Repaired;
 use crate::server::pings::PingLimit;
+use crate::server::tls::Secured;
 use crate::services::Services;
 use crate::settings::{ClientLimits, ConnectionPermit, Encrypted, WatchPermits};
 
@@ -40,7 +42,7 @@ pub(crate) struct Offered {
 /// server shuts down.
 pub(crate) async fn serve(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    is_encrypted: bool,
+    tls: Option<Secured>,
     permit: ConnectionPermit,
     offered: Offered,
     limits: ClientLimits,
@@ -49,7 +51,13 @@ pub(crate) async fn serve(
     let builder = builder(&limits);
     let io = Repaired::new(io, limits.handshake_timeout);
     let io = TokioIo::new(PingLimit::new(io, offered.ping_interval_min));
-    let service = Requests { offered, places: WatchPermits::new(&limits), permit, is_encrypted };
+    let service = Requests {
+        offered,
+        places: WatchPermits::new(&limits),
+        permit,
+        tls,
+        attempts: Attempts::default(),
+    };
     let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -71,7 +79,8 @@ struct Requests {
     offered: Offered,
     places: WatchPermits,
     permit: ConnectionPermit,
-    is_encrypted: bool,
+    tls: Option<Secured>,
+    attempts: Attempts,
 }
 
 impl Service<Request<Incoming>> for Requests {
@@ -81,13 +90,17 @@ impl Service<Request<Incoming>> for Requests {
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(self.places.clone());
+        request.extensions_mut().insert(self.attempts.clone());
+        if let Some(Secured { name: Some(name) }) = &self.tls {
+            request.extensions_mut().insert(name.clone());
+        }
         if let Some(services) = &self.offered.grpc
             && calls::is_call(&request)
         {
             return services.clone().call(request);
         }
         request.extensions_mut().insert(self.permit.clone());
-        if self.is_encrypted {
+        if self.tls.is_some() {
             request.extensions_mut().insert(Encrypted);
         }
         Box::pin(self.offered.http.clone().call(request))

@@ -1,5 +1,6 @@
 //! TLS between clients and the gateway.
 
+use crate::login::attempts::CommonName;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -153,12 +154,14 @@ impl Credentials {
     }
 
     /// Checks the names in the valid certificate of a client.
-    pub(crate) fn check_names(&self, connection: &ServerConnection) -> io::Result<()> {
+    pub(crate) fn check_names(&self, connection: &ServerConnection) -> io::Result<Secured> {
         let names = &self.tls.client_names;
-        let Some([own, ..]) = connection.peer_certificates() else { return Ok(()) };
+        let Some([own, ..]) = connection.peer_certificates() else {
+            return Ok(Secured { name: None });
+        };
         let own = Certificate::parse(own).map_err(|error| io::Error::other(error.to_string()))?;
         if names.is_empty() || names.iter().any(|name| own.names_host(name)) {
-            return Ok(());
+            return Ok(Secured { name: own.common_name().map(|name| CommonName(name.into())) });
         }
         let subject = own.common_name().unwrap_or_default();
         Err(io::Error::other(format!("the certificate of {subject:?} must name one of {names:?}")))
@@ -169,4 +172,9 @@ impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.tls.fmt(f)
     }
+}
+
+/// The result of a handshake.
+pub(crate) struct Secured {
+    pub(crate) name: Option<CommonName>,
 }

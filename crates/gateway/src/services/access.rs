@@ -1,24 +1,34 @@
 //! Access of the services to the member.
 
-use std::ops::Deref;
+use std::sync::Arc;
 
 use quorate::{Client, Operator};
+use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
 
+use crate::login::{Authenticator, Identified, require};
+use crate::refusal;
 use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
 
 /// The services' access to the member. Every gRPC or JSON call for data passes through
 /// [`Self::admit`]; requests of the v2 API are handled by [`V2`](crate::v2::V2).
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
-    operator: Operator,
+    /// It has all rights, so a call uses it only after its own were checked.
+    pub(super) operator: Operator,
+    pub(super) authenticator: Arc<Authenticator>,
     limits: ClientLimits,
     pub(super) learners_max: usize,
 }
 
 impl Access {
-    pub(crate) fn new(operator: Operator, limits: ClientLimits, learners_max: usize) -> Self {
-        Self { operator, limits, learners_max }
+    pub(crate) fn new(
+        operator: Operator,
+        authenticator: Arc<Authenticator>,
+        limits: ClientLimits,
+        learners_max: usize,
+    ) -> Self {
+        Self { operator, authenticator, limits, learners_max }
     }
 
     /// Returns the settings for a stream of watches. If the application runs the server itself, the
@@ -29,17 +39,32 @@ impl Access {
         WatchSettings { progress_interval: self.limits.progress_interval, places }
     }
 
-    /// Returns the client for a call, and the message of the request.
-    ///
-    /// The caller is known only here: by the metadata `token` and by the certificate of the
-    /// connection. Authorization therefore belongs here. There are no users, so tokens are ignored,
-    /// as in an etcd without authentication.
-    pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
-        Ok((self.operator.deref().clone(), request.into_inner()))
+    /// Returns a handle with the rights of the caller, and the message of the request. Callers that
+    /// are no valid user are refused here, before they can write to the log.
+    pub(crate) async fn admit<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
+        let (Identified { client, is_valid }, message) = self.identify(request).await?;
+        if !is_valid {
+            client.seam().query_auth(&AuthQuery::MayInspect).await.map_err(refusal::status)?;
+        }
+        Ok((client, message))
     }
 
-    /// Returns the operator for a call about the member itself, and the message of the request.
-    pub(crate) fn admit_operator<T>(&self, request: Request<T>) -> Result<(Operator, T), Status> {
-        Ok((self.operator.clone(), request.into_inner()))
+    /// Does the same for a call that only root may make.
+    pub(crate) async fn admit_root<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
+        let (Identified { client, .. }, message) = self.identify(request).await?;
+        require(&client, AuthQuery::MayAdminister).await.map_err(refusal::status)?;
+        Ok((client, message))
     }
+
+    /// Identifies the caller without refusing it. Its handle refuses each request instead.
+    pub(crate) async fn identify<T>(&self, request: Request<T>) -> Result<(Identified, T), Status> {
+        let (metadata, connection, message) = request.into_parts();
+        Ok((self.authenticator.identify(&metadata.into_headers(), &connection).await?, message))
+    }
+}
+
+/// Returns the header for a response that needs no read: the current state of this member.
+pub(crate) async fn header(client: &Client) -> Result<ResponseHeader, Status> {
+    let now = client.range(RangeRequest { serializable: true, ..RangeRequest::header_only() });
+    Ok(now.await.map_err(refusal::status)?.header)
 }

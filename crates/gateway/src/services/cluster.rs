@@ -22,9 +22,9 @@ impl Cluster for Access {
         &self,
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        let (client, request) = self.admit_operator(request)?;
+        let (client, request) = self.admit_root(request).await?;
         check_urls(&request.peer_ur_ls)?;
-        publication::over(&client).await?;
+        publication::over(&self.operator).await?;
         if request.is_learner {
             let all = client.members().await.map_err(refusal::status)?;
             let learners = all.members.iter().filter(|it| it.is_learner && !it.is_joining);
@@ -47,8 +47,8 @@ impl Cluster for Access {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        let (client, request) = self.admit_operator(request)?;
-        let all = change(&client, request.id, MemberChange::Remove).await?;
+        let (client, request) = self.admit_root(request).await?;
+        let all = change(&self.operator, &client, request.id, MemberChange::Remove).await?;
         Ok(Response::new(MemberRemoveResponse { header: header(&all), members: list(all) }))
     }
 
@@ -56,9 +56,10 @@ impl Cluster for Access {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let (client, MemberUpdateRequest { id, peer_ur_ls }) = self.admit_operator(request)?;
+        let (client, MemberUpdateRequest { id, peer_ur_ls }) = self.admit_root(request).await?;
         check_urls(&peer_ur_ls)?;
-        let all = change(&client, id, |id| MemberChange::Move(id, peer_ur_ls)).await?;
+        let all =
+            change(&self.operator, &client, id, |id| MemberChange::Move(id, peer_ur_ls)).await?;
         Ok(Response::new(MemberUpdateResponse { header: header(&all), members: list(all) }))
     }
 
@@ -68,8 +69,8 @@ impl Cluster for Access {
     ) -> Result<Response<MemberListResponse>, Status> {
         // `linearizable` is ignored: the list is current while there is a leader. Without one,
         // `etcdctl` 3.5 could otherwise not retrieve the list, which an operator then needs.
-        let (client, _) = self.admit_operator(request)?;
-        publication::over(&client).await?;
+        let (client, _) = self.admit(request).await?;
+        publication::over(&self.operator).await?;
         let known = client.known_members().await.map_err(refusal::status)?;
         let header = header(&known);
         let is_current = known.is_current;
@@ -88,8 +89,8 @@ impl Cluster for Access {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        let (client, request) = self.admit_operator(request)?;
-        let all = change(&client, request.id, MemberChange::Promote).await?;
+        let (client, request) = self.admit_root(request).await?;
+        let all = change(&self.operator, &client, request.id, MemberChange::Promote).await?;
         Ok(Response::new(MemberPromoteResponse { header: header(&all), members: list(all) }))
     }
 }
@@ -99,12 +100,13 @@ fn check_urls(urls: &[String]) -> Result<(), Status> {
 }
 
 async fn change(
-    client: &Operator,
+    operator: &Operator,
+    client: &Client,
     member: u64,
     change: impl FnOnce(MemberId) -> MemberChange,
 ) -> Result<MembersResponse, Status> {
     let member = MemberId::from_u64(member).ok_or_else(refusal::no_member)?;
-    publication::over(client).await?;
+    publication::over(operator).await?;
     client.change_members([change(member)]).await.map_err(refusal::status)
 }
 

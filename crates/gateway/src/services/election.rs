@@ -14,8 +14,7 @@ use crate::proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use crate::services::access::Access;
-use crate::services::auth::header;
+use crate::services::access::{Access, header};
 use crate::services::queue::{self, Place, below, first, raw, wait_for};
 
 #[tonic::async_trait]
@@ -24,8 +23,8 @@ impl Election for Access {
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
-        let (client, CampaignRequest { name, lease, value }) = self.admit(request)?;
-        let place = Place::take(&client, &name, lease, value).await?;
+        let (client, CampaignRequest { name, lease, value }) = self.admit(request).await?;
+        let place = Place::take(&self.operator, &client, &name, lease, value).await?;
         let header = Some(place.served().await?);
         let rev = place.revision;
         let lease = place.lease;
@@ -37,7 +36,7 @@ impl Election for Access {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
-        let (client, ProclaimRequest { leader, value }) = self.admit(request)?;
+        let (client, ProclaimRequest { leader, value }) = self.admit(request).await?;
         let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(no_leader_given)?;
         if !queue::set(&client, (&key, rev), value, lease).await? {
             return Err(Status::unknown("election: not leader"));
@@ -49,7 +48,7 @@ impl Election for Access {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         let (header, leader) = first(&client, &request.name).await?;
         let kv = Some(leader.ok_or_else(|| Status::unknown("election: no leader"))?);
         Ok(Response::new(LeaderResponse { header: Some(header), kv }))
@@ -61,7 +60,7 @@ impl Election for Access {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let (client, LeaderRequest { name }) = self.admit(request)?;
+        let (client, LeaderRequest { name }) = self.admit(request).await?;
         let observer = Observer { client, name, leader: None, told: VecDeque::new() };
         let leaders = unfold(Some(observer), |observer| async move {
             let mut observer = observer?;
@@ -76,7 +75,7 @@ impl Election for Access {
         &self,
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         let LeaderKey { key, rev, .. } = request.leader.ok_or_else(no_leader_given)?;
         let own = create_revision(key.clone()).equals(rev);
         let resigned = client.txn().when(own).then(delete(key)).commit().await.map_err(raw)?;

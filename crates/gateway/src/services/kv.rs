@@ -20,7 +20,7 @@ impl Kv for Access {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.range(request)).await
     }
 
@@ -30,7 +30,7 @@ impl Kv for Access {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         let parts = client.range_parts(request).stream().map(|part| {
             let mut part = part.map_err(refusal::status)?;
             // Only the last part has fields other than keys, so that the joined parts equal the
@@ -45,7 +45,7 @@ impl Kv for Access {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.put_with(request)).await
     }
 
@@ -53,12 +53,12 @@ impl Kv for Access {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.delete_with(request)).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.txn_with(request)).await
     }
 
@@ -66,7 +66,7 @@ impl Kv for Access {
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.compact_with(request)).await
     }
 }

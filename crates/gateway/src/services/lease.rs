@@ -22,7 +22,7 @@ impl Lease for Access {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.lease_grant_with(request)).await
     }
 
@@ -30,7 +30,7 @@ impl Lease for Access {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.lease_revoke(request.id)).await
     }
 
@@ -40,7 +40,7 @@ impl Lease for Access {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let (client, requests) = self.admit(request)?;
+        let (client, requests) = self.admit(request).await?;
         let renewals = StreamExt::map(requests, move |request| {
             let renewal = request.map(|request| client.lease_keep_alive(request.id));
             async move { renewal?.await.map_err(refusal::status) }
@@ -53,7 +53,7 @@ impl Lease for Access {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         answer(client.lease_time_to_live(request.id, request.keys)).await
     }
 
@@ -61,7 +61,7 @@ impl Lease for Access {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let (client, _) = self.admit(request)?;
+        let (client, _) = self.admit(request).await?;
         let known = client.seam().submit_known(SeamRequest::Leases, client.timeout());
         match known.await.map_err(refusal::status)?.value {
             SeamResponse::Leases(leases) => Ok(Response::new(leases)),

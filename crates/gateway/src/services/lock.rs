@@ -11,8 +11,8 @@ use crate::services::queue::{Place, raw};
 #[tonic::async_trait]
 impl Lock for Access {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let (client, LockRequest { name, lease }) = self.admit(request)?;
-        let place = Place::take(&client, &name, lease, Bytes::new()).await?;
+        let (client, LockRequest { name, lease }) = self.admit(request).await?;
+        let place = Place::take(&self.operator, &client, &name, lease, Bytes::new()).await?;
         let header = Some(place.served().await?);
         Ok(Response::new(LockResponse { header, key: place.keep() }))
     }
@@ -21,7 +21,7 @@ impl Lock for Access {
         &self,
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         let deleted = client.delete(request.key).await.map_err(raw)?;
         Ok(Response::new(UnlockResponse { header: Some(deleted.header) }))
     }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use quorate::api::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use quorate::monitoring::{Problem, StoreHash};
 use quorate::seam::{Request as SeamRequest, Response as SeamResponse};
 use quorate::{Client, MemberId, Operator};
-use quorate_kv_api::{HashKvRequest, HashKvResponse};
+use quorate_kv_api::{AuthQuery, HashKvRequest, HashKvResponse};
 use tonic::{Request, Response, Status};
 
 use crate::proto::etcdserverpb::downgrade_request::DowngradeAction;
@@ -17,8 +18,7 @@ use crate::proto::etcdserverpb::{
     HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest,
     SnapshotResponse, StatusRequest, StatusResponse,
 };
-use crate::services::access::Access;
-use crate::services::auth::header;
+use crate::services::access::{Access, header};
 use crate::services::kv::answer;
 use crate::services::snapshot;
 use crate::{refusal, version};
@@ -29,7 +29,7 @@ impl Maintenance for Access {
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         if request.action != i32::from(AlarmAction::Get) {
             return answer(client.alarm_with(request)).await;
         }
@@ -44,8 +44,8 @@ impl Maintenance for Access {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        let (operator, _) = self.admit_operator(request)?;
-        status(&operator).await.map(Response::new)
+        self.admit(request).await?;
+        status(&self.operator).await.map(Response::new)
     }
 
     /// Waits until the member has removed the garbage of all compactions.
@@ -53,16 +53,16 @@ impl Maintenance for Access {
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let (operator, _) = self.admit_operator(request)?;
-        let store = operator.metrics().store.ok_or_else(refusal::stopped)?;
+        let (client, _) = self.admit(request).await?;
+        let store = self.operator.metrics().store.ok_or_else(refusal::stopped)?;
         let swept = SeamRequest::Swept(store.compact_revision);
-        operator.seam().submit(swept, LONG_WORK_TIMEOUT).await.map_err(refusal::status)?;
+        client.seam().submit(swept, LONG_WORK_TIMEOUT).await.map_err(refusal::status)?;
         // As in etcd, this response and that of a leadership transfer have no header.
         Ok(Response::new(DefragmentResponse::default()))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let (client, _) = self.admit(request)?;
+        let (client, _) = self.admit(request).await?;
         let StoreHash { hash, .. } = hash(&client, 0).await?;
         Ok(Response::new(HashResponse { header: Some(header(&client).await?), hash }))
     }
@@ -71,7 +71,7 @@ impl Maintenance for Access {
         &self,
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
-        let (client, request) = self.admit(request)?;
+        let (client, request) = self.admit(request).await?;
         let StoreHash { hash, revision, compact_revision } =
             hash(&client, request.revision).await?;
         let header = header(&client).await?;
@@ -85,16 +85,22 @@ impl Maintenance for Access {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let (operator, _) = self.admit_operator(request)?;
-        let header = header(&operator).await?;
-        Ok(Response::new(snapshot::stream(operator.backup_source(), header)))
+        let (client, _) = self.admit_root(request).await?;
+        let header = header(&client).await?;
+        // The member may have enabled authentication before it took its view.
+        let parts = snapshot::stream(self.operator.backup_source(), header).then(move |part| {
+            let permitted = client.seam().query_auth(&AuthQuery::MayAdminister);
+            async move { permitted.await.map_err(refusal::status).and(part) }
+        });
+        Ok(Response::new(parts.boxed()))
     }
 
     async fn move_leader(
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        let (operator, request) = self.admit_operator(request)?;
+        let (_, request) = self.admit_root(request).await?;
+        let operator = &self.operator;
         let status = operator.status().await.map_err(refusal::status)?;
         if !status.is_leader() {
             return Err(Status::failed_precondition("etcdserver: not leader"));
@@ -112,7 +118,7 @@ impl Maintenance for Access {
         &self,
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
-        let (_, request) = self.admit(request)?;
+        let (_, request) = self.admit_root(request).await?;
         Err(match DowngradeAction::try_from(request.action) {
             Ok(DowngradeAction::Cancel) => {
                 Status::failed_precondition("etcdserver: no inflight downgrade job")

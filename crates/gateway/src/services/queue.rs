@@ -5,7 +5,9 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate::api::{ResponseHeader, SortOrder, SortTarget};
 use quorate::error::KvError;
-use quorate::{Client, Error, KeyValue, LeaseKeeper, Range, Watch, create_revision, delete, put};
+use quorate::{
+    Client, Error, KeyValue, LeaseKeeper, Operator, Range, Watch, create_revision, delete, put,
+};
 use tokio::runtime::Handle;
 use tonic::Status;
 
@@ -14,6 +16,8 @@ use crate::refusal;
 /// A key in a queue. It is deleted when this is dropped, unless [`Self::keep`] was called.
 pub(crate) struct Place {
     client: Client,
+    /// Deletes the key, also if its creator has lost the permission meanwhile.
+    operator: Operator,
     prefix: Bytes,
     pub(crate) key: Bytes,
     /// The create revision, which determines the position in the queue.
@@ -27,6 +31,7 @@ pub(crate) struct Place {
 impl Place {
     /// Creates the key of a lease in the queue, or finds the existing one, and sets its value.
     pub(crate) async fn take(
+        operator: &Operator,
         client: &Client,
         name: &Bytes,
         lease: i64,
@@ -34,11 +39,13 @@ impl Place {
     ) -> Result<Self, Status> {
         // Runs in its own task, which completes even if the caller has gone. A key that is being
         // created is therefore known and can be deleted.
-        let taking = Self::take_to_the_end(client.clone(), name.clone(), lease, value);
+        let taking =
+            Self::take_to_the_end(operator.clone(), client.clone(), name.clone(), lease, value);
         tokio::spawn(taking).await.unwrap_or_else(|_| Err(refusal::stopped()))
     }
 
     async fn take_to_the_end(
+        operator: Operator,
         client: Client,
         name: Bytes,
         lease: i64,
@@ -57,6 +64,7 @@ impl Place {
         let key = Bytes::from(key);
         let mut place = Self {
             client: client.clone(),
+            operator,
             prefix,
             key: key.clone(),
             revision: 0,
@@ -109,7 +117,10 @@ impl Drop for Place {
     fn drop(&mut self) {
         // Without a runtime, the key is deleted when its lease expires.
         let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_kept) else { return };
-        let client = self.client.clone();
+        if self.revision == 0 {
+            return;
+        }
+        let client = self.operator.clone();
         let key = self.key.clone();
         let revision = self.revision;
         runtime.spawn(async move {

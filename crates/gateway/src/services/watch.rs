@@ -22,8 +22,9 @@ impl Watch for Access {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let settings = self.watch_settings(request.extensions());
-        let (client, requests) = self.admit(request)?;
-        let watching = WatchStream::new(client, requests, settings);
+        // As in etcd, each watch is refused, and not the stream.
+        let (caller, requests) = self.identify(request).await?;
+        let watching = WatchStream::new(caller.client, requests, settings);
         // The next response is created only when the client has received the last one. A slow
         // client therefore has one response in memory and does not delay others.
         let answers = unfold(watching, |mut watching| async move {

@@ -140,6 +140,12 @@ impl Refusal {
                 let cause = if is_named { cause } else { String::new() };
                 Self { error_code: kind.code(), message: kind.message(), cause, index }
             }
+            error if error.is_permission_denied() => Self {
+                error_code: 110,
+                message: "The request requires user authentication",
+                cause: "Insufficient credentials".to_owned(),
+                index: 0,
+            },
             error => {
                 let cause = refusal::status(error).message().to_owned();
                 Self { error_code: 300, message: "Raft Internal Error", cause, index: 0 }
@@ -150,6 +156,7 @@ impl Refusal {
     fn status(&self) -> StatusCode {
         let is = |kind: TreeErrorKind| kind.code() == self.error_code;
         match self.error_code {
+            110 => StatusCode::UNAUTHORIZED,
             300 => StatusCode::INTERNAL_SERVER_ERROR,
             _ if is(TreeErrorKind::NotFound) => StatusCode::NOT_FOUND,
             _ if is(TreeErrorKind::NotFile) || is(TreeErrorKind::NotEmpty) => StatusCode::FORBIDDEN,

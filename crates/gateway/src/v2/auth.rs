@@ -1,57 +1,149 @@
-//! Users and roles: there are none, and responses are those of an etcd with authentication
-//! disabled.
+//! Users and roles of the v2 API: `/v2/auth`. The texts are etcd's, which are not consistent.
 
+mod roles;
+mod users;
+
+use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse, Response};
+use http::request::Parts;
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use quorate::auth::Realm;
+use quorate::{Client, Error};
+use quorate_kv_api::{
+    Access, Api, AuthAction, AuthChange, AuthError, AuthQuery, AuthStep, GUEST, KvError,
+    Permission, ROOT,
+};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
-use super::V2;
-use super::members::{json as told, refusal as refused};
+use super::members::{Refused, json, refused};
+use super::{V2, wrong_method};
+
+/// The steps of a change, and the status of its response.
+type Planned = Result<(Vec<AuthStep>, StatusCode), Refused>;
 
 /// Handles requests about users, roles and the state of authentication.
 pub(super) async fn serve(
     State(v2): State<V2>,
     Path(path): Path<String>,
-    method: Method,
+    head: Parts,
+    body: Body,
 ) -> Response {
     let path = path.trim_end_matches('/');
     let (what, name) = path.split_once('/').unwrap_or((path, ""));
-    let mut response = match (what, name, &method) {
-        ("enable", "", &Method::GET) => ok(json!({ "enabled": false })),
-        ("enable", "", &Method::PUT) => {
-            refused(StatusCode::CONFLICT, "auth: No root user available, please create one")
-        }
-        ("enable", "", &Method::DELETE) => refused(StatusCode::CONFLICT, "auth: already disabled"),
-        ("users", "", &Method::GET) => ok(json!({ "users": null })),
-        ("roles", "", &Method::GET) => ok(json!({ "roles": [root()] })),
-        ("roles", "root", &Method::GET) => ok(root()),
-        // The texts are etcd's, which are not consistent.
-        ("users", name, &Method::GET) => missing(format!("User {name} does not exist.")),
-        ("users", name, &Method::DELETE) => missing(format!("User {name} does not exist")),
-        ("roles", name, &Method::GET) => missing(format!("Role {name} does not exist.")),
-        ("roles", name, &Method::DELETE) => missing(format!("Role {name} doesn't exist.")),
-        ("users" | "roles", _, &Method::PUT) => {
-            refused(StatusCode::NOT_IMPLEMENTED, "auth: users and roles are not supported")
-        }
-        ("enable" | "users" | "roles", ..) => {
-            refused(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed")
-        }
-        _ => (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
+    let methods: &[Method] = match (what, name) {
+        ("users" | "roles", "") => &[Method::GET],
+        ("enable", "") | ("users" | "roles", _) => &[Method::GET, Method::PUT, Method::DELETE],
+        _ => return (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
     };
-    response.headers_mut().extend([v2.cluster_id()]);
-    response
+    if name.contains('/') {
+        return v2.tell(Err(bad("Invalid path")));
+    }
+    match wrong_method(&head.method, methods) {
+        Some(refused) => refused,
+        None => v2.tell(v2.manage(what, name, &head, body).await),
+    }
 }
 
-fn ok(value: Value) -> Response {
-    told(StatusCode::OK, &value)
+impl V2 {
+    async fn manage(
+        &self,
+        what: &str,
+        name: &str,
+        head: &Parts,
+        body: Body,
+    ) -> Result<Response, Refused> {
+        let state = || self.operator.logins().state();
+        if what == "enable" && head.method == Method::GET {
+            let enabled = state().realm(Api::V2).is_enabled();
+            return Ok(json(StatusCode::OK, &json!({ "enabled": enabled })));
+        }
+        let client = self.root(head, AuthQuery::MayManage(Api::V2)).await?;
+        let status = match (what, &head.method) {
+            ("users", &Method::GET) => return users::get(state().realm(Api::V2), name),
+            (_, &Method::GET) => return roles::get(state().realm(Api::V2), name),
+            ("users", &Method::PUT) => {
+                let mut wanted: users::Wanted = self.parse(body).await?;
+                if let Some(password) = wanted.password.take().filter(|it| !it.is_empty()) {
+                    let hash = self.authenticator.hash(password).await;
+                    wanted.hash = Some(hash.map_err(|cause| bad(cause.message()))?);
+                }
+                let status = self.apply(&client, |realm| wanted.plan(realm, name)).await?;
+                return Ok(users::changed(state().realm(Api::V2), name, status));
+            }
+            ("roles", &Method::PUT) => {
+                let wanted: roles::Wanted = self.parse(body).await?;
+                let status = self.apply(&client, |realm| wanted.plan(realm, name)).await?;
+                return Ok(json(status, &roles::describe(state().realm(Api::V2), name)?));
+            }
+            ("users", _) => self.apply(&client, |realm| users::delete(realm, name)).await?,
+            ("roles", _) => self.apply(&client, |realm| roles::delete(realm, name)).await?,
+            (_, &Method::PUT) => self.apply(&client, enable).await?,
+            _ => self.apply(&client, disable).await?,
+        };
+        Ok(status.into_response())
+    }
+
+    /// Applies the steps that `plan` derives from the current state.
+    async fn apply(
+        &self,
+        client: &Client,
+        plan: impl Fn(&Realm) -> Planned,
+    ) -> Result<StatusCode, Refused> {
+        let deadline = client.now() + client.timeout();
+        loop {
+            let state = self.operator.logins().state();
+            let (steps, status) = plan(state.realm(Api::V2))?;
+            let mut change = AuthChange::new(Api::V2, steps);
+            change.after = state.realm(Api::V2).revision();
+            match client.auth().change(change).await {
+                Err(Error::Refused(KvError::Auth(AuthError::Changed)))
+                    if client.now() < deadline => {}
+                changed => return changed.map(|_| status).map_err(|error| refused(error, "")),
+            }
+        }
+    }
+
+    async fn parse<T: DeserializeOwned>(&self, body: Body) -> Result<T, Refused> {
+        let body = self.body(body).await.map_err(bad)?;
+        serde_json::from_slice(&body).map_err(|_| bad("Invalid JSON in request body."))
+    }
 }
 
-fn missing(who: String) -> Response {
-    refused(StatusCode::NOT_FOUND, &format!("auth: {who}"))
+fn enable(realm: &Realm) -> Planned {
+    if realm.is_enabled() {
+        return Err(conflict("already enabled"));
+    }
+    realm.user(ROOT).ok_or_else(|| conflict("No root user available, please create one"))?;
+    let mut steps = vec![AuthStep::new(AuthAction::Enable)];
+    if realm.permissions(GUEST).is_none() {
+        let all = Permission::key("/*", Access::ReadWrite);
+        steps.push(AuthStep::new(AuthAction::AddRole).role(GUEST));
+        steps.push(AuthStep::new(AuthAction::GrantPermission).role(GUEST).permission(all));
+    }
+    Ok((steps, StatusCode::OK))
 }
 
-/// Returns the role that always exists in etcd.
-fn root() -> Value {
-    json!({ "role": "root", "permissions": { "kv": { "read": ["/*"], "write": ["/*"] } } })
+fn disable(realm: &Realm) -> Planned {
+    if !realm.is_enabled() {
+        return Err(conflict("already disabled"));
+    }
+    Ok((vec![AuthStep::new(AuthAction::Disable)], StatusCode::OK))
+}
+
+fn bad(text: &str) -> Refused {
+    (StatusCode::BAD_REQUEST, text.to_owned())
+}
+
+fn conflict(text: &str) -> Refused {
+    (StatusCode::CONFLICT, format!("auth: {text}"))
+}
+
+fn missing(text: &str) -> Refused {
+    (StatusCode::NOT_FOUND, format!("auth: {text}"))
+}
+
+fn forbidden(text: &str) -> Refused {
+    (StatusCode::FORBIDDEN, format!("auth: {text}"))
 }

@@ -56,11 +56,12 @@ impl V2 {
         };
         let form = Form::read(&body, head.uri.query().unwrap_or_default()).map_err(invalid)?;
         let (asked, is_short) = asked(&head.method, path, &form)?;
-        let tree = self.operator.tree();
+        let client = self.client(head).await.map_err(Refusal::of)?;
+        let tree = client.tree();
         let answered = match asked {
-            Asked::Wait(asked) => return wait::answer(self, asked).await,
+            Asked::Wait(asked) => return wait::answer(self, &tree, asked).await,
             Asked::Read(read) => tree.read(read).await,
-            Asked::Change(request) => tree.change(request).await,
+            Asked::Change(request) => self.write(&client, request).await,
         };
         let TreeResponse { event, index, .. } = answered.map_err(Refusal::of)?;
         let status = match answer::is_creation(&event) {

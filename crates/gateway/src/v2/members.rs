@@ -1,16 +1,20 @@
 //! Membership in the v2 API: `/v2/members` and `/v2/machines`.
 
+use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use http::header::CONTENT_TYPE;
+use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use quorate::error::KvError;
 use quorate::members::{Member, MemberChange, NewMember};
-use quorate::{Error, MemberId};
+use quorate::{Client, Error, MemberId};
+use quorate_kv_api::AuthQuery;
 use serde::{Deserialize, Serialize};
 
 use super::answer::line;
 use super::{V2, wrong_method};
+use crate::login::require;
 use crate::{publication, urls};
 
 #[derive(Serialize)]
@@ -37,7 +41,7 @@ struct Addresses {
 }
 
 /// The status and message of an error.
-type Refused = (StatusCode, String);
+pub(super) type Refused = (StatusCode, String);
 
 /// Handles requests about the list of members.
 pub(super) async fn serve(State(v2): State<V2>, request: Request) -> Response {
@@ -65,8 +69,7 @@ pub(super) async fn serve_one(
     let answered = match *request.method() {
         Method::GET if id == "leader" => v2.leader().await,
         Method::GET => Err((StatusCode::NOT_FOUND, "Not found".to_owned())),
-        Method::PUT => v2.change(&id, Some(request)).await,
-        Method::DELETE => v2.change(&id, None).await,
+        Method::PUT | Method::DELETE => v2.change(&id, request).await,
         _ => v2.add(request).await,
     };
     v2.tell(answered)
@@ -89,6 +92,13 @@ pub(super) async fn machines(State(v2): State<V2>, method: Method) -> Response {
 }
 
 impl V2 {
+    /// Returns the handle of a client that has a right of root.
+    pub(super) async fn root(&self, head: &Parts, right: AuthQuery) -> Result<Client, Refused> {
+        let client = self.client(head).await.map_err(|_| failed())?;
+        require(&client, right).await.map_err(|error| refused(error, ""))?;
+        Ok(client)
+    }
+
     async fn list(&self) -> Result<Vec<Told>, Refused> {
         self.founded().await?;
         let all = self.operator.members().await.map_err(|_| failed())?;
@@ -109,33 +119,36 @@ impl V2 {
     }
 
     async fn add(&self, request: Request) -> Result<Response, Refused> {
-        let addresses = self.addresses(request).await?;
+        let (head, body) = request.into_parts();
+        let client = self.root(&head, AuthQuery::MayAdminister).await?;
+        let addresses = self.addresses(&head, body).await?;
         self.founded().await?;
-        let added = self.operator.add_member(NewMember::at(addresses.join(","))).await;
+        let added = client.add_member(NewMember::at(addresses.join(","))).await;
         let added = added.map_err(|error| refused(error, ""))?;
         Ok(json(StatusCode::CREATED, &Told::of(added)))
     }
 
     /// Changes the addresses of a member to those in a request, or removes the member.
-    async fn change(&self, id: &str, request: Option<Request>) -> Result<Response, Refused> {
+    async fn change(&self, id: &str, request: Request) -> Result<Response, Refused> {
+        let (head, body) = request.into_parts();
+        let client = self.root(&head, AuthQuery::MayAdminister).await?;
         let member = u64::from_str_radix(id, 16).ok().and_then(MemberId::from_u64);
         let member =
             member.ok_or_else(|| (StatusCode::NOT_FOUND, format!("No such member: {id}")))?;
-        let change = match request {
-            Some(request) => MemberChange::Move(member, self.addresses(request).await?),
-            None if self.operator.was_removed(member) => {
+        let change = match head.method {
+            Method::PUT => MemberChange::Move(member, self.addresses(&head, body).await?),
+            _ if self.operator.was_removed(member) => {
                 return Err((StatusCode::GONE, format!("Member permanently removed: {id}")));
             }
-            None => MemberChange::Remove(member),
+            _ => MemberChange::Remove(member),
         };
         self.founded().await?;
-        let changed = self.operator.change_members([change]).await;
+        let changed = client.change_members([change]).await;
         changed.map_err(|error| refused(error, id))?;
         Ok(StatusCode::NO_CONTENT.into_response())
     }
 
-    async fn addresses(&self, request: Request) -> Result<Vec<String>, Refused> {
-        let (head, body) = request.into_parts();
+    async fn addresses(&self, head: &Parts, body: Body) -> Result<Vec<String>, Refused> {
         let kind = content_type(&head.headers);
         if kind != "application/json" {
             let text = format!("Bad Content-Type {kind}, accept application/json");
@@ -149,7 +162,7 @@ impl V2 {
         Ok(addresses.peer_urls)
     }
 
-    fn tell(&self, answered: Result<Response, Refused>) -> Response {
+    pub(super) fn tell(&self, answered: Result<Response, Refused>) -> Response {
         let mut response = match answered {
             Ok(response) => response,
             Err((status, message)) => refusal(status, &message),
@@ -181,7 +194,7 @@ pub(super) fn refusal(status: StatusCode, message: &str) -> Response {
     (status, [(CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-fn refused(error: Error, id: &str) -> Refused {
+pub(super) fn refused(error: Error, id: &str) -> Refused {
     match error {
         Error::Refused(KvError::MemberNotFound { .. }) => {
             (StatusCode::NOT_FOUND, format!("No such member: {id}"))
@@ -192,6 +205,12 @@ fn refused(error: Error, id: &str) -> Refused {
         Error::Refused(KvError::InvalidMember) => {
             (StatusCode::BAD_REQUEST, KvError::InvalidMember.to_string())
         }
+        error if error.is_permission_denied() => {
+            (StatusCode::UNAUTHORIZED, "Insufficient credentials".to_owned())
+        }
+        Error::Refused(
+            cause @ (KvError::Auth(_) | KvError::NotKnownToAll | KvError::RequestTooLarge { .. }),
+        ) => (StatusCode::CONFLICT, format!("auth: {cause}")),
         _ => failed(),
     }
 }

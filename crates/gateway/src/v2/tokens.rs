@@ -1,9 +1,10 @@
 //! Discovery tokens: `/new` creates a directory through which the bootstrap members of another
 //! cluster find each other, like the public service at discovery.etcd.io.
 
-use axum::extract::{RawQuery, Request, State};
+use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse as _, Response};
 use http::header::HOST;
+use http::request::Parts;
 use http::{Method, StatusCode};
 use quorate::Error;
 use quorate::error::KvError;
@@ -18,9 +19,9 @@ use crate::settings::Encrypted;
 pub(super) async fn mint(
     State(v2): State<V2>,
     RawQuery(query): RawQuery,
-    request: Request,
+    request: Parts,
 ) -> Response {
-    if let Some(refused) = wrong_method(request.method(), &[Method::GET, Method::PUT]) {
+    if let Some(refused) = wrong_method(&request.method, &[Method::GET, Method::PUT]) {
         return refused;
     }
     let size = Form::read(b"", &query.unwrap_or_default()).map(|form| match form.get("size") {
@@ -30,14 +31,15 @@ pub(super) async fn mint(
     let Ok(Some(size)) = size else {
         return (StatusCode::BAD_REQUEST, "size must be a number greater than 0\n").into_response();
     };
-    match v2.new_token(size).await {
+    match v2.new_token(&request, size).await {
         Some(token) => format!("{}/v2/keys{REGISTRY}/{token}", base(&request)).into_response(),
         None => (StatusCode::BAD_REQUEST, "Unable to generate token\n").into_response(),
     }
 }
 
 impl V2 {
-    async fn new_token(&self, size: u64) -> Option<String> {
+    async fn new_token(&self, request: &Parts, size: u64) -> Option<String> {
+        let client = self.client(request).await.ok()?;
         for _ in 0..ATTEMPTS_MAX {
             let mut random = [0; 16];
             quorate_pki::provider().secure_random.fill(&mut random).ok()?;
@@ -47,7 +49,7 @@ impl V2 {
                 value: size.to_string().into(),
                 ..TreeRequest::new(TreeAction::Create, &path)
             };
-            match self.operator.tree().change(create).await {
+            match self.write(&client, create).await {
                 Ok(_) => return Some(token),
                 Err(Error::Refused(KvError::Tree(refused)))
                     if refused.kind == TreeErrorKind::Exists => {}
@@ -59,11 +61,11 @@ impl V2 {
 }
 
 /// Returns the URL by which the client reached the server.
-fn base(request: &Request) -> String {
-    let is_encrypted = request.extensions().get::<Encrypted>().is_some();
+fn base(request: &Parts) -> String {
+    let is_encrypted = request.extensions.get::<Encrypted>().is_some();
     let scheme = if is_encrypted { "https" } else { "http" };
-    let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    let authority = request.uri().authority().map(|authority| authority.as_str());
+    let header = request.headers.get(HOST).and_then(|host| host.to_str().ok());
+    let authority = request.uri.authority().map(|authority| authority.as_str());
     format!("{scheme}://{}", header.or(authority).unwrap_or("localhost"))
 }
 

@@ -7,7 +7,7 @@ use std::future::ready;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt, stream};
-use quorate::tree::TreeWait;
+use quorate::tree::{Tree, TreeWait};
 
 use super::V2;
 use super::answer::{self, Refusal};
@@ -24,9 +24,8 @@ pub(super) struct Asked {
 }
 
 /// Returns one event, or streams all events from the index on.
-pub(super) async fn answer(v2: &V2, asked: Asked) -> Result<Response, Refusal> {
+pub(super) async fn answer(v2: &V2, tree: &Tree, asked: Asked) -> Result<Response, Refusal> {
     let Asked { path, recursive, index, goes_on } = asked;
-    let tree = v2.operator.tree();
     let mut wait = TreeWait { path, recursive, index };
     if index == 0 {
         // There are no events at that index; the call only returns the current one.

@@ -82,7 +82,7 @@ fn keys_and_values() {
         let future = "etcdserver: mvcc: required revision is a future revision";
         etcdctl.check(&["get", "color", "--rev", "99"], future);
         etcdctl.check(&["put", "k", "v", "--lease", "7"], "requested lease not found");
-        etcdctl.check(&["user", "list"], "users and roles are not supported");
+        etcdctl.check(&["user", "get", "a"], "user name not found");
     });
 }
 

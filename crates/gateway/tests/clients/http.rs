@@ -71,7 +71,7 @@ fn json_requests_are_converted_to_calls() {
     check(&served, "/v3/kv/range", "", (400, "key is not provided"));
     check(&served, "/v3/lease/keepalive", r#"{"ID":7}"#, (200, r#"{"result":{"ID":"7","#));
     check(&served, "/v3/lock/lock", r#"{"name":"YQ==","lease":9}"#, (500, "lease not found"));
-    check(&served, "/v3/auth/user/list", "", (501, "users and roles are not supported"));
+    check(&served, "/v3/auth/user/get", "", (400, "user name not found"));
     let large = format!(r#"{{"key":"Zm9v","value":"{}"}}"#, "AAAA".repeat(800_000));
     check(&served, "/v3/kv/put", &large, (429, "grpc: received message larger than max (24000"));
     check(&served, "/v3/none", "", (404, "Not Found"));

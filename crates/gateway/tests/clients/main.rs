@@ -7,6 +7,7 @@ mod http;
 mod http2;
 mod streams;
 mod tls;
+mod users;
 mod without_leader;
 
 use quorate::{Config, MemoryData, Node};

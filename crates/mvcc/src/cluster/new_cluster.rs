@@ -9,6 +9,7 @@ use quorate_kv_api::Member;
 use quorate_storage::{Direction, KeyRange, Restore, Table, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
+use crate::auth::rows::AUTH_PREFIX;
 use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::lease::{Lease, decode_lease};
 use crate::store::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
@@ -17,8 +18,8 @@ use crate::{LEASES, META, NODE_EVENTS, NODE_TTLS, SESSIONS, Store, StoreError};
 
 /// The configuration of a new cluster that continues with the data of another.
 ///
-/// Keys, their history and leases are kept. Sessions, alarms and the hash comparison are discarded.
-/// All previous members are removed, and their ids are never reused.
+/// Keys, their history, leases and users are kept. Sessions, alarms and the hash comparison are
+/// discarded. All previous members are removed, and their ids are never reused.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NewCluster {
     /// The members of the new cluster. All of them are voters.
@@ -51,8 +52,8 @@ impl NewCluster {
         let head = Head { applied: Self::start(head.applied), ..head };
         let members = Members::load(before.get(MEMBERS_KEY).cloned())?;
         let members = members.succeeded_by(&self.members, head.applied.index.get());
-        let mut rows = BTreeMap::new();
-        rows.extend(before.get_key_value(SWEPT_KEY).map(|(key, row)| (key.clone(), row.clone())));
+        let mut rows = before.clone();
+        rows.retain(|key, _| key == SWEPT_KEY || key.starts_with(AUTH_PREFIX));
         let mut put = |key, row| rows.insert(Bytes::from_static(key), row);
         if let Some(tree) = before.get(TREE_KEY) {
             let tree = TreeHead::load(Some(tree.clone()))?.bumped(self.revision_bump);

@@ -73,9 +73,4 @@ impl<'a, 'p> Execution<'a, 'p> {
         self.changes += 1;
         revision
     }
-
-    /// Ends the command and moves the store to the revision of its changes.
-    pub(crate) fn finish(self) {
-        self.head.revision = self.revision();
-    }
 }

@@ -77,7 +77,7 @@ impl Reader {
 
 /// An incremental read of a lease and its keys from one consistent view.
 pub struct LeaseReading {
-    source: ViewSource,
+    pub(crate) source: ViewSource,
     response: LeaseTimeToLiveResponse,
     /// The remaining rows of `lease_keys`.
     rows: Option<KeyRange>,

@@ -6,6 +6,7 @@ use quorate_kv_api::TREE_VERSION;
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
+use crate::auth::rows::{AUTH_PREFIX, AuthRows};
 use crate::cluster::alarm::{ALARMS_KEY, Alarms};
 use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
 use crate::cluster::membership::{MEMBERS_KEY, Members};
@@ -21,7 +22,11 @@ use crate::{META, StoreError};
 /// | 3 | [`UNFINISHED_KEY`] |
 /// | 4 | the membership, once it is recorded |
 /// | 5 | the v2 store, once all members support it |
-pub(crate) const FORMAT: u32 = 5;
+/// | 6 | users and roles, once all members support them |
+pub(crate) const FORMAT: u32 = 6;
+
+/// The format while some members do not support users and roles.
+const TREE_FORMAT: u32 = 5;
 
 /// The format while some members do not support the v2 store.
 const MEMBERS_FORMAT: u32 = 4;
@@ -167,6 +172,7 @@ pub(crate) fn check_record(
         (MEMBERS_KEY, _) => Members::load(Some(record)).map(|_| ()),
         (MEMBERSHIP_KEY, _) => Ok(()),
         (TREE_KEY, _) => TreeHead::load(Some(record)).map(|_| ()),
+        _ if key.starts_with(AUTH_PREFIX) => AuthRows::default().add(key, &record),
         _ => Err(StoreError::corrupt(META, key, "unexpected record")),
     }
 }
@@ -190,7 +196,11 @@ pub(crate) fn upgrade(engine: &dyn Engine) -> Result<(), StoreError> {
 
 /// Returns the format of tables with recorded membership, which depends on the cluster version.
 pub(crate) fn members_format(version: u32) -> Bytes {
-    let format = if version < TREE_VERSION { MEMBERS_FORMAT } else { FORMAT };
+    let format = match version {
+        ..TREE_VERSION => MEMBERS_FORMAT,
+        TREE_VERSION => TREE_FORMAT,
+        _ => FORMAT,
+    };
     Bytes::copy_from_slice(&format.to_be_bytes())
 }
 

@@ -9,6 +9,7 @@ use quorate_storage::{Engine, StorageError, View};
 use quorate_types::LogPosition;
 
 use crate::StoreError;
+use crate::auth::AuthState;
 use crate::cluster::ClusterState;
 use crate::cluster::comparison::Comparison;
 use crate::cluster::membership::Members;
@@ -39,6 +40,8 @@ pub(crate) struct SharedState {
     pub(crate) alarms: Mutex<Vec<AlarmMember>>,
     pub(crate) comparison: Mutex<Comparison>,
     pub(crate) members: Mutex<Arc<Members>>,
+    /// The users and roles of the state that readers see. Lock it before `concealed`.
+    pub(crate) auth: RwLock<AuthState>,
     sweeping: Mutex<Sweeping>,
     /// The revision up to which all garbage of compactions is removed.
     swept: AtomicI64,
@@ -70,6 +73,7 @@ impl SharedState {
             alarms: Mutex::default(),
             comparison: Mutex::default(),
             members: Mutex::default(),
+            auth: RwLock::default(),
             sweeping: Mutex::default(),
             swept: AtomicI64::new(swept),
             announcer: Arc::new(announcer),
@@ -101,6 +105,19 @@ impl SharedState {
     /// Lets readers see the current content of the engine again.
     pub(crate) fn reveal(&self) {
         *self.concealed.write() = None;
+    }
+
+    /// Does the same, and publishes the users and roles of that content in the same step.
+    pub(crate) fn reveal_with(&self, auth: &AuthState) {
+        let mut published = self.auth.write();
+        *published = auth.clone();
+        self.reveal();
+    }
+
+    /// Wakes all waiting watches, which then check their permissions again.
+    pub(crate) fn wake_watches(&self) {
+        self.announcer.wake_watches();
+        self.tree.announcer.wake_watches();
     }
 
     pub(crate) fn lessor(&self) -> &Lessor {

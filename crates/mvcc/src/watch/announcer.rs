@@ -201,6 +201,15 @@ impl Announcer {
         call(wakes);
     }
 
+    /// Wakes all waiting watches without an event. They continue where they are.
+    pub(crate) fn wake_watches(&self) {
+        let mut state = self.state.lock();
+        let next = state.revision + 1;
+        let wakes = state.take_watches(|from| from.max(next));
+        drop(state);
+        call(wakes);
+    }
+
     /// Returns the source of events from `position` on, with at most `moments_max` revisions from
     /// memory.
     pub(crate) fn outlook(&self, position: WatchPosition, moments_max: usize) -> Outlook {
@@ -341,6 +350,12 @@ impl Board {
     fn take_everybody(&mut self, position: impl Fn(i64) -> i64) -> Vec<Wake> {
         self.announced = None;
         let mut wakes: Vec<Wake> = std::mem::take(&mut self.milestones).into_values().collect();
+        wakes.extend(self.take_watches(position));
+        wakes
+    }
+
+    fn take_watches(&mut self, position: impl Fn(i64) -> i64) -> Vec<Wake> {
+        let mut wakes = Vec::new();
         for waiter in self.waiters.take_all() {
             let next = position(waiter.from.revision);
             wakes.push(waiter.rouse(next));

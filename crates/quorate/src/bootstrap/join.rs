@@ -145,7 +145,7 @@ pub(crate) fn join_handler(member: &Arc<Member>) -> JoinHandler {
     Box::new(move |request| {
         let request = JoinRequest::decode(request).map_err(|error| error.to_string())?;
         let member = Weak::upgrade(&member).ok_or("the member has stopped")?;
-        let client = Client::new(Arc::new(MemberSeam(member.clone())), TIMEOUT / 2);
+        let client = Client::new(MemberSeam::of(&member), TIMEOUT / 2);
         check_reachable(&member, &client)?;
         let (id, members) = take_in_soon(&client, &request).map_err(|error| reason(&error))?;
         let contacts = members.members.iter().map(|known| {

@@ -2,7 +2,9 @@
 
 use std::ops::Deref;
 
-use quorate_kv_api::{AlarmResponse, CommandResponse, MembersResponse};
+use quorate_kv_api::{
+    AlarmResponse, CommandResponse, MembersResponse, RangeRequest, ResponseHeader,
+};
 
 use crate::client::Client;
 use crate::client::pending::Pending;
@@ -82,6 +84,19 @@ impl Client {
     /// As [`Self::alarms`].
     pub fn known_alarms(&self) -> Pending<Known<AlarmResponse>> {
         self.known(Request::Alarms)
+    }
+
+    /// Waits until this member has applied all acknowledged writes, unless there is no leader.
+    /// Returns the header of its state.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`](crate::Error::Stopped), [`Error::Overloaded`](crate::Error::Overloaded).
+    #[doc(hidden)]
+    pub fn catch_up(&self) -> Pending<Known<ResponseHeader>> {
+        let request = Request::Range(RangeRequest::header_only().into());
+        let pending = self.seam().submit_known(request, self.timeout());
+        pending.then(|known| Ok(known.map(|range| *range.header().expect("a range has a header"))))
     }
 
     fn known<T: TryFrom<CommandResponse> + 'static>(&self, request: Request) -> Pending<Known<T>> {

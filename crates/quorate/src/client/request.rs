@@ -53,6 +53,11 @@ pub struct Range {
 }
 
 impl Range {
+    /// Selects no key, for the revision in the header. It needs no permission.
+    pub(crate) fn header_only() -> Self {
+        RangeRequest::header_only().into()
+    }
+
     /// Creates a range of one key.
     ///
     /// ```

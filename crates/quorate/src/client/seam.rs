@@ -1,14 +1,15 @@
 //! The interface between handles and a member.
 
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_kv_api::{
-    Command, CommandResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, Limits, RangeRequest, RangeResponse, ResponseHeader, TreeRead,
-    TreeWait, TxnRequest,
+    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandResponse, Constraint, KvError,
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits, RangeRequest,
+    RangeResponse, ResponseHeader, TreeRead, TreeWait, TxnRequest,
 };
-use quorate_mvcc::{StoreHash, TreeNews, WatchBatch, WatchQuery};
+use quorate_mvcc::{Operation, StoreHash, TreeNews, WatchBatch, WatchQuery};
 pub use quorate_raft_node::driver::Task;
 use quorate_types::Instant;
 
@@ -48,6 +49,27 @@ pub enum Request {
     Tree(TreeRead),
     /// The next event of the v2 store. If there is none within the timeout, the response has none.
     TreeWait(TreeWait),
+}
+
+impl Request {
+    /// Returns what the caller must be permitted to do.
+    #[doc(hidden)]
+    pub fn operation(&self) -> Operation<'_> {
+        match self {
+            Self::Write(Command { kind: Some(kind), .. }) => Operation::Command(kind),
+            Self::Range(read) => Operation::Range(&read.range),
+            Self::ReadTxn(txn) => Operation::Txn(txn),
+            Self::LeaseTimeToLive(request) => Operation::TimeToLive(request),
+            Self::Leases => Operation::Leases,
+            Self::Alarms | Self::Members => Operation::Inspect,
+            Self::Write(_) | Self::Hash(_) | Self::Swept(_) => Operation::Administer,
+            Self::Watch(query) | Self::WatchNow(query) => Operation::Watch(&query.span),
+            Self::Tree(TreeRead { path, recursive, .. })
+            | Self::TreeWait(TreeWait { path, recursive, .. }) => {
+                Operation::Nodes { path, recursive: *recursive }
+            }
+        }
+    }
 }
 
 /// Returns whether a read-only transaction is served from the member's own state, without a quorum:
@@ -174,6 +196,35 @@ pub trait Seam: Send + Sync {
     /// As [`Self::submit`].
     fn submit_known(&self, request: Request, timeout: Duration) -> Pending<Known<Response>> {
         self.submit(request, timeout).then(|response| Ok(Known::current(response)))
+    }
+
+    /// Returns the caller of all requests through this seam.
+    fn caller(&self) -> &Caller {
+        Caller::application()
+    }
+
+    /// Returns a seam whose caller has a further constraint; by default `None`, for a seam that
+    /// cannot enforce one.
+    fn narrowed(&self, _constraint: Constraint) -> Option<Arc<dyn Seam>> {
+        None
+    }
+
+    /// Starts a change of users and roles, as [`Self::submit`] starts a write.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::submit`]; by default [`KvError::NotKnownToAll`].
+    fn change_auth(&self, _change: &AuthChange, _timeout: Duration) -> Pending<Response> {
+        Pending::ready(Err(KvError::NotKnownToAll.into()))
+    }
+
+    /// Reads users and roles from the member's own state.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::change_auth`].
+    fn query_auth(&self, _query: &AuthQuery) -> Pending<AuthInfo> {
+        Pending::ready(Err(KvError::NotKnownToAll.into()))
     }
 
     /// Reserves one of the watches that the member allows.

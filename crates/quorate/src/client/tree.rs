@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{KvError, check_tree_path};
+use quorate_kv_api::check_tree_path;
 pub use quorate_kv_api::{
     TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeResponse,
     TreeTtl, TreeWait, tree_path,
@@ -293,19 +293,7 @@ impl Tree {
     /// cluster support the tree, which can happen right after bootstrap, and the [errors of the
     /// tree](Tree#errors).
     pub fn change(&self, request: TreeRequest) -> Pending<TreeResponse> {
-        let first = self.client.write::<TreeResponse>(request.clone().into());
-        let client = self.client.clone();
-        Pending::steps(client.seam(), async move {
-            let until = client.now() + client.timeout().min(KNOWN_WITHIN);
-            let mut answer = first.await;
-            while let Err(Error::Refused(KvError::NotKnownToAll)) = &answer
-                && client.now() < until
-            {
-                client.after(RETRY_INTERVAL).await?;
-                answer = client.write(request.clone().into()).await;
-            }
-            answer
-        })
+        self.client.once_supported(move |client| client.write(request.clone().into()))
     }
 
     /// Watches a node and all its descendants from now on. See [`TreeWatcher`].
@@ -326,7 +314,7 @@ impl Tree {
         let tree = self.clone();
         let path = tree_path(path);
         // Changes that were acknowledged before the call must not be delivered.
-        let now = self.client.range(Range::key(&b"\0"[..]).count_only());
+        let now = self.client.range(Range::header_only());
         Pending::steps(self.client.seam(), async move {
             now.await?;
             let ahead = TreeWait { path: path.clone(), recursive: false, index: u64::MAX };
@@ -537,7 +525,3 @@ impl std::fmt::Debug for TreeWatcher {
         f.debug_struct("TreeWatcher").field("wait", &self.wait).finish_non_exhaustive()
     }
 }
-
-/// Members check several times a second whether they have something to announce to the cluster.
-const KNOWN_WITHIN: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -158,7 +158,7 @@ impl Txn {
             return client.txn_with(request);
         };
         let deadline = client.now() + client.timeout();
-        let mut reached = client.range(Range::key(&b"\0"[..]).count_only().at_least(revision));
+        let mut reached = client.range(Range::header_only().at_least(revision));
         match reached.poll_result(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok(_)) => return client.txn_with(request),
             Poll::Ready(Err(error)) => return Pending::ready(Err(error)),

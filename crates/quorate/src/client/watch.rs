@@ -57,13 +57,23 @@ impl Client {
             Ok(place) => place,
             Err(refused) => return Pending::ready(Err(refused.into())),
         };
-        if let Some(revision) = watch.start() {
-            return Pending::ready(Ok(Watcher::new(seam, place, &watch, revision, timeout)));
+        let first = match watch.start() {
+            Some(revision) => Pending::ready(Ok(revision)),
+            None => self.range(Range::header_only()).then(|now| Ok(now.header.revision + 1)),
+        };
+        if seam.caller().is_application() {
+            return first.then(move |first| Ok(Watcher::new(seam, place, &watch, first, timeout)));
         }
-        let now = Range::key(&b"\0"[..]).count_only();
-        self.range(now).then(move |now| {
-            let revision = now.header.revision + 1;
-            Ok(Watcher::new(seam, place, &watch, revision, timeout))
+        let client = self.clone();
+        Pending::steps(self.seam(), async move {
+            let first = first.await?;
+            let probe = || seam.submit(Request::WatchNow(watch.query(NEVER_REACHED)), timeout);
+            if probe().await.is_err() {
+                // This member may not have applied a grant that another one has acknowledged.
+                client.catch_up().await?;
+                probe().await?;
+            }
+            Ok(Watcher::new(seam, place, &watch, first, timeout))
         })
     }
 }
@@ -373,3 +383,6 @@ impl std::fmt::Debug for Watcher {
 /// The timeout of a single request for events. The watcher then sends the next request, unnoticed
 /// by its user.
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(3_600);
+
+/// A watch from this revision reads nothing, and only has its permission checked.
+const NEVER_REACHED: i64 = 1 << 62;

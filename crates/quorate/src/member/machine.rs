@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::time::{Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -19,7 +20,9 @@ use quorate_types::{
 
 use crate::address;
 use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::member::audit_log::AuditLog;
 use crate::member::maintenance::membership::registration;
+use crate::member::tokens::Tokens;
 
 /// Connects two crates that do not depend on each other: the store and consensus.
 pub struct KvMachine {
@@ -30,6 +33,8 @@ pub struct KvMachine {
     bootstrap: Option<BootstrapCommand>,
     /// The configured addresses of members, in addition to those in the store.
     given: Option<Arc<GivenAddresses>>,
+    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) tokens: Arc<Tokens>,
 }
 
 impl std::fmt::Debug for KvMachine {
@@ -43,7 +48,15 @@ impl KvMachine {
     pub fn new(store: Store) -> Self {
         let outcomes = Vec::new();
         let roster = None;
-        let mut machine = Self { store, outcomes, roster, bootstrap: None, given: None };
+        let mut machine = Self {
+            store,
+            outcomes,
+            roster,
+            bootstrap: None,
+            given: None,
+            audit: Arc::default(),
+            tokens: Arc::default(),
+        };
         machine.look_at_members();
         machine
     }
@@ -74,6 +87,15 @@ impl KvMachine {
             self.given.iter().for_each(|given| given.look(&members));
             let roster = Arc::new(roster_of(&members, self.given.as_deref()));
             self.roster = Some((members, roster));
+        }
+    }
+
+    /// Delivers audit records and tokens, before the callers get their responses.
+    fn pass_on_journal(&mut self) {
+        let journal = std::mem::take(self.store.journal());
+        self.audit.publish(&journal.records);
+        for login in journal.logins {
+            self.tokens.add(login, Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default());
         }
     }
 
@@ -111,7 +133,9 @@ impl StateMachine for KvMachine {
         entries: &[CommittedEntry],
         responses: &mut Vec<(CommandId, Self::Response)>,
     ) -> Result<(), MachineError> {
+        self.store.journal().is_auditing = self.audit.is_wanted();
         self.store.apply(entries, &mut self.outcomes).map_err(MachineError::new)?;
+        self.pass_on_journal();
         self.look_at_members();
         responses.extend(self.outcomes.drain(..).map(|outcome| (outcome.id, outcome.result)));
         Ok(())

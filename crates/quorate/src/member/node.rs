@@ -110,6 +110,8 @@ impl Node {
             .bootstrapping(identity.founders())
             .with_given_addresses(given.clone());
         let reader = machine.store().reader();
+        let audit = machine.audit.clone();
+        let tokens = machine.tokens.clone();
         let driver_config = DriverConfig {
             slow_request: config.slow_request,
             cluster: identity.cluster_id,
@@ -117,7 +119,7 @@ impl Node {
             data: data_id,
             version: COMMANDS_VERSION,
             initial_membership: identity.membership(),
-            contacts: peers,
+            contacts: given.with_own(peers),
             via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
             seed: birth,
             tuning: config.tuning(),
@@ -126,7 +128,6 @@ impl Node {
         let mut facts = facts(&identity, data_id, driver.incarnation(), birth);
         facts.own.client_urls = config.client_urls.clone();
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
-        let timers = driver.timers().clone();
         let member = Member {
             name: identity.name.clone(),
             cluster_id: identity.cluster_id,
@@ -134,14 +135,16 @@ impl Node {
             client_urls: config.client_urls,
             is_published: AtomicBool::new(false),
             election_timeout: config.election_timeout,
+            timers: driver.timers().clone(),
             driver,
             tcp,
             given,
             store: OpenStore::new(reader),
+            audit,
+            tokens,
             limits,
             space_quota: SpaceQuota::new(config.space_quota.or(quota_default)),
             is_disk_full,
-            timers,
             foreign_tasks: ForeignTasks::default(),
             hashing: Mutex::default(),
             watches: AtomicU32::new(0),
@@ -151,7 +154,7 @@ impl Node {
         let member = Arc::new(member);
         member.driver.receive_strangers(join::join_handler(&member));
         let owner = shutdown::start(member.clone(), maintenance, place)?;
-        let client = Client::new(Arc::new(MemberSeam(member.clone())), config.request_timeout);
+        let client = Client::new(MemberSeam::of(&member), config.request_timeout);
         Ok(Self { operator: Operator { member, client }, owner })
     }
 

@@ -61,7 +61,7 @@ impl Operator {
             while !member.is_published() {
                 client.after(LOOK_INTERVAL).await?;
             }
-            let any = || Range::key(&b"\0"[..]).count_only();
+            let any = || Range::header_only();
             while let Err(error) = client.range(any()).await {
                 if !error.is_retryable() {
                     return Err(error);

@@ -17,6 +17,7 @@ mod monitoring;
 mod namespace;
 #[path = "../../../raft-node/tests/core/peer_message.rs"]
 mod peer_message;
+mod permissions;
 mod queues;
 mod registry;
 mod repairs;

@@ -194,3 +194,15 @@ fn empty_store_can_be_restored() {
     let restored = restore_alone(&backup_of(&open()), &Restore::default());
     assert_eq!(restored.put("k", "v").wait().expect(ANSWERED).header.revision, 2);
 }
+
+#[test]
+fn restored_cluster_has_its_users_and_is_not_open() {
+    let node = open();
+    node.auth().add_user("root", None).wait().unwrap();
+    node.auth().grant_role("root", "root").wait().unwrap();
+    node.auth().enable().wait().unwrap();
+    let restored = restore_alone(&backup_of(&node), &Restore::default());
+    assert!(restored.as_user("unknown").put("k", "").wait().unwrap_err().is_permission_denied());
+    assert!(restored.auth().is_enabled().wait().unwrap());
+    assert_eq!(restored.auth().roles_of("root").wait().unwrap(), ["root"]);
+}

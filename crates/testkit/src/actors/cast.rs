@@ -6,7 +6,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate::Client;
-use quorate::settings::Limits;
 use quorate_types::Instant;
 
 use super::actor::{Actor, Scene};
@@ -148,7 +147,7 @@ impl Scene for SimulatedScene {
             }
         };
         let stage = self.stage.clone();
-        let seam = SimulatedMember { stage, place: node, life, limits: Limits::default() };
+        let seam = SimulatedMember::new(stage, node, life);
         let stage = self.stage.clone();
         let recording = Recording {
             seam: Arc::new(seam),

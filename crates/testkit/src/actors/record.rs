@@ -5,12 +5,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate::error::KvError;
-use quorate::monitoring::Status;
+use quorate::monitoring::{Consensus, Status};
 use quorate::seam::{
     Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPermit,
 };
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
+use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, Constraint};
 use quorate_types::Instant;
 
 /// Everything that the actors of a run did; passed to the checks at its end.
@@ -131,6 +132,7 @@ impl Notebook {
 }
 
 /// A client that records all requests that pass through it.
+#[derive(Clone)]
 pub(crate) struct Recording {
     pub(crate) seam: Arc<dyn Seam>,
     pub(crate) notebook: Arc<Notebook>,
@@ -151,6 +153,26 @@ impl Seam for Recording {
         let clock = self.clock.clone();
         let pending = self.seam.submit(request, timeout);
         Pending::waiting(Box::new(Recorded { pending: Some(pending), notebook, clock, call }))
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Option<Arc<dyn Seam>> {
+        Some(Arc::new(Self { seam: self.seam.narrowed(constraint)?, ..self.clone() }))
+    }
+
+    fn on_cluster_change(&self, seen: &Consensus, timeout: Duration) -> Option<Pending<()>> {
+        self.seam.on_cluster_change(seen, timeout)
+    }
+
+    fn caller(&self) -> &Caller {
+        self.seam.caller()
+    }
+
+    fn change_auth(&self, change: &AuthChange, timeout: Duration) -> Pending<Response> {
+        self.seam.change_auth(change, timeout)
+    }
+
+    fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
+        self.seam.query_auth(query)
     }
 
     fn begin_watch(&self) -> Result<WatchPermit, KvError> {

@@ -13,25 +13,56 @@ use quorate::seam::{
 };
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
+use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, Constraint};
 use quorate_raft_node::driver::{Abandoned, Completion, StopCause, completion};
 use quorate_types::Instant;
 
-use super::stage::{Ask, Stage, current};
+use super::stage::{Ask, Asked, Stage, current};
 
 /// One incarnation of a member.
+#[derive(Clone)]
 pub(crate) struct SimulatedMember {
-    pub(crate) stage: Arc<Stage>,
-    pub(crate) place: usize,
-    pub(crate) life: u64,
-    pub(crate) limits: Limits,
+    stage: Arc<Stage>,
+    place: usize,
+    life: u64,
+    limits: Limits,
+    caller: Caller,
+}
+
+impl SimulatedMember {
+    pub(crate) fn new(stage: Arc<Stage>, place: usize, life: u64) -> Self {
+        Self { stage, place, life, limits: Limits::default(), caller: Caller::default() }
+    }
+
+    fn call(&self, request: Asked, timeout: Duration) -> Pending<Response> {
+        let (completer, completion) = completion();
+        let Self { place, life, caller, .. } = self.clone();
+        self.stage.ask(Ask::Request { place, life, caller, request, timeout, completer });
+        Pending::waiting(Box::new(Turns(completion)))
+    }
 }
 
 impl Seam for SimulatedMember {
     fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
+        self.call(Asked::Request(request), timeout)
+    }
+
+    fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Option<Arc<dyn Seam>> {
+        Some(Arc::new(Self { caller: self.caller.narrowed(constraint), ..self.clone() }))
+    }
+
+    fn change_auth(&self, change: &AuthChange, timeout: Duration) -> Pending<Response> {
+        self.call(Asked::Auth(change.clone()), timeout)
+    }
+
+    fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
         let (completer, completion) = completion();
-        let place = self.place;
-        let life = self.life;
-        self.stage.ask(Ask::Request { place, life, request, timeout, completer });
+        let Self { place, life, caller, .. } = self.clone();
+        self.stage.ask(Ask::Users { place, life, caller, query: query.clone(), completer });
         Pending::waiting(Box::new(Turns(completion)))
     }
 

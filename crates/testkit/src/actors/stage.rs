@@ -12,6 +12,7 @@ use std::time::Duration;
 use quorate::Error;
 use quorate::monitoring::Status;
 use quorate::seam::{Request, Response, Task};
+use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller};
 use quorate_raft_node::driver::Completer;
 use quorate_types::Instant;
 
@@ -28,7 +29,8 @@ pub(crate) enum Ask {
     Request {
         place: usize,
         life: u64,
-        request: Request,
+        caller: Caller,
+        request: Asked,
         timeout: Duration,
         completer: Completer<Result<Response, Error>>,
     },
@@ -40,6 +42,20 @@ pub(crate) enum Ask {
     Status { place: usize, life: u64, completer: Completer<Result<Status, Error>> },
     /// Requests the health of all members, to be shown by the next status.
     HealthReport { place: usize, life: u64 },
+    /// Reads users and roles.
+    Users {
+        place: usize,
+        life: u64,
+        caller: Caller,
+        query: AuthQuery,
+        completer: Completer<Result<AuthInfo, Error>>,
+    },
+}
+
+/// The content of a call.
+pub(crate) enum Asked {
+    Request(Request),
+    Auth(AuthChange),
 }
 
 /// The present wait of an actor.

@@ -33,6 +33,8 @@ pub enum Scenario {
     ReadLocks,
     /// Actors that transfer money between accounts.
     Transactions,
+    /// Actors whose users and roles change.
+    Permissions,
 }
 
 /// A run that has not begun.
@@ -52,6 +54,7 @@ impl Scenario {
                 let options = Options { faults, ..options.clone() };
                 return Prepared { plan: Plan::from_seed(seed, &options), sim: None };
             }
+            Self::Permissions => recipes::permissions(),
             Self::Locks => recipes::locks(),
             Self::Elections => recipes::elections(),
             Self::Queues => recipes::queues(),

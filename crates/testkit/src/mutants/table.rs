@@ -2,8 +2,8 @@
 
 use super::Class::{L, M, S};
 use super::Scenario::{
-    Elections, GivingUp, Grants, HalfWay, Locks, Members, Plan, Queues, ReadLocks, Semaphores,
-    Sessions, Transactions,
+    Elections, GivingUp, Grants, HalfWay, Locks, Members, Permissions, Plan, Queues, ReadLocks,
+    Semaphores, Sessions, Transactions,
 };
 use super::{Class, Excluded, Mutant, Row, Scenario};
 
@@ -170,6 +170,20 @@ pub const TABLE: &[Row] = &[
     members(Mutant::M163, L, "an earlier bug of our own", "raft-node/src/core/reads.rs"),
     row(Mutant::M191, S, "etcd", "quorate/src/client/seam.rs"),
     row(Mutant::M193, S, "an earlier bug of our own", "raft-node/src/core/proposals.rs"),
+    recipe(Mutant::M200, S, "GHSA-rfx7-8w68-q57q", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M201, S, "GHSA-x35m-3gp4-4fh5", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M202, S, "GHSA-x35m-3gp4-4fh5", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M203, S, "GHSA-xg4h-6gfc-h4m8", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M204, S, "GHSA-q8m4-xhhv-38mg", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M205, S, "CVE-2023-32082", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M206, S, "etcd #11651", "mvcc/src/store.rs", Permissions),
+    recipe(Mutant::M207, S, "etcd #8494", "mvcc/src/auth/key_set.rs", Permissions),
+    recipe(Mutant::M208, S, "etcd #8256", "mvcc/src/auth/rows.rs", Permissions),
+    recipe(Mutant::M209, S, "traefik #11941", "mvcc/src/auth.rs", Permissions),
+    recipe(Mutant::M210, S, "by reading", "mvcc/src/auth.rs", Permissions),
+    recipe(Mutant::M211, S, "etcd", "mvcc/src/store.rs", Permissions),
+    recipe(Mutant::M212, S, "etcd #14850", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M213, S, "GHSA-q8m4-xhhv-38mg", "mvcc/src/auth/needs.rs", Permissions),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

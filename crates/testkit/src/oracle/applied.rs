@@ -67,11 +67,16 @@ impl AppliedLog {
 
     /// Returns whether a command with these bytes took effect up to an index.
     pub(crate) fn has_applied(&self, payload: &Bytes, through: LogIndex) -> bool {
-        let entries = usize::try_from(through.get()).unwrap_or(usize::MAX).min(self.entries.len());
-        let end = entries.checked_sub(1).map_or(0, |last| self.entries[last].commands_end);
+        let end = self.moment(through);
         let is_meant =
             |command: &AppliedCommand| command.outcome.is_some() && command.payload == *payload;
         self.commands[..end].iter().any(is_meant)
+    }
+
+    /// Returns the number of commands up to an index, which is a moment of the model.
+    pub(crate) fn moment(&self, through: LogIndex) -> usize {
+        let entries = usize::try_from(through.get()).unwrap_or(usize::MAX).min(self.entries.len());
+        entries.checked_sub(1).map_or(0, |last| self.entries[last].commands_end)
     }
 
     /// Returns the highest index that any member has applied.

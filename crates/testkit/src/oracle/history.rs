@@ -13,8 +13,8 @@ use bytes::Bytes;
 use prost::Message;
 use quorate::seam::Read;
 use quorate_kv_api::{
-    Command, KvError, LeaseTimeToLiveRequest, Limits, OpRequest, RequestOp, TreeRead, TreeWait,
-    TxnRequest,
+    AuthChange, Command, KvError, LeaseTimeToLiveRequest, Limits, OpRequest, Proposal, RequestOp,
+    TreeRead, TreeWait, TxnRequest,
 };
 use quorate_mvcc::WatchQuery;
 use quorate_types::Instant;
@@ -88,6 +88,12 @@ impl Call {
         Self::Write(command.into().encode_to_vec().into())
     }
 
+    /// Returns the change of users and roles, if the call is one.
+    pub(crate) fn auth_change(&self) -> Option<AuthChange> {
+        let Self::Write(payload) = self else { return None };
+        Command::is_urgent(payload).then(|| Proposal::from_payload(payload).ok()?.auth).flatten()
+    }
+
     /// Returns whether the response may come from stale state.
     pub(crate) fn is_local(&self) -> bool {
         match self {
@@ -145,6 +151,7 @@ pub(crate) fn check(history: &[Record], applied: &AppliedLog) -> Result<(), Viol
 /// cause.
 fn check_shape(record: &Record) -> Result<(), Violation> {
     let expected = match &record.call {
+        call if call.auth_change().is_some() => Ok(()),
         Call::Write(payload) => match Command::decode(payload.clone()) {
             Ok(command) => check_command(&command, &record.limits),
             // Bytes that are no command are rejected by the state machine.

@@ -16,18 +16,20 @@ mod comparison;
 mod hash;
 mod leases;
 mod members;
+mod permissions;
 mod shape;
 mod standing;
 mod times;
 mod tree;
+mod users;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    AlarmMember, Command, CommandKind, CommandResponse, DeleteRangeRequest, DeleteRangeResponse,
-    KeyValue, KvError, MemberPublishRequest, OpRequest, OpResponse, PutRequest, PutResponse,
+    AlarmMember, CommandKind, CommandResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue,
+    KvError, MemberPublishRequest, OpRequest, OpResponse, Proposal, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
     VersionRequest,
 };
@@ -65,6 +67,7 @@ pub(crate) struct Model {
     alarms: Standing<Vec<AlarmMember>>,
     members: Standing<Cluster>,
     tree: Tree,
+    users: Standing<users::Users>,
     comparison: Comparison,
     /// Members that differ according to comparisons of hashes.
     suspects: Vec<u64>,
@@ -105,6 +108,7 @@ impl Model {
             alarms: Standing::new(Vec::new()),
             members: Standing::new(Cluster::default()),
             tree: Tree::new(),
+            users: Standing::new(users::Users::default()),
             comparison: Comparison::default(),
             suspects: Vec::new(),
             index: 0,
@@ -160,8 +164,8 @@ impl Model {
         payload: &Bytes,
     ) -> Option<Outcome> {
         self.index = index;
-        let outcome = self.admit(id, floor).then(|| match Command::from_payload(payload.clone()) {
-            Ok(command) => self.execute(&command, id),
+        let outcome = self.admit(id, floor).then(|| match Proposal::from_payload(payload) {
+            Ok(proposal) => self.execute(&proposal, id),
             Err(_) => Outcome { result: Err(KvError::MalformedCommand), changed: false },
         });
         self.heads.push(self.revision);
@@ -187,12 +191,14 @@ impl Model {
     // Writing.
 
     /// Applies a command: all of it at one revision, or nothing.
-    fn execute(&mut self, command: &Command, id: CommandId) -> Outcome {
+    fn execute(&mut self, proposal: &Proposal, id: CommandId) -> Outcome {
         self.changes = 0;
-        let result = match &command.kind {
-            None => Err(KvError::MalformedCommand),
-            Some(kind) => self
+        let result = match (&proposal.command.kind, &proposal.auth) {
+            (None, Some(change)) => self.change_users(&proposal.caller, change),
+            (None, None) => Err(KvError::MalformedCommand),
+            (Some(kind), _) => self
                 .check_known(kind)
+                .and_then(|()| self.check_caller(&proposal.caller, kind))
                 .and_then(|()| self.check_alarms(kind))
                 .and_then(|()| self.carry_out(kind, id)),
         };

@@ -24,6 +24,9 @@ pub(crate) fn describe_record(record: &Record) -> String {
 
 /// Returns the text of a request.
 pub(crate) fn describe_call(call: &Call) -> String {
+    if let Some(change) = call.auth_change() {
+        return change.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    }
     match call {
         Call::Write(payload) => match Command::decode(payload.clone()).map(|c| c.kind) {
             Ok(Some(CommandKind::Put(put))) => describe_put(&put),

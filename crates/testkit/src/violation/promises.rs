@@ -15,6 +15,7 @@ const BROKEN: &[(&str, &str)] = &[
     ("read-hash", "A hash over the store does not match its content."),
     ("member-order", "Reads at one member went back in time."),
     ("refusal", "A valid request was rejected, or an invalid one was accepted."),
+    ("permission", "A read was served without the permission, or refused in spite of it."),
     ("answer-true", "A call returned a wrong outcome."),
     ("answered-once", "A call got two responses."),
     ("answered-late", "A call timed out although its member knew the outcome."),

@@ -4,6 +4,7 @@ use quorate::Error;
 use quorate::api::ResponseHeader;
 use quorate::monitoring::{Consensus, Status};
 use quorate::seam::{Request, Response, WatchAnswer};
+use quorate_kv_api::Proposal;
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completer, StopCause};
@@ -13,9 +14,10 @@ use std::time::Duration;
 
 use super::World;
 use super::memberships::name_of;
+use super::permissions::Restricted;
 use crate::actors::cast::Cast;
 use crate::actors::script::Ended;
-use crate::actors::stage::{Ask, Seen, Stuck};
+use crate::actors::stage::{Ask, Asked, Seen, Stuck};
 use crate::member::Ticket;
 use crate::oracle::history::{Call, Ending};
 use crate::plan::Work;
@@ -175,20 +177,38 @@ impl World<'_> {
                 self.withdraw_task(number);
                 Ok(())
             }
-            Ask::Request { place, life, mut request, timeout, completer } => {
+            Ask::Users { place, life, caller, query, completer } => {
+                completer.complete(self.query_auth(place, life, &caller, &query));
+                Ok(())
+            }
+            Ask::Request { place, life, caller, mut request, timeout, completer } => {
                 let member = &self.members[place];
                 if member.life != life || member.running.is_none() {
                     completer.complete(Err(Error::Stopped(StopCause::Closed)));
                     return Ok(());
                 }
-                if let Err(refused) = self.seat_newcomers(&mut request) {
+                if let Asked::Request(request) = &mut request
+                    && let Err(refused) = self.seat_newcomers(request)
+                {
                     completer.complete(Err(Error::Refused(refused)));
                     return Ok(());
                 }
                 // The call may end at once, so its caller is recorded first.
                 let ticket = self.history.len();
                 self.callers.insert(ticket, completer);
-                let begun = self.call_of_actor(place, call_of(request), timeout)?;
+                let call = match &request {
+                    Asked::Auth(change) => Call::Write(Proposal::of_auth(change, &caller)),
+                    Asked::Request(Request::Write(command)) => {
+                        Call::Write(Proposal::of_command(command, &caller))
+                    }
+                    Asked::Request(read) => call_of(read.clone()),
+                };
+                if let Asked::Request(request) = request
+                    && !caller.is_application()
+                {
+                    self.restricted.insert(ticket, Restricted { caller, request });
+                }
+                let begun = self.call_of_actor(place, call, timeout)?;
                 assert_eq!(begun, ticket, "calls are numbered in order");
                 Ok(())
             }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use quorate::error::KvError;
 use quorate::members::{MemberChange, MembersResponse, NewMember};
 use quorate::seam::Request;
-use quorate::settings::Limits;
 use quorate::{Client, LazyRequest};
 use quorate_kv_api::{CommandKind, Member as MemberRecord, MemberChangeKind};
 use quorate_types::{Instant, MemberId};
@@ -96,7 +95,7 @@ impl World<'_> {
             return Ok(());
         };
         let life = self.members[place].life;
-        let seam = SimulatedMember { stage, place, life, limits: Limits::default() };
+        let seam = SimulatedMember::new(stage, place, life);
         let change = Client::new(Arc::new(seam), CHANGE_TIMEOUT).change_members(changes);
         self.administration.changes.push(change);
         self.advance_changes()

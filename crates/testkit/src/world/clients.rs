@@ -69,6 +69,7 @@ impl World<'_> {
             return Ok(ticket);
         }
         match call {
+            Call::Write(_) if !self.admits(place, ticket)? => {}
             Call::Write(payload) => {
                 self.tell(place, Input::Propose { ticket, payload, deadline });
             }
@@ -161,6 +162,9 @@ impl World<'_> {
     pub(super) fn serve(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
         #[cfg(feature = "mutants")]
         crate::mutants::run_as(Some(place));
+        if !self.admits(place, ticket)? {
+            return Ok(());
+        }
         let call = self.history[ticket].call.clone();
         let now = self.members[place].local_time(self.now);
         let Some(running) = self.running(place) else { return Ok(()) };
@@ -242,6 +246,7 @@ impl World<'_> {
         self.trace
             .line(self.now, || format!("call {ticket} at {} ends: {ending:?}", record.member));
         record.ended = Some((self.now, ending));
+        self.restricted.remove(&ticket);
         self.tell_actor(ticket);
         self.tell_watcher(ticket);
     }
@@ -293,6 +298,7 @@ fn is_served_locally(call: &Call) -> bool {
 /// anything.
 pub(super) fn refusal(call: &Call, limits: &Limits) -> Option<KvError> {
     let checked = match call {
+        call if call.auth_change().is_some() => Ok(()),
         Call::Write(payload) => match Command::decode(payload.clone()) {
             Ok(command) => command.validate(limits),
             // Real clients only send commands; here the state machine must reject other bytes.

@@ -81,6 +81,10 @@ impl World<'_> {
         #[cfg(feature = "mutants")]
         crate::mutants::run_as(Some(place));
         let now = self.members[place].local_time(self.now);
+        let is_watch = matches!(self.history[ticket].call, Call::Watch(_) | Call::TreeWait(_));
+        if is_watch && !self.admits(place, ticket)? {
+            self.parked.calls.remove(&ticket);
+        }
         let Some(parked) = self.parked.calls.get_mut(&ticket) else { return Ok(()) };
         if let Some(registered) = parked.registered.take() {
             // While it waited it has advanced with the store.

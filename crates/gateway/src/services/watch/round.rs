@@ -1,12 +1,12 @@
 //! Progress notifications for all watches of a stream.
 
-use quorate::api::{RangeResponse, ResponseHeader, WatchResponse};
-use quorate::{Client, Event, Pending, Range};
+use quorate::api::{RangeRequest, RangeResponse, ResponseHeader, WatchResponse};
+use quorate::{Client, Event, Pending};
 use tonic::Status;
 
 use super::watches::Watches;
 use crate::refusal;
-use crate::services::auth::header;
+use crate::services::access::header;
 
 /// Finds a revision up to which all watches of a stream have received all events.
 ///
@@ -37,7 +37,7 @@ pub(super) enum Reached {
 impl Round {
     pub(super) async fn begin(client: &Client) -> Result<Self, Status> {
         let now = header(client).await?;
-        let passing = Some(client.range(Range::key(&b"\0"[..]).count_only()));
+        let passing = Some(client.range(RangeRequest::header_only()));
         Ok(Self { now, passing, held: None })
     }
 

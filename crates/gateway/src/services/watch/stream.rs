@@ -15,7 +15,7 @@ use crate::proto::etcdserverpb::watch_create_request::FilterType;
 use crate::proto::etcdserverpb::watch_request::RequestUnion;
 use crate::proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::refusal;
-use crate::services::auth::header;
+use crate::services::access::header;
 use crate::settings::WatchSettings;
 
 /// A stream of watches. Nothing is prepared before [`Self::next`] is called.
@@ -185,10 +185,7 @@ impl WatchStream {
         let places = places.ok_or("etcdserver: too many requests")?;
         let id = request.watch_id;
         let watch = self.watch(request, now);
-        let watcher = self.client.watch(watch).await.map_err(|error| match error {
-            Error::Refused(cause) => cause.etcd_message().to_owned(),
-            other => other.to_string(),
-        })?;
+        let watcher = self.client.watch(watch).await.map_err(refusal::cancel_reason)?;
         let id = if id == 0 { self.free_id() } else { id };
         self.watches.insert(id, watcher, places);
         Ok(id)
@@ -247,7 +244,7 @@ impl WatchStream {
                 header = ResponseHeader { revision: 0, ..header };
                 (compact_revision, String::new())
             }
-            other => (0, other.to_string()),
+            other => (0, refusal::cancel_reason(other)),
         };
         let header = Some(header);
         let canceled = true;

@@ -49,7 +49,7 @@ impl Attempt {
     /// Prepares an attempt. The key that prevents it is created under `prefix` if necessary.
     pub(super) async fn prepare(client: &Client, prefix: &str) -> Result<Self, Error> {
         let name = client.seam().unique();
-        let now = client.range(Range::key(&b"\0"[..]).local().count_only()).await?;
+        let now = client.range(Range::header_only().local()).await?;
         let since = now.header.revision;
         let client = client.clone();
         let void = format!("{prefix}{name}");

@@ -8,7 +8,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{Command, CommandKind, KvError, Limits};
+use quorate_kv_api::{
+    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind, Constraint, KvError, Limits,
+};
 use quorate_types::Instant;
 
 use crate::client::Client;
@@ -43,7 +45,7 @@ impl Client {
     /// puts a key and deletes such a range around it is rejected in a namespace. Outside, it is
     /// accepted, as in etcd.
     ///
-    /// A namespace separates keys. It is no access control.
+    /// A namespace separates keys. For access control, see [`Client::restricted_to`].
     ///
     /// ```
     /// use quorate::{Config, MemoryData, Node, Range};
@@ -92,6 +94,25 @@ impl Seam for Namespace {
             reveal::response(&prefix, &mut known.value);
             Ok(known)
         })
+    }
+
+    fn narrowed(&self, mut constraint: Constraint) -> Option<Arc<dyn Seam>> {
+        if let Constraint::Keys(keys) = &mut constraint {
+            confine::span(&self.prefix, &mut keys.key, &mut keys.range_end);
+        }
+        Some(Arc::new(Self { seam: self.seam.narrowed(constraint)?, prefix: self.prefix.clone() }))
+    }
+
+    fn caller(&self) -> &Caller {
+        self.seam.caller()
+    }
+
+    fn change_auth(&self, change: &AuthChange, timeout: Duration) -> Pending<Response> {
+        self.seam.change_auth(change, timeout)
+    }
+
+    fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
+        self.seam.query_auth(query)
     }
 
     fn begin_watch(&self) -> Result<WatchPermit, KvError> {

@@ -325,7 +325,7 @@ impl Transaction {
     fn commit(mut self) -> Result<Option<i64>, Error> {
         if self.writes.is_empty() {
             if self.revision.is_none() {
-                self.read(Range::key(&b"\0"[..]).count_only())?;
+                self.read(Range::header_only())?;
             }
             return Ok(self.revision);
         }

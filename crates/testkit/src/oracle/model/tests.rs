@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use quorate_kv_api::{
-    COMMANDS_VERSION, CommandResponse, Compare, CompareResult, LeaseExpireRequest,
+    COMMANDS_VERSION, Command, CommandResponse, Compare, CompareResult, LeaseExpireRequest,
     LeaseTimeToLiveRequest, Limits, Member, MembersFoundRequest, TargetUnion,
 };
 use quorate_mvcc::{RequestError, Store, TreeHistory};

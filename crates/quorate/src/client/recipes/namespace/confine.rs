@@ -48,7 +48,7 @@ fn watched(prefix: &Bytes, keys: &mut KeySpan) {
 
 /// Confines the keys selected by `first` and `range_end`. A range to the end of all keys becomes
 /// one to the end of the prefix.
-fn span(prefix: &Bytes, first: &mut Bytes, range_end: &mut Bytes) {
+pub(super) fn span(prefix: &Bytes, first: &mut Bytes, range_end: &mut Bytes) {
     *first = key(prefix, first);
     *range_end = match &range_end[..] {
         [] => Bytes::new(),

@@ -1,0 +1,227 @@
+//! Authentication: which user a client is. The state machine decides what that user may do.
+
+pub(crate) mod attempts;
+pub(crate) mod jwt;
+mod passwords;
+pub(crate) mod settings;
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use http::header::{AUTHORIZATION, ORIGIN};
+use http::{Extensions, HeaderMap};
+use quorate::{Client, Error, Operator};
+use quorate_kv_api::{Api, AuthError, AuthQuery, Constraint, Credentials, Login, ROOT, Secret};
+use quorate_types::Throttle;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::Semaphore;
+use tonic::{Code, Status};
+
+use self::attempts::{Attempts, CommonName};
+use self::settings::AuthSettings;
+use crate::refusal;
+
+/// Identifies the clients of one gateway.
+#[derive(Debug)]
+pub(crate) struct Authenticator {
+    operator: Operator,
+    settings: AuthSettings,
+    /// The handle for clients of the v3 API without credentials.
+    anonymous: Client,
+    /// Leaves half of the cores to the member, however many clients log in.
+    hashing: Arc<Semaphore>,
+    warnings: Throttle,
+}
+
+/// A client as a request has identified it.
+pub(crate) struct Identified {
+    /// A handle with its rights.
+    pub(crate) client: Client,
+    /// Whether it is a valid user, or need not be one.
+    pub(crate) is_valid: bool,
+}
+
+impl Authenticator {
+    pub(crate) fn new(operator: Operator, settings: AuthSettings) -> Self {
+        let anonymous = operator.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let hashing = Arc::new(Semaphore::new(cores.div_ceil(2)));
+        Self { operator, settings, anonymous, hashing, warnings: Throttle::new(WARNING_INTERVAL) }
+    }
+
+    /// Identifies a client of the v3 API by its token or certificate.
+    pub(crate) async fn identify(
+        &self,
+        headers: &HeaderMap,
+        connection: &Extensions,
+    ) -> Result<Identified, Status> {
+        let token = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        let token = token.map(|token| token.to_str().unwrap_or_default());
+        let read = || match token {
+            Some(token) => self.of_token(token.strip_prefix("Bearer ").unwrap_or(token)),
+            None => self.of_certificate(Api::V3, connection),
+        };
+        let mut credentials = read();
+        let mut is_valid = self.is_valid(&credentials);
+        if !is_valid || (token.is_some() && credentials.user.is_empty() && self.has_users(Api::V3))
+        {
+            // This member may not have applied the login or the user yet.
+            self.operator.catch_up().await.map_err(refusal::status)?;
+            credentials = read();
+            is_valid = self.is_valid(&credentials);
+        }
+        let client = match credentials == Credentials::anonymous(Api::V3) {
+            true => self.anonymous.clone(),
+            false => self.operator.narrowed(Constraint::Client(credentials)),
+        };
+        Ok(Identified { client, is_valid })
+    }
+
+    /// Identifies a client of the v2 API by its password or certificate.
+    pub(crate) async fn identify_v2(
+        &self,
+        headers: &HeaderMap,
+        connection: &Extensions,
+    ) -> Result<Credentials, Error> {
+        let Some(header) = headers.get(AUTHORIZATION).filter(|_| self.has_users(Api::V2)) else {
+            let named = self.of_certificate(Api::V2, connection);
+            // A browser also presents its certificate for the requests of other sites.
+            let counts = self.is_valid(&named) && !headers.contains_key(ORIGIN);
+            return Ok(if counts { named } else { Credentials::anonymous(Api::V2) });
+        };
+        let attempts = connection.get::<Attempts>().cloned().unwrap_or_default();
+        let mut history = attempts.0.lock().await;
+        let digest = digest(header.as_bytes());
+        if let Some((known, credentials)) = &history.accepted
+            && *known == digest
+            && self.is_valid(credentials)
+        {
+            return Ok(credentials.clone());
+        }
+        let Some((user, password)) = header.to_str().ok().and_then(basic) else {
+            return Ok(Credentials::invalid(Api::V2));
+        };
+        match self.verify(Api::V2, &user, password, &mut history).await {
+            Ok(verified) => {
+                let credentials = Credentials::password(Api::V2, user, verified.revision);
+                history.accepted = Some((digest, credentials.clone()));
+                Ok(credentials)
+            }
+            Err(busy) if busy.code() == Code::ResourceExhausted => Err(Error::Overloaded),
+            Err(stopped) if stopped.code() == Code::Unavailable => Err(Error::TimedOut),
+            Err(_) => Ok(Credentials::invalid(Api::V2)),
+        }
+    }
+
+    /// Verifies a password of the v3 API, and returns a token.
+    pub(crate) async fn log_in(
+        &self,
+        user: String,
+        password: String,
+        connection: &Extensions,
+    ) -> Result<String, Status> {
+        // Refused before it waits with its memory.
+        if user.len() + password.len() > LOGIN_SIZE_MAX {
+            return Err(refusal::auth(AuthError::LoginFailed));
+        }
+        let attempts = connection.get::<Attempts>().cloned().unwrap_or_default();
+        let verified = self.verify(Api::V3, &user, password, &mut *attempts.0.lock().await).await?;
+        let ttl = self.settings.token_ttl;
+        if let Some(jwt) = &self.settings.jwt {
+            let token = jwt.issue(
+                self.operator.cluster_id(),
+                &user,
+                verified.revision,
+                unix_time().saturating_add(ttl),
+            );
+            return token.ok_or_else(|| {
+                Status::unknown("auth: token signing attempted with verify-only key")
+            });
+        }
+        let mut random = [0; 24];
+        let drawn = quorate_pki::provider().secure_random.fill(&mut random);
+        drawn.map_err(|_| Status::internal("cannot get random numbers for a token"))?;
+        let token = format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(random), verified.revision);
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let login = Login {
+            user,
+            verified_at: verified.revision,
+            digest: digest(token.as_bytes()),
+            issued_ms: millis(unix_time()),
+            ttl_ms: millis(ttl),
+        };
+        // Without a quorum, an operator must still be able to ask this member for its status.
+        self.operator.logins().add_token(login.clone());
+        if verified.has_quorum {
+            self.operator.auth().change(login.into()).await.map_err(refusal::status)?;
+        }
+        Ok(token)
+    }
+
+    /// Refuses to enable authentication if root could not log in at this gateway.
+    pub(crate) fn check_root_can_log_in(&self) -> Result<(), Status> {
+        let state = self.operator.logins().state();
+        let root = state.realm(Api::V3).user(ROOT).filter(|root| root.has_role(ROOT));
+        let needs_password = !self.settings.uses_certificates && self.settings.jwt.is_none();
+        if needs_password && root.is_some_and(|root| root.password.is_none()) {
+            let text =
+                "root would be locked out: it has no password, and certificates name no users";
+            return Err(Status::failed_precondition(text));
+        }
+        Ok(())
+    }
+
+    fn has_users(&self, api: Api) -> bool {
+        self.operator.logins().state().realm(api).users().next().is_some()
+    }
+
+    fn of_token(&self, token: &str) -> Credentials {
+        let found = match &self.settings.jwt {
+            Some(jwt) => jwt.verify(self.operator.cluster_id(), token, unix_time()),
+            None => self.operator.logins().use_token(&digest(token.as_bytes())),
+        };
+        found.unwrap_or_else(|| Credentials::invalid(Api::V3))
+    }
+
+    fn of_certificate(&self, api: Api, connection: &Extensions) -> Credentials {
+        match self.settings.uses_certificates.then(|| connection.get()).flatten() {
+            Some(CommonName(name)) => Credentials::certificate(api, &**name),
+            None => Credentials::anonymous(api),
+        }
+    }
+
+    fn is_valid(&self, credentials: &Credentials) -> bool {
+        let state = self.operator.logins().state();
+        let realm = state.realm(credentials.api());
+        let verified_at = credentials.verified_at.unwrap_or(u64::MAX);
+        !realm.is_enabled() || realm.verified_user(&credentials.user, verified_at).is_some()
+    }
+}
+
+/// Checks a right of a client, for work that is neither a command nor a read of the store.
+pub(crate) async fn require(client: &Client, right: AuthQuery) -> Result<(), Error> {
+    client.catch_up().await?;
+    client.seam().query_auth(&right).await.map(drop)
+}
+
+/// Parses the value of an `Authorization` header with a user and a password.
+fn basic(header: &str) -> Option<(String, String)> {
+    let (_, encoded) =
+        header.split_once(' ').filter(|(kind, _)| kind.eq_ignore_ascii_case("basic"))?;
+    let text = String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+}
+
+fn digest(secret: &[u8]) -> Secret {
+    Secret::new(Sha256::digest(secret).to_vec())
+}
+
+fn unix_time() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// More than the name and the password of any real user.
+const LOGIN_SIZE_MAX: usize = 8 << 10;

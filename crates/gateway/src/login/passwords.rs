@@ -1,0 +1,91 @@
+//! Hashing and verification of passwords, outside the threads that serve requests.
+
+use std::time::Instant;
+
+use quorate::auth::{AuditOutcome, PasswordHash};
+use quorate_kv_api::{Api, AuthError, Credentials};
+use tokio::time::timeout;
+use tonic::Status;
+use tracing::warn;
+
+use super::Authenticator;
+use super::attempts::History;
+use crate::refusal;
+
+/// A password was right.
+pub(super) struct Verified {
+    /// The auth revision of the hash that it was compared with.
+    pub(super) revision: u64,
+    pub(super) has_quorum: bool,
+}
+
+impl Authenticator {
+    /// Hashes a new password.
+    pub(crate) async fn hash(&self, password: String) -> Result<PasswordHash, Status> {
+        let cost = self.settings.bcrypt_cost;
+        let hashed = self.blocking(move || PasswordHash::with_cost(password, cost)).await?;
+        hashed.map_err(|cause| Status::invalid_argument(cause.to_string()))
+    }
+
+    pub(super) async fn verify(
+        &self,
+        api: Api,
+        name: &str,
+        password: String,
+        history: &mut History,
+    ) -> Result<Verified, Status> {
+        let has_quorum = self.operator.catch_up().await.map_err(refusal::status)?.is_current;
+        let logins = self.operator.logins();
+        let state = logins.state();
+        let realm = state.realm(api);
+        if !realm.is_enabled() {
+            return Err(refusal::auth(AuthError::NotEnabled));
+        }
+        if !history.begin(Instant::now()) {
+            return Err(too_many());
+        }
+        let hash_of = |name| realm.user(name)?.password.clone().map(PasswordHash::from);
+        // An unknown user takes as long as a wrong password.
+        let compared = hash_of(name).or_else(|| realm.users().find_map(hash_of));
+        let matches =
+            self.blocking(move || compared.is_some_and(|it| it.matches(password))).await?;
+        if matches && hash_of(name).is_some() {
+            history.succeed();
+            let revision = realm.revision();
+            logins.record(Credentials::password(api, name, revision), AuditOutcome::LoggedIn);
+            return Ok(Verified { revision, has_quorum });
+        }
+        // An unknown name may be a password that was typed into the wrong field.
+        let user = realm.user(name).map_or("", |_| name);
+        logins.record(
+            Credentials::password(api, user, 0),
+            AuditOutcome::Denied(AuthError::LoginFailed),
+        );
+        if let Some(left_out) = self.warnings.pass(self.operator.now()) {
+            warn!(user, left_out, "login failed");
+        }
+        Err(match realm.user(name) {
+            Some(user) if user.password.is_none() => Status::unknown(NO_PASSWORD),
+            _ => refusal::auth(AuthError::LoginFailed),
+        })
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let permit = self.hashing.clone().acquire_owned();
+        let permit = timeout(self.operator.timeout(), permit).await.map_err(|_| too_many())?;
+        let done = tokio::task::spawn_blocking(move || {
+            let _held = permit;
+            work()
+        });
+        done.await.map_err(|_| refusal::stopped())
+    }
+}
+
+fn too_many() -> Status {
+    Status::resource_exhausted("etcdserver: too many requests")
+}
+
+const NO_PASSWORD: &str = "auth: authentication failed, password was given for no password user";

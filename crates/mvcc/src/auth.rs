@@ -1,0 +1,140 @@
+//! Users, roles and permissions.
+//!
+//! [`needs`] lists what an operation requires, and [`decide`] compares that list with the rights of
+//! the caller. Commands are decided when they are applied, reads on the state that they read.
+
+pub(crate) mod audit;
+mod change;
+pub(crate) mod decide;
+mod key_set;
+pub(crate) mod needs;
+mod read;
+pub(crate) mod rows;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_kv_api::{Access, Api, Permission, Secret};
+
+use self::key_set::KeySet;
+
+/// The users and roles of both APIs at one position of the log.
+#[derive(Clone, Debug, Default)]
+pub struct AuthState {
+    realms: [Arc<Realm>; 2],
+}
+
+/// The users and roles of one API.
+#[derive(Clone, Debug, Default)]
+pub struct Realm {
+    head: RealmHead,
+    users: BTreeMap<Arc<str>, Arc<User>>,
+    roles: BTreeMap<Arc<str>, Arc<Role>>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct RealmHead {
+    #[prost(bool, tag = "1")]
+    is_enabled: bool,
+    /// The number of changes, which is one less than the auth revision.
+    #[prost(uint64, tag = "2")]
+    changes: u64,
+    /// The auth revision at which authentication was last disabled. Earlier tokens are invalid.
+    #[prost(uint64, tag = "3")]
+    disabled_at: u64,
+    /// The size of the names and records of all users and roles.
+    #[prost(uint64, tag = "4")]
+    size: u64,
+}
+
+/// A user.
+#[derive(Clone, PartialEq, prost::Message)]
+#[non_exhaustive]
+pub struct User {
+    /// The bcrypt hash of its password; `None` if it cannot log in with one.
+    #[prost(message, optional, tag = "1")]
+    pub password: Option<Secret>,
+    /// Its roles, sorted.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: Vec<String>,
+    /// The auth revision at which it was added or got its password. Earlier tokens are invalid.
+    #[prost(uint64, tag = "3")]
+    pub password_set_at: u64,
+}
+
+/// The permissions of a role, and the same in a form that is quick to search.
+#[derive(Debug)]
+struct Role {
+    record: RoleRecord,
+    readable: KeySet,
+    writable: KeySet,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RoleRecord {
+    /// Sorted by key.
+    #[prost(message, repeated, tag = "1")]
+    permissions: Vec<Permission>,
+}
+
+impl AuthState {
+    /// Returns the users and roles of an API.
+    pub fn realm(&self, api: Api) -> &Realm {
+        &self.realms[api as usize]
+    }
+}
+
+impl Realm {
+    /// Returns whether gateways require a user.
+    pub fn is_enabled(&self) -> bool {
+        self.head.is_enabled
+    }
+
+    /// Returns the auth revision: 1 at first, and one more with each change except enabling.
+    pub fn revision(&self) -> u64 {
+        self.head.changes.saturating_add(1)
+    }
+
+    /// Returns the names of all users, sorted.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        self.users.keys().map(|name| &**name)
+    }
+
+    /// Returns the names of all roles, sorted.
+    pub fn roles(&self) -> impl Iterator<Item = &str> {
+        self.roles.keys().map(|name| &**name)
+    }
+
+    /// Returns a user.
+    pub fn user(&self, name: &str) -> Option<&User> {
+        self.users.get(name).map(|user| &**user)
+    }
+
+    /// Returns a user if a password that was verified at an auth revision still counts.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M209, M210))]
+    pub fn verified_user(&self, name: &str, verified_at: u64) -> Option<&User> {
+        let user = self.user(name)?;
+        let valid_from = user.password_set_at.max(self.head.disabled_at);
+        (verified_at >= valid_from).then_some(user)
+    }
+
+    /// Returns the permissions of a role, sorted by key.
+    pub fn permissions(&self, role: &str) -> Option<&[Permission]> {
+        self.roles.get(role).map(|role| &role.record.permissions[..])
+    }
+}
+
+impl User {
+    /// Returns whether the user has a role.
+    pub fn has_role(&self, role: &str) -> bool {
+        self.roles.iter().any(|own| own == role)
+    }
+}
+
+impl Role {
+    fn new(api: Api, record: RoleRecord) -> Self {
+        let readable = KeySet::new(api, &record.permissions, Access::Read);
+        let writable = KeySet::new(api, &record.permissions, Access::Write);
+        Self { record, readable, writable }
+    }
+}

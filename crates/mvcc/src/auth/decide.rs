@@ -1,0 +1,180 @@
+//! The decision whether a caller may carry out an operation.
+
+use bytes::Bytes;
+use quorate_kv_api::{
+    Access, Api, AuthError, Caller, Constraint, Credentials, GUEST, KvError, Permission, ROOT,
+    prefix_end,
+};
+use quorate_storage::{KeyRange, StorageError};
+
+use super::key_set::End;
+use super::needs::{Need, Operation};
+use super::{AuthState, Realm, User};
+use crate::RequestError;
+use crate::lease::{attachments, user_key};
+
+/// Returns the first key of a range of the table `lease_keys`.
+pub(crate) type FirstAttachment<'a> = &'a dyn Fn(&KeyRange) -> Result<Option<Bytes>, StorageError>;
+
+/// What one constraint of a caller permits.
+#[derive(Clone, Copy)]
+enum Rights<'a> {
+    All,
+    Range(&'a Permission),
+    User { realm: &'a Realm, name: &'a str, user: &'a User },
+    Guest(&'a Realm),
+}
+
+impl AuthState {
+    /// Succeeds if `caller` may carry out `operation`. Nothing else decides that.
+    pub(crate) fn authorize(
+        &self,
+        caller: &Caller,
+        operation: Operation<'_>,
+        attached: FirstAttachment<'_>,
+    ) -> Result<(), RequestError> {
+        for constraint in caller.constraints() {
+            if let Constraint::Client(client) = constraint
+                && client.api() == Api::V2
+            {
+                operation.needs(&mut |need| Ok(self.check_v2(client, need)?))?;
+                continue;
+            }
+            match self.rights(constraint) {
+                Ok(Rights::All) => {}
+                Ok(rights) => operation.needs(&mut |need| rights.check(need, attached))?,
+                Err(cause) => operation.needs(&mut |_| Err(cause.clone().into()))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn rights<'a>(&'a self, constraint: &'a Constraint) -> Result<Rights<'a>, AuthError> {
+        match constraint {
+            Constraint::Keys(permission) => Ok(Rights::Range(permission)),
+            Constraint::User(name) => Rights::of_user(self.realm(Api::V3), name, None),
+            Constraint::Client(client) => self.rights_of_client(client),
+            _ => Err(AuthError::NotRoot),
+        }
+    }
+
+    fn rights_of_client<'a>(&'a self, client: &'a Credentials) -> Result<Rights<'a>, AuthError> {
+        let realm = self.realm(client.api());
+        let is_anonymous = client.user.is_empty() && client.verified_at.is_none();
+        match client.api() {
+            _ if !realm.is_enabled() => Ok(Rights::All),
+            Api::V2 if is_anonymous => Ok(Rights::Guest(realm)),
+            Api::V3 if is_anonymous => Err(AuthError::NoUser),
+            _ => Rights::of_user(realm, &client.user, client.verified_at),
+        }
+    }
+
+    fn check_v2(&self, client: &Credentials, need: Need<'_>) -> Result<(), AuthError> {
+        let rights = self.rights_of_client(client)?;
+        match (need, rights) {
+            (Need::Nodes { access, path, recursive }, _) => {
+                let slash = if client.has_trailing_slash && path != "/" { "/" } else { "" };
+                let path = format!("{path}{slash}").into_bytes();
+                let end = if recursive { prefix_end(&path) } else { Bytes::new() };
+                rights.check_keys(access, &path, &end)
+            }
+            (Need::RootOf(Api::V2), Rights::All) => Ok(()),
+            // The v2 API is no way around the users of the v3 API.
+            _ if self.realm(Api::V3).is_enabled() => Err(AuthError::NoUser),
+            (Need::AnyUser, _) | (_, Rights::All) => Ok(()),
+            _ => Err(AuthError::NotRoot),
+        }
+    }
+}
+
+impl<'a> Rights<'a> {
+    fn of_user(
+        realm: &'a Realm,
+        name: &'a str,
+        verified_at: Option<u64>,
+    ) -> Result<Self, AuthError> {
+        let user = match verified_at {
+            Some(revision) => realm.verified_user(name, revision).ok_or(AuthError::InvalidToken)?,
+            None => {
+                realm.user(name).ok_or_else(|| AuthError::UnknownCaller { user: name.into() })?
+            }
+        };
+        Ok(if user.has_role(ROOT) { Self::All } else { Self::User { realm, name, user } })
+    }
+
+    fn check(self, need: Need<'_>, attached: FirstAttachment<'_>) -> Result<(), RequestError> {
+        match (need, self) {
+            (Need::AnyUser, _) => Ok(()),
+            (Need::Keys { access, key, range_end }, _) => {
+                Ok(self.check_keys(access, key, range_end)?)
+            }
+            (Need::Attached { access, lease }, _) => self.check_attached(access, lease, attached),
+            (Need::User(wanted), Self::User { name, .. }) if wanted == name => Ok(()),
+            (Need::Role(role), Self::User { user, .. }) if user.has_role(role) => Ok(()),
+            _ => Err(AuthError::NotRoot.into()),
+        }
+    }
+
+    /// Follows the permitted ranges from `key` on. Those of different roles may join.
+    fn check_keys(self, access: Access, key: &[u8], range_end: &[u8]) -> Result<(), AuthError> {
+        // No key is empty.
+        let mut next = if key.is_empty() { &[0] } else { key };
+        while let Some(reach) = self.reach(access, next) {
+            match reach {
+                End::Before(end) if !range_end.is_empty() && reach < End::of(range_end) => {
+                    next = end;
+                }
+                _ => return Ok(()),
+            }
+        }
+        let missing = Permission::between(key.to_vec(), range_end.to_vec(), access);
+        Err(AuthError::KeysDenied { missing: Box::new(missing) })
+    }
+
+    /// Skips each permitted range with one seek, so the cost does not grow with the number of keys.
+    fn check_attached(
+        self,
+        access: Access,
+        lease: Option<i64>,
+        first: FirstAttachment<'_>,
+    ) -> Result<(), RequestError> {
+        let mut rows = lease.map_or_else(KeyRange::all, attachments);
+        while let Some(row) = first(&rows)? {
+            let key = user_key(&row);
+            let id = &row[..row.len() - key.len()];
+            let denied = AuthError::LeaseDenied { lease: lease.unwrap_or(0), access };
+            rows.start = match self.reach(access, &key).ok_or(denied)? {
+                End::Before(end) => [id, end].concat().into(),
+                End::Never if lease.is_some() || id.iter().all(|byte| *byte == 0xff) => break,
+                End::Never => prefix_end(id),
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns the end of a permitted range that contains `key`.
+    fn reach(self, access: Access, key: &[u8]) -> Option<End<&'a [u8]>> {
+        let of_role = |realm: &'a Realm, name: &str| {
+            let role = realm.roles.get(name)?;
+            if access == Access::Read { role.readable.reach(key) } else { role.writable.reach(key) }
+        };
+        match self {
+            Self::All => Some(End::Never),
+            Self::Range(permission) => {
+                let end = End::of(&permission.range_end);
+                let contains = permission.key[..] <= *key && End::Before(key) < end;
+                (contains && permission.access().includes(access)).then_some(end)
+            }
+            Self::User { realm, user, .. } => {
+                user.roles.iter().find_map(|role| of_role(realm, role))
+            }
+            Self::Guest(realm) => of_role(realm, GUEST),
+        }
+    }
+}
+
+impl From<AuthError> for RequestError {
+    fn from(cause: AuthError) -> Self {
+        KvError::Auth(cause).into()
+    }
+}

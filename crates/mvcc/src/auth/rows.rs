@@ -1,0 +1,107 @@
+//! Users and roles as records of the table `meta`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prost::Message;
+use quorate_kv_api::{Api, prefix_end};
+use quorate_storage::{Direction, KeyRange, View, WriteBatch};
+
+use super::{AuthState, Realm, RealmHead, Role, RoleRecord, User};
+use crate::{META, StoreError};
+
+/// The start of the keys of all these records.
+pub(crate) const AUTH_PREFIX: &[u8] = b"auth/";
+
+/// The writer's users and roles, and their changes since the last write.
+#[derive(Debug, Default)]
+pub(crate) struct AuthRows {
+    pub(crate) state: AuthState,
+    pub(super) touched: BTreeSet<(Api, Row)>,
+    /// Whether a caller may have lost a right, so that waiting watches must be checked again.
+    pub(crate) takes_rights: bool,
+}
+
+/// A record of a realm.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Row {
+    Head,
+    User(String),
+    Role(String),
+}
+
+impl AuthRows {
+    pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
+        let mut rows = Self::default();
+        let all = KeyRange::new(AUTH_PREFIX, prefix_end(AUTH_PREFIX));
+        for row in view.scan(META, &all, Direction::Forward) {
+            let (key, record) = row?;
+            rows.add(&key, &record)?;
+        }
+        Ok(rows)
+    }
+
+    /// Adds a stored record.
+    pub(crate) fn add(&mut self, key: &[u8], record: &[u8]) -> Result<(), StoreError> {
+        let added = self.decode(key, record);
+        added.ok_or_else(|| StoreError::corrupt(META, key, "record of users or roles is malformed"))
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M208))]
+    fn decode(&mut self, key: &[u8], record: &[u8]) -> Option<()> {
+        let key = str::from_utf8(key).ok()?;
+        let within = |api| Some((api, key.strip_prefix(prefix(api))?));
+        let (api, name) = [Api::V3, Api::V2].into_iter().find_map(within)?;
+        let realm = Arc::make_mut(&mut self.state.realms[api as usize]);
+        match name.split_once('/') {
+            None if name == "head" => realm.head = RealmHead::decode(record).ok()?,
+            Some(("user", name)) => {
+                realm.users.insert(name.into(), Arc::new(User::decode(record).ok()?));
+            }
+            Some(("role", name)) => {
+                let role = Role::new(api, RoleRecord::decode(record).ok()?);
+                realm.roles.insert(name.into(), Arc::new(role));
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Appends the changed records to `batch`; returns whether there are any.
+    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> bool {
+        let touched = std::mem::take(&mut self.touched);
+        for (api, row) in &touched {
+            let key = prefix(*api).to_owned() + &row.name();
+            match row.record(self.state.realm(*api)) {
+                Some(record) => batch.put(META, key, record),
+                None => batch.delete(META, key),
+            }
+        }
+        !touched.is_empty()
+    }
+}
+
+impl Row {
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Head => "head".to_owned(),
+            Self::User(name) => format!("user/{name}"),
+            Self::Role(name) => format!("role/{name}"),
+        }
+    }
+
+    pub(super) fn record(&self, realm: &Realm) -> Option<Vec<u8>> {
+        Some(match self {
+            Self::Head => realm.head.encode_to_vec(),
+            Self::User(name) => realm.user(name)?.encode_to_vec(),
+            Self::Role(name) => realm.roles.get(name.as_str())?.record.encode_to_vec(),
+        })
+    }
+}
+
+fn prefix(api: Api) -> &'static str {
+    match api {
+        Api::V3 => "auth/3/",
+        Api::V2 => "auth/2/",
+    }
+}

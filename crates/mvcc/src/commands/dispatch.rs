@@ -1,0 +1,73 @@
+//! The way of a command from its payload to its result.
+
+use bytes::Bytes;
+use quorate_kv_api::{AUTH_VERSION, Caller, CommandResponse, KvError, Proposal, TREE_VERSION};
+use quorate_storage::KeyRange;
+
+use super::execute::Execution;
+use super::of_kind;
+use crate::{Journal, Operation, RequestError, StoreError};
+
+impl Execution<'_, '_> {
+    /// Decodes, authorizes and executes a command. A refused one has no effect.
+    pub(crate) fn apply(
+        mut self,
+        payload: &Bytes,
+        journal: &mut Journal,
+    ) -> Result<Result<CommandResponse, KvError>, StoreError> {
+        let proposal = match Proposal::from_payload(payload) {
+            Ok(proposal) => proposal,
+            Err(refused) => return Ok(Err(refused)),
+        };
+        let before = *self.head;
+        let result = match self.dispatch(&proposal) {
+            Ok(response) => Ok(response),
+            Err(RequestError::Refused(cause)) => Err(cause),
+            Err(RequestError::Failed(cause)) => return Err(cause),
+        };
+        journal.note(&self, &proposal, &result);
+        assert_eq!(self.head.revision, before.revision, "the revision moves after the command");
+        match result {
+            Ok(_) => self.head.revision = self.revision(),
+            Err(_) => self.changeset.take_back(before.revision)?,
+        }
+        self.head.check_after(&before);
+        Ok(result)
+    }
+
+    fn dispatch(&mut self, proposal: &Proposal) -> Result<CommandResponse, RequestError> {
+        let command = &proposal.command;
+        // A command that requires a newer cluster version is refused, even by members that support
+        // it, so that members of different versions decide in the same way.
+        if command.since > self.cluster.members().version() {
+            let is_about_members = command.since < TREE_VERSION;
+            let cause =
+                if is_about_members { KvError::MembersNotKept } else { KvError::NotKnownToAll };
+            return Err(cause.into());
+        }
+        if let Some(change) = &proposal.auth {
+            // No alarm blocks this: root must be able to log in to clear one.
+            self.authorize(&proposal.caller, Operation::Manage(change.api()))?;
+            self.cluster.auth.change(change)?;
+            return Ok(self.header().into());
+        }
+        let Some(kind) = &command.kind else { return Err(KvError::MalformedCommand.into()) };
+        self.authorize(&proposal.caller, Operation::Command(kind))?;
+        let executed = of_kind(kind);
+        self.cluster.alarms.check(command, executed.changes_content())?;
+        executed.execute(self)
+    }
+
+    fn authorize(&self, caller: &Caller, operation: Operation<'_>) -> Result<(), RequestError> {
+        // Earlier versions ignore the caller, and all members must decide alike. Until all are
+        // updated there are no users, and the member that proposes a command checks it.
+        if self.cluster.members().version() < AUTH_VERSION {
+            return Ok(());
+        }
+        let first = |rows: &KeyRange| {
+            let first = self.changeset.lease_keys_scan(rows)?.next().transpose()?;
+            Ok(first.map(|(key, _)| key))
+        };
+        self.cluster.auth.state.authorize(caller, operation, &first)
+    }
+}

@@ -1,0 +1,200 @@
+//! Requests that wait for events or for a condition of the state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::{ResponseHeader, TreeWait};
+use quorate_mvcc::{
+    Milestone, Reader, RequestError, Subscription, TreeSubscription, WatchBatch, WatchQuery,
+};
+use quorate_raft_node::driver::{Abandoned, Signal};
+
+use super::{Freshness, MemberSeam};
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::seam::{Response, Seam, WatchAnswer};
+use crate::error::Error;
+use crate::member::Member;
+use crate::member::gate::Guard;
+use crate::member::long_reads::STEP_RECORDS;
+use crate::member::parked::{Attempt, Parked};
+
+impl MemberSeam {
+    /// Waits for the next events of a watch, or until the timeout.
+    pub(super) fn watch(
+        &self,
+        guard: Guard,
+        mut query: WatchQuery,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        let mut subscription: Option<Subscription> = None;
+        let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
+            // The subscription has advanced with the store during the wait.
+            if let Some(subscription) = subscription.take() {
+                query.from = subscription.position();
+            }
+            if let Some(stopped) = member.stop_error() {
+                return Attempt::Ended(Err(stopped));
+            }
+            let signal = signal.clone();
+            let wake = Box::new(move || signal.fire());
+            let look = |reader: &Reader| next_events(reader, &mut query, is_over, wake);
+            match member.reader().map(|reader| guard.pass(&reader, || look(&reader))) {
+                Ok(Ok(Next::Waiting(registered))) => {
+                    subscription = Some(registered);
+                    Attempt::Waiting
+                }
+                Ok(Ok(Next::More)) => Attempt::Again,
+                Ok(Ok(Next::Told(batch))) => {
+                    Attempt::Ended(Ok(member.signed(watch_response(batch))))
+                }
+                Ok(Err(error)) => Attempt::Ended(Err(member.read_error(error))),
+                Err(stopped) => Attempt::Ended(Err(stopped)),
+            }
+        };
+        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+    }
+
+    /// Waits for the next event of the v2 store, or until the timeout.
+    pub(super) fn tree_wait(
+        &self,
+        guard: Guard,
+        mut wait: TreeWait,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        let mut subscription: Option<TreeSubscription> = None;
+        let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
+            // The subscription has advanced with the store during the wait.
+            if let Some(subscription) = subscription.take() {
+                wait.index = subscription.next();
+            }
+            if let Some(stopped) = member.stop_error() {
+                return Attempt::Ended(Err(stopped));
+            }
+            let signal = signal.clone();
+            let look = |reader: &Reader| {
+                let news = reader.tree_news(&wait, STEP_RECORDS)?;
+                let rest = TreeWait { index: news.next, ..wait.clone() };
+                let is_told = news.event.is_some() || is_over;
+                let waiting = match is_told || !news.is_whole() {
+                    true => None,
+                    false => reader.wait_for_tree(&rest, Arc::new(move || signal.fire()))?,
+                };
+                Ok((news, is_told, waiting))
+            };
+            match member.reader().map(|reader| guard.pass(&reader, || look(&reader))) {
+                Ok(Ok((news, true, _))) => Attempt::Ended(Ok(Response::TreeNews(news))),
+                Ok(Ok((news, false, waiting))) => {
+                    wait.index = news.next;
+                    subscription = waiting;
+                    if subscription.is_some() { Attempt::Waiting } else { Attempt::Again }
+                }
+                Ok(Err(error)) => Attempt::Ended(Err(member.read_error(error))),
+                Err(stopped) => Attempt::Ended(Err(stopped)),
+            }
+        };
+        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+    }
+
+    /// Waits until the state has reached a milestone.
+    pub(super) fn reached(&self, milestone: Milestone, timeout: Duration) -> Pending<Response> {
+        let mut subscription: Option<Subscription> = None;
+        let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
+            if let Some(stopped) = member.stop_error() {
+                return Attempt::Ended(Err(stopped));
+            }
+            let signal = signal.clone();
+            let wake = Box::new(move || signal.fire());
+            match member.reader().map(|reader| reader.wait_for(milestone, wake)) {
+                Ok(Some(_)) if is_over => Attempt::Ended(Err(Error::TimedOut)),
+                Ok(Some(registered)) => {
+                    subscription.replace(registered);
+                    Attempt::Waiting
+                }
+                Ok(None) => Attempt::Ended(Ok(Response::Done)),
+                Err(stopped) => Attempt::Ended(Err(stopped)),
+            }
+        };
+        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+    }
+
+    /// Waits until the compacted data was removed from the tables and its space was reclaimed.
+    pub(super) fn swept(
+        &self,
+        guard: Guard,
+        revision: i64,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        self.member.timers.nudge();
+        let seam = self.clone();
+        let deadline = self.now() + timeout;
+        let client = Client::new(Arc::new(self.clone()), timeout);
+        let swept = self.reached(Milestone::Swept(revision), timeout);
+        Pending::steps(client.seam(), async move {
+            seam.member.serve(|reader| guard.pass(reader, || Ok(Response::Done)))?;
+            swept.await?;
+            // Deletions take space themselves until they are merged with the data that they delete.
+            seam.member.driver.flush().await.map_err(|Abandoned| seam.member.stopped())?;
+            while seam.member.reader()?.is_reclaiming() {
+                if seam.now() >= deadline {
+                    return Err(Error::TimedOut);
+                }
+                client.after(RECLAIM_POLL_INTERVAL).await?;
+            }
+            Ok(Response::Done)
+        })
+    }
+
+    /// Returns the events of a watch that are available now.
+    pub(super) fn watch_now(
+        &self,
+        guard: Guard,
+        mut query: WatchQuery,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        self.stepped(Freshness::Local, timeout, move |reader| {
+            let reader = reader.clone();
+            Ok(move || {
+                let batch = guard.pass(&reader, || reader.watch_part(&query))?;
+                query.from = batch.next;
+                Ok(batch.is_whole().then(|| watch_response(batch)))
+            })
+        })
+    }
+}
+
+/// How often to check whether the space was reclaimed. That takes as long as reading and writing
+/// the remaining data.
+const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The next state of a watch.
+enum Next {
+    Told(WatchBatch),
+    /// No events so far, and there are more records to examine.
+    More,
+    Waiting(Subscription),
+}
+
+/// Examines some records for the next events of a watch, and advances it. With `is_over`, does not
+/// wait for events and returns the position instead.
+fn next_events(
+    reader: &Reader,
+    query: &mut WatchQuery,
+    is_over: bool,
+    wake: Box<dyn FnOnce() + Send>,
+) -> Result<Next, RequestError> {
+    let batch = reader.watch_part(query)?;
+    if !batch.events.is_empty() || is_over {
+        return Ok(Next::Told(batch.so_far()));
+    }
+    query.from = batch.next;
+    if !batch.is_whole() {
+        return Ok(Next::More);
+    }
+    Ok(reader.wait_for_events(query, wake)?.map_or(Next::More, Next::Waiting))
+}
+
+fn watch_response(batch: WatchBatch) -> Response {
+    let header = ResponseHeader::at(batch.revision);
+    Response::Watch(WatchAnswer { header, batch })
+}

@@ -1,0 +1,179 @@
+//! Whether a caller was allowed to make a request at a moment. It shares no code with the store:
+//! it tries single keys against each grant, and merges no ranges.
+
+use bytes::Bytes;
+use quorate::seam::Request;
+use quorate_kv_api::Access::{Read, ReadWrite, Write};
+use quorate_kv_api::{
+    Access, AuthChange, AuthError, Caller, CommandKind, CommandResponse, Constraint, KeySpan,
+    KeyValue, KvError, OpRequest, Permission,
+};
+
+use super::users::Users;
+use super::{Model, Moment, Moments, header};
+
+type Verdict = Result<(), AuthError>;
+
+/// A caller that is not root, and the keys that exist.
+struct Judge<'a> {
+    grants: Vec<Permission>,
+    keys: Vec<&'a KeyValue>,
+}
+
+impl Model {
+    /// Decides a request by the state at a moment.
+    pub(crate) fn allows(&self, caller: &Caller, request: &Request, at: Moment) -> Verdict {
+        if let Request::Range(read) = request {
+            let range = &read.range;
+            if range.count_only && range.key == range.range_end && range.key != "\0" {
+                return Ok(());
+            }
+        }
+        self.judge(caller, at, |judge| judge.request(request))
+    }
+
+    /// Decides the command that is being applied.
+    pub(super) fn check_caller(
+        &self,
+        caller: &Caller,
+        command: &CommandKind,
+    ) -> Result<(), KvError> {
+        if self.cluster().version < SINCE {
+            return Ok(());
+        }
+        Ok(self.judge(caller, self.moments().last, |judge| judge.command(command))?)
+    }
+
+    pub(super) fn change_users(
+        &mut self,
+        caller: &Caller,
+        change: &AuthChange,
+    ) -> Result<CommandResponse, KvError> {
+        if self.cluster().version < SINCE {
+            return Err(KvError::NotKnownToAll);
+        }
+        self.judge(caller, self.moments().last, |_| Err(AuthError::NotRoot))?;
+        let mut users = self.users.last().clone();
+        change.steps.iter().try_for_each(|step| users.step(step))?;
+        self.users.set(self.next_moment(), users);
+        Ok(header(self.revision).into())
+    }
+
+    fn judge(&self, caller: &Caller, at: Moment, rule: impl Fn(&Judge<'_>) -> Verdict) -> Verdict {
+        for constraint in caller.constraints() {
+            let mut users = self.users.during(Moments { first: at, last: at });
+            let (_, users) = users.next().expect("each moment has a value");
+            if let Some(grants) = grants(users, constraint)? {
+                rule(&Judge { grants, keys: self.versions.all(self.head_at(at)).collect() })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the permissions under a constraint; `None` if everything is allowed.
+fn grants(users: &Users, constraint: &Constraint) -> Result<Option<Vec<Permission>>, AuthError> {
+    let user = match constraint {
+        Constraint::Keys(only) => return Ok(Some(vec![only.clone()])),
+        Constraint::User(user) => user,
+        Constraint::Client(client) if users.is_enabled => {
+            let from = users.tokens_from.get(&client.user);
+            match client.verified_at {
+                None if client.user.is_empty() => return Err(AuthError::NoUser),
+                Some(at) if from.is_none_or(|from| at < *from) => {
+                    return Err(AuthError::InvalidToken);
+                }
+                _ => &client.user,
+            }
+        }
+        _ => return Ok(None),
+    };
+    if !users.tokens_from.contains_key(user) {
+        return Err(AuthError::UnknownCaller { user: user.clone() });
+    }
+    let own = users.grants.iter().filter(|((role, ..), _)| users.has(user, role));
+    let own =
+        own.map(|((_, key, end), access)| Permission::between(key.clone(), end.clone(), *access));
+    Ok((!users.has(user, "root")).then(|| own.collect()))
+}
+
+impl Judge<'_> {
+    fn request(&self, request: &Request) -> Verdict {
+        match request {
+            Request::Write(command) => command.kind.iter().try_for_each(|kind| self.command(kind)),
+            Request::Range(read) => self.range(Read, &read.range.key, &read.range.range_end),
+            Request::ReadTxn(txn) => self.op(&OpRequest::Txn(txn.clone())),
+            Request::Watch(query) | Request::WatchNow(query) => match &query.span {
+                KeySpan::Key(key) => self.range(Read, key, b""),
+                KeySpan::From(key) => self.range(Read, key, b"\0"),
+                KeySpan::Range { start, end } => self.range(Read, start, end),
+            },
+            Request::LeaseTimeToLive(asked) if asked.keys => self.lease(Read, asked.id),
+            Request::Leases => {
+                let all = self.keys.iter().all(|kv| kv.lease == 0 || self.may(Read, &kv.key));
+                all.then_some(()).ok_or(AuthError::LeaseDenied { lease: 0, access: Read })
+            }
+            Request::LeaseTimeToLive(_) | Request::Alarms | Request::Members => Ok(()),
+            _ => Err(AuthError::NotRoot),
+        }
+    }
+
+    fn command(&self, command: &CommandKind) -> Verdict {
+        match command.clone() {
+            CommandKind::Put(put) => self.op(&OpRequest::Put(put)),
+            CommandKind::DeleteRange(delete) => self.op(&OpRequest::DeleteRange(delete)),
+            CommandKind::Txn(txn) => self.op(&OpRequest::Txn(txn)),
+            CommandKind::LeaseRevoke(request) => self.lease(Write, request.id),
+            CommandKind::LeaseKeepAlive(request) => self.lease(Write, request.id),
+            CommandKind::LeaseGrant(_) => Ok(()),
+            CommandKind::Alarm(request) if request.action == 0 => Ok(()),
+            _ => Err(AuthError::NotRoot),
+        }
+    }
+
+    fn op(&self, op: &OpRequest) -> Verdict {
+        let (key, end, lease, returns_values) = match op {
+            OpRequest::Put(put) => (&put.key, &[][..], put.lease, put.prev_kv),
+            OpRequest::DeleteRange(it) => (&it.key, &it.range_end[..], 0, it.prev_kv),
+            OpRequest::Range(range) => return self.range(Read, &range.key, &range.range_end),
+            OpRequest::Txn(txn) => {
+                txn.compare.iter().try_for_each(|it| self.range(Read, &it.key, &it.range_end))?;
+                let ops = [&txn.success, &txn.failure].into_iter().flatten();
+                return ops.flat_map(|op| &op.request).try_for_each(|op| self.op(op));
+            }
+        };
+        self.range(Write, key, end)?;
+        self.lease(Write, lease)?;
+        if returns_values { self.range(Read, key, end) } else { Ok(()) }
+    }
+
+    fn lease(&self, access: Access, lease: i64) -> Verdict {
+        let mut attached = self.keys.iter().filter(|kv| lease != 0 && kv.lease == lease);
+        let all = attached.all(|kv| self.may(access, &kv.key));
+        all.then_some(()).ok_or(AuthError::LeaseDenied { lease, access })
+    }
+
+    /// The first forbidden key of a range is its start, or follows a grant.
+    fn range(&self, access: Access, key: &Bytes, end: &[u8]) -> Verdict {
+        let wanted = Permission::between(key.clone(), end.to_vec(), access);
+        let after =
+            |grant: &Permission| [[&grant.key[..], b"\0"].concat(), grant.range_end.to_vec()];
+        let mut edges = self.grants.iter().flat_map(after).filter(|key| contains(&wanted, key));
+        let all = self.may(access, key) && edges.all(|key| self.may(access, &key));
+        all.then_some(()).ok_or(AuthError::KeysDenied { missing: Box::new(wanted.clone()) })
+    }
+
+    fn may(&self, access: Access, key: &[u8]) -> bool {
+        self.grants.iter().any(|it| [access, ReadWrite].contains(&it.access()) && contains(it, key))
+    }
+}
+
+fn contains(keys: &Permission, key: &[u8]) -> bool {
+    match &keys.range_end[..] {
+        [] => keys.key == key,
+        end => keys.key <= key && (end == [0] || key < end),
+    }
+}
+
+/// The cluster version from which commands are checked when they are applied.
+const SINCE: u32 = 3;

@@ -1,0 +1,64 @@
+//! Permissions that a member checks outside the log, compared with the model.
+
+use quorate::Error;
+use quorate::error::StopCause;
+use quorate::seam::Request;
+use quorate_kv_api::{AUTH_VERSION, AuthInfo, AuthQuery, Caller, KvError};
+use quorate_mvcc::RequestError;
+
+use super::World;
+use crate::member::Ticket;
+use crate::oracle::history::Ending;
+use crate::timeline::describe_record;
+use crate::violation::Violation;
+
+/// A request with a caller other than the application.
+pub(super) struct Restricted {
+    pub(super) caller: Caller,
+    pub(super) request: Request,
+}
+
+impl World<'_> {
+    /// Returns whether a member lets a call continue, and ends the call otherwise.
+    pub(super) fn admits(&mut self, place: usize, ticket: Ticket) -> Result<bool, Violation> {
+        let Some(Restricted { caller, request }) = self.restricted.get(&ticket) else {
+            return Ok(true);
+        };
+        let Some(running) = &self.members[place].running else { return Ok(true) };
+        let reader = running.machine.kv.store().reader();
+        if matches!(request, Request::Write(_)) && reader.members().version() >= AUTH_VERSION {
+            return Ok(true);
+        }
+        let found = match reader.authorized(caller, request.operation(), || Ok(())) {
+            Ok(()) => Ok(()),
+            Err(RequestError::Refused(KvError::Auth(cause))) => Err(cause),
+            Err(error) => return Err(Violation::new("state-readable", error.to_string())),
+        };
+        let moment = self.applied.moment(reader.applied().index);
+        let expected = self.applied.model().allows(caller, request, moment);
+        Violation::unless(found == expected, "permission", || {
+            let call = describe_record(&self.history[ticket]);
+            format!("found {found:?}, expected {expected:?}: {caller}: {call}")
+        })?;
+        let Err(cause) = found else { return Ok(true) };
+        if let Some(completer) = self.callers.remove(&ticket) {
+            completer.complete(Err(Error::Refused(cause.into())));
+        }
+        self.end_call(ticket, Ending::Failed);
+        Ok(false)
+    }
+
+    /// Reads users and roles from an incarnation of a member.
+    pub(super) fn query_auth(
+        &self,
+        place: usize,
+        life: u64,
+        caller: &Caller,
+        query: &AuthQuery,
+    ) -> Result<AuthInfo, Error> {
+        let member = &self.members[place];
+        let running = member.running.as_ref().filter(|_| member.life == life);
+        let running = running.ok_or(Error::Stopped(StopCause::Closed))?;
+        Ok(running.machine.kv.store().reader().query_auth(caller, query)?)
+    }
+}
