@@ -14,7 +14,7 @@ printf '#!/bin/sh\nexec "%s" --enable-v2 "$@"\n' "$program" >"$folder/etcd"
 chmod +x "$folder/etcd"
 
 (cd "$sources" && PATH="$folder:$PATH" PYTHONPATH=src \
-    "$python" -W ignore -m unittest src.etcd.tests.integration.test_simple)
+    "$python" -W ignore -m unittest src.etcd.tests.integration.test_simple src.etcd.tests.test_auth)
 
 client=http://127.0.0.1:4001 peer=http://127.0.0.1:7001
 "$folder/etcd" --data-dir "$folder/data" --listen-client-urls "$client" \

@@ -105,6 +105,15 @@ class Site:
         self.start(name, *self.processes[name].args)
         self.await_members()
 
+    def enable_users(self, prefix: str) -> None:
+        """Requires a login for the v3 API. The user `app`, with the password `app`, has only `prefix`."""
+        for name in "root", "app":
+            self.etcdctl("user", "add", f"{name}:{name}")
+            self.etcdctl("role", "add", name)
+            self.etcdctl("user", "grant-role", name, name)
+        self.etcdctl("role", "grant-permission", "app", "readwrite", prefix, "--prefix")
+        self.etcdctl("auth", "enable")
+
     def etcdctl(self, *words: str) -> str:
         endpoints = ",".join(self.clients)
         return until(f"etcdctl {words} succeeds", lambda: output("etcdctl", f"--endpoints={endpoints}", *words))

@@ -23,7 +23,7 @@ class Server:
         config = {
             "scope": api,
             "name": self.name,
-            api: {"hosts": site.clients},
+            api: {"hosts": site.clients, "username": "app", "password": "app"},
             "restapi": {"listen": self.rest, "connect_address": self.rest},
             "watchdog": {"mode": "off"},
             "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 9}, "initdb": [{"locale": "C"}]},
@@ -57,6 +57,17 @@ with new_site() as site, contextlib.ExitStack() as cleanup:
     if USER:
         shutil.chown(site.folder, USER)
     site.start_members("--enable-v2")
+    site.enable_users("/service/")
+    for words in [
+        "user add root:root",
+        "user add app:app",
+        "role add guest",
+        "role add app",
+        "role grant app --path /service/* --readwrite",
+        "user grant app --roles app",
+        "auth enable",
+    ]:
+        output("env", "ETCDCTL_API=2", "etcdctl", "--timeout=60s", f"--endpoints=http://{site.clients[0]}", *words.split())
 
     def start_servers(name: str, role: str) -> list[Server]:
         servers = [Server(site, api, name) for api in ("etcd", "etcd3")]

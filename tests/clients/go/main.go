@@ -22,6 +22,10 @@ const patience = 2 * time.Minute
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+	if os.Args[1] == "users" {
+		users(ctx, os.Args[2])
+		return
+	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:   strings.Split(os.Getenv("ENDPOINTS"), ","),
 		DialTimeout: 5 * time.Second,

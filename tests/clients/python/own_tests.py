@@ -13,7 +13,6 @@ EXAMPLES = 10
 
 LEFT_OUT = {
     "test_snapshot": "a snapshot of Quorate is a backup, which etcdctl cannot read",
-    "test_auth": "there are no users yet",
     "test_user_pwd_auth": "it replaces a module by a name that no module has",
 }
 

@@ -185,9 +185,19 @@ fn update_released(cluster: &Cluster) -> Outcome {
     if known != 3 {
         return Err(format!("{known} members are known together with the released version").into());
     }
+    cluster.present(0, |node| {
+        let restricted = node.restricted_to("a", quorate::auth::Access::Write);
+        assert!(restricted.put("b", "").wait().unwrap_err().is_permission_denied());
+        let refused = node.auth().enable().wait().unwrap_err().to_string();
+        assert!(refused.contains("update old members"), "{refused}");
+        Ok(restricted.put("a", "").wait()?)
+    })?;
     cluster.replace(2, || cluster.open_present(2), "the present version")?;
+    cluster.present(0, |node| Ok(node.auth().add_user("root", None).wait()?))?;
     // New features may begin to be used now, and must work after a restart.
-    cluster.replace(1, || cluster.open_present(1), "the present version again")
+    cluster.replace(1, || cluster.open_present(1), "the present version again")?;
+    cluster.present(1, |node| Ok(node.auth().grant_role("root", "root").wait()?))?;
+    cluster.present(2, |node| Ok(node.auth().enable().wait()?))
 }
 
 fn update_earlier(cluster: &Cluster) -> Outcome {

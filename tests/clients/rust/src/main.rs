@@ -2,6 +2,7 @@
 
 mod recipes;
 mod requests;
+mod users;
 
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ async fn main() -> Outcome {
 async fn scenario() -> Outcome {
     let endpoints = std::env::var("ENDPOINTS")?;
     let endpoints: Vec<&str> = endpoints.split(',').collect();
+    if let Some(way) = std::env::args().nth(2) {
+        return users::scenario(&endpoints, &way).await;
+    }
     let mut client = connect(&endpoints).await?;
     requests::keys(&mut client).await?;
     requests::transactions(&mut client).await?;
