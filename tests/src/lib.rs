@@ -26,6 +26,7 @@ mod guide {
         errors: "errors.md",
         watches: "watches.md",
         leases_and_locks: "leases_and_locks.md",
+        permissions: "permissions.md",
         sizing: "sizing.md",
         operations: "operations.md",
         testing: "testing.md",
