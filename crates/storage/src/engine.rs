@@ -107,6 +107,26 @@ pub trait View: Send + Sync {
         Counted::of(self.scan(table, range, Direction::Forward), max)
     }
 
+    /// Does the same as a forward [`Self::scan`], for data that will not be read again soon. It
+    /// leaves the caches of the engine to other reads.
+    fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
+        self.scan(table, range, Direction::Forward)
+    }
+
+    /// Does the same for [`Self::count`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::count`].
+    fn bulk_count(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        max: usize,
+    ) -> Result<Counted, StorageError> {
+        self.count(table, range, max)
+    }
+
     /// Returns an upper bound of the content of all tables, without reading it. An engine on disk
     /// may count removed and overwritten records that it still stores; in memory the bound is
     /// exact.

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_types::DataId;
-use rocksdb::{IteratorMode, Snapshot};
+use rocksdb::{IteratorMode, ReadOptions, Snapshot};
 use self_cell::self_cell;
 
 use super::generation::{Generation, range_options};
@@ -283,6 +283,40 @@ impl View for RocksView {
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
+        self.scan_with(range_options(range), table, range, direction)
+    }
+
+    fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
+        self.scan_with(bulk_options(range), table, range, Direction::Forward)
+    }
+
+    fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
+        self.count_with(range_options(range), table, range, max)
+    }
+
+    fn bulk_count(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        max: usize,
+    ) -> Result<Counted, StorageError> {
+        self.count_with(bulk_options(range), table, range, max)
+    }
+
+    fn content_bound(&self) -> Result<ContentBound, StorageError> {
+        // Everything that the snapshot shows stays in the database as long as the snapshot exists.
+        self.borrow_owner().content_bound()
+    }
+}
+
+impl RocksView {
+    fn scan_with(
+        &self,
+        options: ReadOptions,
+        table: Table,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Scan<'_> {
         if range.end.as_ref().is_some_and(|end| *end <= range.start) {
             return Box::new(std::iter::empty());
         }
@@ -292,7 +326,7 @@ impl View for RocksView {
             Direction::Backward => IteratorMode::End,
         };
         let family = generation.family(table);
-        let pairs = self.borrow_dependent().iterator_cf_opt(family, range_options(range), mode);
+        let pairs = self.borrow_dependent().iterator_cf_opt(family, options, mode);
         // RocksDB's iterator ends after an error.
         Box::new(pairs.map(|pair| match pair {
             Ok((key, value)) => Ok((Bytes::from(key), Bytes::from(value))),
@@ -300,14 +334,20 @@ impl View for RocksView {
         }))
     }
 
-    fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
+    fn count_with(
+        &self,
+        options: ReadOptions,
+        table: Table,
+        range: &KeyRange,
+        max: usize,
+    ) -> Result<Counted, StorageError> {
         let generation = self.borrow_owner();
         let mut counted = Counted::default();
         if range.end.as_ref().is_some_and(|end| *end <= range.start) {
             return Ok(counted);
         }
         let family = generation.family(table);
-        let mut keys = self.borrow_dependent().raw_iterator_cf_opt(family, range_options(range));
+        let mut keys = self.borrow_dependent().raw_iterator_cf_opt(family, options);
         keys.seek_to_first();
         while counted.count < max && keys.valid() {
             counted.count += 1;
@@ -319,11 +359,12 @@ impl View for RocksView {
         keys.status().map_err(|error| generation.error("read", &error))?;
         Ok(counted)
     }
+}
 
-    fn content_bound(&self) -> Result<ContentBound, StorageError> {
-        // Everything that the snapshot shows stays in the database as long as the snapshot exists.
-        self.borrow_owner().content_bound()
-    }
+fn bulk_options(range: &KeyRange) -> ReadOptions {
+    let mut options = range_options(range);
+    options.fill_cache(false);
+    options
 }
 
 /// Threads that RocksDB starts besides those for background jobs: one for periodic tasks.

@@ -107,7 +107,10 @@ impl DbOptions {
         database.set_max_log_file_size(1 << 20);
         database.set_stats_dump_period_sec(0);
 
-        let mut table = Options::default();
+        let range_deletions_max = if options.is_disk_full { 0 } else { RANGE_DELETIONS_MAX };
+        let table = format!("memtable_max_range_deletions={range_deletions_max}");
+        let table = Options::default().get_options_from_string(table);
+        let mut table = table.expect("RocksDB knows its own option");
         table.set_write_buffer_size(size(write_buffer_size));
         table.set_disable_auto_compactions(options.is_disk_full);
         // RocksDB either accepts a write or refuses it, but never delays the writer.
@@ -145,6 +148,9 @@ fn block_options(cache: &Cache) -> BlockBasedOptions {
     blocks.set_whole_key_filtering(true);
     blocks
 }
+
+/// A read after a range deletion sorts all unflushed ones again, so this many cause a flush.
+const RANGE_DELETIONS_MAX: u32 = 500;
 
 /// The most files in level 0. Every read examines each of them; compaction starts at four.
 const LEVEL_ZERO_FILES_MAX: i32 = 36;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
-use rocksdb::{IngestExternalFileOptions, SstFileWriter};
+use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
+use self_cell::self_cell;
 
 use super::engine::OpenEngine;
 use super::error::translate;
@@ -16,7 +16,7 @@ use super::remover::Outdated;
 use crate::files::create_folder;
 use crate::{Restore, StorageError, Table};
 
-/// Collects pairs and writes them to sorted files of a limited size.
+/// Writes pairs, as they arrive, to sorted files of a limited size.
 pub(super) struct RocksRestore {
     shared: Arc<OpenEngine>,
     /// The number of the generation to build.
@@ -27,14 +27,23 @@ pub(super) struct RocksRestore {
     /// The table that pairs are being added to.
     present: Option<Table>,
     /// The last key added to it.
-    last: Option<Bytes>,
-    /// Pairs that are not in a file yet, all of the current table.
-    pairs: Vec<(Bytes, Bytes)>,
-    pairs_size: usize,
-    /// The finished files of each table, in the order of the tables.
+    last: Option<Vec<u8>>,
+    /// The file that pairs are written to, and their size so far.
+    file: Option<SortedFile>,
+    file_size: usize,
+    /// The files of each table, in the order of the tables.
     files: Vec<(Table, Vec<PathBuf>)>,
     files_count: u64,
 }
+
+self_cell!(
+    /// A writer together with its options.
+    struct SortedFile {
+        owner: Options,
+        #[covariant]
+        dependent: SstFileWriter,
+    }
+);
 
 impl RocksRestore {
     pub(super) fn new(shared: Arc<OpenEngine>) -> Result<Self, StorageError> {
@@ -49,8 +58,8 @@ impl RocksRestore {
             tables,
             present: None,
             last: None,
-            pairs: Vec::new(),
-            pairs_size: 0,
+            file: None,
+            file_size: 0,
             files: Vec::new(),
             files_count: 0,
         })
@@ -60,7 +69,7 @@ impl RocksRestore {
         if self.present == Some(table) {
             return Ok(());
         }
-        self.write_file()?;
+        self.finish_file()?;
         if !self.tables.contains(&table) {
             return Err(self.disorder(format!("unknown table {}", table.0)));
         }
@@ -73,30 +82,31 @@ impl RocksRestore {
         Ok(())
     }
 
-    /// Writes the collected pairs to the next file of the current table.
-    fn write_file(&mut self) -> Result<(), StorageError> {
-        let pairs = std::mem::take(&mut self.pairs);
-        self.pairs_size = 0;
-        let Some((_, files)) = self.files.last_mut().filter(|_| !pairs.is_empty()) else {
-            return Ok(());
-        };
+    /// Creates the next file of the current table.
+    fn create_file(&mut self) -> Result<SortedFile, StorageError> {
         self.shared.await_descriptors()?;
         let path = self.folder.join(format!("{:08}.sst", self.files_count));
-        let failed = |error: rocksdb::Error| translate("write", &self.folder, &error);
-        let mut writer = SstFileWriter::create(&self.shared.options.table);
-        writer.open(&path).map_err(failed)?;
-        for (key, value) in &pairs {
-            writer.put(key, value).map_err(failed)?;
-        }
-        writer.finish().map_err(failed)?;
-        files.push(path);
+        let file =
+            SortedFile::new(self.shared.options.table.clone(), |it| SstFileWriter::create(it));
+        file.borrow_dependent().open(&path).map_err(|error| self.failed(&error))?;
+        self.files.last_mut().expect("a table has begun").1.push(path);
         self.files_count += 1;
-        Ok(())
+        self.file_size = 0;
+        Ok(file)
+    }
+
+    fn finish_file(&mut self) -> Result<(), StorageError> {
+        let Some(mut file) = self.file.take() else { return Ok(()) };
+        file.with_dependent_mut(|_, writer| writer.finish()).map_err(|error| self.failed(&error))
+    }
+
+    fn failed(&self, error: &rocksdb::Error) -> StorageError {
+        translate("write", &self.folder, error)
     }
 
     /// Builds the new database, complete and durable, but not the current one yet.
     fn build(&mut self) -> Result<Generation, StorageError> {
-        self.write_file()?;
+        self.finish_file()?;
         self.shared.await_descriptors()?;
         let path = generation_path(&self.shared.path, self.number);
         let generation = Generation::open(&path, &self.tables, &self.shared.options, true)?;
@@ -126,11 +136,13 @@ impl Restore for RocksRestore {
         if self.last.as_ref().is_some_and(|last| &last[..] >= key) {
             return Err(self.disorder(format!("keys of table {} are not ascending", table.0)));
         }
-        let key = Bytes::copy_from_slice(key);
-        self.last = Some(key.clone());
-        self.pairs_size += key.len() + value.len();
-        self.pairs.push((key, Bytes::copy_from_slice(value)));
-        if self.pairs_size >= FILE_SIZE { self.write_file() } else { Ok(()) }
+        key.clone_into(self.last.get_or_insert_default());
+        let mut file = self.file.take().map_or_else(|| self.create_file(), Ok)?;
+        let written = file.with_dependent_mut(|_, writer| writer.put(key, value));
+        written.map_err(|error| self.failed(&error))?;
+        self.file = Some(file);
+        self.file_size += key.len() + value.len();
+        if self.file_size >= FILE_SIZE { self.finish_file() } else { Ok(()) }
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
@@ -152,10 +164,11 @@ impl Restore for RocksRestore {
 
 impl Drop for RocksRestore {
     fn drop(&mut self) {
+        self.file = None;
         self.shared.remover.remove(Outdated { database: None, path: self.folder.clone() });
     }
 }
 
-/// How many bytes of keys and values one sorted file contains: limits the memory that a restore
-/// needs.
+/// How many bytes of keys and values one sorted file contains: limits the memory of its index
+/// and filter.
 const FILE_SIZE: usize = 32 << 20;

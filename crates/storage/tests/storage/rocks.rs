@@ -287,3 +287,18 @@ fn a_manifest_torn_by_a_power_failure_is_truncated() {
     }
     assert!(whole.len() > durable + 2048, "{durable} bytes, then {}", whole.len());
 }
+
+#[test]
+fn bulk_reads_leave_the_cache_to_others() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path()).unwrap();
+    (0..2_000).for_each(|key| put(&engine, &key.to_string(), vec![1; 4_096]));
+    engine.flush().unwrap();
+    let view = engine.view().unwrap();
+    let before = engine.memory_bytes();
+    assert_eq!(view.bulk_scan(TABLES[0], &KeyRange::all()).count(), 2_000);
+    assert_eq!(view.bulk_count(TABLES[0], &KeyRange::all(), 5_000).unwrap().count, 2_000);
+    assert!(engine.memory_bytes() < before + (1 << 20));
+    assert_eq!(view.scan(TABLES[0], &KeyRange::all(), Direction::Forward).count(), 2_000);
+    assert!(engine.memory_bytes() > before + (4 << 20));
+}
