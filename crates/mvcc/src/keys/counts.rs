@@ -9,6 +9,7 @@
 //! A count is valid for all views of the store since the last key was created or deleted in its
 //! stretch. Reads of older views count on their own.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
@@ -21,6 +22,8 @@ pub(crate) struct KeyCounts(Mutex<Counts>);
 struct Counts {
     /// Keyed by first key. Stretches do not overlap, and there may be gaps.
     stretches: BTreeMap<Bytes, Stretch>,
+    /// An upper bound of the memory of the stretches.
+    size: usize,
     /// The target number of keys in a stretch.
     length: usize,
     /// The latest created and deleted keys, used to bring counts from older views up to date.
@@ -57,7 +60,7 @@ pub(crate) struct Known {
     /// The start or end of the next stretch; `None` if it is beyond the end of the range.
     pub(crate) until: Option<Bytes>,
     /// Whether the gap between `next` and `until` is part of a stretch.
-    is_within: bool,
+    pub(crate) is_within: bool,
 }
 
 impl KeyCounts {
@@ -65,6 +68,7 @@ impl KeyCounts {
     pub(crate) fn new(revision: i64) -> Self {
         Self(Mutex::new(Counts {
             stretches: BTreeMap::new(),
+            size: 0,
             length: LENGTH,
             recent: VecDeque::new(),
             recent_size: 0,
@@ -138,13 +142,13 @@ impl KeyCounts {
     pub(crate) fn learn(&self, known: &Known, end: &Bytes, count: usize, revision: i64) {
         let mut counts = self.0.lock();
         let start = &known.next;
-        let is_too_late = revision < counts.forgotten || counts.stretches.len() >= STRETCHES_MAX;
+        let is_too_late = revision < counts.forgotten;
         let next = counts.stretches.range::<Bytes, _>(start..).next();
         let overlaps = next.is_some_and(|(other, _)| other < end);
         if known.is_within || is_too_late || overlaps || counts.around(start).is_some() {
             return;
         }
-        let mut stretch = Stretch { end: end.clone(), count, since: revision };
+        let mut stretch = Stretch { end: Bytes::copy_from_slice(end), count, since: revision };
         let later = counts.recent.partition_point(|change| change.revision <= revision);
         for Change { revision: at, key, is_new } in counts.recent.range(later..) {
             if start <= key && key < end {
@@ -160,8 +164,14 @@ impl KeyCounts {
             before.end = stretch.end;
             before.count += stretch.count;
             before.since = before.since.max(stretch.since);
-        } else {
-            counts.stretches.insert(start.clone(), stretch);
+            counts.size += end.len();
+        } else if stretch.count >= length / CHEAP_PART {
+            counts.size += stretch.size(start);
+            // Keys are copied, so that they do not keep the buffer of their request in memory.
+            counts.stretches.insert(Bytes::copy_from_slice(start), stretch);
+        }
+        if counts.size > SIZE_MAX {
+            counts.evict();
         }
     }
 
@@ -172,6 +182,18 @@ impl KeyCounts {
 }
 
 impl Counts {
+    /// Frees half of the memory. The stretches that are cheapest to count again go first.
+    fn evict(&mut self) {
+        let mut all: Vec<_> = std::mem::take(&mut self.stretches).into_iter().collect();
+        all.sort_by_key(|(_, stretch)| Reverse(stretch.count));
+        self.size = 0;
+        let kept = all.into_iter().take_while(|(start, stretch)| {
+            self.size += stretch.size(start);
+            self.size <= SIZE_MAX / 2
+        });
+        self.stretches = kept.collect();
+    }
+
     /// Returns the stretch that contains a key.
     fn around(&mut self, key: &[u8]) -> Option<(&Bytes, &mut Stretch)> {
         let up_to = (Bound::Unbounded, Bound::Included(key));
@@ -181,6 +203,10 @@ impl Counts {
 }
 
 impl Stretch {
+    fn size(&self, start: &[u8]) -> usize {
+        STRETCH_SIZE + start.len() + self.end.len()
+    }
+
     fn change(&mut self, is_new: bool, revision: i64) {
         self.count = if is_new { self.count + 1 } else { self.count.saturating_sub(1) };
         self.since = self.since.max(revision);
@@ -193,8 +219,14 @@ const LENGTH: usize = 4_096;
 /// The number of stretches read before the lock is released for the writer.
 const STEPS_MAX: usize = 1_000;
 
-/// Enough for hundreds of millions of keys.
-const STRETCHES_MAX: usize = 1 << 16;
+/// The memory of all stretches: enough for hundreds of millions of keys.
+const SIZE_MAX: usize = 16 << 20;
+
+/// The approximate memory of a stretch in addition to its keys.
+const STRETCH_SIZE: usize = 128;
+
+/// Fewer keys than this part of a stretch are counted again each time.
+const CHEAP_PART: usize = 64;
 
 /// The approximate memory of a change in addition to its key.
 const CHANGE_SIZE: usize = 64;
@@ -224,6 +256,7 @@ mod tests {
     #[test]
     fn counts_from_older_views_are_brought_up_to_date() {
         let counts = KeyCounts::new(5);
+        counts.set_length(100);
         assert_eq!(known(&counts, "a", 5), (0, bytes("a")));
         counts.change(b"b", true, 6);
         counts.change(b"c", false, 7);
@@ -238,6 +271,7 @@ mod tests {
     #[test]
     fn counts_older_than_the_recorded_changes_are_refused() {
         let counts = KeyCounts::new(5);
+        counts.set_length(100);
         counts.change(b"b", true, 6);
         learn(&counts, "a", "d", 10, 5);
         assert_eq!(known(&counts, "a", 9).0, 0);
@@ -246,6 +280,21 @@ mod tests {
         counts.clear(20);
         learn(&counts, "a", "d", 11, 19);
         assert_eq!(known(&counts, "a", 30).0, 0);
+    }
+
+    #[test]
+    fn many_small_prefixes_do_not_keep_a_large_one_from_being_remembered() {
+        for (count, remembered_max) in [(3, 0), (100, SIZE_MAX / STRETCH_SIZE)] {
+            let counts = KeyCounts::new(1);
+            learn(&counts, "a", "b", 4_000, 1);
+            for prefix in 0..150_000 {
+                let gap = counts.look_up(format!("{prefix:06}/").into(), None, 1);
+                counts.learn(&gap, &format!("{prefix:06}0").into(), count, 1);
+            }
+            learn(&counts, "b", "c", 4_000, 1);
+            assert_eq!(known(&counts, "a", 1).0, 8_000);
+            assert!(counts.0.lock().stretches.len() <= 2 + remembered_max);
+        }
     }
 
     #[test]

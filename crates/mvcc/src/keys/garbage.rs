@@ -6,11 +6,15 @@
 //! at the compact revision itself is kept until the next compaction, because a watch from that
 //! revision must receive it.
 
+pub(crate) mod index;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_storage::{Direction, Engine, KeyRange, WriteBatch};
+use quorate_storage::{KeyRange, View, WriteBatch};
 
+use crate::budget::Budget;
+use crate::keys::garbage::index::GarbageIndex;
 use crate::keys::record::{Change, HistoryRecord, Revision, encode_version_key};
 use crate::store::meta::{SWEPT_KEY, encode_swept};
 use crate::store::shared::{SharedState, SweepPosition};
@@ -71,7 +75,19 @@ impl GarbageCollector {
         // Deletions at the last processed revision may have been kept; they can be removed now.
         let start = position.map_or(Revision::new(swept.max(0), 0), |position| position.next);
         let mut step = Step { swept, target, batch: WriteBatch::new() };
-        let next = step.walk(&**self.shared.engine(), start, records_max.max(1))?;
+        if position.is_none() {
+            sweeping.index = GarbageIndex::default();
+        }
+        let records_max = records_max.max(1);
+        let view = self.shared.engine().view()?;
+        let next = step.walk(&*view, &sweeping.index, start, records_max)?;
+        if next.is_none() {
+            sweeping.index = GarbageIndex::default();
+        } else if step.batch.ops().len() < CHANGES_MAX {
+            // Garbage is sparse. Both tables are read at the same pace, so the shorter one decides
+            // the cost.
+            sweeping.index.extend(&*view, target, records_max)?;
+        }
         let now_swept = next.map_or(target, |next| swept.max(next.main - 1));
         assert!(now_swept <= target, "swept to {now_swept}, compacted at {target}");
         if now_swept > swept {
@@ -98,22 +114,34 @@ impl Step {
     /// read; `None` if the target is reached.
     fn walk(
         &mut self,
-        engine: &dyn Engine,
+        view: &dyn View,
+        index: &GarbageIndex,
         start: Revision,
         records_max: usize,
     ) -> Result<Option<Revision>, StoreError> {
         let end = Revision::new(self.target + 1, 0);
         let key = |revision: Revision| Bytes::copy_from_slice(&revision.to_key());
-        let view = engine.view()?;
-        let range = KeyRange { start: key(start), end: Some(key(end)) };
-        for (count, row) in view.scan(HISTORY, &range, Direction::Forward).enumerate() {
+        let scan = |start| view.bulk_scan(HISTORY, &KeyRange::new(key(start), key(end)));
+        let mut rows = scan(start);
+        let mut budget = Budget::exactly(records_max);
+        let mut in_vain = 0;
+        while let Some(row) = rows.next() {
             let (key, record) = row?;
             let corrupt = |detail| StoreError::corrupt(HISTORY, &key, detail);
             let revision = Revision::from_key(&key).map_err(corrupt)?;
-            if count == records_max || self.batch.ops().len() >= CHANGES_MAX {
+            if budget.is_spent() || self.batch.ops().len() >= CHANGES_MAX {
                 return Ok(Some(revision));
             }
+            budget.spend(record.len());
             self.collect(revision, &HistoryRecord::decode(record).map_err(corrupt)?);
+            // Where an earlier pass stopped, deletions may remain that `versions` no longer shows.
+            let useful = index.next(revision.main);
+            let is_in_vain = revision.main > self.swept + 1 && useful > revision.main;
+            in_vain = if is_in_vain { in_vain + 1 } else { 0 };
+            if in_vain >= SEEK_COST.min(records_max.div_ceil(2)) {
+                rows = scan(Revision::new(useful, 0).min(end));
+                budget.spend_keys(std::mem::take(&mut in_vain));
+            }
         }
         Ok(None)
     }
@@ -137,3 +165,6 @@ impl Step {
 
 /// The number of rows to remove after which a step ends: 200 versions have two each.
 const CHANGES_MAX: usize = 400;
+
+/// A seek takes about as long as reading this many records.
+const SEEK_COST: usize = 16;

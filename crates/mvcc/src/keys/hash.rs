@@ -2,7 +2,7 @@
 
 use prost::Message;
 use quorate_kv_api::{KeyValue, KvError};
-use quorate_storage::{Direction, KeyRange};
+use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
 use crate::keys::range::Walk;
@@ -92,7 +92,7 @@ impl Hashing {
         let range = KeyRange::new(self.next.to_key().to_vec(), end.to_vec());
         let view = self.source.view.clone();
         let mut value = Vec::new();
-        for row in view.scan(HISTORY, &range, Direction::Forward) {
+        for row in view.bulk_scan(HISTORY, &range) {
             let (key, record) = row?;
             let corrupt = |detail| StoreError::corrupt(HISTORY, &key, detail);
             let revision = Revision::from_key(&key).map_err(corrupt)?;

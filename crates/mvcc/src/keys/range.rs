@@ -165,7 +165,10 @@ impl Walk {
             return Ok(rest.or(until).filter(is_before_end));
         }
         let max = source.key_counts().length().min(budget.left()).max(1);
-        let counted = source.live_count(&stretch, max)?;
+        let counted = match known.is_within {
+            true => source.live_count(&stretch, max)?,
+            false => source.live_count_once(&stretch, max)?,
+        };
         budget.spend_keys(counted.count);
         self.found.add_unread(counted.count);
         let next = counted.last.map(|last| following(&last)).or(until);

@@ -29,6 +29,11 @@ pub(crate) trait Source {
     /// Counts the keys in a range of `live`, from its start up to `max` keys.
     fn live_count(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError>;
 
+    /// Does the same for keys whose count will be remembered.
+    fn live_count_once(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
+        self.live_count(range, max)
+    }
+
     /// Returns the cache of key counts.
     fn key_counts(&self) -> &KeyCounts;
 
@@ -59,6 +64,10 @@ impl Source for ViewSource {
 
     fn live_count(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
         self.view.count(LIVE, range, max)
+    }
+
+    fn live_count_once(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
+        self.view.bulk_count(LIVE, range, max)
     }
 
     fn key_counts(&self) -> &KeyCounts {

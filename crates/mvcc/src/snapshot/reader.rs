@@ -6,7 +6,7 @@ mod mutations;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_storage::{Direction, KeyRange, View};
+use quorate_storage::{KeyRange, View};
 use quorate_types::{ByteSize, LogPosition, SnapshotPart};
 
 use crate::codec::following;
@@ -119,7 +119,7 @@ impl SnapshotReader {
         for (number, &table) in TABLES.iter().enumerate().skip(table) {
             let mut builder = Builder::rows(self.place.part.blocks, table.0.as_bytes());
             let mut last = None;
-            for row in self.view.scan(table, &range, Direction::Forward) {
+            for row in self.view.bulk_scan(table, &range) {
                 let (key, value) = row?;
                 builder.add(&key, &value);
                 self.place.rows += 1;

@@ -14,6 +14,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::comparison::Comparison;
 use crate::cluster::membership::Members;
 use crate::keys::counts::KeyCounts;
+use crate::keys::garbage::index::GarbageIndex;
 use crate::keys::record::Revision;
 use crate::lease::Lessor;
 use crate::store::meta::Head;
@@ -200,6 +201,8 @@ impl SharedState {
 pub(crate) struct Sweeping {
     /// `None` if the next step must start from the persisted progress.
     pub(crate) position: Option<SweepPosition>,
+    /// Belongs to the target of `position`.
+    pub(crate) index: GarbageIndex,
     /// Whether the content of the engine is unknown or belongs to another store.
     pub(crate) is_over: bool,
 }

@@ -253,7 +253,8 @@ impl Tree {
             self.timers.remove_all(&below(&key));
         }
         self.timers.set(&key, None);
-        self.rows.remove(&key, before.is_dir);
+        let has_content = before.is_dir && self.rows.has_content(&**shared.engine(), &key)?;
+        self.rows.remove(&key, has_content);
         let node = TreeNode {
             path,
             is_dir: before.is_dir,

@@ -40,9 +40,10 @@ impl Rows {
         self.changed.insert(key, Some(node.encode_to_vec().into()));
     }
 
-    /// Removes a node with its content.
-    pub(crate) fn remove(&mut self, key: &Bytes, is_dir: bool) {
-        if is_dir {
+    /// Removes a node with its content. Only content takes a range deletion, which slows down later
+    /// reads.
+    pub(crate) fn remove(&mut self, key: &Bytes, has_content: bool) {
+        if has_content {
             self.erase(&below(key));
         }
         self.changed.insert(key.clone(), None);

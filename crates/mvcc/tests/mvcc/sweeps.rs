@@ -149,7 +149,7 @@ fn cost_depends_on_writes_and_not_on_the_number_of_keys() {
         compact(single, revision).expect("it is the newest revision");
     };
     compact_now(&mut single);
-    assert_eq!(sweep(&sweeper, 1000), 6);
+    assert_eq!(sweep(&sweeper, 1000), 2);
     assert_eq!(history_count(&single), 5_001, "nothing was superseded");
     for key in 0..10 {
         put(&mut single, &format!("{key:05}"), "w");
@@ -326,4 +326,22 @@ fn garbage_collection_with_concurrent_reads_writes_and_snapshots() {
     sweep(&sweeper, 100);
     sweep(&calm.store.sweeper(), 100);
     assert_eq!(dump(&single.engine), dump(&calm.engine));
+}
+
+#[test]
+fn first_compaction_skips_history_without_garbage() {
+    let mut single = Single::new();
+    for key in 0..10_000 {
+        put(&mut single, &format!("{key:05}"), "v");
+        if key % 2_000 == 1_000 {
+            put(&mut single, "00000", "w");
+            put(&mut single, "gone", "v");
+            delete(&mut single, "gone", "");
+        }
+    }
+    let revision = single.store.reader().revision();
+    compact(&mut single, revision).unwrap();
+    let steps = sweep(&single.store.sweeper(), 100);
+    assert!(steps < 10, "{steps}");
+    assert_eq!(history_count(&single), 10_000);
 }
