@@ -71,7 +71,8 @@ pub struct Tuning {
     pub entry_size_max: ByteSize,
     /// The largest append message, by payload. Default 1 MiB.
     pub message_size_max: ByteSize,
-    /// Append messages in flight to one follower. Default 256.
+    /// Append messages in flight to one follower; fewer if they could exceed 16 times
+    /// `message_size_max`. Default 256.
     pub messages_in_flight_max: usize,
     /// Commands of this member's callers that wait for a response. Default 65,536.
     pub commands_pending_max: usize,

@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 pub(super) struct LogSizes {
     /// Ascending by index and by total. The first mark is the start of the log.
     marks: VecDeque<Mark>,
+    /// For each power of two, the index of the last entry whose size is rounded up to it.
+    last_of_size: [u64; 64],
     /// The size of all entries ever added, without those that were overwritten.
     total: u64,
 }
@@ -21,12 +23,17 @@ struct Mark {
 impl LogSizes {
     /// Creates the sizes of an empty log that starts after `start`.
     pub(super) fn new(start: u64) -> Self {
-        Self { marks: VecDeque::from([Mark { index: start, total: 0 }]), total: 0 }
+        Self {
+            marks: VecDeque::from([Mark { index: start, total: 0 }]),
+            last_of_size: [0; 64],
+            total: 0,
+        }
     }
 
     /// Adds the entry at `index`.
     pub(super) fn add(&mut self, index: u64, size: u64) {
         self.total += size;
+        self.last_of_size[size.next_power_of_two().ilog2() as usize] = index;
         let last = self.marks.back().expect("the start is never dropped");
         assert!(index > last.index, "entry {index} after {}", last.index);
         if self.total - last.total >= MARK_EVERY {
@@ -67,6 +74,11 @@ impl LogSizes {
     pub(super) fn after(&self, index: u64) -> u64 {
         let place = self.marks.partition_point(|mark| mark.index <= index);
         self.total - self.marks[place.saturating_sub(1)].total
+    }
+
+    /// Returns the size of the largest entry after `index`, rounded up to a power of two.
+    pub(super) fn largest_after(&self, index: u64) -> u64 {
+        self.last_of_size.iter().rposition(|last| *last > index).map_or(0, |power| 1 << power)
     }
 }
 

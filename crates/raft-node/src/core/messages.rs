@@ -105,6 +105,9 @@ impl<T, R> Core<T, R> {
             return Ok(());
         }
         let kind = message.get_msg_type();
+        if kind == MessageType::MsgTimeoutNow && self.would_lead_too_early() {
+            return Ok(());
+        }
         let term = message.term;
         let note = |id| self.proposals.note_logged(id);
         let horizon = self.horizon.at(self.raw.raft.term, now);

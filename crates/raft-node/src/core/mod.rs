@@ -19,6 +19,7 @@ mod flushes;
 mod forwarded;
 mod health_report;
 mod horizon;
+mod in_flight;
 mod introductions;
 mod known_change;
 mod lease_reads;
@@ -223,6 +224,7 @@ impl<T, R> Core<T, R> {
             outputs: Outputs::default(),
             tuning,
         };
+        core.show_membership();
         core.draw_election_timeout();
         if alone {
             // No other member can be leader, so there is no election timeout to wait for.
@@ -317,6 +319,7 @@ impl<T, R> Core<T, R> {
         self.pump_reads(now);
         self.process_readies(now);
         self.notice_leadership();
+        self.limit_in_flight();
         self.serve_demand(now);
         self.order_flush();
         self.outputs.readable.extend(self.reads.take_ready(self.applied.index));
@@ -385,6 +388,9 @@ impl<T, R> Core<T, R> {
     /// Updates the shared membership. Must be called whenever the membership may have changed.
     fn show_membership(&mut self) {
         self.membership_shown = Arc::new(self.membership());
+        self.reconfiguration.decides_alone =
+            self.membership_shown.has_majority(|member| member == self.member);
+        self.reconfiguration.is_settled = false;
     }
 
     /// Whether this member leads in [`Self::term`].
@@ -412,7 +418,7 @@ impl<T, R> Core<T, R> {
             // While the state is being replaced this member handles no messages, and it must not
             // start an election: the crate would look for unapplied entries before the start of the
             // log.
-            if !self.appends.replacing() {
+            if !self.appends.replacing() && !self.would_lead_too_early() {
                 self.raw.tick();
                 self.after_raft();
             }
@@ -457,7 +463,15 @@ impl<T, R> Core<T, R> {
 
     /// Whether entries are committed as soon as this member has made them durable.
     pub(crate) fn decides_alone(&self) -> bool {
-        self.membership().has_majority(|member| member == self.member)
+        self.reconfiguration.decides_alone
+    }
+
+    /// Whether an election would be won at once, with entries that are not durable. The `raft`
+    /// crate asserts that this never happens: other votes are requested only after the log is
+    /// written.
+    fn would_lead_too_early(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        self.decides_alone() && !self.leads() && log.persisted < log.last_index()
     }
 
     /// Steps down if the disk has stalled. A leader that cannot write commits nothing, and its

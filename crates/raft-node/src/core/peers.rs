@@ -455,6 +455,7 @@ impl<T, R> Core<T, R> {
         &mut self,
         roster: Option<Arc<TargetMembership>>,
     ) -> Result<(), CoreError> {
+        self.reconfiguration.is_settled &= roster.is_none();
         self.peers.update(roster);
         if self.peers.has_lost_data() {
             return Err(CoreError::DataLost);

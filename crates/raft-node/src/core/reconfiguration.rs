@@ -41,13 +41,24 @@ pub(super) struct Reconfiguration {
     next_transfer: Instant,
     /// The number of such transfers; it selects the next target.
     transfers: usize,
+    /// Whether this member is a quorum by itself.
+    pub(super) decides_alone: bool,
+    /// Whether the membership was found to be the recorded one, and neither has changed since.
+    pub(super) is_settled: bool,
 }
 
 impl Reconfiguration {
     pub(super) fn new(now: Instant) -> Self {
         let handed_out = VecDeque::new();
         let left = Vec::new();
-        Self { handed_out, left, next_transfer: now, transfers: 0 }
+        Self {
+            handed_out,
+            left,
+            next_transfer: now,
+            transfers: 0,
+            decides_alone: false,
+            is_settled: false,
+        }
     }
 
     /// Whether a member that has left may still be needed.
@@ -138,10 +149,10 @@ impl<T, R> Core<T, R> {
         let is_busy = self.raw.raft.has_pending_conf()
             || self.raw.raft.lead_transferee.is_some()
             || !self.raw.raft.commit_to_current_term();
-        if !self.leads() || is_busy {
+        if !self.leads() || is_busy || self.reconfiguration.is_settled {
             return;
         }
-        let present = self.membership();
+        let present = self.membership_shown.clone();
         if present.is_joint() {
             match present.voters().any(|voter| voter == self.member) {
                 true => self.propose_change(MembershipChange::leave()),
@@ -149,7 +160,10 @@ impl<T, R> Core<T, R> {
             }
             return;
         }
-        let Some(change) = self.next_change(&present) else { return };
+        let Some(change) = self.next_change(&present) else {
+            self.reconfiguration.is_settled = true;
+            return;
+        };
         let Some(target) = self.result_of(&change) else { return };
         let keeps_votes = !target.is_joint() && target.voters().eq(present.voters());
         if keeps_votes || self.quorum_answers(&target, now) {

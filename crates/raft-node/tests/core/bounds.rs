@@ -246,3 +246,27 @@ fn a_leader_logs_a_repeated_command_once() {
     }
     assert_eq!(cluster.probe(leader).log_last, before.next());
 }
+
+#[test]
+fn a_returning_follower_is_sent_a_limited_number_of_bytes_at_once() {
+    const MESSAGE_SIZE: usize = 16 << 10;
+    for entry_size in [MESSAGE_SIZE / 4, MESSAGE_SIZE * 4] {
+        let message_size_max = ByteSize::new(MESSAGE_SIZE as u64);
+        let mut cluster = Cluster::with(3, Tuning { message_size_max, ..Tuning::default() });
+        let leader = cluster.elect();
+        let (away, _) = others(leader);
+        cluster.cut(away);
+        for _ in 0..100 * MESSAGE_SIZE / entry_size {
+            cluster.propose(leader, &"x".repeat(entry_size));
+            cluster.settle();
+        }
+        let before = cluster.sent().len();
+        cluster.heal();
+        cluster.run_for(Tuning::default().election_timeout);
+        assert_eq!(cluster.applied(away), cluster.applied(leader));
+        let bursts = cluster.sent()[before..].split(|sent| sent.from == away);
+        let sizes = bursts.map(|burst| burst.iter().map(|sent| sent.message.len()).sum::<usize>());
+        let largest = sizes.max().unwrap();
+        assert!(largest <= 20 * MESSAGE_SIZE, "{largest} bytes without a response");
+    }
+}

@@ -68,7 +68,7 @@ struct Member {
 /// A message sent by a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
-    from: usize,
+    pub(crate) from: usize,
     to: usize,
     pub(crate) message: Bytes,
     /// The last index of the sender's log on its disk.

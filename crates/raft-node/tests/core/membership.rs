@@ -340,3 +340,30 @@ fn a_member_that_crashed_during_changes_continues_with_the_newest() {
     cluster.run_for(LONG);
     assert_eq!(cluster.applied(0), cluster.applied(leader));
 }
+
+#[test]
+fn a_voter_that_becomes_the_only_one_waits_for_its_disk_before_it_leads() {
+    let mut cluster = Cluster::new(1);
+    cluster.elect();
+    let learner = cluster.join();
+    become_members(&mut cluster, 0, "1 2");
+    // The leader proposes the removal of the other vote, and applies it only after it has stepped
+    // down.
+    cluster.hold_apply(0);
+    cluster.propose(0, "members 1 | 2");
+    cluster.settle();
+    cluster.release_apply(0);
+    cluster.hold_apply(0);
+    cluster.settle();
+    cluster.hold_disk(0);
+    cluster.propose(0, "hangs");
+    cluster.run_for(LONG);
+    assert_ne!(cluster.role(0), Role::Leader);
+    cluster.release_apply(0);
+    cluster.run_for(LONG);
+    assert_eq!(cluster.membership(0), "1, 2 listens");
+    cluster.release_disk(0);
+    cluster.run_for(LONG);
+    assert_eq!(cluster.role(0), Role::Leader);
+    assert_eq!(cluster.applied(learner), cluster.applied(0));
+}
