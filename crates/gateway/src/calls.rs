@@ -198,7 +198,7 @@ impl Supervision {
 }
 
 /// Parses a timeout in gRPC's format: up to eight digits and a letter for the unit.
-fn parse_timeout(text: &str) -> Option<Duration> {
+pub(crate) fn parse_timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let is_number = (1..=8).contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
     let number: u64 = digits.parse().ok().filter(|_| is_number)?;

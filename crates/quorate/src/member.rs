@@ -29,7 +29,7 @@ use quorate_mvcc::{Reader, RequestError, StoreError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completion, Driver, StopCause, Timers};
 use quorate_transport::tcp::TcpTransport;
-use quorate_types::{ClusterId, MemberId};
+use quorate_types::{ClusterId, Instant, MemberId};
 
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::client::seam::Response;
@@ -73,6 +73,8 @@ pub(crate) struct Member {
     pub(crate) foreign_tasks: ForeignTasks,
     /// The progress of the content hash that the background maintenance computes.
     pub(crate) hashing: Mutex<Option<(i64, i64)>>,
+    /// The time from which garbage collection no longer yields, because a caller waits for it.
+    pub(crate) collection_due: Mutex<Option<Instant>>,
     /// The number of running watches.
     pub(crate) watches: AtomicU32,
     /// Identifies this incarnation among all incarnations of the member.

@@ -45,6 +45,13 @@ pub trait StateMachine: Send + 'static {
         |_| false
     }
 
+    /// Returns the function that says whether a command is certain to be applied within
+    /// microseconds. The log thread of a lone member applies a few such commands itself. By default
+    /// none is.
+    fn is_quick(&self) -> fn(&[u8]) -> bool {
+        |_| false
+    }
+
     /// Applies a run of entries in one atomic change that includes the new applied position. Adds
     /// to `responses` the response of every command applied by this call; commands that were
     /// already applied get none.

@@ -11,6 +11,7 @@ use quorate::{Client, MemberId, Operator};
 use quorate_kv_api::{AuthQuery, HashKvRequest, HashKvResponse};
 use tonic::{Request, Response, Status};
 
+use crate::calls::parse_timeout;
 use crate::proto::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::proto::etcdserverpb::maintenance_server::Maintenance;
 use crate::proto::etcdserverpb::{
@@ -53,16 +54,16 @@ impl Maintenance for Access {
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let (client, _) = self.admit(request).await?;
+        let (client, _) = self.admit_long(request).await?;
         let store = self.operator.metrics().store.ok_or_else(refusal::stopped)?;
         let swept = SeamRequest::Swept(store.compact_revision);
-        client.seam().submit(swept, LONG_WORK_TIMEOUT).await.map_err(refusal::status)?;
+        client.seam().submit(swept, client.timeout()).await.map_err(refusal::status)?;
         // As in etcd, this response and that of a leadership transfer have no header.
         Ok(Response::new(DefragmentResponse::default()))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let (client, _) = self.admit(request).await?;
+        let (client, _) = self.admit_long(request).await?;
         let StoreHash { hash, .. } = hash(&client, 0).await?;
         Ok(Response::new(HashResponse { header: Some(header(&client).await?), hash }))
     }
@@ -71,7 +72,7 @@ impl Maintenance for Access {
         &self,
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
-        let (client, request) = self.admit(request).await?;
+        let (client, request) = self.admit_long(request).await?;
         let StoreHash { hash, revision, compact_revision } =
             hash(&client, request.revision).await?;
         let header = header(&client).await?;
@@ -131,6 +132,17 @@ impl Maintenance for Access {
     }
 }
 
+impl Access {
+    /// Admits a call that may take until the deadline of its client, which also says how long it
+    /// may yield to writes.
+    async fn admit_long<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
+        let given = request.metadata().get("grpc-timeout");
+        let timeout = given.and_then(|it| parse_timeout(it.to_str().ok()?));
+        let (client, message) = self.admit(request).await?;
+        Ok((client.with_timeout(timeout.unwrap_or(LONG_WORK_TIMEOUT)), message))
+    }
+}
+
 async fn status(operator: &Operator) -> Result<StatusResponse, Status> {
     let metrics = operator.metrics();
     let store = metrics.store.ok_or_else(refusal::stopped)?;
@@ -178,7 +190,7 @@ pub(crate) fn alarms(operator: &Operator) -> Vec<AlarmMember> {
 
 /// Returns the hash of the store; without a leader, that of this member's state.
 async fn hash(client: &Client, revision: i64) -> Result<StoreHash, Status> {
-    let hash = client.seam().submit_known(SeamRequest::Hash(revision), LONG_WORK_TIMEOUT);
+    let hash = client.seam().submit_known(SeamRequest::Hash(revision), client.timeout());
     match hash.await.map_err(refusal::status)?.value {
         SeamResponse::Hash(hash) => Ok(hash),
         other => unreachable!("a request is answered in kind: {other:?}"),

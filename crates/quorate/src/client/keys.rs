@@ -162,14 +162,9 @@ impl Client {
         range: Range,
         pick: impl FnOnce(RangeResponse) -> T + Send + 'static,
     ) -> Pending<T> {
-        let Range { request: range, at_least, by_clock } = range;
-        self.read_with(Read { range, at_least, by_clock, is_part: false }, pick)
-    }
-
-    /// Reads a part of a range: the keys beyond its limit are not counted.
-    pub(crate) fn range_part(&self, range: Range) -> Pending<RangeResponse> {
-        let Range { request: range, at_least, by_clock } = range;
-        self.read_with(Read { range, at_least, by_clock, is_part: true }, |response| response)
+        let Range { request: range, at_least, by_clock, is_counted } = range;
+        let is_part = !is_counted && !range.count_only;
+        self.read_with(Read { range, at_least, by_clock, is_part }, pick)
     }
 
     fn read_with<T: 'static>(

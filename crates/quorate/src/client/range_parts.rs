@@ -96,7 +96,7 @@ impl RangeParts {
             if is_counted || range.request.count_only {
                 client.range(range.clone())
             } else {
-                client.range_part(range.clone())
+                client.range(range.clone().without_count())
             }
         }))
     }

@@ -50,6 +50,7 @@ pub struct Range {
     pub(crate) at_least: Option<i64>,
     /// Whether a leader may answer under its leader lease.
     pub(crate) by_clock: bool,
+    pub(crate) is_counted: bool,
 }
 
 impl Range {
@@ -69,7 +70,7 @@ impl Range {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn key(key: impl Into<Bytes>) -> Self {
-        Self { request: RangeRequest::key(key), at_least: None, by_clock: false }
+        Self { request: RangeRequest::key(key), at_least: None, by_clock: false, is_counted: true }
     }
 
     /// Creates a range of all keys that start with `prefix`; an empty prefix means all keys.
@@ -134,6 +135,25 @@ impl Range {
     #[must_use]
     pub fn limit(mut self, limit: i64) -> Self {
         self.request.limit = limit;
+        self
+    }
+
+    /// Leaves the keys beyond the limit uncounted: `count` is the number of returned keys, and
+    /// `more` says whether there are others. Otherwise the first such read after a member was
+    /// opened visits the whole range. It has no effect with [`Self::count_only`], or in a
+    /// transaction.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "").wait()?;
+    /// node.put("b", "").wait()?;
+    /// let page = node.range(quorate::Range::all().limit(1).without_count()).wait()?;
+    /// assert_eq!((page.count, page.more), (1, true));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn without_count(mut self) -> Self {
+        self.is_counted = false;
         self
     }
 
@@ -347,7 +367,7 @@ impl Range {
 
 impl From<RangeRequest> for Range {
     fn from(request: RangeRequest) -> Self {
-        Self { request, at_least: None, by_clock: false }
+        Self { request, at_least: None, by_clock: false, is_counted: true }
     }
 }
 
@@ -394,7 +414,7 @@ impl From<DeleteRangeRequest> for TxnOp {
 }
 
 impl From<Range> for TxnOp {
-    fn from(Range { request, at_least, by_clock: _ }: Range) -> Self {
+    fn from(Range { request, at_least, .. }: Range) -> Self {
         Self { request: request.into(), at_least }
     }
 }

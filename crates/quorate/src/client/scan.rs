@@ -31,7 +31,7 @@ impl Client {
     ///
     /// As [`Self::range`].
     pub fn list(&self, range: impl Into<Range>) -> Pending<Vec<KeyValue>> {
-        self.range(range).then(|response| Ok(response.kvs))
+        self.range(range.into().without_count()).then(|response| Ok(response.kvs))
     }
 
     /// Reads the keys of a range with their values one after the other, all at one revision and
@@ -50,7 +50,10 @@ impl Client {
     ///
     /// The errors of [`Self::range_parts`], as the last item.
     pub fn scan(&self, range: impl Into<Range>) -> Scan {
-        Scan { parts: self.range_parts(range), begun: Vec::new().into_iter() }
+        Scan {
+            parts: self.range_parts(range.into().without_count()),
+            begun: Vec::new().into_iter(),
+        }
     }
 }
 

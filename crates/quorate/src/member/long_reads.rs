@@ -22,6 +22,10 @@ pub(crate) type Begin = Box<dyn FnOnce(&Reader) -> Result<Work, RequestError> + 
 /// The approximate number of records in one step, which takes a few milliseconds.
 pub(crate) const STEP_RECORDS: usize = 2_000;
 
+/// Bulk work that a caller waits for yields to writes only in the first of so many parts of its
+/// timeout.
+pub(crate) const YIELDING_PART: u32 = 4;
+
 /// A read in steps, which run on the thread or task that waits for it.
 pub(crate) struct Stepped {
     member: Arc<Member>,

@@ -6,7 +6,9 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::{Command, CommandResponse, KvError, Member};
+use quorate_kv_api::{
+    Command, CommandKind, CommandResponse, KvError, Member, OpRequest, RequestOp,
+};
 use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
@@ -124,6 +126,10 @@ impl StateMachine for KvMachine {
         self.bootstrap.clone()
     }
 
+    fn is_quick(&self) -> fn(&[u8]) -> bool {
+        |payload| Command::decode(payload).is_ok_and(|it| it.kind.as_ref().is_some_and(is_quick))
+    }
+
     fn is_urgent(&self) -> IsUrgent {
         Command::is_urgent
     }
@@ -167,6 +173,30 @@ impl StateMachine for KvMachine {
         self.store.is_over(id)
     }
 }
+
+/// Returns whether a command touches only a few keys, whatever the store contains.
+fn is_quick(command: &CommandKind) -> bool {
+    let is_of_one_key = |op: &RequestOp| match &op.request {
+        Some(OpRequest::Range(range)) => range.range_end.is_empty(),
+        Some(OpRequest::DeleteRange(delete)) => delete.range_end.is_empty(),
+        Some(OpRequest::Put(_)) => true,
+        Some(OpRequest::Txn(_)) | None => false,
+    };
+    match command {
+        CommandKind::Put(_) | CommandKind::LeaseGrant(_) | CommandKind::LeaseKeepAlive(_) => true,
+        CommandKind::DeleteRange(delete) => delete.range_end.is_empty(),
+        CommandKind::Tree(request) => !request.recursive,
+        CommandKind::Txn(txn) => {
+            txn.compare.len() + txn.success.len() + txn.failure.len() <= QUICK_PARTS_MAX
+                && txn.compare.iter().all(|compare| compare.range_end.is_empty())
+                && txn.success.iter().chain(&txn.failure).all(is_of_one_key)
+        }
+        _ => false,
+    }
+}
+
+/// Enough for a compare-and-swap.
+const QUICK_PARTS_MAX: usize = 4;
 
 /// Converts the members into the form that consensus uses.
 fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembership {

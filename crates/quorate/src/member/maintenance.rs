@@ -6,6 +6,7 @@ pub(crate) mod certificate;
 pub(crate) mod damage_alarm;
 pub(crate) mod hash_check;
 pub(crate) mod membership;
+mod yielding;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +42,8 @@ pub struct Maintenance {
     comparer: Comparer,
     damage_alarm: DamageAlarm,
     membership: Option<MembershipMaintenance>,
+    /// Until when hashes and garbage collection yield to writes.
+    paused_until: Option<Instant>,
 }
 
 impl std::fmt::Debug for Maintenance {
@@ -102,6 +105,7 @@ impl Maintenance {
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
             comparer: Comparer::new(store.reader(), config.member, config.hash_check_interval),
             membership: None,
+            paused_until: None,
         }
     }
 
@@ -150,13 +154,17 @@ impl Maintenance {
             commands.push(CompactionRequest { revision, physical: false }.into());
         }
         commands.extend(self.damage_alarm.step(now));
-        let next_comparison = self.comparer.step(now, leadership.leads, &mut commands)?;
+        let next_comparison = match self.paused_until {
+            Some(end) => end,
+            None => self.comparer.step(now, leadership.leads, &mut commands)?,
+        };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
         if let Some(keeper) = &mut self.membership {
             next = next.min(keeper.step(now, leadership.leads, survey, &mut commands));
         }
         let before = self.sweeper.swept();
-        let is_sweeping = self.sweeper.step(self.sweep_records_max)?;
+        let is_sweeping =
+            self.paused_until.is_none() && self.sweeper.step(self.sweep_records_max)?;
         if is_sweeping {
             next = next.min(now + SWEEP_PAUSE);
         }
@@ -175,6 +183,7 @@ pub(crate) fn run(
     let driver = &member.driver;
     let timers = &member.timers;
     let mut told_alarms = LoggedAlarms::default();
+    let mut yielding = yielding::Yielding::default();
     let mut certificate = ExpiryWatch::default();
     while driver.stop_cause().is_none() {
         let now = driver.now();
@@ -186,6 +195,7 @@ pub(crate) fn run(
         told_alarms.look(member);
         certificate.look(member, now);
         member.given.remember(place);
+        maintenance.paused_until = yielding.paused_until(member, &maintenance.reader);
         let work = maintenance
             .step(now, driver.leadership(), driver.probe().survey.as_deref())
             .map_err(|error| StopCause::Machine(MachineError::new(error)))?;

@@ -124,7 +124,8 @@ impl Node {
             seed: birth,
             tuning: config.tuning(),
         };
-        let driver = Driver::start(driver_config, log, machine, transport)?;
+        let driver = Driver::start(driver_config, log, machine, transport)?
+            .with_consensus_on_callers(config.consensus_on_callers);
         let mut facts = facts(&identity, data_id, driver.incarnation(), birth);
         facts.own.client_urls = config.client_urls.clone();
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
@@ -147,6 +148,7 @@ impl Node {
             is_disk_full,
             foreign_tasks: ForeignTasks::default(),
             hashing: Mutex::default(),
+            collection_due: Mutex::default(),
             watches: AtomicU32::new(0),
             birth,
             uniques: AtomicU64::new(0),

@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,8 +26,8 @@ use crate::client::seam::{
     Promise, Read, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit, is_local_txn,
 };
 use crate::error::Error;
-use crate::member::gate::Gate;
-use crate::member::long_reads::{STEP_RECORDS, Stepped};
+use crate::member::gate::{Gate, Guard};
+use crate::member::long_reads::{STEP_RECORDS, Stepped, YIELDING_PART};
 use crate::member::open_store::Work;
 use crate::member::parked::{Attempt, Parked};
 use crate::member::space_quota::SpaceQuota;
@@ -213,10 +213,7 @@ impl MemberSeam {
                     Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::from)))
                 })
             }
-            Request::Hash(revision) => self.stepped(usual, timeout, move |reader| {
-                let mut hashing = guard.pass(reader, || reader.hashing(revision))?;
-                Ok(move || Ok(hashing.step(STEP_RECORDS)?.map(Response::Hash)))
-            }),
+            Request::Hash(revision) => self.hash(guard, usual, revision, timeout),
             Request::LeaseTimeToLive(request) => self.time_to_live(usual, request, timeout),
             Request::Leases => self.at_once(usual, timeout, move |reader| {
                 guard.pass(reader, || Ok(Response::Leases(reader.leases(member.driver.now()))))
@@ -241,6 +238,38 @@ impl MemberSeam {
             }
             Request::TreeWait(wait) => self.tree_wait(guard, wait, timeout),
         }
+    }
+
+    /// Hashes the store in steps, which yield to writes.
+    fn hash(
+        &self,
+        guard: Guard,
+        freshness: Freshness,
+        revision: i64,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        let mut hashing = self.stepped(freshness, timeout, move |reader| {
+            let mut hashing = guard.pass(reader, || reader.hashing(revision))?;
+            Ok(move || Ok(hashing.step(STEP_RECORDS)?.map(Response::Hash)))
+        });
+        let client = Client::new(Arc::new(self.clone()), timeout);
+        let due = self.now() + timeout / YIELDING_PART;
+        let mut pacer = self.member.driver.pacer();
+        let mut pause: Option<Pending<()>> = None;
+        // Each poll of `hashing` is one step.
+        let paced = poll_fn(move |context| {
+            loop {
+                if let Some(pause) = &mut pause {
+                    ready!(pause.poll_result(context))?;
+                }
+                let end = pacer.paused_until().filter(|end| *end < due);
+                pause = end.map(|end| client.after(end.saturating_since(client.now())));
+                if pause.is_none() {
+                    return hashing.poll_result(context);
+                }
+            }
+        });
+        Pending::steps(Arc::new(self.clone()), paced)
     }
 
     fn time_to_live(

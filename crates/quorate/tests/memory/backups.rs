@@ -189,3 +189,27 @@ fn backup_respects_its_rate_limit() {
     assert_eq!(last, (info.size, info.size));
     assert!(elapsed.as_secs_f64() > 0.15, "{} bytes within {elapsed:?}", info.size);
 }
+
+/// Closes a member in its first write.
+struct Closing(Option<Node>);
+
+impl Write for Closing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(node) = self.0.take() {
+            let closed = node.close().wait_timeout(std::time::Duration::from_secs(30));
+            assert!(closed.is_some(), "the member waits for the writer");
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn member_closes_while_a_backup_blocks_in_its_first_write() {
+    let node = open();
+    let written = node.backup_source().write(Closing(Some(node)), Options::new());
+    assert!(matches!(written, Err(BackupError::Stopped(_))), "{written:?}");
+}

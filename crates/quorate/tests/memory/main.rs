@@ -28,6 +28,7 @@ mod shared_locks;
 mod snapshots;
 mod transactions;
 mod without_quorum;
+mod work_of_threads;
 
 use std::time::Duration;
 

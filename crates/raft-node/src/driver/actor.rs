@@ -37,6 +37,8 @@ struct State<W: ?Sized, J> {
     due: Deadline,
     /// Until when the actor's thread sleeps.
     sleeps_until: Deadline,
+    /// Whether a waiting job is left to the actor's thread.
+    has_long_job: bool,
     has_ended: bool,
 }
 
@@ -50,6 +52,7 @@ impl<W: ?Sized, J> Actor<W, J> {
             is_attended: false,
             due: Deadline::NEVER,
             sleeps_until: Deadline::NEVER,
+            has_long_job: false,
             has_ended: false,
         };
         Self { state: Mutex::new(state), changed: Condvar::new(), thread, signal }
@@ -57,7 +60,13 @@ impl<W: ?Sized, J> Actor<W, J> {
 
     /// Queues a job for the actor's thread. After the end it is dropped.
     pub(super) fn send(&self, job: J) {
-        let Some(state) = self.add(job) else { return };
+        self.send_as(job, false);
+    }
+
+    /// Does the same. If the job may take long, no other thread processes it.
+    pub(super) fn send_as(&self, job: J, is_long: bool) {
+        let Some(mut state) = self.add(job) else { return };
+        state.has_long_job |= is_long;
         let is_needed = !state.is_attended;
         drop(state);
         if is_needed {
@@ -147,7 +156,7 @@ impl<W: Work<J> + ?Sized, J> Actor<W, J> {
         // Application code called from here must not wait for the member.
         let _on_duty = Duty::Consensus.take_up();
         for _ in 0..STEPS_MAX {
-            if state.has_ended || state.jobs.is_empty() {
+            if state.has_ended || state.jobs.is_empty() || state.has_long_job {
                 break;
             }
             state = self.step(state);
@@ -163,6 +172,7 @@ impl<W: Work<J> + ?Sized, J> Actor<W, J> {
     fn step<'a>(&'a self, mut state: MutexGuard<'a, State<W, J>>) -> MutexGuard<'a, State<W, J>> {
         let mut work = state.idle.take().expect("no other thread runs the worker");
         state.is_attended = true;
+        state.has_long_job = false;
         let mut jobs = std::mem::take(&mut state.jobs);
         drop(state);
         let mut due = None;

@@ -134,6 +134,17 @@ impl<M: StateMachine> Applier<M> {
     }
 }
 
+/// Returns whether applying the entries takes less time than a write of the log.
+pub(super) fn is_short(entries: &[LogEntry], is_quick: fn(&[u8]) -> bool) -> bool {
+    let size: usize = entries.iter().map(|entry| entry.data.len()).sum();
+    let mut count = 0;
+    size <= SHORT_SIZE_MAX
+        && entries.iter().cloned().flat_map(committed_entry).all(|entry| {
+            count += entry.commands.len();
+            count <= SHORT_COMMANDS_MAX && entry.commands.iter().all(|it| is_quick(&it.payload))
+        })
+}
+
 /// Decodes entries into `run`; returns their payload size in bytes.
 fn decode(entries: Vec<LogEntry>, run: &mut Vec<CommittedEntry>) -> Result<usize, StopCause> {
     let mut size = 0;
@@ -187,3 +198,7 @@ const RUN_SIZE_MAX: usize = 4 << 20;
 /// The most callers that the state machine's thread notifies itself. More of them would delay the
 /// next change.
 const ANSWERS_HERE_MAX: usize = 4;
+
+/// The most bytes and commands that the log thread applies itself after writing them.
+const SHORT_SIZE_MAX: usize = 16 << 10;
+const SHORT_COMMANDS_MAX: usize = 16;

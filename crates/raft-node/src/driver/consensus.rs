@@ -9,7 +9,7 @@ use quorate_types::Instant;
 use super::Leadership;
 use super::actor::{Actor, Work};
 use super::admission::Backlog;
-use super::apply::{ApplyJob, Applying, FlushJob};
+use super::apply::{self, ApplyJob, Applying, FlushJob};
 use super::clock::Deadline;
 use super::log::LogJob;
 use super::mailbox::{Event, Ticket};
@@ -34,6 +34,7 @@ pub(super) struct Consensus<R> {
     /// The full status, published for handles.
     pub(super) published: Arc<Mutex<Probe>>,
     pub(super) jobs: Jobs,
+    pub(super) is_quick: fn(&[u8]) -> bool,
     /// When the core asked to be polled again.
     pub(super) due: Option<Instant>,
 }
@@ -99,6 +100,7 @@ impl<R: Send + 'static> Consensus<R> {
         let due = outputs.deadline.map_or(Deadline::NEVER, |due| self.monitor.clock.deadline(due));
         let leadership = Leadership { term: self.core.term(), leads: self.core.leads() };
         self.leadership.store(leadership.pack(), Ordering::Relaxed);
+        self.monitor.decides_alone.store(self.core.decides_alone(), Ordering::Relaxed);
         // Published before any response is sent, so that a caller with a response sees a status
         // that includes it.
         let mut published = self.published.lock();
@@ -162,10 +164,12 @@ impl<R: Send + 'static> Consensus<R> {
             jobs.to_log.send(LogJob::Append { append, decides_alone }).map_err(|_| ThreadGone)?;
         }
         if !outputs.apply.is_empty() {
-            jobs.to_apply.send(ApplyJob::Apply(outputs.apply));
+            let is_short =
+                self.core.decides_alone() && apply::is_short(&outputs.apply, self.is_quick);
+            jobs.to_apply.send_as(ApplyJob::Apply(outputs.apply), !is_short);
         }
         if let Some(install) = outputs.install {
-            jobs.to_apply.send(ApplyJob::Install(install));
+            jobs.to_apply.send_as(ApplyJob::Install(install), true);
         }
         outputs.offers.into_iter().for_each(|(id, reply)| self.snapshots.decide(id, reply));
         outputs.discard.into_iter().for_each(|id| self.snapshots.discard(id));

@@ -43,6 +43,11 @@ impl Histogram {
         self.nanos.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of durations.
+    pub(super) fn count(&self) -> u64 {
+        self.counts.iter().map(|count| count.load(Ordering::Relaxed)).sum()
+    }
+
     /// Returns the current counts.
     pub fn read(&self) -> Durations {
         let count = |place: usize| self.counts[place].load(Ordering::Relaxed);

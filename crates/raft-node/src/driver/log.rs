@@ -39,8 +39,7 @@ pub(super) fn run<R: Send + 'static>(
         for job in std::iter::once(first).chain(jobs.try_iter()) {
             match job {
                 LogJob::Append { append, decides_alone } => {
-                    let is_short = append.batch.entries.len() <= APPLIES_HERE_MAX;
-                    applies_here = decides_alone && is_short && appends.is_empty();
+                    applies_here = decides_alone && appends.is_empty();
                     appends.push(append);
                 }
                 LogJob::Purge(through) => {
@@ -114,7 +113,3 @@ pub(super) fn run_fetch<R>(
     }
     Ok(())
 }
-
-/// The most entries that the log thread applies itself after writing them. More of them would delay
-/// the next write.
-const APPLIES_HERE_MAX: usize = 4;

@@ -28,6 +28,7 @@ mod mailbox;
 mod metered;
 mod metrics;
 mod monitor;
+mod pacer;
 mod signal;
 mod snapshot;
 mod stop;
@@ -52,6 +53,7 @@ pub use self::completion::{Abandoned, Completer, Completion, completion};
 pub use self::durations::{Durations, Histogram};
 pub use self::inbox::JoinHandler;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
+pub use self::pacer::Pacer;
 pub use self::signal::{Signal, block_on};
 pub use self::stop::StopCause;
 pub use self::threads::{Duty, contain, spawn, wake};
@@ -168,6 +170,8 @@ pub struct Driver<R: Send + 'static> {
     monitor: Monitor,
     /// Handles join requests, once a handler is set.
     receptionist: Arc<OnceLock<JoinHandler>>,
+    /// See [`Self::with_consensus_on_callers`].
+    on_callers: Option<bool>,
     incarnation: u64,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -236,6 +240,7 @@ impl<R: Send + 'static> Driver<R> {
             receptionist: Arc::default(),
             incarnation,
             threads: Mutex::default(),
+            on_callers: None,
         };
         let metrics = driver.monitor.metrics.clone();
         let transport = Arc::new(Metered { transport, metrics });
@@ -259,6 +264,7 @@ impl<R: Send + 'static> Driver<R> {
         let jobs = consensus::Jobs { to_log, to_apply: applying.clone(), to_flush, to_fetch };
         let reader = log.reader();
         let mailbox = &self.mailbox;
+        let is_quick = machine.is_quick();
         let flusher = machine.flusher();
         *self.flusher.lock() = Some(flusher.clone());
         let reports = mailbox.clone();
@@ -297,6 +303,7 @@ impl<R: Send + 'static> Driver<R> {
             published: self.published.clone(),
             jobs,
             due: None,
+            is_quick,
         };
         let actor = mailbox.consensus().clone();
         let body = move || consensus.run(&actor);
@@ -357,6 +364,19 @@ impl<R: Send + 'static> Driver<R> {
         self.ask_to_read(timeout, true)
     }
 
+    /// Sets whether the thread of a single caller runs the consensus step of its request. With
+    /// `None`, the default, it does while this member is the only voter.
+    #[must_use]
+    pub fn with_consensus_on_callers(mut self, on_callers: Option<bool>) -> Self {
+        self.on_callers = on_callers;
+        self
+    }
+
+    /// Returns a pacer for bulk work that begins now.
+    pub fn pacer(&self) -> Pacer {
+        Pacer::new(&self.monitor)
+    }
+
     fn ask_to_read(
         &self,
         timeout: Duration,
@@ -386,7 +406,8 @@ impl<R: Send + 'static> Driver<R> {
             Some(place) => {
                 let event = event(ticket(completer, place, begun));
                 // With many callers, each would run consensus for its own request only.
-                if self.callers.are_few() {
+                let is_alone = || self.monitor.decides_alone.load(Ordering::Relaxed);
+                if self.callers.are_few() && self.on_callers.unwrap_or_else(is_alone) {
                     self.mailbox.hand_over(event);
                 } else {
                     self.mailbox.send(event);

@@ -1,7 +1,7 @@
 //! Collects metrics of a member's threads, and reports unusual events.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub(super) struct Monitor {
     pub(super) clock: Clock,
     pub(super) metrics: Arc<Metrics>,
     pub(super) logger: Arc<Logger>,
+    /// Whether this member is a quorum by itself.
+    pub(super) decides_alone: Arc<AtomicBool>,
     /// Signals that wait for a change of the member's role or leader.
     pub(super) role_waiters: Arc<Waiters>,
     /// Signals that wait for a change of the leader, the membership or the health report.
@@ -69,6 +71,7 @@ impl Monitor {
         Self {
             clock,
             metrics: Arc::default(),
+            decides_alone: Arc::default(),
             logger,
             role_waiters: Arc::default(),
             cluster_waiters: Arc::default(),

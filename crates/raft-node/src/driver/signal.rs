@@ -80,7 +80,8 @@ pub fn block_on(deadline: Deadline, poll: &mut dyn FnMut(&mut Context<'_>) -> Po
         if poll(&mut context).is_ready() {
             return true;
         }
-        if !signal.wait(deadline) {
+        // A future that works in steps wakes itself each time.
+        if deadline.is_over() || !signal.wait(deadline) {
             return false;
         }
     }

@@ -32,6 +32,7 @@ pub const SURFACE: &[Covered] = &[
         checkers: &["real-time-order", "member-order", "read-hash", "state-model"],
     },
     read("range_parts::range_parts", &["range.part"], "range"),
+    read("request::without_count", &["range.part"], "range"),
     read("request::at_least", &["range.at_least"], "read"),
     read("request::min_mod_revision", &["range.min_mod_revision"], "range"),
     read("request::max_mod_revision", &["range.max_mod_revision"], "range"),

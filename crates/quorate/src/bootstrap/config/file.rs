@@ -61,6 +61,7 @@ struct Written {
     election_timeout: Option<Time>,
     request_timeout: Option<Time>,
     slow_request: Option<Time>,
+    consensus_on_callers: Option<bool>,
     limits: Option<WrittenLimits>,
     requests_pending_max: Option<usize>,
     engine: Option<Engine>,
@@ -265,7 +266,7 @@ impl Written {
             config = config.members_at(members.read());
         }
         set!(config, written, same => join, rejoin, listen, client_urls, requests_pending_max);
-        set!(config, written, same => log_keep_entries, engine);
+        set!(config, written, same => log_keep_entries, engine, consensus_on_callers);
         set!(config, written, time => heartbeat_interval, election_timeout, request_timeout);
         set!(config, written, time => slow_request, lease_checkpoint_interval, hash_check_interval);
         set!(config, written, bytes => cache_size, write_buffer_size, flush_after_size);

@@ -84,6 +84,26 @@ impl Config {
         self
     }
 
+    /// Sets whether the thread that makes a write or a linearizable read may run the step of
+    /// consensus for it, while no other request is in flight.
+    ///
+    /// That saves the wake-up of a thread. But the call then does work of the member before it
+    /// returns, and no heartbeat is sent while that thread is preempted. A thread of low priority
+    /// can so cost the member its leadership. With `false`, calls only queue their request.
+    ///
+    /// Default: `true` while the member is the only voter, which cannot lose its leadership, and
+    /// otherwise `false`.
+    ///
+    /// ```
+    /// let config = quorate::Config::new("data").consensus_on_callers(false);
+    /// assert!(config.validate().is_ok());
+    /// ```
+    #[must_use]
+    pub fn consensus_on_callers(mut self, on_callers: bool) -> Self {
+        self.consensus_on_callers = Some(on_callers);
+        self
+    }
+
     /// Sets the limits of a single request.
     ///
     /// ```

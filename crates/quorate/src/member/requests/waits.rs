@@ -16,7 +16,7 @@ use crate::client::seam::{Response, Seam, WatchAnswer};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::Guard;
-use crate::member::long_reads::STEP_RECORDS;
+use crate::member::long_reads::{STEP_RECORDS, YIELDING_PART};
 use crate::member::parked::{Attempt, Parked};
 
 impl MemberSeam {
@@ -125,6 +125,10 @@ impl MemberSeam {
         revision: i64,
         timeout: Duration,
     ) -> Pending<Response> {
+        let own = self.now() + timeout / YIELDING_PART;
+        let mut due = self.member.collection_due.lock();
+        *due = Some(due.map_or(own, |other| other.min(own)));
+        drop(due);
         self.member.timers.nudge();
         let seam = self.clone();
         let deadline = self.now() + timeout;

@@ -176,10 +176,11 @@ impl Source {
         // slow writer must not prevent the member from closing.
         let reader = self.member.reader().map_err(|_| self.stopped())?;
         let snapshot = reader.snapshot().map_err(BackupError::Store)?;
-        let mut file = Writing::begin(writer, self.member.cluster_id, &snapshot)?;
+        let mut file = Writing::new(writer, self.member.cluster_id, &snapshot)?;
         let picture = self.member.store.lend(snapshot);
         drop(reader);
         let begun = self.client.now();
+        let mut pacer = self.member.driver.pacer();
         loop {
             let block = picture.step(SnapshotReader::next_block).ok_or_else(|| self.stopped())?;
             let Some(block) = block.map_err(|failure| self.unreadable(failure))? else { break };
@@ -187,6 +188,11 @@ impl Source {
             let early = options.early(file.size, self.client.now().saturating_since(begun));
             if !early.is_zero() {
                 self.client.after(early).wait().map_err(|_| self.stopped())?;
+            }
+            while early.is_zero()
+                && let Some(end) = pacer.paused_until()
+            {
+                self.client.sleep(end.saturating_since(self.client.now()));
             }
             if self.member.stop_error().is_some() {
                 return Err(self.stopped());
@@ -244,7 +250,7 @@ pub fn save(
     let mut survivor = Survivor::open(&Config::with_data(data.into()))?;
     survivor.apply_through(survivor.commit)?;
     let mut snapshot = survivor.store.snapshot()?;
-    let mut file = Writing::begin(writer, survivor.data.identity.cluster_id, &snapshot)?;
+    let mut file = Writing::new(writer, survivor.data.identity.cluster_id, &snapshot)?;
     let begun = std::time::Instant::now();
     while let Some(block) = snapshot.next_block()? {
         file.put_block(&block, &mut options)?;
@@ -269,7 +275,7 @@ struct Writing<W> {
 }
 
 impl<W: Write> Writing<W> {
-    fn begin(
+    fn new(
         writer: W,
         cluster_id: ClusterId,
         snapshot: &SnapshotReader,
@@ -282,14 +288,16 @@ impl<W: Write> Writing<W> {
             made_at: since.as_secs(),
         };
         let bound = snapshot.size_max().map_err(BackupError::Store)?;
-        let mut file = Self { writer, head, bound, blocks: 0, size: 0, sum: 0 };
-        file.put(&head.encode())?;
-        Ok(file)
+        Ok(Self { writer, head, bound, blocks: 0, size: 0, sum: 0 })
     }
 
     fn put_block(&mut self, block: &[u8], options: &mut Options<'_>) -> Result<(), BackupError> {
         let size = u32::try_from(block.len()).ok().filter(|size| *size <= SIZE_MAX);
         let size = size.expect("a block has one row more than fits, and rows are bounded");
+        // Not earlier, while the state of the member is held.
+        if self.blocks == 0 {
+            self.put(&self.head.encode())?;
+        }
         self.put(&size.to_be_bytes())?;
         self.put(block)?;
         self.blocks += 1;

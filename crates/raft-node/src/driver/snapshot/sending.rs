@@ -1,15 +1,17 @@
 //! The threads that send snapshots, one for each receiving peer.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_transport::{BulkSink, Transport};
-use quorate_types::{MemberId, SnapshotPart};
+use quorate_types::{Instant, MemberId, SnapshotPart};
 
 use super::blocks::LENGTH_SIZE;
 use super::{Opened, SnapshotExchange};
 use crate::core::{Input, SnapshotEnd};
 use crate::driver::metrics::Transit;
+use crate::driver::pacer::Pacer;
 use crate::driver::stop::{StopCause, StopSignal};
 use crate::driver::threads::{Duty, spawn};
 use crate::machine::{SnapshotSource, go_on_after};
@@ -99,7 +101,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         };
         let transit = opened.transit.take();
         let transit = self.monitor.stream_begun(transit, (to, true), after, Some(size_max));
-        let is_sent = self.send_blocks(source, &mut *sink, to, &transit)?;
+        let is_sent = self.send_blocks(source, &mut *sink, to, &transit, size_max)?;
         let has_arrived = is_sent && sink.finish().is_ok();
         self.monitor.logger.snapshot_ended(to, true, transit.done().bytes(), has_arrived);
         opened.transit = Some(transit);
@@ -113,12 +115,24 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         sink: &mut dyn BulkSink,
         to: MemberId,
         transit: &Transit,
+        size_max: u64,
     ) -> Result<bool, StopCause> {
+        let mut pacer = Pacer::new(&self.monitor);
+        let logged = || self.monitor.metrics.log_written.load(Ordering::Relaxed);
+        let logged_before = logged();
         while let Some(block) = source.next_block().map_err(StopCause::Machine)? {
             if !self.write(sink, to, &block) {
                 return Ok(false);
             }
             transit.moved(block.len());
+            // The stream must end while the leader still has the log that follows it.
+            let done = transit.done().bytes() as f64 / size_max as f64;
+            let is_ahead = done >= (logged() - logged_before) as f64 / LOGGED_SIZE_MAX as f64;
+            while is_ahead && let Some(end) = pacer.paused_until() {
+                if !self.wait_until(to, Some(end)) {
+                    return Ok(false);
+                }
+            }
         }
         Ok(true)
     }
@@ -144,8 +158,15 @@ impl<R: Send + 'static> SnapshotExchange<R> {
     /// Waits until `size` more bytes may be sent to `to`; false as soon as the stream must end.
     fn wait_for_turn(&self, to: MemberId, size: usize) -> bool {
         let clock = self.monitor.clock;
+        let turn =
+            self.shelf.lock().limit.as_mut().map(|limit| limit.admit(size as u64, clock.now()));
+        self.wait_until(to, turn)
+    }
+
+    /// Waits until a time, if there is one. Returns whether the stream is still wanted.
+    fn wait_until(&self, to: MemberId, turn: Option<Instant>) -> bool {
+        let clock = self.monitor.clock;
         let mut shelf = self.shelf.lock();
-        let turn = shelf.limit.as_mut().map(|limit| limit.admit(size as u64, clock.now()));
         while shelf.is_wanted(to) {
             let Some(turn) = turn.filter(|turn| clock.now() < *turn) else { return true };
             let _turn_or_end = clock.deadline(turn).wait(&self.ended, &mut shelf);
@@ -155,3 +176,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
 }
 
 const SEND_THREAD: &str = "quorate-snap";
+
+/// A stream yields to writes as long as it will end before the log has grown by this much: half of
+/// the default of `log_hold_size`.
+const LOGGED_SIZE_MAX: u64 = 512 << 20;

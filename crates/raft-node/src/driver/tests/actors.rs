@@ -18,6 +18,8 @@ enum Job {
     Note(usize, usize),
     /// Makes further work due at once.
     Remind,
+    /// Must not run on this thread.
+    Long(thread::ThreadId),
     Fail,
     Panic,
     End,
@@ -40,6 +42,7 @@ impl Work<Job> for Notes {
             match job {
                 Job::Note(from, number) => self.notes.push((from, number)),
                 Job::Remind => self.is_reminded = true,
+                Job::Long(sender) => assert_ne!(thread::current().id(), sender),
                 Job::Fail => return Err(StopCause::CorruptEntry { detail: "told to fail".into() }),
                 Job::Panic => panic!("told to panic"),
                 Job::End => return Ok(None),
@@ -140,5 +143,16 @@ fn a_failure_on_another_thread_ends_the_actor_with_its_cause() {
             assert_eq!(thread.join().expect("the panic ends there"), []);
             assert_eq!(signal.cause().expect("it is known").to_string(), cause);
         }
+    });
+}
+
+#[test]
+fn an_attending_thread_leaves_long_jobs_to_the_actor() {
+    check(|| {
+        let Running { actor, thread, .. } = run();
+        actor.attend(|| actor.send_as(Job::Long(thread::current().id()), true));
+        actor.hand_over(Job::Note(0, 0));
+        actor.hand_over(Job::End);
+        assert_eq!(thread.join().expect("no panic"), [(0, 0)]);
     });
 }
