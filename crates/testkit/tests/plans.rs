@@ -29,3 +29,8 @@ fn saved_plans_break_no_promise() {
 fn a_new_member_that_moved_before_its_first_start_reaches_a_later_leader() {
     quorate_testkit::run_seed(2_011_631, &Options::default()).unwrap_or_else(|it| panic!("{it}"));
 }
+
+#[test]
+fn a_new_member_whose_only_leader_is_gone_finds_the_next_one() {
+    quorate_testkit::run_seed(3_011_471, &Options::default()).unwrap_or_else(|it| panic!("{it}"));
+}

@@ -43,11 +43,13 @@ impl<T, R> Core<T, R> {
     /// Sends contact requests to all peers from which this member receives nothing. A follower
     /// leaves that to its leader.
     pub(super) fn introduce_itself(&mut self, now: Instant) {
-        let follows = !self.leads() && self.leader().is_some();
+        let timeout = self.tuning.election_timeout;
+        // A member without a vote starts no election, so it never forgets a leader that is gone.
+        let silence = self.leader().and_then(|leader| self.peers.silence(leader, now));
+        let follows = silence.is_some_and(|(silent, _)| silent < timeout * PAUSE);
         if follows || now < self.introductions.next {
             return;
         }
-        let timeout = self.tuning.election_timeout;
         let pause = if self.leads() { PAUSE_OF_LEADER } else { PAUSE };
         self.introductions.next = now + timeout * pause;
         let silent = self.peers.silent_for(timeout * PAUSE, now);

@@ -41,7 +41,7 @@ impl Peers {
             Some((MemberId::from_u64(contact.member)?, contact.address.clone()))
         };
         let mut addresses = BTreeMap::new();
-        // A contact request may add members but changes no address.
+        // A contact request may add members but replaces no address.
         addresses.extend(self.introduced.iter().flat_map(|it| &it.members).filter_map(told));
         addresses.extend(first.map(|peer| (peer.member, peer.address.clone())));
         addresses.extend(members.map(|member| (member.id, member.address.clone())));
@@ -51,6 +51,13 @@ impl Peers {
         for (member, mut address) in self.contacts_of_peers().filter_map(told) {
             add_addresses(&mut address, known.get(&member).map_or("", String::as_str));
             addresses.insert(member, address);
+        }
+        // All first contacts may have moved before this member got its state.
+        let introduced = self.introduced.iter().filter(|_| self.roster.is_none());
+        for (member, address) in introduced.flat_map(|it| &it.members).filter_map(told) {
+            if address.len() <= ADDRESS_SIZE_MAX {
+                add_addresses(addresses.entry(member).or_default(), &address);
+            }
         }
         for (member, moved) in &self.moved {
             addresses.entry(*member).and_modify(|address| add_addresses(address, moved));
