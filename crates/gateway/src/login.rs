@@ -64,8 +64,7 @@ impl Authenticator {
         };
         let mut credentials = read();
         let mut is_valid = self.is_valid(&credentials);
-        if !is_valid || (token.is_some() && credentials.user.is_empty() && self.has_users(Api::V3))
-        {
+        if !is_valid || (token.is_some() && credentials.user.is_empty() && self.has_root(Api::V3)) {
             // This member may not have applied the login or the user yet.
             self.operator.catch_up().await.map_err(refusal::status)?;
             credentials = read();
@@ -84,7 +83,7 @@ impl Authenticator {
         headers: &HeaderMap,
         connection: &Extensions,
     ) -> Result<Credentials, Error> {
-        let Some(header) = headers.get(AUTHORIZATION).filter(|_| self.has_users(Api::V2)) else {
+        let Some(header) = headers.get(AUTHORIZATION).filter(|_| self.has_root(Api::V2)) else {
             let named = self.of_certificate(Api::V2, connection);
             // A browser also presents its certificate for the requests of other sites.
             let counts = self.is_valid(&named) && !headers.contains_key(ORIGIN);
@@ -172,8 +171,9 @@ impl Authenticator {
         Ok(())
     }
 
-    fn has_users(&self, api: Api) -> bool {
-        self.operator.logins().state().realm(api).users().next().is_some()
+    /// Returns whether another member may have enabled authentication just now.
+    fn has_root(&self, api: Api) -> bool {
+        self.operator.logins().state().realm(api).user(ROOT).is_some()
     }
 
     fn of_token(&self, token: &str) -> Credentials {

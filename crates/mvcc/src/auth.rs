@@ -4,6 +4,7 @@
 //! the caller. Commands are decided when they are applied, reads on the state that they read.
 
 pub(crate) mod audit;
+mod by_name;
 mod change;
 pub(crate) mod decide;
 mod key_set;
@@ -11,11 +12,11 @@ pub(crate) mod needs;
 mod read;
 pub(crate) mod rows;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_kv_api::{Access, Api, Permission, Secret};
+use quorate_kv_api::{Access, Api, Permission, ROOT, Secret};
 
+use self::by_name::ByName;
 use self::key_set::KeySet;
 
 /// The users and roles of both APIs at one position of the log.
@@ -28,8 +29,8 @@ pub struct AuthState {
 #[derive(Clone, Debug, Default)]
 pub struct Realm {
     head: RealmHead,
-    users: BTreeMap<Arc<str>, Arc<User>>,
-    roles: BTreeMap<Arc<str>, Arc<Role>>,
+    users: ByName<User>,
+    roles: ByName<Role>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -97,17 +98,23 @@ impl Realm {
 
     /// Returns the names of all users, sorted.
     pub fn users(&self) -> impl Iterator<Item = &str> {
-        self.users.keys().map(|name| &**name)
+        self.users.names()
     }
 
     /// Returns the names of all roles, sorted.
     pub fn roles(&self) -> impl Iterator<Item = &str> {
-        self.roles.keys().map(|name| &**name)
+        self.roles.names()
+    }
+
+    /// Returns the hash of the password of some user.
+    pub fn any_password(&self) -> Option<&Secret> {
+        let mut users = self.user(ROOT).into_iter().chain(self.users.iter().map(|(_, user)| user));
+        users.find_map(|user| user.password.as_ref())
     }
 
     /// Returns a user.
     pub fn user(&self, name: &str) -> Option<&User> {
-        self.users.get(name).map(|user| &**user)
+        self.users.get(name)
     }
 
     /// Returns a user if a password that was verified at an auth revision still counts.

@@ -46,7 +46,7 @@ impl Authenticator {
         }
         let hash_of = |name| realm.user(name)?.password.clone().map(PasswordHash::from);
         // An unknown user takes as long as a wrong password.
-        let compared = hash_of(name).or_else(|| realm.users().find_map(hash_of));
+        let compared = hash_of(name).or_else(|| realm.any_password().cloned().map(Into::into));
         let matches =
             self.blocking(move || compared.is_some_and(|it| it.matches(password))).await?;
         if matches && hash_of(name).is_some() {

@@ -146,9 +146,9 @@ fn second_waiter_gets_the_lock() {
 fn failed_logins_look_alike_and_block_only_their_connection() {
     let served = served(AuthSettings::default());
     let url = served.url();
-    // The hash of the first user stands in for that of an unknown one.
+    // The hash of root stands in for that of an unknown one.
     let failed =
-        ["root", "unknown"].map(|it| call(url, "", "auth/authenticate", &login(it, "app")));
+        ["app", "unknown"].map(|it| call(url, "", "auth/authenticate", &login(it, "root")));
     assert!(failed[0] == failed[1] && failed[0].contains("invalid user ID or password"));
     let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
     for (password, then) in [("wrong", "keep-alive"); 10].into_iter().chain([("root", "close")]) {

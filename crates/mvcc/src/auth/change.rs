@@ -74,7 +74,7 @@ impl Edit {
             A::AddUser => self.add_user(step, next)?,
             A::DeleteUser => {
                 self.user(&step.user)?;
-                self.realm.users.remove(step.user.as_str());
+                self.realm.users.set(&step.user, None);
                 self.touched.insert(Row::User(step.user.clone()));
             }
             A::SetPassword => {
@@ -139,7 +139,7 @@ impl Edit {
         if role.is_empty() {
             return Err(AuthError::EmptyRoleName);
         }
-        if self.realm.roles.contains_key(role) {
+        if self.realm.roles.get(role).is_some() {
             return Err(AuthError::RoleExists { role: role.into() });
         }
         check_limit("roles", self.realm.roles.len() + 1, Limits::USERS_MAX)?;
@@ -151,13 +151,13 @@ impl Edit {
             return Err(AuthError::RootRequired);
         }
         self.role(role)?;
-        self.realm.roles.remove(role);
+        self.realm.roles.set(role, None);
         self.touched.insert(Row::Role(role.into()));
         if self.api == Api::V2 {
             return Ok(());
         }
         let holders = self.realm.users.iter().filter(|(_, user)| user.has_role(role));
-        let holders: Vec<Arc<str>> = holders.map(|(name, _)| name.clone()).collect();
+        let holders: Vec<String> = holders.map(|(name, _)| name.to_owned()).collect();
         holders.iter().try_for_each(|user| self.revoke_role(user, role))
     }
 
@@ -198,14 +198,14 @@ impl Edit {
 
     fn put_user(&mut self, name: &str, user: User) -> Result<(), AuthError> {
         check_limit("bytes in a user", user.encoded_len(), Limits::AUTH_RECORD_SIZE_MAX)?;
-        self.realm.users.insert(name.into(), Arc::new(user));
+        self.realm.users.set(name, Some(user));
         self.touched.insert(Row::User(name.into()));
         Ok(())
     }
 
     fn put_role(&mut self, name: &str, role: RoleRecord) -> Result<(), AuthError> {
         check_limit("bytes in a role", role.encoded_len(), Limits::AUTH_RECORD_SIZE_MAX)?;
-        self.realm.roles.insert(name.into(), Arc::new(Role::new(self.api, role)));
+        self.realm.roles.set(name, Some(Role::new(self.api, role)));
         self.touched.insert(Row::Role(name.into()));
         Ok(())
     }

@@ -56,11 +56,11 @@ impl AuthRows {
         match name.split_once('/') {
             None if name == "head" => realm.head = RealmHead::decode(record).ok()?,
             Some(("user", name)) => {
-                realm.users.insert(name.into(), Arc::new(User::decode(record).ok()?));
+                realm.users.set(name, Some(User::decode(record).ok()?));
             }
             Some(("role", name)) => {
                 let role = Role::new(api, RoleRecord::decode(record).ok()?);
-                realm.roles.insert(name.into(), Arc::new(role));
+                realm.roles.set(name, Some(role));
             }
             _ => return None,
         }

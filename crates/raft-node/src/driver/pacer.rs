@@ -13,7 +13,7 @@ use super::metrics::Metrics;
 use super::monitor::Monitor;
 
 /// Says when a backup, a snapshot, a hash or a garbage collection should pause. It never pauses
-/// without writes, and always leaves the work a twelfth of the time.
+/// without writes, and always leaves the work an eighth of the time.
 pub struct Pacer {
     clock: Clock,
     metrics: Arc<Metrics>,
@@ -114,11 +114,11 @@ const IDLE: Duration = Duration::from_millis(50);
 
 /// The part of their speed that writers may lose. It leaves room for costs that come later, such as
 /// the compactions of the engine.
-const LOSS: f64 = 0.05;
+const LOSS: f64 = 0.07;
 
 /// Without any pause there would be no latency to compare with.
 const PAUSE_RATIO_MIN: f64 = 0.5;
-const PAUSE_RATIO_MAX: f64 = 11.0;
+const PAUSE_RATIO_MAX: f64 = 7.0;
 
 /// About twenty bursts count.
 const DECAY: f64 = 0.95;
@@ -145,6 +145,6 @@ mod tests {
     #[test]
     fn work_yields_as_much_as_it_slows_writes_and_keeps_a_floor() {
         assert_eq!(share(0.0, 1.0), 100);
-        assert_eq!([1.0, 1.3, 100.0].map(|slowdown| share(10.0, slowdown)), [66, 21, 8]);
+        assert_eq!([1.0, 1.3, 100.0].map(|slowdown| share(10.0, slowdown)), [66, 30, 12]);
     }
 }
