@@ -88,6 +88,8 @@ impl GarbageCollector {
             // the cost.
             sweeping.index.extend(&*view, target, records_max)?;
         }
+        // An engine may have to copy what a view still shows.
+        drop(view);
         let now_swept = next.map_or(target, |next| swept.max(next.main - 1));
         assert!(now_swept <= target, "swept to {now_swept}, compacted at {target}");
         if now_swept > swept {

@@ -165,7 +165,7 @@ impl Walk {
             return Ok(rest.or(until).filter(is_before_end));
         }
         let max = source.key_counts().length().min(budget.left()).max(1);
-        let counted = match known.is_within {
+        let counted = match known.is_within || self.found.count() < CACHED_KEYS_MAX {
             true => source.live_count(&stretch, max)?,
             false => source.live_count_once(&stretch, max)?,
         };
@@ -278,3 +278,6 @@ fn collect_at(
     }
     Ok(rest.filter(|_| found.goes_on()))
 }
+
+/// Keys beyond this many are counted past the cache of the engine, unless each read counts them.
+const CACHED_KEYS_MAX: i64 = 2_000;

@@ -185,7 +185,7 @@ fn is_quick(command: &CommandKind) -> bool {
     match command {
         CommandKind::Put(_) | CommandKind::LeaseGrant(_) | CommandKind::LeaseKeepAlive(_) => true,
         CommandKind::DeleteRange(delete) => delete.range_end.is_empty(),
-        CommandKind::Tree(request) => !request.recursive,
+        CommandKind::Tree(request) => !request.recursive && !request.is_dir,
         CommandKind::Txn(txn) => {
             txn.compare.len() + txn.success.len() + txn.failure.len() <= QUICK_PARTS_MAX
                 && txn.compare.iter().all(|compare| compare.range_end.is_empty())

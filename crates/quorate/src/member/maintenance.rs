@@ -195,7 +195,7 @@ pub(crate) fn run(
         told_alarms.look(member);
         certificate.look(member, now);
         member.given.remember(place);
-        maintenance.paused_until = yielding.paused_until(member, &maintenance.reader);
+        maintenance.paused_until = yielding.paused_until(member, &maintenance);
         let work = maintenance
             .step(now, driver.leadership(), driver.probe().survey.as_deref())
             .map_err(|error| StopCause::Machine(MachineError::new(error)))?;

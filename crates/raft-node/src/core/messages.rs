@@ -128,7 +128,7 @@ impl<T, R> Core<T, R> {
                 self.postpone_entries(&mut message);
                 // The crate returns errors only for proposals and for responses from unknown
                 // members.
-                if self.raw.step(message).is_err() {
+                if self.step_within_limit(message, now).is_err() {
                     self.refuse("response from an unknown member");
                 }
                 // The crate ignores heartbeats of older terms, so these renew no guarantee.

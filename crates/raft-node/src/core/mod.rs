@@ -137,6 +137,8 @@ pub struct Core<T, R> {
     applied: LogPosition,
     flushes: Flushes,
     fetches: Fetches,
+    /// The followers that were recently sent a message beyond their limit, and when.
+    sent_beyond_limit: Vec<(u64, Instant)>,
     /// Term, role and leader at the last call of [`Self::notice_leadership`].
     standing: Standing,
     hints: Hints,
@@ -207,6 +209,7 @@ impl<T, R> Core<T, R> {
             applied: found.applied,
             flushes: Flushes::new(found.applied.index),
             fetches: Fetches::default(),
+            sent_beyond_limit: Vec::new(),
             standing: Standing::NONE,
             hints: Hints::default(),
             round_trips: RoundTrips::default(),

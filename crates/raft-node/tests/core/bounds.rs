@@ -270,3 +270,21 @@ fn a_returning_follower_is_sent_a_limited_number_of_bytes_at_once() {
         assert!(largest <= 20 * MESSAGE_SIZE, "{largest} bytes without a response");
     }
 }
+
+#[test]
+fn reads_do_not_send_more_to_a_follower_with_a_slow_disk() {
+    let tuning = Tuning { message_size_max: ByteSize::kib(16), ..Tuning::default() };
+    let mut cluster = Cluster::with(3, tuning);
+    let leader = cluster.elect();
+    let (slow, _) = others(leader);
+    cluster.hold_disk(slow);
+    for _ in 0..100 {
+        cluster.propose(leader, &"x".repeat(15 << 10));
+        cluster.read(leader, "read");
+        cluster.settle();
+    }
+    assert!(cluster.bytes_sent(leader, slow) <= 32 * (16 << 10));
+    cluster.release_disk(slow);
+    cluster.settle();
+    assert_eq!(cluster.applied(slow), cluster.applied(leader));
+}

@@ -6,6 +6,8 @@ use quorate_kv_api::{Command, HashMarkRequest, HashReportRequest};
 use quorate_mvcc::{Hashing, Reader, RequestError, StoreError};
 use quorate_types::{Instant, MemberId};
 
+use crate::member::long_reads::YIELDING_PART;
+
 /// Proposes marks for comparisons while its member is the leader, and hashes the store in steps at
 /// each new mark.
 pub(crate) struct Comparer {
@@ -15,12 +17,22 @@ pub(crate) struct Comparer {
     next_mark: Option<Instant>,
     /// The mark that was hashed last or is being hashed.
     mark: u64,
+    /// When that hash began.
+    begun: Instant,
     hashing: Option<Hashing>,
 }
 
 impl Comparer {
     pub(crate) fn new(reader: Reader, member: MemberId, interval: Option<Duration>) -> Self {
-        Self { reader, member, interval, next_mark: None, mark: 0, hashing: None }
+        Self {
+            reader,
+            member,
+            interval,
+            next_mark: None,
+            mark: 0,
+            begun: Instant::ZERO,
+            hashing: None,
+        }
     }
 
     /// Carries out the work that is due and adds to `commands`. Returns the time of the next call.
@@ -30,7 +42,7 @@ impl Comparer {
         leads: bool,
         commands: &mut Vec<Command>,
     ) -> Result<Instant, StoreError> {
-        self.begin()?;
+        self.begin(now)?;
         if let Some(hashing) = &mut self.hashing {
             if let Some(found) = hashing.step(RECORDS_MAX)? {
                 self.hashing = None;
@@ -62,13 +74,20 @@ impl Comparer {
         self.hashing.as_ref().map(Hashing::progress)
     }
 
+    /// Returns whether there is a hash with time to spare before the next mark replaces it.
+    pub(crate) fn may_yield(&self, now: Instant) -> bool {
+        self.hashing.is_some()
+            && self.interval.is_none_or(|it| now < self.begun + it / YIELDING_PART)
+    }
+
     /// Starts a hash if there is a new mark.
-    fn begin(&mut self) -> Result<(), StoreError> {
+    fn begin(&mut self, now: Instant) -> Result<(), StoreError> {
         let Some(mark) = self.reader.hash_mark(self.member) else { return Ok(()) };
         if mark.index == self.mark {
             return Ok(());
         }
         self.mark = mark.index;
+        self.begun = now;
         self.hashing = match self.reader.hashing(mark.revision) {
             Ok(hashing) => Some(hashing),
             // The revision was compacted in the meantime: this member does not take part in this

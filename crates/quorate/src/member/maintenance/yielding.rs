@@ -1,9 +1,9 @@
 //! When garbage collection and periodic hashes yield to writes.
 
-use quorate_mvcc::Reader;
 use quorate_raft_node::driver::Pacer;
 use quorate_types::Instant;
 
+use super::Maintenance;
 use crate::member::Member;
 
 #[derive(Default)]
@@ -16,7 +16,8 @@ pub(super) struct Yielding {
 
 impl Yielding {
     /// Returns the end of the pause that is due.
-    pub(super) fn paused_until(&mut self, member: &Member, reader: &Reader) -> Option<Instant> {
+    pub(super) fn paused_until(&mut self, member: &Member, work: &Maintenance) -> Option<Instant> {
+        let reader = &work.reader;
         let mut due = member.collection_due.lock();
         let target = reader.compact_revision();
         let may_yield = if reader.swept() < target {
@@ -27,7 +28,7 @@ impl Yielding {
         } else {
             self.first_target = None;
             *due = None;
-            member.hashing.lock().is_some()
+            work.comparer.may_yield(member.driver.now())
         };
         if !may_yield {
             self.pacer = None;

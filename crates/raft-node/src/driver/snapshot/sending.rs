@@ -120,6 +120,8 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         let mut pacer = Pacer::new(&self.monitor);
         let logged = || self.monitor.metrics.log_written.load(Ordering::Relaxed);
         let logged_before = logged();
+        // A resumed stream has used an unknown part of the log, and a limited one pauses anyway.
+        let yields = source.part().blocks == 0 && self.shelf.lock().limit.is_none();
         while let Some(block) = source.next_block().map_err(StopCause::Machine)? {
             if !self.write(sink, to, &block) {
                 return Ok(false);
@@ -128,7 +130,10 @@ impl<R: Send + 'static> SnapshotExchange<R> {
             // The stream must end while the leader still has the log that follows it.
             let done = transit.done().bytes() as f64 / size_max as f64;
             let is_ahead = done >= (logged() - logged_before) as f64 / LOGGED_SIZE_MAX as f64;
-            while is_ahead && let Some(end) = pacer.paused_until() {
+            while yields
+                && is_ahead
+                && let Some(end) = pacer.paused_until()
+            {
                 if !self.wait_until(to, Some(end)) {
                     return Ok(false);
                 }
