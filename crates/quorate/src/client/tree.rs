@@ -14,6 +14,8 @@ pub use quorate_kv_api::{
 };
 pub use quorate_mvcc::TreeNews;
 
+#[cfg(doc)]
+use crate::KvError;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
