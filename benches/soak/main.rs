@@ -3,6 +3,9 @@
 //!
 //! The number of keys and the rate of requests stay the same, so no column should grow. Two members
 //! restart in turn. The third one never does, so that what it leaks is seen.
+//!
+//! With glibc, set `MALLOC_ARENA_MAX=1`. Otherwise the threads of each restarted member use other
+//! arenas, and the resident size counts the free memory of all of them.
 
 use std::io::sink;
 use std::net::TcpListener;
@@ -11,6 +14,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use quorate::auth::Access;
+use quorate::settings::TreeHistory;
 use quorate::{Client, Cluster, Config, Error, Node, Range, Security, Watch, put};
 use quorate_benches::keys::{PREFIX, fill, key, value};
 use quorate_benches::latency::{Latencies, latencies, micros};
@@ -39,6 +43,8 @@ fn main() -> Outcome {
     }
     let open = |name: &str| {
         let config = Config::new(folder.path().join(name)).named(name).cluster(cluster.clone());
+        // The default history would fill for longer than the run.
+        let config = config.tree_history(TreeHistory { events_max: 1_000, ..Default::default() });
         Node::open(config.over_tcp(Security::Insecure).hash_check_interval(Some(ROUND * 8)))
     };
     let mut nodes = NAMES.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
