@@ -255,8 +255,8 @@ mod tests {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 6])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 6, supported: 5 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 7])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 7, supported: 6 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

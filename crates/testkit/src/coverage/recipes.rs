@@ -27,11 +27,8 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("recipes/session::adopt", "keeps a lease alive, and never ends by itself"),
     exempt("recipes/election::stream", "implements a trait with poll_next"),
     exempt("recipes/transact::transact_up_to", "called by transact"),
-    exempt("recipes/transact::between", "called by prefix"),
     exempt("recipes/transact::put_with_lease", "called by put"),
     exempt("recipes/transact::delete", "a write like any other"),
-    exempt("lease::lease_grant_with", "called by lease_grant; plans draw the request"),
-    exempt("lease::lease_keep_alive", "called by a keeper; plans draw the request"),
 ];
 
 const fn exempt(call: &'static str, reason: &'static str) -> Exempt {
