@@ -14,8 +14,6 @@ pub use quorate_kv_api::{
 };
 pub use quorate_mvcc::TreeNews;
 
-#[cfg(doc)]
-use crate::KvError;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
@@ -23,6 +21,8 @@ use crate::client::seam::{Request, Response, Seam, WatchPermit};
 use crate::client::streamed::Streamed;
 use crate::client::watch::IDLE_MAX;
 use crate::error::Error;
+#[cfg(doc)]
+use crate::error::KvError;
 
 impl Client {
     /// Returns a handle to the v2 store, a tree of directories and files beside the keys.
