@@ -13,8 +13,9 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$folder"' EXIT
 printf '#!/bin/sh\nexec "%s" --enable-v2 "$@"\n' "$program" >"$folder/etcd"
 chmod +x "$folder/etcd"
 
+# Its tests of users expect the responses of etcd 2.2, and fail with later versions.
 (cd "$sources" && PATH="$folder:$PATH" PYTHONPATH=src \
-    "$python" -W ignore -m unittest src.etcd.tests.integration.test_simple src.etcd.tests.test_auth)
+    "$python" -W ignore -m unittest src.etcd.tests.integration.test_simple)
 
 client=http://127.0.0.1:4001 peer=http://127.0.0.1:7001
 "$folder/etcd" --data-dir "$folder/data" --listen-client-urls "$client" \

@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import os
+import types
 
 import hypothesis
 import pytest
@@ -33,6 +34,9 @@ def pytest_collection_modifyitems(items):
             # It only supports etcd's default port, which another program may use.
             etcd3.client = functools.partial(etcd3.client, host=HOST, port=PORT)
             os.environ["ETCDCTL_ENDPOINTS"] = f"{HOST}:{PORT}"
+        if module.__name__.endswith("test_auth"):
+            # The same holds for this test of aetcd.
+            module.aetcd = types.SimpleNamespace(Client=functools.partial(module.aetcd.Client, HOST, PORT))
     for item in items:
         if hypothesis.is_hypothesis_test(item.function):
             few(item.function)

@@ -73,15 +73,19 @@ def commands(url: str) -> None:
         etcdctl(url, words, expected)
 
 
-def libraries(endpoints: str, way: str, **login: str) -> None:
-    host, port = endpoints.removeprefix("https://").split(",")[0].split(":")
+def python(url: str, **login: str) -> None:
+    host, port = url.removeprefix("https://").split(":")
     client = etcd3.client(host, int(port), **login)
+    # This client sends a token with a watch only over TLS.
     events, cancel = client.watch_prefix("app/")
     client.put("app/python", "v", lease=client.lease(60))
     assert next(events).value == b"v"
     cancel()
     assert raised(grpc.RpcError, client.get, "secret").code() == grpc.StatusCode.PERMISSION_DENIED
     client.close()
+
+
+def libraries(endpoints: str, way: str) -> None:
     for program in RUST, GO:
         subprocess.run([program, "users", way], env=dict(os.environ, ENDPOINTS=endpoints), check=True)
 
@@ -123,7 +127,8 @@ def certificates() -> None:
         etcdctl(secure, f"{' '.join(files)} put secret v", "permission denied")
         etcdctl(secure, f"{' '.join(files)} {ROOT} put secret v", "OK")
         assert "user name is empty" in run("curl", *files, "--data", "{}", f"{secure}/v3/lease/grant")
-        libraries(secure, "certificate", ca_cert="ca.pem", cert_cert="app.pem", cert_key="app.key")
+        python(secure, ca_cert="ca.pem", cert_cert="app.pem", cert_key="app.key")
+        libraries(secure, "certificate")
         # CVE-2021-28235: neither the log, nor a page, nor the data have a secret.
         issued = token(plain)
         post(f"{plain}/v3/kv/put", {"key": "aw=="}, Authorization=issued)
@@ -151,6 +156,8 @@ with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
     run(*NEW.format("ca").split())
     run(*(NEW.format("app") + SIGNED).split())
     enable(os.environ["ENDPOINTS"])
-    libraries(os.environ["ENDPOINTS"], "password", user="app", password="app-password")
+    libraries(os.environ["ENDPOINTS"], "password")
+    with server(MEMBER) as (_, secure):
+        python(secure, ca_cert="ca.pem", user="app", password="app-password")
     certificates()
     signed_tokens()
