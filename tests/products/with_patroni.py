@@ -23,7 +23,8 @@ class Server:
         config = {
             "scope": api,
             "name": self.name,
-            api: {"hosts": site.clients, "username": "app", "password": "app"},
+            # This version would list the members of the v3 API before it logs in.
+            api: {"hosts": site.clients, "username": "app", "password": "app", "use_proxies": api == "etcd3"},
             "restapi": {"listen": self.rest, "connect_address": self.rest},
             "watchdog": {"mode": "off"},
             "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 9}, "initdb": [{"locale": "C"}]},
