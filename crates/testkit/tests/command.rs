@@ -141,7 +141,9 @@ fn a_violation_is_saved_shown_and_replayed() {
     let sound = simulate(&["replay", &plan, "--trace", "--html", &page_name]);
     assert_eq!(sound.status.code(), Some(0));
     let told = text(&sound.stdout);
-    assert!(told.contains("no promise was broken: ") && told.contains("message 1 -> 2: "));
+    // Shrinking has a time limit, so the leader of the plan depends on the speed of the machine.
+    let is_message = |line: &str| line.contains("message ") && line.contains(" -> ");
+    assert!(told.contains("no promise was broken: ") && told.lines().any(is_message), "{told}");
     check_page(&page, small.members);
 }
 
