@@ -75,9 +75,13 @@ pub(super) fn check(history: &[Record], applied: &AppliedLog) -> Result<Callers,
     }
     rest.values_mut().for_each(|calls| calls.unknown.sort_unstable());
     for (command, caller) in applied.commands().iter().zip(&mut callers) {
-        if caller.is_none() && command.outcome.is_some() && !begins_cluster(&command.payload) {
+        if caller.is_none() && command.outcome.is_some() {
             let calls = rest.entry(&command.payload).or_default();
             calls.applied += 1;
+            // It needs no call, but it counts for calls of the maintenance whose response was lost.
+            if begins_cluster(&command.payload) {
+                continue;
+            }
             let applied = calls.applied;
             let unknown = calls.unknown.len();
             let times = |allowed: usize| {
