@@ -142,8 +142,9 @@ fn a_violation_is_saved_shown_and_replayed() {
     assert_eq!(sound.status.code(), Some(0));
     let told = text(&sound.stdout);
     // Shrinking has a time limit, so the leader of the plan depends on the speed of the machine.
-    let is_message = |line: &str| line.contains("message ") && line.contains(" -> ");
-    assert!(told.contains("no promise was broken: ") && told.lines().any(is_message), "{told}");
+    let has_message = |from: usize| told.contains(&format!("message {from} -> 2: "));
+    assert!(told.contains("no promise was broken: "), "{told}");
+    assert!((1..=small.members).any(has_message), "{told}");
     check_page(&page, small.members);
 }
 
