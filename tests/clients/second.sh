@@ -13,7 +13,7 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$folder"' EXIT
 printf '#!/bin/sh\nexec "%s" --enable-v2 "$@"\n' "$program" >"$folder/etcd"
 chmod +x "$folder/etcd"
 
-# Its tests of users expect the responses of etcd 2.2, and fail with later versions.
+# python-etcd's tests of users are left out. They expect names where etcd 3.4 returns objects, and fail there too.
 (cd "$sources" && PATH="$folder:$PATH" PYTHONPATH=src \
     "$python" -W ignore -m unittest src.etcd.tests.integration.test_simple)
 
