@@ -39,6 +39,15 @@ impl WriteOp<'_> {
             | Self::DeleteRange { table, .. } => *table,
         }
     }
+
+    /// Returns the size of its key and value in bytes; 0 for a range.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Put { key, value, .. } => key.len() + value.len(),
+            Self::Delete { key, .. } => key.len(),
+            Self::DeleteRange { .. } => 0,
+        }
+    }
 }
 
 /// Changes that become visible together, applied in order.
@@ -93,7 +102,7 @@ impl WriteBatch {
     }
 
     /// Returns the changes in order.
-    pub fn ops(&self) -> impl ExactSizeIterator<Item = WriteOp<'_>> {
+    pub fn ops(&self) -> impl ExactSizeIterator<Item = WriteOp<'_>> + Clone {
         let mut rest = &self.bytes[..];
         let mut take = move |len| {
             let (taken, left) = rest.split_at(len);

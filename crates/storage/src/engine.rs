@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{StorageError, WriteBatch};
+use crate::{StorageError, WriteBatch, WriteOp};
 
 /// One ordered table of an engine, by name. Names are ASCII letters, digits and `_`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -153,6 +153,27 @@ pub trait Engine: Send + Sync {
     ///
     /// [`StorageError::Io`]; the store then refuses all later writes.
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError>;
+
+    /// Applies many changes like [`Self::write`], but possibly faster. The changes of each table
+    /// must be together: deleted ranges first, then keys in strictly ascending order.
+    ///
+    /// A crash keeps all of them or none, but reads during the call may see some, unless they use
+    /// an earlier view. No other write may run at the same time.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::write`].
+    fn write_sorted(&self, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::new();
+        for op in ops {
+            match *op {
+                WriteOp::Put { table, key, value } => batch.put(table, key, value),
+                WriteOp::Delete { table, key } => batch.delete(table, key),
+                WriteOp::DeleteRange { table, range } => batch.delete_range(table, range.clone()),
+            }
+        }
+        self.write(&batch)
+    }
 
     /// Returns the newest value of `key`.
     ///

@@ -10,12 +10,13 @@
 //! [`memory`] implements both without a disk, and can simulate a crash that loses everything that
 //! was not durable. On disk there are the log store `RaftEngineLog` and two engines:
 //! `CheckpointEngine` with the feature `durable`, for small data and without C++, and `RocksEngine`
-//! with the feature `rocksdb` (on by default). [`conformance`] is a test suite that any other
-//! implementation should pass.
+//! with the feature `rocksdb` (on by default). [`buffer`] makes writes to the latter cheaper.
+//! [`conformance`] is a test suite that any other implementation should pass.
 
 #![warn(missing_debug_implementations)]
 
 mod batch;
+pub mod buffer;
 #[cfg(feature = "durable")]
 pub mod checkpoint;
 pub mod conformance;

@@ -2,6 +2,12 @@
 
 use quorate_types::seed;
 
+// buffer/engine.rs
+seed! { in flush: mutant!(M214, buffer.freeze(&buffer.writer.lock()), ()) }
+seed! { in commit:
+    let active = mutant!(M215, buffer.current().active.successor(), buffer.current().active.clone());
+}
+
 // memory/engine.rs
 seed! { in with_content: Ok(read(&content, mutant!(M16, self.batch, content.newest))) }
 

@@ -4,6 +4,7 @@
 //!   log serves as one. [`Engine::flush`](crate::Engine::flush) writes the memtables of all tables
 //!   *together* (RocksDB's `atomic_flush`), so that the state after a crash is always the one after
 //!   some batch.
+//! - Many sorted changes bypass the memtables: they are written to files, which RocksDB ingests.
 //! - Each database is in a folder of its own, a *generation*. The file `CURRENT-GENERATION` names
 //!   the current one. A restore builds the next generation beside it and then replaces that file
 //!   atomically.
@@ -14,6 +15,7 @@
 mod engine;
 mod error;
 mod generation;
+mod ingest;
 mod manifest;
 mod options;
 mod pointer;

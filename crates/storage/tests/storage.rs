@@ -1,6 +1,9 @@
 //! The conformance suite for each store, and tests of individual stores.
 
 #[cfg(test)]
+#[path = "storage/buffer.rs"]
+mod buffer;
+#[cfg(test)]
 #[cfg(feature = "durable")]
 #[path = "storage/checkpoint.rs"]
 mod checkpoint;
@@ -14,6 +17,10 @@ mod disk;
 #[cfg(test)]
 #[path = "storage/harness.rs"]
 mod harness;
+#[cfg(test)]
+#[cfg(feature = "rocksdb")]
+#[path = "storage/ingestion.rs"]
+mod ingestion;
 #[cfg(test)]
 #[cfg(feature = "durable")]
 #[path = "storage/log_owner.rs"]

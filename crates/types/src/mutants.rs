@@ -496,6 +496,12 @@ mutants! {
     M212,
     /// Every caller can compact.
     M213,
+    /// A flush leaves out the newest layer of the write buffer.
+    M214,
+    /// The write buffer keeps its rows when a snapshot is installed.
+    M215,
+    /// The value of a key's first version is not moved to the history when it is superseded.
+    M216,
     /// A leader does not send its contact list to silent peers.
     M151,
     /// A leader serves lease reads again after a leadership transfer that failed.

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions, has_checkpoints};
 use quorate_storage::files::create_folder;
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
@@ -162,7 +163,9 @@ pub(crate) fn open_any_engine(folder: &Path) -> Result<Arc<dyn Engine>, StorageE
         let options = CheckpointOptions::default();
         return Ok(Arc::new(CheckpointEngine::open(state, &TABLES, options)?));
     }
-    Ok(Arc::new(open_engine(folder)?))
+    // As in a member, with layers so small that some are spilled between two flushes.
+    let options = BufferOptions { layer_size: ByteSize::kib(16), ..BufferOptions::default() };
+    Ok(Arc::new(BufferedEngine::new(Arc::new(open_engine(folder)?), &TABLES, options)?))
 }
 
 /// Returns whether this process is the child of a test of the checkpoint engine.

@@ -76,7 +76,7 @@ pub(crate) fn is_of_checkpoints(content: &[u8]) -> bool {
 }
 
 fn is_of_rocks(content: &[u8]) -> bool {
-    unseal(content).is_some_and(|text| text.starts_with("1 ") || text.starts_with("2 "))
+    unseal(content).is_some_and(|text| ["1 ", "2 ", "4 "].iter().any(|it| text.starts_with(it)))
 }
 
 /// Returns the first folder in which the RocksDB engine keeps data, if there is one.

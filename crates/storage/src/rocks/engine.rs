@@ -11,6 +11,7 @@ use rocksdb::{IteratorMode, ReadOptions, Snapshot};
 use self_cell::self_cell;
 
 use super::generation::{Generation, range_options};
+use super::ingest::{self, Ingestion};
 use super::manifest::Manifest;
 use super::options::{DbOptions, RocksOptions};
 use super::pointer::{Pointer, folders, generation_path, is_without_data};
@@ -23,7 +24,7 @@ use crate::latch::Latch;
 use crate::threads::try_threads;
 use crate::{
     ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
-    WriteBatch,
+    WriteBatch, WriteOp,
 };
 
 /// An [`Engine`] on RocksDB. It is a handle: clones share one database, which is closed when the
@@ -99,9 +100,13 @@ impl RocksEngine {
             Some(pointer) => open_generation(&folder, pointer.manifest, tables, &options)?,
             None => create_first(path, &folder, tables, &options)?,
         };
+        if let Some(files @ 1..) = pointer.map(|pointer| pointer.ingested_files) {
+            Ingestion::interrupted(path, files)?.ingest(&generation)?;
+        }
         let manifest = Some(Manifest::read(&folder)?);
-        let pointer = Pointer { generation: number, data_id, manifest };
+        let pointer = Pointer { generation: number, data_id, manifest, ingested_files: 0 };
         pointer.write(path)?;
+        Ingestion::remove(path)?;
         // Only now is it certain that no other process uses the folder: the database is locked.
         let remover = Arc::new(Remover::default());
         let mut newest = number;
@@ -147,9 +152,34 @@ impl OpenEngine {
         if !Arc::ptr_eq(&current, generation) {
             return Ok(());
         }
+        self.write_pointer(generation, None)
+    }
+
+    /// Adds sorted changes to the current generation as files, durably.
+    fn ingest(&self, current: &Generation, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
+        current.wait_until_writable()?;
+        // Earlier batches must not be lost in a crash that these changes survive.
+        self.await_descriptors()?;
+        current.flush()?;
+        let write = || Ingestion::write(&self.path, &self.options.table, ops);
+        let ingestion = self.patience.repeat(write)?;
+        self.patience.repeat(|| self.write_pointer(current, Some(ingestion.files_count())))?;
+        self.await_descriptors()?;
+        ingestion.ingest(current)?;
+        self.patience.repeat(|| self.write_pointer(current, Some(0)))?;
+        self.patience.repeat(|| Ingestion::remove(&self.path))
+    }
+
+    /// Records the durable length of the manifest, and the number of ingested files if it is given.
+    fn write_pointer(
+        &self,
+        current: &Generation,
+        ingested_files: Option<usize>,
+    ) -> Result<(), StorageError> {
         let mut noted = self.pointer.lock();
-        let manifest = Some(Manifest::read(generation.path())?);
-        let pointer = Pointer { manifest, ..*noted };
+        let manifest = Some(Manifest::read(current.path())?);
+        let ingested_files = ingested_files.unwrap_or(noted.ingested_files);
+        let pointer = Pointer { manifest, ingested_files, ..*noted };
         if pointer != *noted {
             pointer.write(&self.path)?;
             *noted = pointer;
@@ -224,7 +254,17 @@ impl Engine for RocksEngine {
         // Locked so that a restore cannot replace the database during the write.
         let current = self.shared.current.read();
         self.shared.latch.check()?;
-        current.write(batch).map_err(|cause| self.shared.latch.stop(cause))
+        current.write(&batch.ops()).map_err(|cause| self.shared.latch.stop(cause))
+    }
+
+    fn write_sorted(&self, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
+        let current = self.shared.current.read();
+        self.shared.latch.check()?;
+        let written = match ingest::is_worthwhile(ops, self.shared.options.ingested_size_min) {
+            true => self.shared.ingest(&current, ops),
+            false => current.write(&ops.iter().copied()),
+        };
+        written.map_err(|cause| self.shared.latch.stop(cause))
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {

@@ -1,5 +1,6 @@
 //! One RocksDB database, with reading and writing.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -16,7 +17,7 @@ use super::options::DbOptions;
 use super::remover::{Outdated, Remover};
 use super::torn_end::cut_torn_end;
 use crate::files::{create_folder, refuse_links};
-use crate::{ContentBound, KeyRange, StorageError, Table, WriteBatch, WriteOp};
+use crate::{ContentBound, KeyRange, StorageError, Table, WriteOp};
 
 /// A database in a folder of its own. When a retired generation is dropped, its folder is removed.
 pub(super) struct Generation {
@@ -114,16 +115,20 @@ impl Generation {
     }
 
     /// Writes a batch to the memtables of all tables, as soon as RocksDB accepts writes.
-    pub(super) fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+    pub(super) fn write<'a>(
+        &self,
+        ops: &(impl Iterator<Item = WriteOp<'a>> + Clone),
+    ) -> Result<(), StorageError> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         // Otherwise RocksDB would wait itself, and for ever if a flush fails on a full disk
         // meanwhile: it recovers by another flush, which waits for the write.
         options.set_no_slowdown(true);
         loop {
-            match self.database().write_opt(self.convert(batch)?, &options) {
+            match self.database().write_opt(self.convert(ops)?, &options) {
                 Err(error) if error.kind() == ErrorKind::Incomplete => {
-                    self.wait_until_writable(&error)?;
+                    thread::sleep(STALL_POLL_INTERVAL);
+                    self.wait_until_writable()?;
                 }
                 result => return result.map_err(|error| self.error("write", &error)),
             }
@@ -132,29 +137,32 @@ impl Generation {
 
     /// Waits while RocksDB refuses writes because flushes or compactions are behind. The write
     /// fails if one of them has also failed and there is no progress for a while.
-    fn wait_until_writable(&self, stalled: &rocksdb::Error) -> Result<(), StorageError> {
+    pub(super) fn wait_until_writable(&self) -> Result<(), StorageError> {
         let started = Instant::now();
         let is_set = |property| {
             let value = self.database().property_int_value(property);
             value.map_err(|error| self.error("write", &error)).map(|value| value != Some(0))
         };
-        loop {
-            thread::sleep(STALL_POLL_INTERVAL);
-            if !is_set(properties::IS_WRITE_STOPPED)? {
-                return Ok(());
-            }
+        while is_set(properties::IS_WRITE_STOPPED)? {
             if started.elapsed() > STALL_AFTER_FAILURE_MAX && is_set(properties::BACKGROUND_ERRORS)?
             {
-                return Err(self.error("write", stalled));
+                let cause =
+                    io::Error::other("writes are stalled after a failed compaction or flush");
+                return Err(StorageError::io("write", &self.path, cause));
             }
+            thread::sleep(STALL_POLL_INTERVAL);
         }
+        Ok(())
     }
 
     /// Converts the batch into RocksDB's type.
-    fn convert(&self, batch: &WriteBatch) -> Result<rocksdb::WriteBatch, StorageError> {
-        let size = batch.size() + batch.ops().len() * OP_OVERHEAD;
+    fn convert<'a>(
+        &self,
+        ops: &(impl Iterator<Item = WriteOp<'a>> + Clone),
+    ) -> Result<rocksdb::WriteBatch, StorageError> {
+        let size = ops.clone().map(|op| op.size() + OP_OVERHEAD).sum();
         let mut converted = rocksdb::WriteBatch::with_capacity_bytes(size);
-        for (place, op) in batch.ops().enumerate() {
+        for (place, op) in ops.clone().enumerate() {
             let family = self.family(op.table());
             match op {
                 WriteOp::Put { key, value, .. } => converted.put_cf(family, key, value),
@@ -166,7 +174,7 @@ impl Generation {
                     }
                 }
                 WriteOp::DeleteRange { table, range: KeyRange { start, end: None } } => {
-                    let end = self.end_of(table, batch.ops().take(place))?;
+                    let end = self.end_of(table, ops.clone().take(place))?;
                     if *start < end {
                         converted.delete_range_cf(family, start, &end);
                     }

@@ -76,6 +76,8 @@ impl RocksOptions {
 pub(super) struct DbOptions {
     pub(super) database: Options,
     pub(super) table: Options,
+    /// Sorted changes of this size in bytes are worth files of their own.
+    pub(super) ingested_size_min: usize,
 }
 
 impl DbOptions {
@@ -123,7 +125,7 @@ impl DbOptions {
         table.add_compact_on_deletion_collector_factory(0, 0, REMOVALS_RATIO);
         table.set_compression_type(DBCompressionType::Lz4);
         table.set_block_based_table_factory(&block_options(&cache));
-        Self { database, table }
+        Self { database, table, ingested_size_min: size(write_buffer_size) / INGESTED_SHARE }
     }
 }
 
@@ -157,6 +159,8 @@ const LEVEL_ZERO_FILES_MAX: i32 = 36;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
 /// the ratio is one half.
 const REMOVALS_RATIO: f64 = 0.75;
+/// Files are ingested from this fraction of the write buffer on: 512 KiB by default.
+const INGESTED_SHARE: usize = 128;
 const WRITE_BUFFER_SIZE_MAX: ByteSize = ByteSize::gib(16);
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ pub(super) struct Pointer {
     pub(super) data_id: Option<DataId>,
     /// The durable part of its manifest; `None` if that was never recorded.
     pub(super) manifest: Option<Manifest>,
+    /// The number of sorted files that are being ingested together; 0 between ingestions.
+    pub(super) ingested_files: usize,
 }
 
 impl Pointer {
@@ -52,19 +54,27 @@ impl Pointer {
 
     /// Encodes the pointer as one line: the version of the file, the number of the generation, the
     /// id of the data folder or zero, the manifest's number, size and CRC-32, and the CRC-32 of all
-    /// that.
+    /// that. During an ingestion the version is another one, which earlier releases refuse, and the
+    /// number of files precedes the last CRC-32.
     fn encode(self) -> String {
         let data_id = self.data_id.map_or(0, DataId::get);
         let manifest = self.manifest.unwrap_or(Manifest { number: 0, size: 0, checksum: 0 });
         let Manifest { number, size, checksum } = manifest;
         let generation = self.generation;
-        seal(&format!(
-            "{POINTER_VERSION} {generation:016} {data_id:016x} {number} {size} {checksum:08x}"
-        ))
+        let fields = format!("{generation:016} {data_id:016x} {number} {size} {checksum:08x}");
+        match self.ingested_files {
+            0 => seal(&format!("{POINTER_VERSION} {fields}")),
+            files => seal(&format!("{POINTER_VERSION_INGESTING} {fields} {files}")),
+        }
     }
 
     fn decode(content: &[u8]) -> Option<Self> {
-        let fields: Vec<&str> = unseal(content)?.split(' ').collect();
+        let mut fields: Vec<&str> = unseal(content)?.split(' ').collect();
+        let mut ingested_files = 0;
+        if fields[0] == POINTER_VERSION_INGESTING {
+            fields[0] = POINTER_VERSION;
+            ingested_files = fields.pop()?.parse().ok()?;
+        }
         match fields[..] {
             [POINTER_VERSION, generation, data_id, number, size, checksum] => {
                 let manifest = Manifest {
@@ -76,10 +86,12 @@ impl Pointer {
                     generation: generation.parse().ok()?,
                     data_id: DataId::from_u64(u64::from_str_radix(data_id, 16).ok()?),
                     manifest: Some(manifest).filter(|manifest| manifest.number > 0),
+                    ingested_files,
                 })
             }
             [POINTER_VERSION_OLD, generation] => {
-                Some(Self { generation: generation.parse().ok()?, data_id: None, manifest: None })
+                let generation = generation.parse().ok()?;
+                Some(Self { generation, data_id: None, manifest: None, ingested_files })
             }
             _ => None,
         }
@@ -130,13 +142,14 @@ pub(super) fn is_without_data(generation: &Path) -> Result<bool, StorageError> {
     Ok(entries(generation)?.iter().all(is_bare))
 }
 
-fn entries(folder: &Path) -> Result<Vec<DirEntry>, StorageError> {
+pub(super) fn entries(folder: &Path) -> Result<Vec<DirEntry>, StorageError> {
     let failed = |error| StorageError::io("list", folder, error);
     fs::read_dir(folder).map_err(failed)?.map(|entry| entry.map_err(failed)).collect()
 }
 
 const POINTER_NAME: &str = "CURRENT-GENERATION";
 const POINTER_VERSION: &str = "2";
+const POINTER_VERSION_INGESTING: &str = "4";
 const POINTER_VERSION_OLD: &str = "1";
 const GENERATION_PREFIX: &str = "generation-";
 const RESTORE_PREFIX: &str = "restore-";
@@ -153,11 +166,16 @@ mod tests {
     fn the_pointer_is_one_line_with_a_checksum() {
         let manifest = Manifest { number: 18, size: 1_234, checksum: 0xc4ec };
         let data_id = Some(DataId::new(0xda7a));
-        let pointer = Pointer { generation: 7, data_id, manifest: Some(manifest) };
+        let pointer =
+            Pointer { generation: 7, data_id, manifest: Some(manifest), ingested_files: 0 };
         let expected = "2 0000000000000007 000000000000da7a 18 1234 0000c4ec 4b5961ef\n";
         assert_eq!(pointer.encode(), expected);
         assert_eq!(Pointer::decode(pointer.encode().as_bytes()), Some(pointer));
-        let bare = Pointer { generation: 7, data_id: None, manifest: None };
+        let ingesting = Pointer { ingested_files: 3, ..pointer };
+        let expected = seal("4 0000000000000007 000000000000da7a 18 1234 0000c4ec 3");
+        assert_eq!(ingesting.encode(), expected);
+        assert_eq!(Pointer::decode(expected.as_bytes()), Some(ingesting));
+        let bare = Pointer { data_id: None, manifest: None, ..pointer };
         assert_eq!(Pointer::decode(bare.encode().as_bytes()), Some(bare));
         assert_eq!(Pointer::decode(b"1 0000000000000007 05d01aec\n"), Some(bare));
         for damaged in ["", "1", "1 0000000000000008 05d01aec\n", "1 0000000000000007 05d01aec"] {

@@ -9,6 +9,7 @@ use quorate_storage::conformance::{EngineUnderTest, LogUnderTest, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange, Table, View, WriteBatch};
 
+use crate::buffer::BufferHarness;
 use crate::harness::{MemoryEngineHarness, MemoryLogHarness};
 use crate::log_steps::{LogModel, LogStep};
 
@@ -273,6 +274,16 @@ proptest! {
     }
 
     #[test]
+    fn the_buffer_behaves_like_the_model(
+        kept in 0..3_usize,
+        layer_size in prop_oneof![0..2_000_u64, 0..500_000_u64],
+        in_background in any::<bool>(),
+        steps in prop::collection::vec(engine_step(), 1..60),
+    ) {
+        check_engine(&mut BufferHarness::new(kept, layer_size, in_background), &steps);
+    }
+
+    #[test]
     fn a_crash_keeps_the_requested_number_of_batches(
         kept in 0..9_usize,
         batches in prop::collection::vec(flushed_or_not(), 1..20),
@@ -320,6 +331,14 @@ mod on_disk {
             steps in prop::collection::vec(engine_step(), 1..40),
         ) {
             check_engine(&mut FolderHarness::new(crate::rocks::open_engine), &steps);
+        }
+
+        #[cfg(feature = "rocksdb")]
+        #[test]
+        fn rocksdb_behind_a_buffer_behaves_like_the_model(
+            steps in prop::collection::vec(engine_step(), 1..40),
+        ) {
+            check_engine(&mut FolderHarness::new(crate::rocks::open_buffered), &steps);
         }
 
         #[test]

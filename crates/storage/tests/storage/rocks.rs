@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::conformance::{TABLES, engine_suite};
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
 use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch};
@@ -14,6 +15,19 @@ use crate::disk::{FolderHarness, list};
 #[test]
 fn the_rocksdb_engine_conforms() {
     engine_suite(&|| Box::new(FolderHarness::new(open_engine)));
+}
+
+#[test]
+fn rocksdb_behind_a_buffer_conforms() {
+    engine_suite(&|| Box::new(FolderHarness::new(open_buffered)));
+}
+
+pub(crate) fn open_buffered(path: &Path) -> Arc<dyn Engine> {
+    // With a small write buffer, RocksDB ingests the larger layers.
+    let options = RocksOptions { write_buffer_size: ByteSize::mib(1), ..RocksOptions::default() };
+    let below = Arc::new(RocksEngine::open(path, &TABLES, options).unwrap());
+    let options = BufferOptions { layer_size: ByteSize::kib(2), ..BufferOptions::default() };
+    Arc::new(BufferedEngine::new(below, &TABLES, options).unwrap())
 }
 
 pub(crate) fn open_engine(path: &Path) -> Arc<dyn Engine> {

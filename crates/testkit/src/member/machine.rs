@@ -6,8 +6,9 @@ use quorate::simulation::{GivenAddresses, KvMachine};
 use quorate_kv_api::Member;
 use quorate_mvcc::{Store, TABLES, TreeHistory};
 use quorate_raft_node::{MachineError, StateMachine, TargetMembership};
-use quorate_storage::StorageError;
+use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::memory::MemoryEngine;
+use quorate_storage::{Engine, StorageError};
 use quorate_types::{ByteSize, CommandId, CommittedEntry};
 
 use crate::oracle::model::TREE_EVENTS_MAX;
@@ -19,6 +20,18 @@ use crate::sabotage::Sabotage;
 /// Returns an engine with the tables of the store.
 pub(crate) fn new_engine() -> MemoryEngine {
     MemoryEngine::new(TABLES)
+}
+
+/// Returns the engine as the store uses it. Members on RocksDB have a write buffer and others do
+/// not, so half of the runs with low limits have a small one.
+fn as_opened(engine: &MemoryEngine, limits: &Limits) -> Result<Arc<dyn Engine>, StorageError> {
+    let engine = Arc::new(engine.clone());
+    if limits.recent_events_size.is_multiple_of(2) {
+        return Ok(engine);
+    }
+    let layer_size = ByteSize::new(limits.recent_events_size);
+    let options = BufferOptions { layer_size, spills_in_background: false };
+    Ok(Arc::new(BufferedEngine::new(engine, TABLES, options)?))
 }
 
 /// The state machine of one incarnation of a member.
@@ -38,7 +51,8 @@ impl Machine {
         given: Arc<GivenAddresses>,
         sabotage: Option<Sabotage>,
     ) -> Result<Self, MachineError> {
-        let store = Store::open(Arc::new(engine.clone())).map_err(MachineError::new)?;
+        let engine = as_opened(engine, limits).map_err(MachineError::new)?;
+        let store = Store::open(engine).map_err(MachineError::new)?;
         let recent_events_size = ByteSize::new(limits.recent_events_size);
         let store = store.with_recent_events_size(recent_events_size);
         // Both limits are low, so that many runs use several parts.

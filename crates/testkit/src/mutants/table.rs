@@ -184,6 +184,9 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M211, S, "etcd", "mvcc/src/store.rs", Permissions),
     recipe(Mutant::M212, S, "etcd #14850", "mvcc/src/auth/needs.rs", Permissions),
     recipe(Mutant::M213, S, "GHSA-q8m4-xhhv-38mg", "mvcc/src/auth/needs.rs", Permissions),
+    row(Mutant::M214, M, "", "storage/src/buffer/engine.rs"),
+    row(Mutant::M215, M, "", "storage/src/buffer/engine.rs"),
+    row(Mutant::M216, M, "", "mvcc/src/store/changeset.rs"),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -53,7 +53,8 @@ pub struct Limits {
     pub flush_after_size: u64,
     /// Log entries after which the state is flushed.
     pub flush_after_entries: u64,
-    /// Memory for the newest events for watches; older ones are read from the tables.
+    /// Memory for the newest events for watches; older ones are read from the tables. If it is
+    /// odd, members also have a write buffer with layers of this size.
     pub recent_events_size: u64,
     /// Bytes read from the log at once while a member is opened.
     pub log_read_size: u64,

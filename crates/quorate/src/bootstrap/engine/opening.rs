@@ -5,9 +5,13 @@ use std::sync::Arc;
 
 use quorate_mvcc::TABLES;
 use quorate_storage::StorageError;
+#[cfg(feature = "rocksdb")]
+use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
 #[cfg(feature = "rocksdb")]
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
+#[cfg(feature = "rocksdb")]
+use quorate_types::ByteSize;
 use quorate_types::DataId;
 
 use super::Engine;
@@ -55,17 +59,7 @@ impl Engine {
                 Ok(Arc::new(CheckpointEngine::open(state, TABLES, options)?))
             }
             #[cfg(feature = "rocksdb")]
-            Self::RocksDb => {
-                let options = RocksOptions {
-                    block_cache_size: config.cache_size,
-                    write_buffer_size: config.write_buffer_size,
-                    open_files_max: crate::member::descriptors::table_files_max(),
-                    data_id: Some(data_id),
-                    is_disk_full,
-                    ..RocksOptions::default()
-                };
-                Ok(Arc::new(RocksEngine::open(state, TABLES, options)?))
-            }
+            Self::RocksDb => open_rocksdb(config, state, data_id, is_disk_full),
             #[cfg(not(feature = "rocksdb"))]
             Self::RocksDb => {
                 let _ = (config, is_disk_full);
@@ -77,4 +71,30 @@ impl Engine {
             }
         }
     }
+}
+
+/// Opens RocksDB behind a write buffer. Its two layers stay below twice the configured size.
+#[cfg(feature = "rocksdb")]
+fn open_rocksdb(
+    config: &Config,
+    state: &Path,
+    data_id: DataId,
+    is_disk_full: bool,
+) -> Result<Arc<dyn quorate_storage::Engine>, OpenError> {
+    let options = RocksOptions {
+        block_cache_size: config.cache_size,
+        write_buffer_size: config.write_buffer_size,
+        open_files_max: crate::member::descriptors::table_files_max(),
+        data_id: Some(data_id),
+        is_disk_full,
+        ..RocksOptions::default()
+    };
+    let rocksdb = Arc::new(RocksEngine::open(state, TABLES, options)?);
+    if is_disk_full {
+        // The buffer would write files.
+        return Ok(rocksdb);
+    }
+    let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 4 * 3);
+    let options = BufferOptions { layer_size, ..BufferOptions::default() };
+    Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?))
 }

@@ -1,0 +1,279 @@
+//! The engine: writes, freezing and spilling.
+
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use quorate_types::ByteSize;
+
+use super::layer::Layer;
+use super::view::Layers;
+use crate::latch::Latch;
+use crate::{Engine, Restore, StorageError, Table, View, WriteBatch};
+
+/// An [`Engine`] that collects batches in memory, and writes them to another engine in bulk.
+///
+/// Data that was not flushed is lost when the engine is dropped. Using a table that it was not
+/// created with is a bug of the caller and panics, except in [`Restore::put`].
+///
+/// ```
+/// use std::sync::Arc;
+/// use quorate_storage::buffer::{BufferOptions, BufferedEngine};
+/// use quorate_storage::memory::MemoryEngine;
+/// use quorate_storage::{Engine, Table, WriteBatch};
+///
+/// const LIVE: Table = Table("live");
+/// let below = Arc::new(MemoryEngine::new(&[LIVE]));
+/// let engine = BufferedEngine::new(below.clone(), &[LIVE], BufferOptions::default())?;
+/// let mut batch = WriteBatch::new();
+/// batch.put(LIVE, "key", "value");
+/// engine.write(&batch)?;
+/// assert!(engine.get(LIVE, b"key")?.is_some() && below.get(LIVE, b"key")?.is_none());
+/// engine.flush()?;
+/// assert!(below.get(LIVE, b"key")?.is_some());
+/// # Ok::<(), quorate_storage::StorageError>(())
+/// ```
+pub struct BufferedEngine {
+    shared: Arc<Buffer>,
+    options: BufferOptions,
+}
+
+/// Options of a [`BufferedEngine`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BufferOptions {
+    /// The memory at which a layer is frozen. If the layer before it is not spilled by then, writes
+    /// slow down. At one and a half times this size they wait for the spill.
+    ///
+    /// Default 48 MiB. Any size is allowed; with 0 each batch is a layer.
+    pub layer_size: ByteSize,
+    /// Whether a thread spills frozen layers. Otherwise the write that fills the next layer does,
+    /// so that the engine is deterministic.
+    ///
+    /// Default true.
+    pub spills_in_background: bool,
+}
+
+impl Default for BufferOptions {
+    fn default() -> Self {
+        Self { layer_size: ByteSize::mib(48), spills_in_background: true }
+    }
+}
+
+impl std::fmt::Debug for BufferedEngine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BufferedEngine").finish_non_exhaustive()
+    }
+}
+
+/// The locks are taken in the order of the fields.
+struct Buffer {
+    /// Held while the active layer is changed or replaced.
+    writer: Mutex<Spiller>,
+    /// Held while the engine below is changed.
+    spilling: Mutex<()>,
+    layers: RwLock<Arc<Layers>>,
+    below: Arc<dyn Engine>,
+    latch: Latch,
+}
+
+/// The last thread that was started to spill a layer; it may have ended.
+type Spiller = Option<JoinHandle<()>>;
+
+impl BufferedEngine {
+    /// Creates a buffer in front of `below`, which has the tables `tables`. From then on, `below`
+    /// must be changed only through the buffer.
+    ///
+    /// # Errors
+    ///
+    /// The error of [`Engine::view`].
+    pub fn new(
+        below: Arc<dyn Engine>,
+        tables: &[Table],
+        options: BufferOptions,
+    ) -> Result<Self, StorageError> {
+        let active = Layer::new(tables.iter().copied());
+        let layers = Layers { active, frozen: None, base: below.view()? };
+        let buffer = Buffer {
+            writer: Mutex::default(),
+            spilling: Mutex::default(),
+            layers: RwLock::new(Arc::new(layers)),
+            below,
+            latch: Latch::default(),
+        };
+        Ok(Self { shared: Arc::new(buffer), options })
+    }
+
+    /// Freezes the active layer if it is full, after a batch of `written` bytes.
+    fn make_room(
+        &self,
+        writer: &mut MutexGuard<'_, Spiller>,
+        written: usize,
+    ) -> Result<(), StorageError> {
+        let buffer = &self.shared;
+        let size = buffer.layers.read().active.memory_bytes();
+        let layer_size = self.options.layer_size.bytes();
+        if size < layer_size || size == 0 {
+            return Ok(());
+        }
+        let may_grow = size - layer_size < layer_size / 2;
+        if may_grow && buffer.layers.read().frozen.is_some() {
+            let delay = Duration::from_nanos(written as u64 * DELAY_NANOS_PER_BYTE);
+            if buffer.spilling.is_locked() && buffer.spilling.try_lock_for(delay).is_none() {
+                return Ok(());
+            }
+        }
+        buffer.spill()?;
+        join(writer.take());
+        buffer.freeze(writer);
+        if self.options.spills_in_background {
+            let buffer = Arc::clone(buffer);
+            // A failure is latched, and the next call reports it.
+            let spill = move || drop(buffer.spill());
+            // Without a thread, the write that fills the next layer spills this one.
+            **writer = thread::Builder::new().name("quorate-spill".to_owned()).spawn(spill).ok();
+        }
+        Ok(())
+    }
+}
+
+impl Buffer {
+    fn current(&self) -> Arc<Layers> {
+        Arc::clone(&self.layers.read())
+    }
+
+    /// Changes what new views show.
+    fn publish(&self, change: impl FnOnce(&mut Layers)) {
+        let mut layers = self.layers.write();
+        let mut changed = Layers::clone(&layers);
+        change(&mut changed);
+        let _old = std::mem::replace(&mut *layers, Arc::new(changed));
+        // Readers do not wait while a layer is freed.
+        drop(layers);
+    }
+
+    /// Applies a batch to the active layer. Readers see it once it is complete.
+    fn apply(&self, _writer: &MutexGuard<'_, Spiller>, batch: &WriteBatch) {
+        let mut active = self.layers.read().active.clone();
+        active.apply(batch);
+        self.publish(|layers| layers.active = active);
+    }
+
+    /// Freezes the active layer, unless it is empty or there is a frozen one.
+    fn freeze(&self, _writer: &MutexGuard<'_, Spiller>) {
+        self.publish(|layers| {
+            if layers.frozen.is_none() && !layers.active.is_empty() {
+                let next = layers.active.successor();
+                layers.frozen = Some(std::mem::replace(&mut layers.active, next));
+            }
+        });
+    }
+
+    /// Returns once the layer that is frozen now is in the engine below.
+    fn spill(&self) -> Result<(), StorageError> {
+        let _spilling = self.spilling.lock();
+        self.latch.check()?;
+        let Some(frozen) = self.layers.read().frozen.clone() else { return Ok(()) };
+        let written = frozen.write_to(&*self.below);
+        let base = written.and_then(|()| self.below.view()).map_err(|it| self.latch.stop(it))?;
+        self.publish(|layers| (layers.frozen, layers.base) = (None, base));
+        Ok(())
+    }
+}
+
+/// Waits for the thread, so that the engine below is closed with this one.
+impl Drop for BufferedEngine {
+    fn drop(&mut self) {
+        let spiller = self.shared.writer.lock().take();
+        join(spiller);
+    }
+}
+
+fn join(spiller: Spiller) {
+    if let Some(thread) = spiller {
+        // After a panic the layer is still frozen, and the next spill repeats the work.
+        let _ = thread.join();
+    }
+}
+
+impl Engine for BufferedEngine {
+    fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+        let mut writer = self.shared.writer.lock();
+        self.shared.latch.check()?;
+        self.shared.apply(&writer, batch);
+        self.make_room(&mut writer, batch.size())
+    }
+
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.shared.latch.check()?;
+        self.shared.current().get(table, key)
+    }
+
+    fn view(&self) -> Result<Arc<dyn View>, StorageError> {
+        self.shared.latch.check()?;
+        Ok(self.shared.current())
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M214))]
+    fn flush(&self) -> Result<(), StorageError> {
+        let buffer = &self.shared;
+        buffer.spill()?;
+        // If a write has frozen a layer meanwhile, that one has all batches from before this call.
+        buffer.freeze(&buffer.writer.lock());
+        buffer.spill()?;
+        buffer.below.flush().map_err(|cause| buffer.latch.stop(cause))
+    }
+
+    fn flush_size(&self) -> u64 {
+        self.shared.below.flush_size()
+    }
+
+    fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
+        self.shared.latch.check()?;
+        let below = self.shared.below.restore()?;
+        Ok(Box::new(BufferedRestore { below, buffer: Arc::clone(&self.shared) }))
+    }
+
+    fn size_bytes(&self) -> u64 {
+        let buffered: u64 = self.shared.layers.read().all().map(|it| it.bound().bytes).sum();
+        buffered + self.shared.below.size_bytes()
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        let buffered: u64 = self.shared.layers.read().all().map(Layer::memory_bytes).sum();
+        buffered + self.shared.below.memory_bytes()
+    }
+
+    fn is_reclaiming(&self) -> bool {
+        self.shared.below.is_reclaiming()
+    }
+}
+
+/// A restore of the engine below, which discards the layers when it is committed.
+struct BufferedRestore {
+    below: Box<dyn Restore>,
+    buffer: Arc<Buffer>,
+}
+
+impl Restore for BufferedRestore {
+    fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
+        self.below.put(table, key, value)
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M215))]
+    fn commit(self: Box<Self>) -> Result<(), StorageError> {
+        let Self { below, buffer } = *self;
+        let _writer = buffer.writer.lock();
+        let _spilling = buffer.spilling.lock();
+        buffer.latch.check()?;
+        let base = below.commit().and_then(|()| buffer.below.view());
+        let base = base.map_err(|cause| buffer.latch.stop(cause))?;
+        let active = buffer.current().active.successor();
+        buffer.publish(|layers| *layers = Layers { active, frozen: None, base });
+        Ok(())
+    }
+}
+
+/// While the spill is behind, writes are slowed down to 50 MB a second.
+const DELAY_NANOS_PER_BYTE: u64 = 20;

@@ -1,0 +1,187 @@
+//! The changes of consecutive batches.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+
+use super::order::{Cursor, Order};
+use super::ranges::Ranges;
+use super::rows::{BatchNumber, RowNumber, Rows};
+use crate::{ContentBound, Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
+
+/// The changes of all tables up to some batch.
+///
+/// Copies are cheap. They share the rows, and ignore those of later batches. So only the newest
+/// copy may take another batch.
+#[derive(Clone)]
+pub(super) struct Layer {
+    tables: Arc<[Changes]>,
+    /// The deleted ranges of each table. They hide rows of older layers only.
+    deleted: Arc<Vec<Ranges>>,
+    last: BatchNumber,
+    bound: ContentBound,
+    /// The memory besides the bytes of `bound`.
+    overhead: u64,
+}
+
+/// The changed rows of one table. Lock `order` before `rows`.
+struct Changes {
+    table: Table,
+    order: Mutex<Order>,
+    rows: RwLock<Rows>,
+}
+
+/// A key, and its value unless it is deleted.
+pub(super) type ChangedRow = (Bytes, Option<Bytes>);
+
+impl Layer {
+    /// Creates a layer without changes.
+    pub(super) fn new(tables: impl Iterator<Item = Table>) -> Self {
+        let new = |table| Changes { table, order: Mutex::default(), rows: RwLock::default() };
+        let tables: Arc<[Changes]> = tables.map(new).collect();
+        let deleted = Arc::new(vec![Ranges::default(); tables.len()]);
+        Self { tables, deleted, last: 0, bound: ContentBound::default(), overhead: 0 }
+    }
+
+    /// Creates a layer of the same tables without changes.
+    pub(super) fn successor(&self) -> Self {
+        Self::new(self.tables.iter().map(|changes| changes.table))
+    }
+
+    /// Returns the place of a table, which the other methods take.
+    ///
+    /// # Panics
+    ///
+    /// If the layer was not created with this table.
+    pub(super) fn place(&self, table: Table) -> usize {
+        let place = self.tables.iter().position(|changes| changes.table == table);
+        assert!(place.is_some(), "the engine was opened without the table {}", table.0);
+        place.expect("the line above stops if the table is unknown")
+    }
+
+    pub(super) fn apply(&mut self, batch: &WriteBatch) {
+        if batch.is_empty() {
+            return;
+        }
+        self.last += 1;
+        let tables = Arc::clone(&self.tables);
+        let mut ops = batch.ops().peekable();
+        while let Some(first) = ops.peek().copied() {
+            let place = self.place(first.table());
+            if let WriteOp::DeleteRange { range, .. } = first {
+                self.delete_range(place, range);
+                ops.next();
+                continue;
+            }
+            let mut rows = tables[place].rows.write();
+            for _ in 0..LOCKED_MAX {
+                let (key, change) = match ops.peek().filter(|op| op.table() == first.table()) {
+                    Some(WriteOp::Put { key, value, .. }) => (*key, Some(*value)),
+                    Some(WriteOp::Delete { key, .. }) => (*key, None),
+                    Some(WriteOp::DeleteRange { .. }) | None => break,
+                };
+                rows.set(key, change, self.last);
+                self.count(key.len(), change.map_or(0, <[u8]>::len));
+                ops.next();
+            }
+        }
+    }
+
+    fn delete_range(&mut self, place: usize, range: &KeyRange) {
+        let tables = Arc::clone(&self.tables);
+        for row in self.cursor(place, range, Direction::Forward) {
+            let mut rows = tables[place].rows.write();
+            if rows.change(row, self.last).flatten().is_some() {
+                let key = rows.key(row).to_vec();
+                rows.set(&key, None, self.last);
+                self.count(0, 0);
+            }
+        }
+        Arc::make_mut(&mut self.deleted)[place].add(range);
+        let keys = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
+        self.overhead += keys as u64 + RANGE_OVERHEAD;
+    }
+
+    fn count(&mut self, key_len: usize, value_len: usize) {
+        self.bound.records += 1;
+        self.bound.bytes += (key_len + value_len) as u64;
+        // The order has a copy of the key.
+        self.overhead += key_len as u64 + ROW_OVERHEAD;
+    }
+
+    /// Returns `None` if the key is unchanged, and `Some(None)` if it is deleted.
+    pub(super) fn get(&self, place: usize, key: &[u8]) -> Option<Option<Bytes>> {
+        if self.is_empty() {
+            return None;
+        }
+        let rows = self.tables[place].rows.read();
+        match rows.find(key).and_then(|row| rows.change(row, self.last)) {
+            Some(change) => Some(change.map(Bytes::copy_from_slice)),
+            None => self.deleted[place].contains(key).then_some(None),
+        }
+    }
+
+    /// Returns the rows of `range`, for [`Self::row`].
+    pub(super) fn cursor(&self, place: usize, range: &KeyRange, direction: Direction) -> Cursor {
+        let Changes { order, rows, .. } = &self.tables[place];
+        order.lock().cursor(rows, range, direction)
+    }
+
+    /// Returns a row; `None` if a later batch added it.
+    pub(super) fn row(&self, place: usize, row: RowNumber) -> Option<ChangedRow> {
+        let rows = self.tables[place].rows.read();
+        let value = rows.change(row, self.last)?.map(Bytes::copy_from_slice);
+        Some((Bytes::copy_from_slice(rows.key(row)), value))
+    }
+
+    pub(super) fn deleted(&self, place: usize) -> &Ranges {
+        &self.deleted[place]
+    }
+
+    /// Writes the net effect of the layer to `engine`. The layer must be frozen.
+    pub(super) fn write_to(&self, engine: &dyn Engine) -> Result<(), StorageError> {
+        let all = KeyRange::all();
+        let cursors: Vec<Cursor> =
+            (0..self.tables.len()).map(|it| self.cursor(it, &all, Direction::Forward)).collect();
+        let locked: Vec<_> = self.tables.iter().map(|changes| changes.rows.read()).collect();
+        let mut ops = Vec::with_capacity(locked.iter().map(|rows| rows.len() as usize).sum());
+        for (place, (cursor, rows)) in cursors.into_iter().zip(&locked).enumerate() {
+            let table = self.tables[place].table;
+            let ranges = self.deleted[place].list().iter();
+            ops.extend(ranges.map(|range| WriteOp::DeleteRange { table, range }));
+            ops.extend(cursor.filter_map(|row| {
+                let key = rows.key(row);
+                Some(match rows.change(row, self.last)? {
+                    Some(value) => WriteOp::Put { table, key, value },
+                    None => WriteOp::Delete { table, key },
+                })
+            }));
+        }
+        engine.write_sorted(&ops)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.last == 0
+    }
+
+    /// Returns the number and size of all versions of rows.
+    pub(super) fn bound(&self) -> ContentBound {
+        self.bound
+    }
+
+    /// Returns the approximate memory in bytes.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.bound.bytes + self.overhead
+    }
+}
+
+/// Readers of a table wait while at most so many rows are added to it.
+const LOCKED_MAX: usize = 256;
+
+/// The memory of a row besides its bytes: its version, and its entries in index and order.
+const ROW_OVERHEAD: u64 = 80;
+
+/// A deleted range counts as this many bytes, so that a layer has only hundreds. Their list is
+/// copied for each new one, and RocksDB sorts them again for reads.
+const RANGE_OVERHEAD: u64 = 128 << 10;

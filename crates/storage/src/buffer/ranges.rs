@@ -1,0 +1,101 @@
+//! Sets of key ranges.
+
+use crate::KeyRange;
+
+/// Ranges in ascending order that are not empty, and neither overlap nor touch.
+#[derive(Clone, Default)]
+pub(super) struct Ranges(Vec<KeyRange>);
+
+impl Ranges {
+    pub(super) fn list(&self) -> &[KeyRange] {
+        &self.0
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.0.get(self.first_ending_after(key)).is_some_and(|range| range.contains(key))
+    }
+
+    /// Adds a range, and joins it with those that it overlaps or touches.
+    pub(super) fn add(&mut self, range: &KeyRange) {
+        if is_empty(range) {
+            return;
+        }
+        let first =
+            self.0.partition_point(|it| it.end.as_ref().is_some_and(|it| it < &range.start));
+        let end = self.0.partition_point(|it| range.end.as_ref().is_none_or(|end| it.start <= end));
+        let mut joined = range.clone();
+        for other in self.0.drain(first..end) {
+            joined.start = joined.start.min(other.start);
+            joined.end = joined.end.zip(other.end).map(|(own, other)| own.max(other));
+        }
+        self.0.insert(first, joined);
+    }
+
+    /// Returns the parts of `range` that are not in the set, in ascending order.
+    pub(super) fn gaps(&self, range: &KeyRange) -> Vec<KeyRange> {
+        let mut gaps = Vec::new();
+        let mut rest = range.clone();
+        for other in self.overlapping(range) {
+            gaps.push(KeyRange::new(rest.start, other.start.clone()));
+            rest = match &other.end {
+                Some(end) => KeyRange { start: end.clone(), end: rest.end },
+                None => KeyRange::new("", ""),
+            };
+        }
+        gaps.push(rest);
+        gaps.retain(|gap| !is_empty(gap));
+        gaps
+    }
+
+    /// Returns the ranges of the set that share keys with `range`.
+    pub(super) fn overlapping<'a>(
+        &'a self,
+        range: &'a KeyRange,
+    ) -> impl Iterator<Item = &'a KeyRange> {
+        let later = self.0[self.first_ending_after(&range.start)..].iter();
+        later.take_while(|other| range.end.as_ref().is_none_or(|end| other.start < end))
+    }
+
+    fn first_ending_after(&self, key: &[u8]) -> usize {
+        self.0.partition_point(|range| range.end.as_ref().is_some_and(|end| &end[..] <= key))
+    }
+}
+
+fn is_empty(range: &KeyRange) -> bool {
+    range.end.as_ref().is_some_and(|end| *end <= range.start)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn range() -> impl Strategy<Value = KeyRange> {
+        (0..20_u8, prop::option::weighted(0.9, 0..20_u8)).prop_map(|(start, end)| KeyRange {
+            start: vec![start].into(),
+            end: end.map(|end| vec![end].into()),
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_key_is_in_the_set_or_in_one_gap(
+            added in prop::collection::vec(range(), 0..6),
+            searched in range(),
+        ) {
+            let mut ranges = Ranges::default();
+            added.iter().for_each(|range| ranges.add(range));
+            let is_before =
+                |a: &KeyRange, b: &KeyRange| a.end.as_ref().is_some_and(|end| *end < b.start);
+            let gaps = ranges.gaps(&searched);
+            prop_assert!(ranges.list().is_sorted_by(is_before) && gaps.is_sorted_by(is_before));
+            for key in (0..22).map(|key| [key]) {
+                let is_added = added.iter().any(|range| range.contains(&key));
+                prop_assert_eq!(ranges.contains(&key), is_added);
+                let is_in_gap = gaps.iter().any(|gap| gap.contains(&key));
+                prop_assert_eq!(is_in_gap, searched.contains(&key) && !is_added);
+            }
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads through the layers and the engine below them.
+
+use std::cmp::Ordering;
+use std::iter::Peekable;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::layer::{ChangedRow, Layer};
+use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
+
+/// The whole content at one moment.
+#[derive(Clone)]
+pub(super) struct Layers {
+    /// The layer that takes new batches.
+    pub(super) active: Layer,
+    /// The layer that is being spilled.
+    pub(super) frozen: Option<Layer>,
+    /// The engine below, with all earlier layers and nothing of these two.
+    pub(super) base: Arc<dyn View>,
+}
+
+/// How a scan reads the engine below.
+#[derive(Clone, Copy)]
+enum Reading {
+    Cached(Direction),
+    Bulk,
+}
+
+impl Layers {
+    /// Returns the layers, the newest first.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Layer> {
+        std::iter::once(&self.active).chain(&self.frozen)
+    }
+
+    /// Returns `None` if no layer changes the key, and `Some(None)` if one deletes it.
+    pub(super) fn buffered(&self, table: Table, key: &[u8]) -> Option<Option<Bytes>> {
+        let place = self.active.place(table);
+        self.all().find_map(|layer| layer.get(place, key))
+    }
+
+    /// Returns whether a layer may change a key of `range`.
+    fn touches(&self, table: Table, range: &KeyRange) -> bool {
+        let place = self.active.place(table);
+        self.all().any(|layer| {
+            layer.deleted(place).overlapping(range).next().is_some()
+                || !layer.cursor(place, range, Direction::Forward).is_empty()
+        })
+    }
+
+    /// Scans the content without the newest `skipped` layers.
+    fn scan_from(
+        &self,
+        skipped: usize,
+        table: Table,
+        range: &KeyRange,
+        reading: Reading,
+    ) -> Scan<'_> {
+        let Some(layer) = self.all().nth(skipped) else {
+            return match reading {
+                Reading::Cached(direction) => self.base.scan(table, range, direction),
+                Reading::Bulk => self.base.bulk_scan(table, range),
+            };
+        };
+        let is_backward = matches!(reading, Reading::Cached(Direction::Backward));
+        let direction = if is_backward { Direction::Backward } else { Direction::Forward };
+        let place = layer.place(table);
+        let cursor = layer.cursor(place, range, direction);
+        if cursor.is_empty() && layer.deleted(place).overlapping(range).next().is_none() {
+            return self.scan_from(skipped + 1, table, range, reading);
+        }
+        let above = cursor.filter_map(move |row| layer.row(place, row));
+        let mut gaps = layer.deleted(place).gaps(range);
+        if is_backward {
+            gaps.reverse();
+        }
+        // The rows of deleted ranges are never read, because there may be millions.
+        let scan_gap = move |gap| self.scan_from(skipped + 1, table, &gap, reading);
+        let below = gaps.into_iter().flat_map(scan_gap).peekable();
+        Box::new(Merged { above: above.peekable(), below, is_backward, has_failed: false })
+    }
+}
+
+impl View for Layers {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.buffered(table, key).map_or_else(|| self.base.get(table, key), Ok)
+    }
+
+    fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
+        self.scan_from(0, table, range, Reading::Cached(direction))
+    }
+
+    fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
+        self.scan_from(0, table, range, Reading::Bulk)
+    }
+
+    fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
+        if !self.touches(table, range) {
+            return self.base.count(table, range, max);
+        }
+        Counted::of(self.scan(table, range, Direction::Forward), max)
+    }
+
+    fn bulk_count(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        max: usize,
+    ) -> Result<Counted, StorageError> {
+        if !self.touches(table, range) {
+            return self.base.bulk_count(table, range, max);
+        }
+        Counted::of(self.bulk_scan(table, range), max)
+    }
+
+    fn content_bound(&self) -> Result<ContentBound, StorageError> {
+        let mut bound = self.base.content_bound()?;
+        for layer in self.all().map(Layer::bound) {
+            bound.records += layer.records;
+            bound.bytes += layer.bytes;
+        }
+        Ok(bound)
+    }
+}
+
+/// A key and its value, as a scan returns them.
+type Row = Result<(Bytes, Bytes), StorageError>;
+
+/// Merges two sorted streams; a key in `above` replaces the same key in `below`.
+struct Merged<Above: Iterator, Below: Iterator> {
+    above: Peekable<Above>,
+    below: Peekable<Below>,
+    is_backward: bool,
+    has_failed: bool,
+}
+
+impl<Above, Below> Iterator for Merged<Above, Below>
+where
+    Above: Iterator<Item = ChangedRow>,
+    Below: Iterator<Item = Row>,
+{
+    type Item = Row;
+
+    fn next(&mut self) -> Option<Row> {
+        while !self.has_failed {
+            let below_is = match (self.below.peek(), self.above.peek()) {
+                (None, _) => Ordering::Greater,
+                (Some(Ok((below, _))), Some((above, _))) if self.is_backward => above.cmp(below),
+                (Some(Ok((below, _))), Some((above, _))) => below.cmp(above),
+                (Some(below), _) => {
+                    self.has_failed = below.is_err();
+                    Ordering::Less
+                }
+            };
+            match below_is {
+                Ordering::Less => return self.below.next(),
+                Ordering::Equal => drop(self.below.next()),
+                Ordering::Greater => {}
+            }
+            if let (key, Some(value)) = self.above.next()? {
+                return Some(Ok((key, value)));
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,140 @@
+//! Sorted changes as table files, which RocksDB ingests without searching for any key.
+//!
+//! RocksDB ingests the file of each table separately, but a crash must keep all of them or none. So
+//! the files are made durable first, then the pointer file records their number, and they stay
+//! until all are ingested. After a crash they are all ingested again. That does no harm, because
+//! nothing was written in between.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
+
+use super::error::translate;
+use super::generation::Generation;
+use super::pointer::entries;
+use crate::files::{create_folder, options, refuse_links, remove_folder, sync_folder};
+use crate::{StorageError, WriteOp};
+
+/// Durable files that belong together, each named after its table.
+pub(super) struct Ingestion {
+    folder: PathBuf,
+    tables: Vec<String>,
+}
+
+/// Returns whether sorted changes should be ingested. RocksDB compacts a file because of its
+/// deletions only if it wrote that file itself.
+pub(super) fn is_worthwhile(ops: &[WriteOp<'_>], size_min: usize) -> bool {
+    let is_put = |op: &&WriteOp<'_>| matches!(op, WriteOp::Put { .. });
+    let has_few_deletions =
+        |of_table: &[WriteOp<'_>]| 2 * of_table.iter().filter(is_put).count() >= of_table.len();
+    let mut tables = ops.chunk_by(|a, b| a.table() == b.table());
+    ops.iter().map(WriteOp::size).sum::<usize>() >= size_min
+        && !ops.iter().any(|op| matches!(op, WriteOp::DeleteRange { .. }))
+        && tables.all(|of_table| of_table.len() < ROWS_IGNORED || has_few_deletions(of_table))
+}
+
+impl Ingestion {
+    /// Writes changes that [`is_worthwhile`] accepts to files in the folder `state`.
+    pub(super) fn write(
+        state: &Path,
+        table_options: &Options,
+        ops: &[WriteOp<'_>],
+    ) -> Result<Self, StorageError> {
+        // A file that is left may share its content with one of the database.
+        Self::remove(state)?;
+        let mut ingestion = Self { folder: state.join(FOLDER), tables: Vec::new() };
+        create_folder(&ingestion.folder)?;
+        for of_table in ops.chunk_by(|a, b| a.table() == b.table()) {
+            let table = of_table[0].table().0;
+            let path = ingestion.file(table);
+            let written = write_file(&path, table_options, of_table);
+            written.map_err(|error| translate("write", &ingestion.folder, &error))?;
+            load_into_cache(&path).map_err(|error| StorageError::io("read", &path, error))?;
+            ingestion.tables.push(table.to_owned());
+        }
+        sync_folder(&ingestion.folder)?;
+        Ok(ingestion)
+    }
+
+    /// Finds the `count` files of an ingestion that a crash interrupted.
+    pub(super) fn interrupted(state: &Path, count: usize) -> Result<Self, StorageError> {
+        let folder = state.join(FOLDER);
+        let mut tables = Vec::new();
+        if folder.is_dir() {
+            refuse_links(&folder)?;
+            let names = entries(&folder)?.into_iter().flat_map(|it| it.file_name().into_string());
+            tables.extend(names.filter_map(|name| Some(name.strip_suffix(SUFFIX)?.to_owned())));
+        }
+        if tables.len() != count {
+            let detail = format!("expected {count} table files, found {}", tables.len());
+            return Err(StorageError::Corrupt { path: folder, offset: 0, detail });
+        }
+        Ok(Self { folder, tables })
+    }
+
+    pub(super) fn files_count(&self) -> usize {
+        self.tables.len()
+    }
+
+    /// Adds the files to the database, durably. May be repeated.
+    pub(super) fn ingest(&self, generation: &Generation) -> Result<(), StorageError> {
+        let database = generation.database();
+        for table in &self.tables {
+            let file = self.file(table);
+            let Some(family) = database.cf_handle(table) else {
+                let detail = "the database has no such table".to_owned();
+                return Err(StorageError::Corrupt { path: file, offset: 0, detail });
+            };
+            // RocksDB removes the name of a file that it moves, so it gets a second one. Without
+            // hard links it makes a copy.
+            let link = file.with_extension("link");
+            let _absent_unless_interrupted = fs::remove_file(&link);
+            let is_linked = fs::hard_link(&file, &link).is_ok();
+            let mut options = IngestExternalFileOptions::default();
+            options.set_move_files(is_linked);
+            let files = vec![if is_linked { link } else { file }];
+            let ingested = database.ingest_external_file_cf_opts(family, &options, files);
+            ingested.map_err(|error| generation.error("write", &error))?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files, which the pointer file must not count any more.
+    pub(super) fn remove(state: &Path) -> Result<(), StorageError> {
+        remove_folder(&state.join(FOLDER))
+    }
+
+    fn file(&self, table: &str) -> PathBuf {
+        self.folder.join(format!("{table}{SUFFIX}"))
+    }
+}
+
+/// Writes and syncs the file of one table.
+fn write_file(path: &Path, options: &Options, ops: &[WriteOp<'_>]) -> Result<(), rocksdb::Error> {
+    let mut writer = SstFileWriter::create(options);
+    writer.open(path)?;
+    for op in ops {
+        match op {
+            WriteOp::Put { key, value, .. } => writer.put(key, value)?,
+            WriteOp::Delete { key, .. } => writer.delete(key)?,
+            WriteOp::DeleteRange { .. } => unreachable!("deleted ranges are not ingested"),
+        }
+    }
+    writer.finish()
+}
+
+/// Reads a new file once. RocksDB's writer has dropped it from the cache of the operating system,
+/// and the newest rows are those that are read most.
+fn load_into_cache(path: &Path) -> io::Result<()> {
+    let file = options().read(true).open(path)?;
+    io::copy(&mut io::BufReader::with_capacity(READ_SIZE, file), &mut io::sink()).map(drop)
+}
+
+const FOLDER: &str = "ingest";
+const SUFFIX: &str = ".sst";
+const READ_SIZE: usize = 64 << 10;
+
+/// Fewer deletions than this free too little to matter.
+const ROWS_IGNORED: usize = 16;

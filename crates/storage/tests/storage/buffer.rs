@@ -1,0 +1,210 @@
+//! The write buffer.
+
+use std::io;
+use std::sync::{Arc, mpsc};
+use std::thread;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_storage::buffer::{BufferOptions, BufferedEngine};
+use quorate_storage::conformance::{EngineUnderTest, TABLES, engine_suite};
+use quorate_storage::memory::MemoryEngine;
+use quorate_storage::{
+    Direction, Engine, KeyRange, Restore, StorageError, Table, View, WriteBatch,
+};
+use quorate_types::ByteSize;
+
+use crate::harness::MemoryEngineHarness;
+
+/// A buffer in front of the memory engine.
+pub(crate) struct BufferHarness {
+    below: MemoryEngineHarness,
+    options: BufferOptions,
+}
+
+impl BufferHarness {
+    pub(crate) fn new(kept: usize, layer_size: u64, spills_in_background: bool) -> Self {
+        let options = BufferOptions { layer_size: ByteSize::new(layer_size), spills_in_background };
+        Self { below: MemoryEngineHarness::new(kept), options }
+    }
+}
+
+impl EngineUnderTest for BufferHarness {
+    fn open(&mut self) -> Arc<dyn Engine> {
+        Arc::new(BufferedEngine::new(self.below.open(), &TABLES, self.options).unwrap())
+    }
+
+    fn close_and_reopen(&mut self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
+        drop(engine);
+        let below = self.below.open();
+        self.below.close_and_reopen(below);
+        self.open()
+    }
+
+    fn crash(&mut self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
+        drop(engine);
+        let below = self.below.open();
+        self.below.crash(below);
+        self.open()
+    }
+
+    fn fail_next_flush(&mut self) -> bool {
+        self.below.fail_next_flush()
+    }
+}
+
+/// An engine that reports the size of each batch, and then waits for a permit to write it.
+struct Gated {
+    engine: MemoryEngine,
+    sizes: mpsc::Sender<usize>,
+    permits: Mutex<mpsc::Receiver<()>>,
+}
+
+impl Engine for Gated {
+    fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+        self.sizes.send(batch.ops().len()).unwrap();
+        let _permitted_or_open = self.permits.lock().recv();
+        self.engine.write(batch)
+    }
+
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.engine.get(table, key)
+    }
+
+    fn view(&self) -> Result<Arc<dyn View>, StorageError> {
+        self.engine.view()
+    }
+
+    fn flush(&self) -> Result<(), StorageError> {
+        self.engine.flush()
+    }
+
+    fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
+        self.engine.restore()
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.engine.size_bytes()
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
+
+    fn is_reclaiming(&self) -> bool {
+        false
+    }
+}
+
+/// Returns a buffer in front of a [`Gated`] engine, the sizes, and the sender of permits. Dropping
+/// that opens the gate.
+fn gated() -> (BufferedEngine, mpsc::Receiver<usize>, mpsc::Sender<()>) {
+    let (sizes, reported) = mpsc::channel();
+    let (permit, permits) = mpsc::channel();
+    let below = Gated { engine: MemoryEngine::new(&TABLES), sizes, permits: Mutex::new(permits) };
+    let options = BufferOptions { layer_size: LAYER_SIZE, ..BufferOptions::default() };
+    (BufferedEngine::new(Arc::new(below), &TABLES, options).unwrap(), reported, permit)
+}
+
+fn put(engine: &dyn Engine, key: u32) -> Result<(), StorageError> {
+    let mut batch = WriteBatch::new();
+    batch.put(TABLES[0], key.to_be_bytes(), [7; VALUE_SIZE]);
+    engine.write(&batch)
+}
+
+fn count(engine: &dyn Engine) -> usize {
+    engine.view().unwrap().count(TABLES[0], &KeyRange::all(), usize::MAX).unwrap().count
+}
+
+const VALUE_SIZE: usize = 10_000;
+
+/// Ten values fill a layer.
+const LAYER_SIZE: ByteSize = ByteSize::new(10 * VALUE_SIZE as u64);
+
+#[test]
+fn the_buffer_conforms_with_layers_of_any_size() {
+    for layer_size in [0, 700, 1 << 30] {
+        for (kept, in_background) in [(0, false), (1, true), (usize::MAX, false)] {
+            engine_suite(&|| Box::new(BufferHarness::new(kept, layer_size, in_background)));
+        }
+    }
+}
+
+#[test]
+fn overwritten_rows_do_not_reach_the_engine_below() {
+    let (engine, sizes, permit) = gated();
+    drop(permit);
+    (0..9).try_for_each(|number| put(&engine, number % 3)).unwrap();
+    engine.flush().unwrap();
+    assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [3]);
+}
+
+#[test]
+fn a_view_shows_whole_batches_while_the_writer_goes_on() {
+    let options = BufferOptions { layer_size: LAYER_SIZE, ..BufferOptions::default() };
+    let below = Arc::new(MemoryEngine::new(&TABLES));
+    let engine = BufferedEngine::new(below, &TABLES, options).unwrap();
+    thread::scope(|scope| {
+        // Batch `n` adds the key `n`, and gives all keys the value `n`.
+        let writer = scope.spawn(|| {
+            for number in 0..400_u32 {
+                let mut batch = WriteBatch::new();
+                (0..=number)
+                    .for_each(|it| batch.put(TABLES[0], it.to_le_bytes(), number.to_le_bytes()));
+                engine.write(&batch).unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            let view = engine.view().unwrap();
+            let rows = view.scan(TABLES[0], &KeyRange::all(), Direction::Forward);
+            let rows: Vec<_> = rows.map(Result::unwrap).collect();
+            let last = (rows.len() as u32).wrapping_sub(1).to_le_bytes();
+            assert!(rows.is_sorted() && rows.iter().all(|(_, value)| value[..] == last));
+        }
+    });
+    assert_eq!(count(&engine), 400);
+}
+
+#[test]
+fn memory_is_bounded_while_a_spill_stalls() {
+    let (engine, sizes, permit) = gated();
+    (0..10).try_for_each(|key| put(&engine, key)).unwrap();
+    assert_eq!(sizes.recv(), Ok(10));
+    (10..24).try_for_each(|key| put(&engine, key)).unwrap();
+    assert_eq!(count(&engine), 24);
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| (24..100).try_for_each(|key| put(&engine, key)));
+        while count(&engine) < 25 {
+            thread::yield_now();
+        }
+        assert!(engine.memory_bytes() < 3 * LAYER_SIZE.bytes());
+        drop(permit);
+        writer.join().unwrap().unwrap();
+    });
+    assert_eq!(sizes.recv(), Ok(15), "the writer waited at one and a half layers");
+    assert_eq!(count(&engine), 100);
+}
+
+#[test]
+fn a_failed_spill_stops_the_engine() {
+    let below = MemoryEngine::new(&TABLES);
+    let options = BufferOptions { layer_size: LAYER_SIZE, ..BufferOptions::default() };
+    let engine = BufferedEngine::new(Arc::new(below.clone()), &TABLES, options).unwrap();
+    below.fail_next_write(io::ErrorKind::StorageFull);
+    assert!((0..100).try_for_each(|key| put(&engine, key)).is_err());
+    let Err(StorageError::Stopped { cause }) = engine.flush() else { panic!("it is stopped") };
+    assert!(matches!(*cause, StorageError::Io { .. }), "{cause}");
+}
+
+#[test]
+fn a_scan_ends_with_an_error_of_the_engine_below() {
+    let below = MemoryEngine::new(&TABLES);
+    put(&below, 1).unwrap();
+    let options = BufferOptions::default();
+    let engine = BufferedEngine::new(Arc::new(below.clone()), &TABLES, options).unwrap();
+    put(&engine, 2).unwrap();
+    let view = engine.view().unwrap();
+    below.corrupt_next_read();
+    let rows: Vec<_> = view.scan(TABLES[0], &KeyRange::all(), Direction::Forward).collect();
+    assert!(matches!(rows[..], [Err(StorageError::Corrupt { .. })]), "{rows:?}");
+}

@@ -1,0 +1,78 @@
+//! Sorted changes that RocksDB ingests as files.
+
+use std::fs;
+use std::path::Path;
+
+use quorate_storage::rocks::{RocksEngine, RocksOptions};
+use quorate_storage::{Engine, StorageError, Table, WriteBatch, WriteOp};
+
+const FIRST: Table = Table("first");
+const SECOND: Table = Table("second");
+
+/// Large enough to be ingested.
+static VALUE: [u8; 1 << 20] = [7; 1 << 20];
+
+const OPS: [WriteOp<'static>; 3] = [
+    WriteOp::Delete { table: FIRST, key: b"deleted" },
+    WriteOp::Put { table: FIRST, key: b"new", value: &VALUE },
+    WriteOp::Put { table: SECOND, key: b"", value: b"" },
+];
+
+fn open(path: &Path, tables: &[Table]) -> Result<RocksEngine, StorageError> {
+    RocksEngine::open(path, tables, RocksOptions::default())
+}
+
+/// Opens a new engine with two keys that are not flushed.
+fn filled(path: &Path, tables: &[Table]) -> RocksEngine {
+    let engine = open(path, tables).unwrap();
+    let mut batch = WriteBatch::new();
+    batch.put(FIRST, "deleted", "1");
+    batch.put(FIRST, "kept", "2");
+    engine.write(&batch).unwrap();
+    engine
+}
+
+/// Leaves an ingestion that has stopped after its first file, because a table is missing.
+fn interrupt(path: &Path) {
+    let engine = filled(path, &[FIRST]);
+    engine.write_sorted(&OPS).unwrap_err();
+    assert!(matches!(engine.flush(), Err(StorageError::Stopped { .. })));
+}
+
+fn assert_complete(path: &Path) {
+    let engine = open(path, &[FIRST, SECOND]).unwrap();
+    let size = |table, key: &str| engine.get(table, key.as_bytes()).unwrap().map(|it| it.len());
+    let sizes = [size(FIRST, "deleted"), size(FIRST, "kept"), size(FIRST, "new"), size(SECOND, "")];
+    assert_eq!(sizes, [None, Some(1), Some(VALUE.len()), Some(0)]);
+    assert!(!path.join("ingest").exists());
+}
+
+#[test]
+fn ingested_changes_are_durable_with_earlier_batches_and_hidden_from_earlier_views() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = filled(folder.path(), &[FIRST, SECOND]);
+    let view = engine.view().unwrap();
+    engine.write_sorted(&OPS).unwrap();
+    assert!(view.get(FIRST, b"deleted").unwrap().is_some());
+    assert_eq!([view.get(FIRST, b"new").unwrap(), view.get(SECOND, b"").unwrap()], [None, None]);
+    drop((view, engine));
+    assert_complete(folder.path());
+}
+
+#[test]
+fn opening_completes_an_interrupted_ingestion() {
+    let folder = tempfile::tempdir().unwrap();
+    interrupt(folder.path());
+    assert_complete(folder.path());
+    assert_complete(folder.path());
+}
+
+#[test]
+fn an_interrupted_ingestion_without_one_of_its_files_is_corruption() {
+    let folder = tempfile::tempdir().unwrap();
+    interrupt(folder.path());
+    fs::remove_file(folder.path().join("ingest/second.sst")).unwrap();
+    let error = open(folder.path(), &[FIRST, SECOND]).unwrap_err();
+    assert!(matches!(error, StorageError::Corrupt { .. }), "{error:?}");
+    assert!(error.to_string().contains("expected 2 table files, found 1"), "{error}");
+}
