@@ -14,7 +14,8 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 1 | replicated membership, which can change |
 /// | 2 | the v2 store |
 /// | 3 | users, roles and callers |
-pub const COMMANDS_VERSION: u32 = 3;
+/// | 4 | the first value of a key is stored once |
+pub const COMMANDS_VERSION: u32 = 4;
 
 /// A member of a cluster: etcd's `Member` with additional fields.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]

@@ -9,6 +9,7 @@ pub(crate) mod read_only_txn;
 pub(crate) mod record;
 pub(crate) mod response;
 pub(crate) mod rows;
+pub(crate) mod single_copy;
 pub(crate) mod source;
 pub(crate) mod txn;
 pub(crate) mod versions;

@@ -68,7 +68,7 @@ seed! { in add:
             mutant!(M54, { return });
         }
     }
-    value.clear();
+    let mut kv
 }
 
 // keys/range.rs
@@ -128,6 +128,7 @@ seed! { in load:
 
 // store/changeset.rs
 seed! { in drain: headers.set(key, mutant!(M79, header, header.or(headers.get(key).flatten()))); }
+seed! { in keep_value: mutant!(M216, old.is_single_copy, false) }
 
 // v2/board.rs
 seed! { in replace: mutant!(M143, self.lessor.replace(tree.timers.leases()), ()) }

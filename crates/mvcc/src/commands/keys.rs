@@ -13,6 +13,7 @@ use crate::commands::execute::{Execute, Execution};
 use crate::keys::range::range;
 use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
 use crate::keys::response::{answer_size, starting_at, visit_current};
+use crate::keys::single_copy::{DIGEST_LEN, SINGLE_COPY_VERSION};
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
 use crate::store::meta::Head;
@@ -74,6 +75,7 @@ impl Execution<'_, '_> {
                 prev_kv = self.answer(old.key_value(key.clone(), &record))?;
             }
             self.changeset.add_version(key, old.revision, revision.main);
+            self.changeset.keep_value(key, old, &record);
         }
         if old.is_none() {
             self.changeset.shared.key_counts.change(key, true, revision.main);
@@ -88,26 +90,35 @@ impl Execution<'_, '_> {
         let superseded = old.map(|old| old.revision).unwrap_or_default();
         assert!(superseded.main <= revision.main, "{revision:?} supersedes {superseded:?}");
         assert!(attributes.version >= 1, "versions count from 1: {attributes:?}");
-        let history = HistoryRecord::put(key, superseded, attributes, &value);
+        let mut live = LiveRecord::new(revision, attributes, value);
+        live.header.is_single_copy = old.is_none()
+            && live.value.len() > DIGEST_LEN
+            && self.cluster.members().version() >= SINGLE_COPY_VERSION;
+        let history = match live.header.is_single_copy {
+            true => HistoryRecord::first_put(key, attributes, &live.value),
+            false => HistoryRecord::put(key, superseded, attributes, &live.value),
+        };
         self.changeset.add_history(revision, history);
-        self.changeset.set_live(key, Some(LiveRecord::new(revision, attributes, value)));
+        self.changeset.set_live(key, Some(live));
         self.changeset.relieve()?;
         Ok(PutResponse { header: ResponseHeader::at(revision.main), prev_kv })
     }
 
-    /// Returns the current version of a key, if it exists, and its record. Without `with_value` the
-    /// record is empty.
+    /// Returns the current version of a key, if it exists, and its record. The record is empty
+    /// unless `with_value` is set or the value is stored only there.
     pub(crate) fn old(
         &self,
         key: &[u8],
         with_value: bool,
     ) -> Result<(Option<LiveHeader>, Bytes), StoreError> {
-        let (header, record) = if with_value {
+        let known = if with_value { None } else { Some(self.changeset.live_header(key)?) };
+        let known = known.filter(|header| !header.is_some_and(|header| header.is_single_copy));
+        let (header, record) = if let Some(header) = known {
+            (header, Bytes::new())
+        } else {
             let record = self.changeset.live(key)?;
             let header = record.as_ref().map(|record| decode_live(key, record)).transpose()?;
             (header, record.unwrap_or_default())
-        } else {
-            (self.changeset.live_header(key)?, Bytes::new())
         };
         let header = header.map(|header| self.check(key, header)).transpose()?;
         Ok((header, record))
@@ -135,11 +146,11 @@ impl Execution<'_, '_> {
         while let Some(span) = rest {
             let doomed;
             (doomed, rest) = self.doomed(span, request.prev_kv)?;
-            for Doomed { key, header, prev_kv } in doomed {
-                if let Some(kv) = prev_kv {
-                    prev_kvs.extend(self.answer(kv)?);
+            for Doomed { key, header, record } in doomed {
+                if request.prev_kv {
+                    prev_kvs.extend(self.answer(header.key_value(key.clone(), &record))?);
                 }
-                self.delete(&key, &header)?;
+                self.delete(&key, &header, &record)?;
             }
         }
         let deleted = self.changes() - before;
@@ -150,7 +161,7 @@ impl Execution<'_, '_> {
     }
 
     /// Returns the first keys of a span to delete, and the rest of the span if it may contain more.
-    /// Values are loaded only with `with_values`.
+    /// Records are loaded as by [`Self::old`].
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M67))]
     fn doomed(
         &self,
@@ -158,23 +169,17 @@ impl Execution<'_, '_> {
         with_values: bool,
     ) -> Result<(Vec<Doomed>, Option<KeySpan>), StoreError> {
         let mut doomed = Vec::new();
-        let prev_kv = |key: &Bytes, header: &LiveHeader, record: &Bytes| {
-            with_values.then(|| header.key_value(key.clone(), record))
-        };
         if let KeySpan::Key(key) = span {
             let (header, record) = self.old(&key, with_values)?;
-            doomed.extend(header.map(|header| {
-                let prev_kv = prev_kv(&key, &header, &record);
-                Doomed { key, header, prev_kv }
-            }));
+            doomed.extend(header.map(|header| Doomed { key, header, record }));
             return Ok((doomed, None));
         }
         let mut budget = Budget::new(DOOMED_MAX);
         visit_current(&*self.changeset, &span, |key, record| {
             let header = self.check(&key, decode_live(&key, &record)?)?;
-            let prev_kv = prev_kv(&key, &header, &record);
-            doomed.push(Doomed { key, header, prev_kv });
-            budget.spend(if with_values { record.len() } else { 0 });
+            let record = if with_values || header.is_single_copy { record } else { Bytes::new() };
+            budget.spend(record.len());
+            doomed.push(Doomed { key, header, record });
             Ok(!budget.is_spent())
         })?;
         assert!(doomed.len() <= DOOMED_MAX, "a step of {} keys is bounded", doomed.len());
@@ -183,8 +188,13 @@ impl Execution<'_, '_> {
         Ok((doomed, rest))
     }
 
-    /// Deletes a key with the current version `header`.
-    pub(crate) fn delete(&mut self, key: &Bytes, header: &LiveHeader) -> Result<(), StoreError> {
+    /// Deletes a key with the current version and the record that [`Self::old`] returned.
+    pub(crate) fn delete(
+        &mut self,
+        key: &Bytes,
+        header: &LiveHeader,
+        record: &Bytes,
+    ) -> Result<(), StoreError> {
         let revision = self.next_revision();
         assert!(
             header.revision.main <= revision.main,
@@ -193,6 +203,7 @@ impl Execution<'_, '_> {
         );
         self.changeset.attach(key, header.attributes.lease, 0);
         self.changeset.add_version(key, header.revision, revision.main);
+        self.changeset.keep_value(key, header, record);
         self.changeset.add_history(revision, HistoryRecord::delete(key, header.revision));
         self.changeset.shared.key_counts.change(key, false, revision.main);
         self.changeset.set_live(key, None);
@@ -251,8 +262,8 @@ impl Execution<'_, '_> {
 struct Doomed {
     key: Bytes,
     header: LiveHeader,
-    /// The previous key and value, if requested.
-    prev_kv: Option<KeyValue>,
+    /// The record in `live`; empty if its value is not needed.
+    record: Bytes,
 }
 
 /// The number of keys collected before they are deleted.

@@ -133,8 +133,10 @@ impl Execution<'_, '_> {
 
     /// Deletes a key that is attached to a lease.
     fn delete_attached(&mut self, id: i64, key: &Bytes) -> Result<(), StoreError> {
-        match self.old(key, false)?.0 {
-            Some(header) if header.attributes.lease == id => self.delete(key, &header),
+        match self.old(key, false)? {
+            (Some(header), record) if header.attributes.lease == id => {
+                self.delete(key, &header, &record)
+            }
             _ => {
                 let row = attached_key(id, key);
                 Err(StoreError::corrupt(LEASE_KEYS, &row, "key is not attached to the lease"))

@@ -1,10 +1,12 @@
 //! The hash of the store's history, used to compare members.
 
+use bytes::Bytes;
 use prost::Message;
 use quorate_kv_api::{KeyValue, KvError};
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
+use crate::codec::put_varint;
 use crate::keys::range::Walk;
 use crate::keys::record::{
     Change, HistoryRecord, OldVersion, REVISION_LEN, Revision, encode_version_key, key_value,
@@ -100,8 +102,9 @@ impl Hashing {
                 self.next = revision;
                 return Ok(None);
             }
-            budget.spend(record.len());
             let record = HistoryRecord::decode(record).map_err(corrupt)?;
+            let in_live = record.value().err().map_or(0, |digest| digest.size as usize);
+            budget.spend(record.encoded().len() + in_live);
             if self.counts(revision, &record)? {
                 self.add(revision, &record, &mut value);
             }
@@ -115,10 +118,20 @@ impl Hashing {
     fn add(&mut self, revision: Revision, record: &HistoryRecord, value: &mut Vec<u8>) {
         let is_tombstone = matches!(record.change, Change::Delete);
         value.clear();
+        value.extend_from_slice(&etcd_key(revision)[..ETCD_KEY_LEN + usize::from(is_tombstone)]);
+        let mut kv = etcd_value(revision, record);
+        if let Err(digest) = record.value() {
+            // The lease is the only field after the value.
+            let rest = KeyValue { lease: std::mem::take(&mut kv.lease), ..KeyValue::default() };
+            std::mem::replace(&mut kv, rest).encode_raw(value);
+            value.push(VALUE_TAG);
+            put_varint(value, digest.size.into());
+            self.hash = digest.append_to(crc32c::crc32c_append(self.hash, value));
+            value.clear();
+        }
         // A vector grows as needed, so encoding cannot fail.
-        etcd_value(revision, record).encode_raw(value);
-        let key = &etcd_key(revision)[..ETCD_KEY_LEN + usize::from(is_tombstone)];
-        self.hash = crc32c::crc32c_append(crc32c::crc32c_append(self.hash, key), value);
+        kv.encode_raw(value);
+        self.hash = crc32c::crc32c_append(self.hash, value);
     }
 
     /// Returns whether a change is included. Garbage collection may already have removed some of
@@ -139,6 +152,9 @@ impl Hashing {
     }
 }
 
+/// The protobuf key of the field `value` of a `KeyValue`: number 5, with a length.
+const VALUE_TAG: u8 = 5 << 3 | 2;
+
 /// The size of a revision in etcd's table.
 const ETCD_KEY_LEN: usize = REVISION_LEN + 1;
 
@@ -152,10 +168,12 @@ fn etcd_key(revision: Revision) -> [u8; ETCD_KEY_LEN + 1] {
     key
 }
 
+/// Returns the row of etcd's table, without the value if that is in `live`.
 fn etcd_value(revision: Revision, record: &HistoryRecord) -> KeyValue {
     let key = record.shared_key();
+    let value: Bytes = record.value().unwrap_or_default();
     match record.change {
-        Change::Put(attributes) => key_value(key, revision.main, attributes, record.value()),
+        Change::Put(attributes) => key_value(key, revision.main, attributes, value),
         Change::Delete => KeyValue { key, ..KeyValue::default() },
     }
 }

@@ -7,10 +7,14 @@ use crate::codec::{
     Decoder, Malformed, escaped_len, put_escaped, put_varint, unescape, varint_len,
 };
 use crate::keys::rows::Row;
+use crate::keys::single_copy::{DIGEST_LEN, ValueDigest};
 use crate::{LIVE, StoreError};
 
 /// The version byte of the records in this file.
 pub(crate) const RECORD_VERSION: u8 = 1;
+
+/// The first byte of a record of `live` whose value is not in `history`.
+const SINGLE_COPY: u8 = 2;
 
 /// The revision of one change: `main` counts the requests that changed something, `sub` the changes
 /// of one request, from 0.
@@ -78,13 +82,15 @@ impl Attributes {
 pub(crate) struct LiveHeader {
     pub(crate) revision: Revision,
     pub(crate) attributes: Attributes,
-    value_start: usize,
+    /// Whether `history` has only a digest of the value.
+    pub(crate) is_single_copy: bool,
+    value_start: u32,
 }
 
 impl LiveHeader {
     pub(crate) fn new(revision: Revision, attributes: Attributes) -> Self {
-        let mut header = Self { revision, attributes, value_start: 0 };
-        header.value_start = 1 + numbers_len(&header.numbers());
+        let mut header = Self { revision, attributes, is_single_copy: false, value_start: 0 };
+        header.value_start = 1 + numbers_len(&header.numbers()) as u32;
         header
     }
 
@@ -96,15 +102,16 @@ impl LiveHeader {
 
     pub(crate) fn decode(record: &[u8]) -> Result<Self, Malformed> {
         let mut decoder = Decoder::new(record);
-        decoder.version(RECORD_VERSION)?;
+        let is_single_copy = record.first() == Some(&SINGLE_COPY);
+        decoder.version(if is_single_copy { SINGLE_COPY } else { RECORD_VERSION })?;
         let revision = Revision::new(decoder.natural()?, decoder.natural()?);
         let attributes = decode_attributes(&mut decoder)?;
-        Ok(Self { revision, attributes, value_start: decoder.position() })
+        Ok(Self { revision, attributes, is_single_copy, value_start: decoder.position() as u32 })
     }
 
     /// Returns the value in `record`, from which this header was decoded.
     pub(crate) fn value(&self, record: &Bytes) -> Bytes {
-        record.slice(self.value_start..)
+        record.slice(self.value_start as usize..)
     }
 
     /// Returns this version as shown by the API, with empty key and value.
@@ -137,14 +144,14 @@ impl LiveRecord {
 
     /// Returns the encoded size in bytes.
     pub(crate) fn len(&self) -> usize {
-        self.header.value_start + self.value.len()
+        self.header.value_start as usize + self.value.len()
     }
 }
 
 impl Row for LiveRecord {
     fn append_to(&self, out: &mut Vec<u8>) {
         out.reserve(self.len());
-        out.push(RECORD_VERSION);
+        out.push(if self.header.is_single_copy { SINGLE_COPY } else { RECORD_VERSION });
         for number in self.header.numbers() {
             put_varint(out, number);
         }
@@ -155,7 +162,7 @@ impl Row for LiveRecord {
 /// A record of `history`, encoded and with its decoded fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct HistoryRecord {
-    /// The encoded record. Everything after the key is the value of the put.
+    /// The encoded record. Everything after the key is the value of the put, or its digest.
     record: Bytes,
     key_start: usize,
     key_end: usize,
@@ -173,6 +180,10 @@ pub(crate) enum Change {
 
 const KIND_PUT: u8 = 0;
 const KIND_DELETE: u8 = 1;
+/// A put with the digest of its value.
+const KIND_DIGEST: u8 = 2;
+/// A put with its value, which is of [`KIND_DIGEST`] while it is current.
+const KIND_FIRST: u8 = 3;
 
 impl HistoryRecord {
     /// Encodes a put.
@@ -182,10 +193,24 @@ impl HistoryRecord {
         attributes: Attributes,
         value: &[u8],
     ) -> Self {
+        Self::put_of_kind(KIND_PUT, key, (superseded, attributes), value)
+    }
+
+    /// Encodes the first put of a key, whose value is stored only in `live` while it is current.
+    pub(crate) fn first_put(key: &[u8], attributes: Attributes, value: &[u8]) -> Self {
+        Self::put_of_kind(KIND_FIRST, key, (Revision::default(), attributes), value)
+    }
+
+    fn put_of_kind(
+        kind: u8,
+        key: &[u8],
+        (superseded, attributes): (Revision, Attributes),
+        value: &[u8],
+    ) -> Self {
         let Revision { main, sub } = superseded;
         let [created, version, lease] = attributes.to_numbers();
         let numbers = [main as u64, sub as u64, created, version, lease, key.len() as u64];
-        Self::encode((KIND_PUT, &numbers), key, value, (superseded, Change::Put(attributes)))
+        Self::encode((kind, &numbers), key, value, (superseded, Change::Put(attributes)))
     }
 
     /// Encodes a deletion.
@@ -219,13 +244,16 @@ impl HistoryRecord {
         let kind = decoder.byte()?;
         let superseded = Revision::new(decoder.natural()?, decoder.natural()?);
         let change = match kind {
-            KIND_PUT => Change::Put(decode_attributes(&mut decoder)?),
+            KIND_PUT | KIND_DIGEST | KIND_FIRST => Change::Put(decode_attributes(&mut decoder)?),
             KIND_DELETE => Change::Delete,
             _ => return Err("unknown kind"),
         };
         let key_len = decoder.sized()?.len();
         let key_end = decoder.position();
-        if change == Change::Delete {
+        if kind == KIND_DIGEST {
+            decoder.take(DIGEST_LEN)?;
+        }
+        if matches!(kind, KIND_DELETE | KIND_DIGEST) {
             decoder.end()?;
         }
         Ok(Self { record, key_start: key_end - key_len, key_end, superseded, change })
@@ -245,9 +273,27 @@ impl HistoryRecord {
         self.record.slice(self.key_start..self.key_end)
     }
 
-    /// Returns the value of a put, which shares the record's memory; empty for a deletion.
-    pub(crate) fn value(&self) -> Bytes {
-        self.record.slice(self.key_end..)
+    /// Returns the value, which shares the record's memory, or its digest if it is only in `live`.
+    /// The value of a deletion is empty.
+    pub(crate) fn value(&self) -> Result<Bytes, ValueDigest> {
+        match self.record.last_chunk() {
+            Some(digest) if self.record[1] == KIND_DIGEST => Err(ValueDigest::decode(*digest)),
+            _ => Ok(self.record.slice(self.key_end..)),
+        }
+    }
+
+    /// Returns whether the record is one of [`Self::first_put`].
+    pub(crate) fn is_first_put(&self) -> bool {
+        self.record[1] == KIND_FIRST
+    }
+
+    /// Encodes a complete put into `out` with a digest instead of its value.
+    pub(crate) fn encode_with_digest(&self, out: &mut Vec<u8>) {
+        let (head, value) = self.record.split_at(self.key_end);
+        out.clear();
+        out.extend_from_slice(head);
+        out[1] = KIND_DIGEST;
+        out.extend_from_slice(&ValueDigest::of(value).encode());
     }
 }
 
@@ -357,15 +403,35 @@ mod tests {
             (record.superseded, record.change),
             (Revision::new(7, 0), Change::Put(attributes))
         );
-        assert_eq!((record.key(), record.value()), (&b"key"[..], "value".into()));
+        assert_eq!((record.key(), record.value()), (&b"key"[..], Ok("value".into())));
 
         let record = HistoryRecord::delete(b"key", Revision::new(7, 3));
         assert_eq!(record.encoded(), &b"\x01\x01\x07\x03\x03key"[..]);
         assert_eq!(HistoryRecord::decode(record.encoded().clone()).as_ref(), Ok(&record));
         assert_eq!((record.superseded, record.change), (Revision::new(7, 3), Change::Delete));
-        assert_eq!((record.shared_key(), record.value()), ("key".into(), Bytes::new()));
+        assert_eq!((record.shared_key(), record.value()), ("key".into(), Ok(Bytes::new())));
         let key = Revision::new(0x0102, 3).to_key();
         assert_eq!(&key, b"\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x03");
+    }
+
+    #[test]
+    fn golden_single_copy() {
+        let attributes = Attributes { create_revision: 300, version: 1, lease: 0 };
+        let mut live = LiveRecord::new(Revision::new(300, 0), attributes, "123456789".into());
+        live.header.is_single_copy = true;
+        assert_eq!(live.encode(), &b"\x02\xac\x02\x00\xac\x02\x01\x00123456789"[..]);
+        assert_eq!(LiveHeader::decode(&live.encode()), Ok(live.header));
+
+        let mut record = Vec::new();
+        let put = HistoryRecord::first_put(b"key", attributes, &live.value);
+        assert_eq!(put.encoded(), &b"\x01\x03\0\0\xac\x02\x01\0\x03key123456789"[..]);
+        assert_eq!(HistoryRecord::decode(put.encoded().clone()).as_ref(), Ok(&put));
+        put.encode_with_digest(&mut record);
+        assert_eq!(record, b"\x01\x02\0\0\xac\x02\x01\0\x03key\0\0\0\x09\xe3\x06\x92\x83");
+        let decode = |bytes: &[u8]| HistoryRecord::decode(Bytes::copy_from_slice(bytes));
+        assert_eq!(decode(&record).unwrap().value(), Err(ValueDigest::of(&live.value)));
+        assert!((0..record.len()).all(|length| decode(&record[..length]).is_err()));
+        assert!(decode(&[&record[..], b"?"].concat()).is_err());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use quorate_storage::KeyRange;
 
 use crate::codec::following;
 use crate::keys::record::{Attributes, Change, HistoryRecord, Revision, decode_live, key_value};
+use crate::keys::single_copy::value_is_missing;
 use crate::keys::source::Source;
 use crate::{HISTORY, StoreError};
 
@@ -162,18 +163,28 @@ impl Found {
     }
 }
 
-/// Returns the put at a revision, which must not be a deletion.
+/// Returns the put at a revision, which must have been superseded.
 pub(crate) fn put_at(
     source: &dyn Source,
     revision: Revision,
 ) -> Result<(Attributes, Bytes), StoreError> {
+    let (_, attributes, value) = put_record_at(source, revision)?;
+    Ok((attributes, value))
+}
+
+/// Does the same, and also returns its record.
+pub(crate) fn put_record_at(
+    source: &dyn Source,
+    revision: Revision,
+) -> Result<(HistoryRecord, Attributes, Bytes), StoreError> {
     let corrupt = |detail| StoreError::corrupt(HISTORY, &revision.to_key(), detail);
     let record = source.history(revision)?.ok_or(corrupt("record is missing"))?;
     let record = HistoryRecord::decode(record).map_err(corrupt)?;
-    match record.change {
-        Change::Put(attributes) => Ok((attributes, record.value())),
-        Change::Delete => Err(corrupt("expected a put, found a deletion")),
-    }
+    let Change::Put(attributes) = record.change else {
+        return Err(corrupt("expected a put, found a deletion"));
+    };
+    let value = record.value().map_err(|_| value_is_missing(revision))?;
+    Ok((record, attributes, value))
 }
 
 /// Returns the largest number of keys to fetch: one more than the limit, to determine `more`.

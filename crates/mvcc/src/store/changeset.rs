@@ -1,6 +1,7 @@
 //! The uncommitted changes of a run of entries, readable as an overlay over the engine.
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,8 +27,10 @@ pub(crate) struct Changeset<'a> {
     /// Created by the first scan.
     view: OnceCell<Arc<dyn View>>,
     live: Rows<LiveRecord>,
-    /// In ascending order, because revisions only increase.
+    /// The changes with their values. In ascending order, because revisions only increase.
     history: Vec<(Revision, HistoryRecord)>,
+    /// Written first puts that were superseded or have become current again, with their values.
+    rewritten: BTreeMap<Revision, HistoryRecord>,
     /// Records of `history` that are already written and must be deleted.
     erased: Vec<Revision>,
     versions: Rows<Ended>,
@@ -55,6 +58,7 @@ impl<'a> Changeset<'a> {
             view: OnceCell::new(),
             live: Rows::new(),
             history: Vec::new(),
+            rewritten: BTreeMap::new(),
             erased: Vec::new(),
             versions: Rows::new(),
             lease_keys: Rows::new(),
@@ -98,6 +102,7 @@ impl<'a> Changeset<'a> {
     /// Deletes a record that is already written.
     pub(crate) fn erase_history(&mut self, revision: Revision) {
         self.count(0);
+        self.rewritten.remove(&revision);
         self.erased.push(revision);
     }
 
@@ -112,6 +117,32 @@ impl<'a> Changeset<'a> {
         let row = encode_version_key(key, revision);
         self.count(row.len());
         self.versions.set(row, Some(Ended(ended)));
+    }
+
+    /// Makes sure that `history` has the value of the version `old`, which is being superseded.
+    /// `record` is its record in `live`, which is only needed for a single copy.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M216))]
+    pub(crate) fn keep_value(&mut self, key: &[u8], old: &LiveHeader, record: &Bytes) {
+        if old.is_single_copy {
+            let put = HistoryRecord::first_put(key, old.attributes, &old.value(record));
+            self.rewrite(old.revision, put);
+        }
+    }
+
+    /// Writes the record of a first put again if it is already written, because it gains or loses
+    /// its value.
+    pub(crate) fn rewrite(&mut self, at: Revision, put: HistoryRecord) {
+        if self.history.first().is_none_or(|(first, _)| at < *first) {
+            self.count(put.encoded().len());
+            self.rewritten.insert(at, put);
+        }
+    }
+
+    /// Returns whether a change is a first put that is current, so that `live` has its value.
+    fn is_single_copy(&self, at: Revision, change: &HistoryRecord) -> bool {
+        let is_it = |current: &LiveRecord| current.header.revision == at;
+        change.is_first_put()
+            && self.live.get(change.key()).and_then(Option::as_ref).is_some_and(is_it)
     }
 
     /// Removes a row of `versions` because that version is current again.
@@ -172,8 +203,17 @@ impl<'a> Changeset<'a> {
         for revision in self.erased.drain(..) {
             batch.delete(HISTORY, revision.to_key());
         }
-        for (revision, record) in &self.history {
-            batch.put(HISTORY, revision.to_key(), record.encoded());
+        let rewritten = std::mem::take(&mut self.rewritten);
+        let mut with_digest = Vec::new();
+        for (revision, record) in
+            rewritten.iter().chain(self.history.iter().map(|(at, it)| (at, it)))
+        {
+            if self.is_single_copy(*revision, record) {
+                record.encode_with_digest(&mut with_digest);
+                batch.put(HISTORY, revision.to_key(), &with_digest);
+            } else {
+                batch.put(HISTORY, revision.to_key(), record.encoded());
+            }
         }
         self.versions.drain(VERSIONS, batch);
         self.lease_keys.drain(LEASE_KEYS, batch);
@@ -239,6 +279,9 @@ impl Source for Changeset<'_> {
     }
 
     fn history(&self, revision: Revision) -> Result<Option<Bytes>, StorageError> {
+        if let Some(record) = self.rewritten.get(&revision) {
+            return Ok(Some(record.encoded().clone()));
+        }
         match self.history.binary_search_by_key(&revision, |(at, _)| *at) {
             Ok(found) => Ok(Some(self.history[found].1.encoded().clone())),
             Err(_) => self.shared.engine().get(HISTORY, &revision.to_key()),

@@ -17,7 +17,7 @@ use quorate_storage::{Direction, KeyRange, StorageError, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::keys::record::{Change, HistoryRecord, LiveRecord, Revision, encode_version_key};
-use crate::keys::response::put_at;
+use crate::keys::response::put_record_at;
 use crate::store::changeset::Changeset;
 use crate::store::meta::{UNFINISHED, UNFINISHED_KEY};
 use crate::watch::{Moment, decode};
@@ -119,10 +119,15 @@ impl Changeset<'_> {
             self.set_live(key, None);
             return Ok(());
         }
-        let (attributes, value) = put_at(self, superseded)?;
+        let (record, attributes, value) = put_record_at(self, superseded)?;
         self.attach(key, lease, attributes.lease);
         self.remove_version(encode_version_key(key, superseded));
-        self.set_live(key, Some(LiveRecord::new(superseded, attributes, value)));
+        let mut live = LiveRecord::new(superseded, attributes, value);
+        live.header.is_single_copy = record.is_first_put();
+        if live.header.is_single_copy {
+            self.rewrite(superseded, record);
+        }
+        self.set_live(key, Some(live));
         Ok(())
     }
 

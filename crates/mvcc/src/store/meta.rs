@@ -2,7 +2,7 @@
 //! collection.
 
 use bytes::Bytes;
-use quorate_kv_api::TREE_VERSION;
+use quorate_kv_api::{AUTH_VERSION, TREE_VERSION};
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
@@ -23,7 +23,11 @@ use crate::{META, StoreError};
 /// | 4 | the membership, once it is recorded |
 /// | 5 | the v2 store, once all members support it |
 /// | 6 | users and roles, once all members support them |
-pub(crate) const FORMAT: u32 = 6;
+/// | 7 | values that are stored once, as soon as all members support that |
+pub(crate) const FORMAT: u32 = 7;
+
+/// The format while some members cannot read values that are stored once.
+const AUTH_FORMAT: u32 = 6;
 
 /// The format while some members do not support users and roles.
 const TREE_FORMAT: u32 = 5;
@@ -199,6 +203,7 @@ pub(crate) fn members_format(version: u32) -> Bytes {
     let format = match version {
         ..TREE_VERSION => MEMBERS_FORMAT,
         TREE_VERSION => TREE_FORMAT,
+        AUTH_VERSION => AUTH_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())
@@ -255,8 +260,8 @@ mod tests {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 7])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 7, supported: 6 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 8])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 8, supported: 7 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

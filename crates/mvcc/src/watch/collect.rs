@@ -11,12 +11,11 @@ use quorate_kv_api::{Event, EventType, KeyValue, RangeRequest};
 use crate::budget::ReadLimits;
 use crate::keys::range::range;
 use crate::keys::record::{Change, HistoryRecord, Revision, key_value};
-use crate::keys::response::Room;
-use crate::keys::source::{Source, ViewSource};
+use crate::keys::response::{Room, put_at};
+use crate::keys::source::ViewSource;
 use crate::store::meta::Head;
-use crate::watch::recent::decode;
 use crate::watch::{WatchBatch, WatchPosition, WatchQuery};
-use crate::{HISTORY, RequestError, StoreError};
+use crate::{RequestError, StoreError};
 
 /// A revision with more bytes of events than this is split into several batches, even if the query
 /// does not allow it. Transactions are smaller, but a range deletion can have any size.
@@ -67,7 +66,7 @@ impl<'a> Collector<'a> {
         &mut self,
         at: Revision,
         record: &HistoryRecord,
-        picture: impl FnOnce() -> Result<Arc<WatchView>, StoreError>,
+        picture: impl Fn() -> Result<Arc<WatchView>, StoreError>,
     ) -> Result<bool, StoreError> {
         let is_delete = matches!(record.change, Change::Delete);
         if !self.query.wants(record.key(), is_delete) {
@@ -106,12 +105,16 @@ impl<'a> Collector<'a> {
         &self,
         at: Revision,
         record: &HistoryRecord,
-        picture: impl FnOnce() -> Result<Arc<WatchView>, StoreError>,
+        picture: impl Fn() -> Result<Arc<WatchView>, StoreError>,
     ) -> Result<Event, StoreError> {
         let key = record.shared_key();
         let (kind, kv, is_create) = match record.change {
             Change::Put(attributes) => {
-                let kv = key_value(key, at.main, attributes, record.value());
+                let value = match record.value() {
+                    Ok(value) => value,
+                    Err(digest) => digest.read_value(&picture()?.0, at, &key)?,
+                };
+                let kv = key_value(key, at.main, attributes, value);
                 (EventType::Put, kv, attributes.create_revision == at.main)
             }
             Change::Delete => {
@@ -149,11 +152,6 @@ fn before(
             Err(RequestError::Failed(failure)) => Err(failure),
         };
     }
-    let corrupt = |detail| StoreError::corrupt(HISTORY, &at.to_key(), detail);
-    let old = source.history(at)?.ok_or(corrupt("record is missing"))?;
-    let old = decode(at, old)?;
-    match old.change {
-        Change::Put(attributes) => Ok(Some(key_value(key, at.main, attributes, old.value()))),
-        Change::Delete => Err(corrupt("expected a put, found a deletion")),
-    }
+    let (attributes, value) = put_at(source, at)?;
+    Ok(Some(key_value(key, at.main, attributes, value)))
 }

@@ -4,9 +4,11 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
 use quorate_kv_api::{
-    Command, CompactionRequest, Compare, DeleteRangeRequest, Limits, PutRequest, RangeRequest,
-    RequestOp, TargetUnion, TxnRequest,
+    COMMANDS_VERSION, Command, CompactionRequest, Compare, DeleteRangeRequest, Limits, PutRequest,
+    RangeRequest, RequestOp, TargetUnion, TxnRequest,
 };
+
+use crate::harness::bootstrap;
 
 /// Returns a configuration with a fixed seed, so that all runs have the same cases.
 pub(crate) fn config(cases: u32) -> Config {
@@ -35,8 +37,10 @@ pub(crate) fn range_end() -> impl Strategy<Value = Bytes> {
     ]
 }
 
+/// Returns a value of up to two bytes, or one that is long enough to be stored once.
 fn value() -> impl Strategy<Value = Bytes> {
-    prop::collection::vec(0u8..4, 0..3).prop_map(Bytes::from)
+    let repeated = |(bytes, times): (Vec<u8>, usize)| Bytes::from(bytes.repeat(times));
+    (prop::collection::vec(0u8..4, 0..3), prop_oneof![Just(1), Just(9)]).prop_map(repeated)
 }
 
 /// Returns mostly false.
@@ -167,9 +171,10 @@ fn compaction() -> impl Strategy<Value = CompactionRequest> {
         .prop_map(|(revision, physical)| CompactionRequest { revision, physical })
 }
 
-/// Returns any command, including those that validation would refuse.
+/// Returns any command, including those that validation would refuse, and the one after which
+/// values are stored once.
 pub(crate) fn any_command() -> impl Strategy<Value = Command> {
-    any_command_with(UNKNOWN)
+    prop_oneof![7 => any_command_with(UNKNOWN), 1 => Just(bootstrap(COMMANDS_VERSION))]
 }
 
 fn any_command_with(leases: LeaseIds) -> impl Strategy<Value = Command> {
@@ -183,7 +188,7 @@ fn any_command_with(leases: LeaseIds) -> impl Strategy<Value = Command> {
 
 /// Returns a valid command.
 pub(crate) fn command() -> impl Strategy<Value = Command> {
-    any_command().prop_map(valid)
+    any_command_with(UNKNOWN).prop_map(valid)
 }
 
 /// Returns a valid put, deletion or transaction with leases that may exist.

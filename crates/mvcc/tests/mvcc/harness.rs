@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::{Command, CommandResponse, KvError, RangeRequest};
+use quorate_kv_api::{
+    Command, CommandResponse, KvError, Member, MembersFoundRequest, RangeRequest,
+};
 use quorate_mvcc::{Outcome, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange};
@@ -28,6 +30,12 @@ pub(crate) fn id(sequence: u64) -> CommandId {
 
 pub(crate) fn numbered(sequence: u64, command: &Command) -> LoggedCommand {
     LoggedCommand { id: id(sequence), floor: 1, payload: command.encode_to_vec().into() }
+}
+
+/// Returns the command that records one member, and sets the version of the cluster.
+pub(crate) fn bootstrap(version: u32) -> Command {
+    let member = Member { id: 1, name: "a".into(), ..Member::default() };
+    MembersFoundRequest { members: vec![member], version }.into()
 }
 
 pub(crate) fn entry(index: u64, commands: Vec<LoggedCommand>) -> CommittedEntry {

@@ -15,6 +15,7 @@ mod snapshots;
 mod steps;
 mod sweeps;
 mod trees;
+mod values;
 mod watch_limits;
 mod watch_races;
 mod watch_threads;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use quorate_kv_api::{
-    Command, CommandResponse, DeleteRangeRequest, KeySpan, KvError, LeaseGrantRequest,
-    LeaseRevokeRequest, Limits, PutRequest, RangeRequest, TxnRequest,
+    COMMANDS_VERSION, Command, CommandResponse, DeleteRangeRequest, KeySpan, KvError,
+    LeaseGrantRequest, LeaseRevokeRequest, Limits, PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{Outcome, Reader, Store, WatchQuery, Watching};
 use quorate_storage::memory::MemoryEngine;
@@ -16,7 +16,7 @@ use quorate_storage::{Engine, Restore, StorageError, Table, View, WriteBatch};
 use quorate_types::{ByteSize, MemberId};
 
 use crate::generate::{any_command, config};
-use crate::harness::{Row, dump, engine, entry, hash, id, numbered, open};
+use crate::harness::{Row, bootstrap, dump, engine, entry, hash, id, numbered, open};
 use crate::properties::pack;
 
 /// An engine that calls `tell` after each write.
@@ -166,18 +166,22 @@ fn revocation_in_parts_deletes_all_keys() {
 #[test]
 fn transactions_with_too_large_responses_change_nothing() {
     let value = Bytes::from(vec![7; 1 << 20]);
-    for part_size in [0, 1 << 30] {
+    // Values are stored twice, once, or some of them once.
+    for (part_size, raised_at) in [(0, 9), (1 << 30, 9), (0, 0), (1 << 30, 0), (0, 3)] {
         let engine = engine();
         let mut store = open(&engine).with_part_size(ByteSize::new(part_size));
         // No caller on this member waits for the response, so it takes no memory.
         store = store.answering_only(MemberId::new(99));
         apply(&mut store, 1, LeaseGrantRequest { id: 7, ttl: 9 });
         for i in 0..9 {
+            if i == raised_at {
+                apply(&mut store, 2 * i as u64 + 2, bootstrap(COMMANDS_VERSION));
+            }
             let put = PutRequest {
                 lease: 7 * (i % 2),
                 ..PutRequest::new(format!("k{i}"), value.clone())
             };
-            apply(&mut store, i as u64 + 2, put);
+            apply(&mut store, 2 * i as u64 + 3, put);
         }
         let before = dump(&engine);
         let all = RangeRequest { range_end: "l".into(), ..RangeRequest::key("k") };

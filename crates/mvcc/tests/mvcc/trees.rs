@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::{
-    Command, CommandResponse, KvError, LeaseExpireRequest, Member, MembersFoundRequest,
-    TREE_VERSION, TreeAction, TreeError, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeWait,
+    Command, CommandResponse, KvError, LeaseExpireRequest, Member, TREE_VERSION, TreeAction,
+    TreeError, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeWait,
 };
 use quorate_mvcc::{NewCluster, RequestError, StagedSnapshot, TreeHistory};
 use quorate_types::{ByteSize, CommittedEntry, Instant, Term};
@@ -16,7 +16,7 @@ use quorate_types::{ByteSize, CommittedEntry, Instant, Term};
 use TreeAction::{CompareAndDelete, CompareAndSwap, Create, Delete, Set, Update};
 
 use crate::generate::config;
-use crate::harness::{Single, dump, engine, entry, numbered, open};
+use crate::harness::{Single, bootstrap, dump, engine, entry, numbered, open};
 use crate::snapshots::{blocks, stage};
 
 /// Creates a store with a cluster version that supports the v2 store.
@@ -27,8 +27,7 @@ fn founded() -> Single {
 }
 
 fn founding() -> Command {
-    let member = Member { id: 1, name: "a".into(), ..Member::default() };
-    MembersFoundRequest { members: vec![member], version: TREE_VERSION }.into()
+    bootstrap(TREE_VERSION)
 }
 
 fn file(action: TreeAction, path: &str, value: &'static str) -> TreeRequest {
