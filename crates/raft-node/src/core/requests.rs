@@ -100,6 +100,15 @@ impl<T, R> Core<T, R> {
         }
     }
 
+    /// Returns whether a linearizable read needs no [`Input::Read`](super::Input::Read) until the
+    /// next poll: this member leads, is a quorum by itself, and has applied all that is committed.
+    /// No member learns of a later commit or term before the outputs of that poll are carried out.
+    pub fn serves_reads_at_once(&self) -> bool {
+        let raft = &self.raw.raft;
+        let is_current = self.applied.index.get() == raft.raft_log.committed;
+        self.decides_alone() && self.leads() && is_current && raft.commit_to_current_term()
+    }
+
     /// Starts a round for the waiting reads, or sends a request to the leader.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M23, M25, M41d, M152, M19a, M17b))]
     pub(super) fn pump_reads(&mut self, now: Instant) {

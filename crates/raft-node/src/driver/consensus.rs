@@ -110,6 +110,7 @@ impl<R: Send + 'static> Consensus<R> {
         let refused = published.counters.messages_refused > refused_before;
         let has_cluster_changed = cluster_version(&published) != cluster_before;
         drop(published);
+        self.monitor.serves_reads_at_once.store(self.core.serves_reads_at_once(), Ordering::SeqCst);
         if self.carry_out(outputs).is_err() {
             return Ok(None);
         }

@@ -383,6 +383,11 @@ impl<R: Send + 'static> Driver<R> {
         by_clock: bool,
     ) -> Completion<Result<(), ProposeError>> {
         let begun = Begun { what: "read", at: self.clock.now() };
+        let is_current = self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
+        if is_current && self.on_callers != Some(false) && self.signal.cause().is_none() {
+            self.monitor.read_permitted(&begun, begun.at);
+            return Completion::ready(Ok(()));
+        }
         let deadline = begun.at + timeout;
         let place = self.callers.enter(0);
         self.submit(

@@ -22,6 +22,8 @@ pub(super) struct Monitor {
     pub(super) logger: Arc<Logger>,
     /// Whether this member is a quorum by itself.
     pub(super) decides_alone: Arc<AtomicBool>,
+    /// See [`Core::serves_reads_at_once`](crate::core::Core::serves_reads_at_once).
+    pub(super) serves_reads_at_once: Arc<AtomicBool>,
     /// Signals that wait for a change of the member's role or leader.
     pub(super) role_waiters: Arc<Waiters>,
     /// Signals that wait for a change of the leader, the membership or the health report.
@@ -72,6 +74,7 @@ impl Monitor {
             clock,
             metrics: Arc::default(),
             decides_alone: Arc::default(),
+            serves_reads_at_once: Arc::default(),
             logger,
             role_waiters: Arc::default(),
             cluster_waiters: Arc::default(),

@@ -77,6 +77,10 @@ impl World<'_> {
             call if is_served_locally(&call) || self.reads_without_asking(place) => {
                 self.serve(place, ticket)?;
             }
+            _ if self.running(place).is_some_and(|it| it.core.serves_reads_at_once()) => {
+                self.read_floors.called(ticket, self.consensus.commit());
+                self.permit_read(place, ticket)?;
+            }
             call => {
                 let by_clock = call.is_content_with_clock() && self.plan.clocks_keep_rates();
                 self.tell(place, Input::Read { ticket, deadline, by_clock });

@@ -124,13 +124,18 @@ impl World<'_> {
             self.answered(ticket, result)?;
         }
         for ticket in outputs.readable {
-            check_open(ticket, self.history[ticket].ended.is_some())?;
-            let applied = self.running(place).map(|running| running.machine.kv.applied());
-            let applied = applied.map(|position| position.index.get());
-            self.read_floors.ended(ticket, applied)?;
-            self.serve(place, ticket)?;
+            self.permit_read(place, ticket)?;
         }
         Ok(())
+    }
+
+    /// Serves a linearizable read, and checks that the member's state is new enough for it.
+    pub(super) fn permit_read(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
+        check_open(ticket, self.history[ticket].ended.is_some())?;
+        let applied = self.running(place).map(|running| running.machine.kv.applied());
+        let applied = applied.map(|position| position.index.get());
+        self.read_floors.ended(ticket, applied)?;
+        self.serve(place, ticket)
     }
 
     fn append(&mut self, place: usize, mut append: Append) -> Result<(), Violation> {
