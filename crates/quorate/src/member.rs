@@ -67,6 +67,8 @@ pub(crate) struct Member {
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) limits: Limits,
     pub(crate) space_quota: SpaceQuota,
+    /// When the size of the state was last measured for the quota, and the result.
+    pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
     /// Whether the disk was full when the member was opened, so that it is read-only.
     pub(crate) is_disk_full: bool,
     pub(crate) timers: Arc<Timers>,
@@ -131,6 +133,21 @@ impl Member {
     /// Returns whether the store has used so much of its quota that space must be reclaimed soon.
     pub(crate) fn is_short_of_space(&self) -> bool {
         self.space_quota.is_short(|| self.size())
+    }
+
+    /// Returns the size of the state, or a recent one while that is far below the quota. RocksDB
+    /// takes longer to report its size than to store a put.
+    pub(crate) fn size_for_quota(&self) -> u64 {
+        let now = self.driver.now();
+        if let Some((at, size)) = *self.recent_size.lock()
+            && now.saturating_since(at) < SIZE_AGE_MAX
+            && size.saturating_add(SIZE_MARGIN) < self.space_quota.size()
+        {
+            return size;
+        }
+        let size = self.size();
+        *self.recent_size.lock() = Some((now, size));
+        size
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -207,6 +224,12 @@ impl From<RequestError> for Error {
         }
     }
 }
+
+/// How long a measured size of the state is used.
+const SIZE_AGE_MAX: Duration = Duration::from_millis(10);
+
+/// More than the state grows in that time, together with the largest request.
+const SIZE_MARGIN: u64 = 128 << 20;
 
 /// A member under full load may be several hundred log entries behind for a moment.
 const BEHIND_MIN: u64 = 5_000;

@@ -144,6 +144,7 @@ impl Node {
             audit,
             tokens,
             limits,
+            recent_size: Mutex::default(),
             space_quota: SpaceQuota::new(config.space_quota.or(quota_default)),
             is_disk_full,
             foreign_tasks: ForeignTasks::default(),

@@ -300,7 +300,7 @@ impl MemberSeam {
         if member.is_disk_full && command.space_cost() > 0 {
             return Err(KvError::NoSpace.into());
         }
-        let is_full = member.space_quota.refuses(command, || member.size());
+        let is_full = member.space_quota.refuses(command, || member.size_for_quota());
         if let Some(kind) = command.kind.as_ref().filter(|_| !self.caller().is_application()) {
             self.caller().validate()?;
             // The state machine decides, once all members support that. A caller without the
