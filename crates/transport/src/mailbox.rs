@@ -66,6 +66,7 @@ struct MailboxState {
     /// True while the reader sleeps. A thread that clears this must wake the reader. Saves a system
     /// call for every push while the reader is awake.
     sleeping: bool,
+    is_woken: bool,
     closed: bool,
 }
 
@@ -113,6 +114,12 @@ impl Mailbox {
         }
     }
 
+    /// Makes the current or the next [`Self::wait`] return as if the mailbox had content.
+    pub(crate) fn wake_reader(&self) {
+        self.state.lock().is_woken = true;
+        self.changed.notify_one();
+    }
+
     /// Sleeps until the mailbox has content or is closed, or `deadline` has passed.
     pub(crate) fn wait(&self, deadline: Option<Instant>) -> Wake {
         let mut state = self.state.lock();
@@ -120,7 +127,7 @@ impl Mailbox {
             if state.closed {
                 return Wake::Closed;
             }
-            if !state.batch.is_empty() {
+            if std::mem::take(&mut state.is_woken) || !state.batch.is_empty() {
                 return Wake::Filled;
             }
             state.sleeping = true;
@@ -165,6 +172,12 @@ impl Mailbox {
         let forgotten = place.map(|place| state.batch.queues.swap_remove(place));
         drop(state);
         forgotten.map_or(0, |queue| count(queue.messages.len()))
+    }
+
+    /// Returns whether the mailbox is open and empty.
+    pub(crate) fn is_idle(&self) -> bool {
+        let state = self.state.lock();
+        !state.closed && state.batch.is_empty()
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -1,8 +1,7 @@
 //! One socket, and the registry of all sockets, which lets `stop` close them.
 //!
-//! [`Connection`] is the only type that reads and writes a socket. Its users need not know whether
-//! it is encrypted: TLS is set up after `connect` or `accept`, and before this transport's own
-//! handshake.
+//! Users of a [`Connection`] need not know whether it is encrypted: TLS is set up after `connect`
+//! or `accept`, and before this transport's own handshake.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -94,6 +93,11 @@ impl Connection {
     /// Returns the socket's id for [`Registry::close`]; later sockets have greater ids.
     pub(super) fn id(&self) -> u64 {
         self.id
+    }
+
+    /// Returns the socket if the connection is not encrypted.
+    pub(super) fn plain_stream(&self) -> Option<Arc<TcpStream>> {
+        self.session.is_none().then(|| Arc::clone(&self.stream))
     }
 
     /// Closes both directions; threads that wait for this socket return.

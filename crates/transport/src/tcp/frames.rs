@@ -118,6 +118,11 @@ impl<W: Write> FrameWriter<W> {
         if self.gathered.len() >= BUFFER_SIZE { self.flush() } else { Ok(()) }
     }
 
+    /// Adds the end of a frame whose beginning was written to the stream in another way.
+    pub(super) fn add_rest(&mut self, rest: &[u8]) {
+        self.gathered.extend_from_slice(rest);
+    }
+
     /// Writes the buffered frames.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         let written = self.stream.write_all(&self.gathered);

@@ -41,6 +41,7 @@ mod pages;
 mod peer;
 mod presence;
 mod security;
+mod shortcut;
 mod stats;
 #[cfg(feature = "tls")]
 mod tls;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_types::{MemberId, SplitMix64};
 use tracing::info;
 
@@ -14,6 +15,7 @@ use super::connection::{Connection, Registry};
 use super::endpoint::{Endpoint, malformed_from, unreachable};
 use super::frames::{FrameError, FrameReader, FrameWriter};
 use super::pace::Paced;
+use super::shortcut::Shortcut;
 use super::wire::{FrameKind, StreamKind};
 use crate::TransportError;
 use crate::mailbox::{Batch, Letter, Mailbox, Pushed, Wake};
@@ -27,6 +29,8 @@ pub(super) struct Peer {
     /// The index of the address that answered last.
     answered: AtomicUsize,
     mailbox: Mailbox,
+    /// The writer holds this lock from draining the mailbox until it has written the messages.
+    shortcut: Mutex<Shortcut>,
     /// The connections to the peer, for messages and for bulk streams.
     pub(super) calls: Arc<Registry>,
     /// Whether the writer is running or being started.
@@ -49,15 +53,27 @@ impl Peer {
             address,
             answered: AtomicUsize::new(0),
             mailbox: Mailbox::new(count_max, config.tuning.queue_size_max.bytes()),
+            shortcut: Mutex::default(),
             calls: Arc::default(),
             served: AtomicBool::new(false),
             failures: AtomicU32::new(0),
         }
     }
 
-    /// Queues a message and makes sure that there is a writer thread: the first message starts it,
-    /// and if that fails, the next one tries again.
+    /// Writes a message if that takes no waiting. Otherwise queues it and makes sure that there is
+    /// a writer thread: the first message starts it, and if that fails, the next one tries again.
     pub(super) fn send(self: &Arc<Self>, shared: &Arc<Endpoint>, message: Bytes) {
+        // Messages stay in order, because all earlier ones are written by then.
+        if let Some(mut shortcut) = self.shortcut.try_lock()
+            && self.mailbox.is_idle()
+            && shortcut.send(&message)
+        {
+            shared.counters.written.add(1);
+            if shortcut.has_rest() {
+                self.mailbox.wake_reader();
+            }
+            return;
+        }
         match self.mailbox.push(Letter { peer: self.member, message }) {
             Pushed::Queued => {}
             Pushed::Closed => {
@@ -172,6 +188,7 @@ impl Peer {
         let link = Arc::new(Link { connection, broken: AtomicBool::new(false) });
         let written = self.watch(shared, &link).and_then(|()| self.write(shared, &link));
         link.break_off();
+        *self.shortcut.lock() = Shortcut::default();
         if let Err(error) = written
             && !self.mailbox.is_closed()
         {
@@ -201,6 +218,7 @@ impl Peer {
         let config = &shared.config;
         link.connection.set_write_timeout(config.tuning.write_timeout)?;
         let mut writer = FrameWriter::new(Paced::new(&link.connection, config.pace()));
+        *self.shortcut.lock() = Shortcut::to(link.connection.plain_stream());
         let mut batch = Batch::default();
         let mut keep_alive = Instant::now() + config.tuning.keep_alive_interval;
         loop {
@@ -210,6 +228,8 @@ impl Peer {
             if link.broken.load(Ordering::SeqCst) {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
+            let mut shortcut = self.shortcut.lock();
+            writer.add_rest(&shortcut.take_rest());
             if Instant::now() >= keep_alive {
                 keep_alive = Instant::now() + config.tuning.keep_alive_interval;
                 writer.add(FrameKind::KeepAlive, &[])?;
