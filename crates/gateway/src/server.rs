@@ -3,6 +3,7 @@
 pub(crate) mod authority;
 pub(crate) mod connection;
 mod frames;
+mod inline;
 mod pings;
 pub(crate) mod socket;
 pub(crate) mod tls;

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::service::Service;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower::Service as _;
@@ -19,6 +19,7 @@ use tracing::debug;
 use crate::calls::{self, Closing};
 use crate::login::attempts::Attempts;
 use crate::server::authority::Repaired;
+use crate::server::inline::{Calls, Executor};
 use crate::server::pings::PingLimit;
 use crate::server::tls::Secured;
 use crate::services::Services;
@@ -48,7 +49,9 @@ pub(crate) async fn serve(
     limits: ClientLimits,
     closing: Closing,
 ) {
-    let builder = builder(&limits);
+    let executor = Executor::default();
+    let mut calls = Calls::new(&executor);
+    let builder = builder(&limits, executor);
     let io = Repaired::new(io, limits.handshake_timeout);
     let io = TokioIo::new(PingLimit::new(io, offered.ping_interval_min));
     let service = Requests {
@@ -58,20 +61,23 @@ pub(crate) async fn serve(
         tls,
         attempts: Attempts::default(),
     };
-    let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = closing.begun() => {
-            connection.as_mut().graceful_shutdown();
-            match tokio::time::timeout(limits.closing_timeout, connection).await {
-                Ok(ended) => ended,
-                Err(_) => return,
+    let served = async {
+        let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = closing.begun() => {
+                connection.as_mut().graceful_shutdown();
+                match tokio::time::timeout(limits.closing_timeout, connection).await {
+                    Ok(ended) => ended,
+                    Err(_) => return,
+                }
             }
+        };
+        if let Err(error) = ended {
+            debug!(%error, "client connection failed");
         }
     };
-    if let Err(error) = ended {
-        debug!(%error, "client connection failed");
-    }
+    calls.run(pin!(served)).await;
 }
 
 /// Handles each request of a connection.
@@ -107,9 +113,9 @@ impl Service<Request<Incoming>> for Requests {
     }
 }
 
-fn builder(limits: &ClientLimits) -> Builder<TokioExecutor> {
+fn builder(limits: &ClientLimits, executor: Executor) -> Builder<Executor> {
     let sends_pings = !limits.ping_interval.is_zero() && !limits.ping_timeout.is_zero();
-    let mut builder = Builder::new(TokioExecutor::new());
+    let mut builder = Builder::new(executor);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
     builder
         .http2()

@@ -1,0 +1,150 @@
+//! Runs the short calls of an HTTP/2 connection in the task of that connection.
+//!
+//! With a task for each call, the request and the response each wake another task, often on another
+//! thread. That takes longer than a put or a get. Streams move to tasks of their own, and so do
+//! all calls for a while after one that took long, so that large ranges run in parallel.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+
+/// The executor of one connection. It collects new calls for [`Calls::run`].
+#[derive(Clone, Default)]
+pub(super) struct Executor(Arc<Mutex<Vec<Call>>>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
+    fn execute(&self, future: F) {
+        self.0.lock().push(Call { future: Some(Box::pin(future)), polls: 0 });
+    }
+}
+
+/// The calls that run in the task of a connection. Dropping them cancels them.
+pub(super) struct Calls {
+    new: Executor,
+    running: FuturesUnordered<Call>,
+    /// When the last call ended that had delayed the others.
+    delayed_at: Option<Instant>,
+}
+
+impl Calls {
+    pub(super) fn new(executor: &Executor) -> Self {
+        Self { new: executor.clone(), running: FuturesUnordered::new(), delayed_at: None }
+    }
+
+    /// Runs the calls until their connection has ended.
+    pub(super) async fn run(&mut self, mut connection: Pin<&mut (dyn Future<Output = ()> + Send)>) {
+        poll_fn(|context| {
+            for _ in 0..ROUNDS_MAX {
+                // The calls come first, so that the connection sends their responses in one write.
+                while let Poll::Ready(Some(took)) = self.running.poll_next_unpin(context) {
+                    if took > POLL_TIME_MAX {
+                        self.delayed_at = Some(Instant::now());
+                    }
+                }
+                if connection.as_mut().poll(context).is_ready() {
+                    return Poll::Ready(());
+                }
+                let mut new = self.new.0.lock();
+                if new.is_empty() {
+                    return Poll::Pending;
+                }
+                self.delayed_at.take_if(|at| at.elapsed() > PARALLEL_TIME);
+                match self.delayed_at {
+                    Some(_) => new.drain(..).for_each(|call| drop(tokio::spawn(call))),
+                    None => self.running.extend(new.drain(..)),
+                }
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+/// Calls refer to their executor, which must not keep them.
+impl Drop for Calls {
+    fn drop(&mut self) {
+        let _cancelled = std::mem::take(&mut *self.new.0.lock());
+    }
+}
+
+/// Completes when the call has ended or moved to a task, with the time of its last step.
+struct Call {
+    future: Option<BoxFuture<'static, ()>>,
+    polls: u32,
+}
+
+impl Future for Call {
+    type Output = Duration;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Duration> {
+        let mut future = self.future.take().expect("a call is not polled after its end");
+        let begun = Instant::now();
+        let has_ended = future.as_mut().poll(context).is_ready();
+        let took = begun.elapsed();
+        if has_ended {
+            return Poll::Ready(took);
+        }
+        self.polls += 1;
+        if self.polls > POLLS_MAX || took > POLL_TIME_MAX {
+            tokio::spawn(future);
+            return Poll::Ready(took);
+        }
+        self.future = Some(future);
+        Poll::Pending
+    }
+}
+
+/// A short call waits at most for its request and for the member.
+const POLLS_MAX: u32 = 2;
+
+/// A step that takes longer belongs to a long call.
+const POLL_TIME_MAX: Duration = Duration::from_micros(200);
+
+/// How long after such a step each call gets a task.
+const PARALLEL_TIME: Duration = Duration::from_millis(100);
+
+/// After this many rounds of new calls, a connection lets the others of its thread run.
+const ROUNDS_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use hyper::rt::Executor as _;
+    use tokio::sync::oneshot;
+    use tokio::task::{try_id, yield_now};
+
+    use super::*;
+
+    /// Returns whether a call that waits `waits` times ends in a task of its own.
+    async fn moves(waits: u32) -> bool {
+        let executor = Executor::default();
+        let mut task = None;
+        let connection = async {
+            let (sender, receiver) = oneshot::channel();
+            executor.execute(async move {
+                for _ in 0..waits {
+                    yield_now().await;
+                }
+                sender.send(try_id()).unwrap();
+            });
+            task = receiver.await.unwrap();
+        };
+        Calls::new(&executor).run(pin!(connection)).await;
+        task != try_id()
+    }
+
+    #[tokio::test]
+    async fn only_long_calls_get_a_task() {
+        assert!(!moves(0).await);
+        assert!(moves(POLLS_MAX + 1).await);
+    }
+}
