@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::references::References;
 use crate::report::{Report, Row};
 use crate::subject::{Kind, Programs, Subject};
-use crate::watches;
+use crate::{peers, watches};
 
 /// The measurements with one name.
 struct Case {
@@ -44,7 +44,7 @@ const CASES: &[Case] = &[
     case(PUT, &[1, 64, MANY, 1_024], Work::Put(VALUE_SIZE)),
     Case { name: "put at half of the rate", callers: &[64], asks: Asks::AtHalfRate },
     case("put of 4 KiB", &[64], Work::Put(4 << 10)),
-    case("get", &[1, 64], Work::Get(Read::Majority)),
+    case(GET, &[1, 64], Work::Get(Read::Majority)),
     case("get by the leader's clock", &[64], Work::Get(Read::Leader)),
     case("get from the member alone", &[64], Work::Get(Read::Member)),
     case("range of 1,000", &[16], Work::Range),
@@ -59,6 +59,7 @@ const CASES: &[Case] = &[
 ];
 
 const PUT: &str = "put";
+const GET: &str = "get";
 
 /// Enough callers to keep every subject busy.
 const MANY: usize = 256;
@@ -69,8 +70,9 @@ pub(crate) fn run(options: &Options) -> Outcome {
     let folder = data_folder(&options.data)?;
     let mut report = Report::new(options.json.as_deref())?;
     report.references("before", &References::measure(folder.path())?)?;
-    for members in [1, 3] {
-        let kinds = Kind::of(members).iter().filter(|kind| kind.name().contains(&options.who));
+    for members in options.members.iter().copied() {
+        let is_wanted = |kind: &&Kind| options.who.split('|').any(|who| kind.name().contains(who));
+        let kinds = Kind::of(members).iter().filter(is_wanted);
         // All subjects run at the same time and are measured in turns, so that other load of the
         // machine affects them equally.
         let mut subjects = Vec::new();
@@ -81,12 +83,15 @@ pub(crate) fn run(options: &Options) -> Outcome {
         report.head(members)?;
         let mut rates = HashMap::new();
         for case in CASES.iter().filter(|case| case.name.contains(&options.only)) {
-            for callers in case.callers {
+            let is_wanted =
+                |it: &&usize| options.callers.is_empty() || options.callers.contains(it);
+            for callers in case.callers.iter().filter(is_wanted) {
                 let mut rows = Vec::new();
                 for subject in subjects.iter().filter(|subject| is_for(case, subject)) {
                     let measured = measure(case, *callers, subject, options, &mut rates)?;
-                    rows.push(Row { kind: subject.kind, measured });
+                    rows.push(Row { name: subject.kind.name(), measured });
                 }
+                rows.extend(measure_peers(case, members, *callers, options));
                 report.case(members, case.name, *callers, &rows)?;
             }
         }
@@ -126,6 +131,20 @@ fn measure(
             load::run(subject, work, Load { rate: Some(rate / 2.0), ..load })
         }
     }
+}
+
+/// Measures a case with other embedded stores, if they support it. Prints why one has no result.
+fn measure_peers(case: &Case, members: u32, callers: usize, options: &Options) -> Vec<Row> {
+    let Some(program) = options.peers.as_ref().filter(|_| [PUT, GET].contains(&case.name)) else {
+        return Vec::new();
+    };
+    let load = Load { callers, rate: None, time: options.time };
+    let measure = |name| {
+        let measured = peers::run(program, (name, members), (case.name, load), &options.data);
+        let measured = measured.inspect_err(|error| eprintln!("no result of {name}: {error}"));
+        Some(Row { name, measured: measured.ok()? })
+    };
+    peers::NAMES.into_iter().filter_map(measure).collect()
 }
 
 /// Returns the programs that exist; for a missing one, prints how to get it.

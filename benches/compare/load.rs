@@ -9,6 +9,7 @@ use quorate::{put, version};
 use quorate_benches::error::Outcome;
 use quorate_benches::keys::{PREFIX, key, value};
 use quorate_benches::latency::{Latencies, latencies};
+use quorate_benches::process::cpu_time;
 use quorate_types::SplitMix64;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
@@ -41,6 +42,8 @@ pub(crate) struct Measured {
     pub(crate) taken: Latencies,
     /// Processor time of each request.
     pub(crate) cpu: Option<Duration>,
+    /// Processor time of each request in its caller, if the members are other processes.
+    pub(crate) client_cpu: Option<Duration>,
 }
 
 /// Number of callers, and duration of the load.
@@ -64,16 +67,19 @@ pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<Measured
     })?;
     let start = Instant::now() + WARM_UP;
     let end = start + load.time;
-    let (taken, cpu) = thread::scope(|scope| {
-        let cpu = scope.spawn(|| cpu_time_between(subject, start, end));
+    let (taken, cpu, client_cpu) = thread::scope(|scope| {
+        let cpu = scope.spawn(|| cpu_time_between(|| subject.cpu_time(), start, end));
+        let client_cpu = scope.spawn(|| cpu_time_between(|| cpu_time(None), start, end));
         let taken = runtime.block_on(call(workers, load, start));
-        (taken, cpu.join())
+        (taken, cpu.join(), client_cpu.join())
     });
     let taken = taken?;
     let cpu = cpu.map_err(|_| "the clock panicked")?;
+    let client_cpu = client_cpu.map_err(|_| "the clock panicked")?.filter(|_| !subject.is_linked());
     let answered = u32::try_from(taken.len())?.max(1);
     let rate = f64::from(answered) / load.time.as_secs_f64();
-    Ok(Measured { rate, taken, cpu: cpu.map(|cpu| cpu / answered) })
+    let [cpu, client_cpu] = [cpu, client_cpu].map(|cpu| cpu.map(|cpu| cpu / answered));
+    Ok(Measured { rate, taken, cpu, client_cpu })
 }
 
 /// Returns a runtime for callers. A single caller is woken on the thread that waits for it; if it
@@ -90,10 +96,14 @@ pub(crate) fn runtime(subject: &Subject, callers: usize) -> Outcome<Runtime> {
     Ok(builder.build()?)
 }
 
-fn cpu_time_between(subject: &Subject, start: Instant, end: Instant) -> Option<Duration> {
+fn cpu_time_between(
+    read: impl Fn() -> Option<Duration>,
+    start: Instant,
+    end: Instant,
+) -> Option<Duration> {
     let at = |time: Instant| {
         thread::sleep(time.saturating_duration_since(Instant::now()));
-        subject.cpu_time()
+        read()
     };
     let before = at(start)?;
     let after = at(end)?;

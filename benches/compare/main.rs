@@ -17,6 +17,7 @@ mod idle;
 mod instructions;
 mod load;
 mod options;
+mod peers;
 mod references;
 mod report;
 mod scale;

@@ -1,6 +1,7 @@
 //! The command line.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
 use quorate::settings::Engine;
@@ -16,8 +17,14 @@ pub(crate) struct Options {
     pub(crate) time: Duration,
     /// Only cases with this text in their name.
     pub(crate) only: String,
-    /// Only subjects with this text in their name.
+    /// Only subjects with one of these texts, separated by `|`, in their name.
     pub(crate) who: String,
+    /// The sizes of the clusters.
+    pub(crate) members: Vec<u32>,
+    /// Only cases with one of these numbers of callers; empty for all.
+    pub(crate) callers: Vec<usize>,
+    /// The program that measures other embedded stores.
+    pub(crate) peers: Option<PathBuf>,
     pub(crate) data: PathBuf,
     /// The engine to measure with many keys; `None` for each in turn.
     pub(crate) engine: Option<Engine>,
@@ -52,7 +59,10 @@ usage: cargo run --release -p quorate-benches -- [what] [option ...]
 
   --seconds N        measured seconds of each case, default 5
   --only TEXT        only cases with TEXT in their name
-  --who TEXT         only subjects with TEXT in their name, such as etcd or linked
+  --who TEXT         only subjects with TEXT in their name, such as etcd or 'linked|etcd'
+  --members N[,N]    only clusters of these sizes, default 1,3
+  --callers N[,N]    only cases with these numbers of callers
+  --peers PROGRAM    also measure puts and gets of hiqlite and d-engine, with benches/peers
   --data DIR         create data folders here, default the present folder; must be on a disk
   --engine NAME      scale: only this engine, checkpoint or rocksdb
   --json FILE        also write the results to FILE, one JSON object per line
@@ -66,6 +76,9 @@ impl Options {
             time: Duration::from_secs(5),
             only: String::new(),
             who: String::new(),
+            members: vec![1, 3],
+            callers: Vec::new(),
+            peers: None,
             data: PathBuf::from("."),
             engine: None,
             json: None,
@@ -88,6 +101,9 @@ impl Options {
                 "--seconds" => options.time = seconds(&name, &value()?)?,
                 "--only" => options.only = value()?,
                 "--who" => options.who = value()?,
+                "--members" => options.members = numbers(&name, &value()?)?,
+                "--callers" => options.callers = numbers(&name, &value()?)?,
+                "--peers" => options.peers = Some(value()?.into()),
                 "--data" => options.data = value()?.into(),
                 "--engine" => {
                     let engine = value()?.parse().map_err(BenchError::usage)?;
@@ -102,6 +118,6 @@ impl Options {
 }
 
 /// Parses several numbers, separated by commas.
-fn numbers(name: &str, text: &str) -> Result<Vec<u64>, BenchError> {
+fn numbers<N: FromStr>(name: &str, text: &str) -> Result<Vec<N>, BenchError> {
     text.split(',').map(|text| number(name, text)).collect()
 }

@@ -18,7 +18,7 @@ pub(crate) struct Report {
 
 /// Results of one subject.
 pub(crate) struct Row {
-    pub(crate) kind: Kind,
+    pub(crate) name: &'static str,
     pub(crate) measured: Measured,
 }
 
@@ -47,9 +47,9 @@ impl Report {
         println!("\n{members} member(s)\n");
         println!(
             "| request                   | callers | of          |  a second | p50 µs | p99 µs \
-             | CPU µs | beside etcd |"
+             | CPU µs | client | beside etcd |"
         );
-        println!("|---|---|---|---|---|---|---|---|");
+        println!("|---|---|---|---|---|---|---|---|---|");
         Ok(())
     }
 
@@ -61,25 +61,27 @@ impl Report {
         callers: usize,
         rows: &[Row],
     ) -> Outcome {
-        let etcd = rows.iter().find(|row| row.kind == Kind::Etcd);
-        for Row { kind, measured } in rows {
+        let etcd = rows.iter().find(|row| row.name == Kind::Etcd.name());
+        for Row { name: subject, measured } in rows {
             let ratio = etcd.map(|etcd| measured.rate / etcd.measured.rate);
             let [_, p50, p99, _] = micros(&measured.taken);
-            let cpu = measured.cpu.map(|cpu| cpu.as_secs_f64() * 1e6);
+            let cpus = [measured.cpu, measured.client_cpu];
+            let [cpu, client_cpu] = cpus.map(|cpu| cpu.map(|cpu| cpu.as_secs_f64() * 1e6));
             let ratio_shown = ratio.map_or(String::new(), |ratio| format!("{ratio:.1} ×"));
             println!(
-                "| {name:<25} | {callers:>7} | {:<11} | {:>9.0} | {:>6} | {:>6} | {:>6} | {:>11} |",
-                kind.name(),
+                "| {name:<25} | {callers:>7} | {subject:<11} | {:>9.0} | {:>6} | {:>6} | {:>6} | {:>6} \
+                 | {:>11} |",
                 measured.rate,
                 shown(&measured.taken, p50),
                 shown(&measured.taken, p99),
                 cpu.map_or(String::new(), |cpu| format!("{cpu:.1}")),
+                client_cpu.map_or(String::new(), |cpu| format!("{cpu:.1}")),
                 ratio_shown,
             );
             self.write(json!({
-                "members": members, "request": name, "callers": callers, "of": kind.name(),
+                "members": members, "request": name, "callers": callers, "of": subject,
                 "a_second": measured.rate, "p50_us": p50, "p99_us": p99, "cpu_us": cpu,
-                "beside_etcd": ratio,
+                "client_cpu_us": client_cpu, "beside_etcd": ratio,
             }))?;
         }
         Ok(())

@@ -65,6 +65,12 @@ fn write(node: &Node, count: u64, path: &Path, time: Duration) -> Outcome {
     fill(node, count, VALUE_SIZE)?;
     show("puts a second while loading", whole(count as f64 / begun.elapsed().as_secs_f64()));
     show("memory after loading", mebibytes(resident_size(None)));
+    // This removes nothing, but flushes the state.
+    let flush = CompactionRequest { revision: 1, physical: true };
+    node.with_timeout(PATIENCE).compact_with(flush).wait()?;
+    // If RocksDB removes a file meanwhile, the size is unknown.
+    let sizes = ["state", "log"].map(|name| mebibytes(size_of(&path.join(name)).ok()));
+    show("disk after loading, state; log", sizes.join("; "));
     let mut random = SplitMix64::new(1);
     let new_value = value(0, VALUE_SIZE);
     let puts = rate(node, time, |client| {

@@ -57,7 +57,7 @@ pub(crate) fn run(
             return Err("a watch has ended".into());
         }
         let rate = f64::from(events) / time.as_secs_f64();
-        Ok(Measured { rate, taken: latencies(), cpu })
+        Ok(Measured { rate, taken: latencies(), cpu, client_cpu: None })
     })
 }
 
