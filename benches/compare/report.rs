@@ -69,8 +69,8 @@ impl Report {
             let [cpu, client_cpu] = cpus.map(|cpu| cpu.map(|cpu| cpu.as_secs_f64() * 1e6));
             let ratio_shown = ratio.map_or(String::new(), |ratio| format!("{ratio:.1} ×"));
             println!(
-                "| {name:<25} | {callers:>7} | {subject:<11} | {:>9.0} | {:>6} | {:>6} | {:>6} | {:>6} \
-                 | {:>11} |",
+                "| {name:<25} | {callers:>7} | {subject:<11} | {:>9.0} | {:>6} | {:>6} | {:>6} \
+                 | {:>6} | {:>11} |",
                 measured.rate,
                 shown(&measured.taken, p50),
                 shown(&measured.taken, p99),

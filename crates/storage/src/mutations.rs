@@ -5,7 +5,8 @@ use quorate_types::seed;
 // buffer/engine.rs
 seed! { in flush: mutant!(M214, buffer.freeze(&buffer.writer.lock()), ()) }
 seed! { in commit:
-    let active = mutant!(M215, buffer.current().active.successor(), buffer.current().active.clone());
+    let active =
+        mutant!(M215, buffer.current().active.successor(), buffer.current().active.clone());
 }
 
 // memory/engine.rs

@@ -122,7 +122,10 @@ proptest! {
             // The applied position must be equal at the end.
             entries.push(entry(1000, vec![]));
             let outcomes = apply_in_runs(&mut store, &entries, &per_run);
-            results.push((outcomes, dump(&engine), hash(&store, 0)));
+            let mut rows = dump(&engine);
+            // This record contains log indexes.
+            rows.retain(|(_, key, _)| key != "members");
+            results.push((outcomes, rows, hash(&store, 0)));
         }
         prop_assert_eq!(&results[0], &results[1]);
     }

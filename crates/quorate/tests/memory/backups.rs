@@ -136,7 +136,7 @@ impl<F: FnMut() -> io::Result<usize>> Write for Narrow<F> {
 #[test]
 fn failing_writer_only_aborts_the_backup() {
     let node = open();
-    node.put("k", "v".repeat(1_000)).wait().expect(ANSWERED);
+    node.put("k", "v".repeat(2_000)).wait().expect(ANSWERED);
     for room in [0, 10, 100, 1_500] {
         let full = || Err(io::ErrorKind::StorageFull.into());
         let error = node.backup(Narrow { room, then: full }).unwrap_err();
@@ -179,7 +179,7 @@ fn closing_a_member_aborts_its_backups() {
 #[test]
 fn backup_respects_its_rate_limit() {
     let node = open();
-    node.put("k", "v".repeat(10_000)).wait().expect(ANSWERED);
+    node.put("k", "v".repeat(20_000)).wait().expect(ANSWERED);
     let begun = node.now();
     let mut last = (0, 0);
     let options = Options::new().rate_max(ByteSize::kib(100));

@@ -68,9 +68,9 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
             loop {
                 // While another request is in flight, this one is left to the member's thread.
                 // Repeated if the response arrives first.
-                let _other = client.get("k");
-                let mut read = client.get("k");
-                if Pin::new(&mut read).poll(context).is_pending() {
+                let _other = client.delete("absent");
+                let mut deletion = client.delete("absent");
+                if Pin::new(&mut deletion).poll(context).is_pending() {
                     return runs.recv().expect(TOLD);
                 }
             }

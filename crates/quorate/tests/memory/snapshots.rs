@@ -56,7 +56,7 @@ impl Transport for Brittle {
         streams.push((size_max, Duration::ZERO));
         Ok(Box::new(BrittleSink {
             inner,
-            left: if breaks { SIZE } else { usize::MAX },
+            left: if breaks { SIZE / 2 } else { usize::MAX },
             begun: Instant::now(),
             place: streams.len() - 1,
             streams: self.streams.clone(),
@@ -91,7 +91,7 @@ impl BulkSink for BrittleSink {
 }
 
 /// The size of the state that is sent.
-const SIZE: usize = 4_000_000;
+const SIZE: usize = 8_000_000;
 
 /// Stops a member, writes so much that it needs a snapshot, and reopens it. Returns the streams
 /// that this took.
@@ -145,13 +145,12 @@ fn snapshot_resumes_after_a_broken_stream() {
     let [(all, _), (rest, _)] = streams[..] else { panic!("two streams, not {streams:?}") };
     // Data that was sent but did not arrive is sent again: at most what a hub buffers, and a block.
     let came = all - rest;
-    assert!((SIZE as u64 / 4..=SIZE as u64).contains(&came), "{came} of {all} came at first");
+    assert!((SIZE as u64 / 8..=SIZE as u64 / 2).contains(&came), "{came} of {all} came at first");
 }
 
 #[test]
 fn snapshot_respects_its_rate_limit() {
     let streams = bring_back(false, Some(ByteSize::mib(2)));
     let [(_, took)] = streams[..] else { panic!("one stream, not {streams:?}") };
-    // The state is sent twice: the current keys, and the history.
     assert!(took > Duration::from_secs(3), "{took:?}");
 }
