@@ -40,6 +40,8 @@ pub(crate) struct Changeset<'a> {
     /// The approximate number of changed rows, and their size in bytes.
     rows: usize,
     bytes: usize,
+    /// The part of `bytes` that was read from the engine, and is not limited by the size of a run.
+    copied_bytes: usize,
     size_max: u64,
     /// The last main revision of which a part has already been written.
     parted: Option<i64>,
@@ -65,6 +67,7 @@ impl<'a> Changeset<'a> {
             leases,
             rows: 0,
             bytes: 0,
+            copied_bytes: 0,
             size_max,
             parted: None,
         }
@@ -134,6 +137,7 @@ impl<'a> Changeset<'a> {
     pub(crate) fn rewrite(&mut self, at: Revision, put: HistoryRecord) {
         if self.history.first().is_none_or(|(first, _)| at < *first) {
             self.count(put.encoded().len());
+            self.copied_bytes += put.encoded().len();
             self.rewritten.insert(at, put);
         }
     }
@@ -172,7 +176,8 @@ impl<'a> Changeset<'a> {
 
     /// Returns whether the changes have reached their memory limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.rows as u64 * ROW_SIZE + self.bytes as u64 >= self.size_max
+        let bytes = self.bytes + LATER_COPIES * self.copied_bytes;
+        self.rows as u64 * ROW_SIZE + bytes as u64 >= self.size_max
     }
 
     fn count(&mut self, bytes: usize) {
@@ -218,7 +223,7 @@ impl<'a> Changeset<'a> {
         self.versions.drain(VERSIONS, batch);
         self.lease_keys.drain(LEASE_KEYS, batch);
         self.live.drain(LIVE, batch);
-        (self.rows, self.bytes) = (0, 0);
+        (self.rows, self.bytes, self.copied_bytes) = (0, 0, 0);
         // The view is outdated once the batch is written.
         self.view = OnceCell::new();
         std::mem::take(&mut self.history)
@@ -299,6 +304,9 @@ impl Source for Changeset<'_> {
 
 /// The approximate memory of a changed row in addition to its bytes.
 const ROW_SIZE: u64 = 256;
+
+/// A moved value is copied to the batch, and both layers of a write buffer may grow by a batch.
+const LATER_COPIES: usize = 3;
 
 /// A run writes a few short rows besides its changes: the head and the session of each member.
 const OTHER_ROWS: usize = 6;

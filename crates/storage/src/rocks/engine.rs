@@ -167,7 +167,8 @@ impl OpenEngine {
         self.await_descriptors()?;
         ingestion.ingest(current)?;
         self.patience.repeat(|| self.write_pointer(current, Some(0)))?;
-        self.patience.repeat(|| Ingestion::remove(&self.path))
+        self.patience.repeat(|| Ingestion::remove(&self.path))?;
+        current.write(&ingest::repeated_deletions(ops))
     }
 
     /// Records the durable length of the manifest, and the number of ingested files if it is given.

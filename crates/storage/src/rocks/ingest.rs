@@ -13,6 +13,7 @@ use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 
 use super::error::translate;
 use super::generation::Generation;
+use super::options::REMOVALS_RATIO;
 use super::pointer::entries;
 use crate::files::{create_folder, options, refuse_links, remove_folder, sync_folder};
 use crate::{StorageError, WriteOp};
@@ -23,16 +24,27 @@ pub(super) struct Ingestion {
     tables: Vec<String>,
 }
 
-/// Returns whether sorted changes should be ingested. RocksDB compacts a file because of its
-/// deletions only if it wrote that file itself.
+/// Returns whether sorted changes should be ingested: they put at least `size_min` bytes, and
+/// delete no range.
 pub(super) fn is_worthwhile(ops: &[WriteOp<'_>], size_min: usize) -> bool {
-    let is_put = |op: &&WriteOp<'_>| matches!(op, WriteOp::Put { .. });
-    let has_few_deletions =
-        |of_table: &[WriteOp<'_>]| 2 * of_table.iter().filter(is_put).count() >= of_table.len();
-    let mut tables = ops.chunk_by(|a, b| a.table() == b.table());
-    ops.iter().map(WriteOp::size).sum::<usize>() >= size_min
+    let puts = ops.iter().filter(|op| matches!(op, WriteOp::Put { .. }));
+    puts.map(WriteOp::size).sum::<usize>() >= size_min
         && !ops.iter().any(|op| matches!(op, WriteOp::DeleteRange { .. }))
-        && tables.all(|of_table| of_table.len() < ROWS_IGNORED || has_few_deletions(of_table))
+}
+
+/// Returns the deletions that should also be written in the usual way after an ingestion: those of
+/// tables with mostly deletions. RocksDB compacts a file because of its deletions only if it wrote
+/// that file itself.
+pub(super) fn repeated_deletions<'a>(
+    ops: &[WriteOp<'a>],
+) -> impl Iterator<Item = WriteOp<'a>> + Clone {
+    let is_deletion = |op: &WriteOp<'_>| matches!(op, WriteOp::Delete { .. });
+    let has_many = move |of_table: &&[WriteOp<'_>]| {
+        let deletions = of_table.iter().copied().filter(is_deletion).count();
+        deletions as f64 >= REMOVALS_RATIO * of_table.len() as f64
+    };
+    let tables: Vec<_> = ops.chunk_by(|a, b| a.table() == b.table()).filter(has_many).collect();
+    tables.into_iter().flatten().copied().filter(is_deletion)
 }
 
 impl Ingestion {
@@ -135,6 +147,3 @@ fn load_into_cache(path: &Path) -> io::Result<()> {
 const FOLDER: &str = "ingest";
 const SUFFIX: &str = ".sst";
 const READ_SIZE: usize = 64 << 10;
-
-/// Fewer deletions than this free too little to matter.
-const ROWS_IGNORED: usize = 16;

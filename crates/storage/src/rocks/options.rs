@@ -158,7 +158,7 @@ const RANGE_DELETIONS_MAX: u32 = 500;
 const LEVEL_ZERO_FILES_MAX: i32 = 36;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
 /// the ratio is one half.
-const REMOVALS_RATIO: f64 = 0.75;
+pub(super) const REMOVALS_RATIO: f64 = 0.75;
 /// Files are ingested from this fraction of the write buffer on: 512 KiB by default.
 const INGESTED_SHARE: usize = 128;
 const WRITE_BUFFER_SIZE_MAX: ByteSize = ByteSize::gib(16);

@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
 use quorate_storage::{Engine, StorageError, Table, WriteBatch, WriteOp};
+use quorate_types::SplitMix64;
 
 const FIRST: Table = Table("first");
 const SECOND: Table = Table("second");
@@ -57,6 +59,28 @@ fn ingested_changes_are_durable_with_earlier_batches_and_hidden_from_earlier_vie
     assert_eq!([view.get(FIRST, b"new").unwrap(), view.get(SECOND, b"").unwrap()], [None, None]);
     drop((view, engine));
     assert_complete(folder.path());
+}
+
+#[test]
+fn ingested_deletions_free_their_disk_space() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), &[FIRST, SECOND]).unwrap();
+    let mut random = SplitMix64::new(1);
+    let value: Vec<u8> = (0..1 << 17).flat_map(|_| random.draw().to_le_bytes()).collect();
+    let keys = [b"a", b"b", b"c", b"d"];
+    engine
+        .write_sorted(&keys.map(|key| WriteOp::Put { table: FIRST, key, value: &value }))
+        .unwrap();
+    assert!(engine.size_bytes() > 4 << 20);
+    let deletions = keys.map(|key| WriteOp::Delete { table: FIRST, key });
+    let put = WriteOp::Put { table: SECOND, key: b"a", value: &VALUE };
+    engine.write_sorted(&[&deletions[..], &[put]].concat()).unwrap();
+    engine.flush().unwrap();
+    let begun = Instant::now();
+    while engine.size_bytes() > 1 << 20 {
+        assert!(begun.elapsed() < Duration::from_secs(60), "{} bytes stay", engine.size_bytes());
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 #[test]

@@ -142,8 +142,8 @@ impl Config {
         self
     }
 
-    /// Sets how much changed state is kept in memory before it is written to table files. While they
-    /// are written, there may be up to twice as much. 1 MiB to 16 GiB. Default: 64 MiB.
+    /// Sets how much changed state is kept in memory before it is written to table files. While
+    /// they are written, there may be up to twice as much. 1 MiB to 16 GiB. Default: 64 MiB.
     ///
     /// ```
     /// let config = quorate::Config::new("data").write_buffer_size(quorate::ByteSize::mib(16));
