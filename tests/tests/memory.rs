@@ -24,8 +24,6 @@ fn delete(keys: usize, value_len: usize, per_txn: usize) -> ByteSize {
     let folder = TempDir::new().expect("a temporary folder");
     let mut config = Config::new(folder.path()).named("memory");
     config = config.limits(Limits { txn_ops_max: 10_000, ..Limits::default() });
-    // The deletion moves the values to the history, through a write buffer that it fills.
-    config = config.write_buffer_size(ByteSize::mib(16));
     config = config.request_timeout(std::time::Duration::from_secs(3_000));
     let node = Node::open(config).expect("opens");
     let value = vec![7; value_len];

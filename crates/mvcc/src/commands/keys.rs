@@ -13,7 +13,7 @@ use crate::commands::execute::{Execute, Execution};
 use crate::keys::range::range;
 use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
 use crate::keys::response::{answer_size, starting_at, visit_current};
-use crate::keys::single_copy::{DIGEST_LEN, SINGLE_COPY_VERSION};
+use crate::keys::single_copy::{SINGLE_COPY_VERSION, is_stored_once};
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
 use crate::store::meta::Head;
@@ -92,7 +92,7 @@ impl Execution<'_, '_> {
         assert!(attributes.version >= 1, "versions count from 1: {attributes:?}");
         let mut live = LiveRecord::new(revision, attributes, value);
         live.header.is_single_copy = old.is_none()
-            && live.value.len() > DIGEST_LEN
+            && is_stored_once(&live.value)
             && self.cluster.members().version() >= SINGLE_COPY_VERSION;
         let history = match live.header.is_single_copy {
             true => HistoryRecord::first_put(key, attributes, &live.value),

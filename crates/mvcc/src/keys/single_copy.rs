@@ -24,8 +24,17 @@ pub(crate) struct ValueDigest {
     checksum: u32,
 }
 
-/// The size of an encoded digest. Values that are not longer stay in both tables.
+/// The size of an encoded digest.
 pub(crate) const DIGEST_LEN: usize = 8;
+
+/// Larger values are in both tables. This limits what the deletion of a key has to copy, while all
+/// other commands wait.
+const VALUE_SIZE_MAX: usize = 16 << 10;
+
+/// Returns whether a value that creates a key is stored once.
+pub(crate) fn is_stored_once(value: &[u8]) -> bool {
+    (DIGEST_LEN + 1..=VALUE_SIZE_MAX).contains(&value.len())
+}
 
 impl ValueDigest {
     pub(crate) fn of(value: &[u8]) -> Self {
@@ -51,6 +60,11 @@ impl ValueDigest {
         }
     }
 
+    /// Returns as many zeros as the value has bytes.
+    pub(crate) fn placeholder(self) -> Option<Bytes> {
+        ZEROS.get(..self.size as usize).map(Bytes::from_static)
+    }
+
     /// Reads the value that `live` has for the put of `key` at the revision `at`.
     pub(crate) fn read_value(
         self,
@@ -74,8 +88,8 @@ pub(crate) fn value_is_missing(at: Revision) -> StoreError {
     StoreError::corrupt(HISTORY, &at.to_key(), "value is missing")
 }
 
-/// For shorter values, hashing zeros is faster than `crc32c_combine`.
-static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+/// Hashing zeros is faster than `crc32c_combine`.
+static ZEROS: [u8; VALUE_SIZE_MAX] = [0; VALUE_SIZE_MAX];
 
 #[cfg(test)]
 mod tests {
@@ -84,7 +98,7 @@ mod tests {
     #[test]
     fn a_digest_continues_a_checksum_as_its_value_does() {
         let before = crc32c::crc32c(b"before");
-        for size in [0, 1, 9, 65_536, 100_000_u32] {
+        for size in [0, 1, 9, 16_384, 100_000_u32] {
             let value: Vec<u8> = (0..size).map(|number| (number * 7) as u8).collect();
             let expected = crc32c::crc32c_append(before, &value);
             assert_eq!(ValueDigest::of(&value).append_to(before), expected, "{size}");

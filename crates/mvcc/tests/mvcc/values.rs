@@ -52,6 +52,17 @@ fn a_first_value_moves_to_the_history_when_it_is_superseded() {
 }
 
 #[test]
+fn a_large_value_is_stored_twice_so_that_its_deletion_copies_nothing() {
+    let mut single = Single::new();
+    single.apply(bootstrap(COMMANDS_VERSION)).unwrap();
+    let [small, large] = ["s".repeat(16 << 10), "l".repeat((16 << 10) + 1)];
+    single.apply(PutRequest::new("small", small.clone())).unwrap();
+    single.apply(PutRequest::new("large", large.clone())).unwrap();
+    assert_eq!(copies(&single, &small), ["live"]);
+    assert_eq!(copies(&single, &large), ["live", "history"]);
+}
+
+#[test]
 fn values_are_stored_twice_while_members_of_earlier_versions_may_run() {
     let mut single = Single::new();
     single.apply(bootstrap(AUTH_VERSION)).unwrap();
