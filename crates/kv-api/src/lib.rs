@@ -23,6 +23,7 @@ mod range;
 mod request;
 mod response;
 mod span;
+mod stored;
 mod tree;
 mod tree_error;
 mod txn;
@@ -56,6 +57,10 @@ pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};
 pub use response::CommandResponse;
 pub use span::{KeySpan, prefix_end};
+pub use stored::{
+    Stored, StoredAuth, StoredChange, StoredLease, StoredRole, StoredRow, StoredUser,
+    StoredUserOptions,
+};
 pub use tree::{
     TREE_VERSION, TreeAction, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeResponse, TreeTtl,
     TreeWait, check_tree_path, tree_path,

@@ -11,6 +11,7 @@ mod key_set;
 pub(crate) mod needs;
 mod read;
 pub(crate) mod rows;
+pub(crate) mod stored;
 
 use std::sync::Arc;
 

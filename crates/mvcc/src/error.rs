@@ -79,6 +79,14 @@ pub enum StoreError {
     /// The store was dropped or stopped after a failure, so waiting is pointless.
     #[error("the state machine was closed")]
     Closed,
+    /// A record of another store cannot be imported.
+    #[error("cannot import {what}: {detail}")]
+    InvalidImport {
+        /// The record.
+        what: String,
+        /// The reason why it is invalid.
+        detail: &'static str,
+    },
 }
 
 impl From<StorageError> for StoreError {

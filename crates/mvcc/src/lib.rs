@@ -87,6 +87,7 @@ mod lease;
 mod mutations;
 mod snapshot;
 mod store;
+mod transfer;
 mod v2;
 mod watch;
 
@@ -109,6 +110,7 @@ pub use snapshot::{SnapshotReader, StagedSnapshot};
 pub use store::metrics::StoreMetrics;
 pub use store::reader::Reader;
 pub use store::{Outcome, Store};
+pub use transfer::{Exporter, Loader};
 pub use v2::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
 pub use watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
 

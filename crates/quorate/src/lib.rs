@@ -46,6 +46,7 @@
 //! | your own types | [`Client::typed`], with the feature `serde` |
 //! | clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
 //! | operations | [`Node::problems`], [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
+//! | data from etcd, and back | [`migration`] |
 //! | tests | the crate `quorate-testkit`; [`MemoryData`] for members without a disk |
 //!
 //! Calls return immediately with a handle. Await it on any runtime, or block on it with `wait()`. A
@@ -99,7 +100,7 @@ pub use error::{Error, OpenError};
 pub use member::descriptors;
 pub use member::node::Node;
 pub use operation::operator::Operator;
-pub use operation::{backup, members, repair};
+pub use operation::{backup, members, migration, repair};
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};

@@ -8,6 +8,7 @@ pub(crate) mod liveness;
 pub(crate) mod logins;
 pub mod members;
 pub(crate) mod metrics;
+pub mod migration;
 pub(crate) mod operator;
 pub(crate) mod problems;
 pub(crate) mod readiness;

@@ -1,47 +1,5 @@
-//! One member of a cluster as a process, with the flags, variables and configuration file of etcd.
-//!
-//! ```sh
-//! cargo run --release -p quorate-member -- --help
-//! ```
+//! The program `member`, which is the same as `quorate member`.
 
-mod auth;
-mod beginning;
-mod clients;
-mod discovery;
-mod failure;
-mod file;
-mod flags;
-mod forcing;
-mod given;
-mod help;
-mod log;
-mod run;
-mod security;
-mod self_signed;
-mod settings;
-mod signals;
-mod urls;
-
-use std::process::ExitCode;
-
-use failure::Failure;
-use given::{Given, Request};
-
-fn main() -> ExitCode {
-    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-    let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    match Given::read(std::env::args_os().map(text), variables) {
-        Ok(Request::Help) => print!("{}", help::text()),
-        Ok(Request::Version) => println!("member {}", env!("CARGO_PKG_VERSION")),
-        Ok(Request::Run(given)) => {
-            return run::run(&given).map_or_else(|f| fail(&f), |()| ExitCode::SUCCESS);
-        }
-        Err(unusable) => return fail(&unusable.into()),
-    }
-    ExitCode::SUCCESS
-}
-
-fn fail(failure: &Failure) -> ExitCode {
-    eprintln!("member: {} (see --help)", failure.describe());
-    failure.exit_code()
+fn main() -> std::process::ExitCode {
+    quorate_member::main(std::env::args_os())
 }

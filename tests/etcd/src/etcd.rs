@@ -186,6 +186,7 @@ impl Etcd {
         loop {
             match wire.check() {
                 Ok(()) => return Ok(()),
+                Err(cause) if cause.contains("user name is empty") => return Ok(()),
                 Err(cause) if Instant::now() > end => return Err(cause),
                 Err(_) => {}
             }

@@ -164,7 +164,7 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 13] = [
+const LAYERS: [Layer; 15] = [
     Layer { folder: "pki", package: "quorate-pki", may_import: &[] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
     Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
@@ -177,6 +177,11 @@ const LAYERS: [Layer; 13] = [
     Layer { folder: "discovery", package: "quorate-discovery", may_import: &["quorate-pki"] },
     Layer { folder: "linear", package: "quorate-linear", may_import: &["quorate-types"] },
     Layer { folder: "kv-api", package: "quorate-kv-api", may_import: &["quorate-types"] },
+    Layer {
+        folder: "etcd-files",
+        package: "quorate-etcd-files",
+        may_import: &["quorate-types", "quorate-kv-api"],
+    },
     Layer {
         folder: "mvcc",
         package: "quorate-mvcc",
@@ -198,6 +203,7 @@ const LAYERS: [Layer; 13] = [
             "quorate-mvcc",
             "quorate-raft-node",
             "quorate-discovery",
+            "quorate-etcd-files",
         ],
     },
     Layer {
@@ -219,7 +225,30 @@ const LAYERS: [Layer; 13] = [
             "quorate",
         ],
     },
+    Layer {
+        folder: "cli",
+        package: "quorate-cli",
+        may_import: &[
+            "quorate-types",
+            "quorate-pki",
+            "quorate-storage",
+            "quorate-kv-api",
+            "quorate-etcd-files",
+            "quorate-mvcc",
+            "quorate-raft-node",
+            "quorate",
+            "quorate-gateway",
+            MEMBER,
+            ETCD_TESTS,
+        ],
+    },
 ];
+
+/// The program `member`, which is published although it is among the examples.
+const MEMBER: &str = "quorate-member";
+
+/// Finds and calls etcd. Cargo refuses to publish a crate whose own code depends on it.
+const ETCD_TESTS: &str = "quorate-etcd-tests";
 
 #[cfg(test)]
 mod tests {
@@ -304,7 +333,7 @@ mod tests {
     fn the_table_lets_no_crate_import_its_own_layer_or_a_higher_one() {
         for (position, layer) in LAYERS.iter().enumerate() {
             let lower = &LAYERS[..position];
-            for import in layer.may_import {
+            for import in layer.may_import.iter().filter(|it| ![MEMBER, ETCD_TESTS].contains(it)) {
                 assert!(lower.iter().any(|lower| lower.package == *import), "{import}");
             }
         }

@@ -1,5 +1,4 @@
-//! A backup of the member as a stream, in the same format as etcd's snapshots: `etcdctl` checks
-//! their size.
+//! A backup of the member as a stream, in the format of etcd's snapshots.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -10,8 +9,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use quorate::api::ResponseHeader;
-use quorate::backup::{BackupError, Options, Source};
-use sha2::{Digest as _, Sha256};
+use quorate::backup::{BackupError, Format, Options, Source};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;
@@ -21,8 +19,8 @@ use crate::{refusal, version};
 
 type Part = Result<SnapshotResponse, Status>;
 
-/// Streams a backup of the current state: its data, zeros up to a full sector, and a SHA-256 hash
-/// of both. `quorate::backup` can read the resulting file.
+/// Streams a backup of the current state: a bbolt database and its SHA-256. Both etcd and
+/// `quorate::backup` can restore the resulting file.
 pub(crate) fn stream(source: Source, header: ResponseHeader) -> BoxStream<'static, Part> {
     let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
     let runtime = Handle::current();
@@ -35,7 +33,8 @@ pub(crate) fn stream(source: Source, header: ResponseHeader) -> BoxStream<'stati
 
 fn write(source: &Source, mut parts: Parts) {
     let size = parts.expected.clone();
-    let options = Options::new().progress(move |_, of| size.store(of, Ordering::Relaxed));
+    let options = Options::new().format(Format::Etcd);
+    let options = options.progress(move |_, of| size.store(of, Ordering::Relaxed));
     let written = match source.write(&mut parts, options) {
         Ok(_) => parts.finish(),
         // The client has disconnected.
@@ -56,33 +55,31 @@ struct Parts {
     runtime: Handle,
     /// The data of the next message.
     begun: Vec<u8>,
-    sum: Sha256,
     sent: u64,
-    /// The approximate total size in bytes.
+    /// The total size in bytes, which is known before the first one is written.
     expected: Arc<AtomicU64>,
 }
 
 impl Parts {
     fn new(header: ResponseHeader, sender: Sender<Part>, runtime: Handle) -> Self {
         let begun = Vec::with_capacity(PART_SIZE);
-        let sum = Sha256::new();
         let expected = Arc::default();
-        Self { header, sender, runtime, begun, sum, sent: 0, expected }
+        Self { header, sender, runtime, begun, sent: 0, expected }
     }
 
     fn finish(&mut self) -> Result<(), Status> {
-        let is_sent =
-            |sent: io::Result<()>| sent.map_err(|_| Status::cancelled("client disconnected"));
-        self.begun.resize(self.begun.len().next_multiple_of(SECTOR_SIZE), 0);
-        is_sent(self.send_begun(0))?;
-        let sum = std::mem::take(&mut self.sum).finalize();
-        self.begun.extend(sum);
-        is_sent(self.send_begun(0))
+        // As in etcd, the checksum has a message of its own.
+        let sum = self.begun.split_off(self.begun.len().saturating_sub(SUM_SIZE));
+        let disconnected = |_| Status::cancelled("client disconnected");
+        if !self.begun.is_empty() {
+            self.send_begun(0).map_err(disconnected)?;
+        }
+        self.begun = sum;
+        self.send_begun(0).map_err(disconnected)
     }
 
     fn send_begun(&mut self, remaining_bytes: u64) -> io::Result<()> {
         let blob = Bytes::from(std::mem::replace(&mut self.begun, Vec::with_capacity(PART_SIZE)));
-        self.sum.update(&blob);
         self.sent += blob.len() as u64;
         let header = Some(self.header);
         let version = version::CLUSTER.to_owned();
@@ -102,8 +99,8 @@ impl Write for Parts {
         let taken = bytes.len().min(PART_SIZE - self.begun.len());
         self.begun.extend_from_slice(&bytes[..taken]);
         if self.begun.len() == PART_SIZE {
-            // Some clients interpret 0 as the end.
-            let size = self.sent + PART_SIZE as u64;
+            // etcd does not count the checksum, but some clients interpret 0 as the end.
+            let size = self.sent + (PART_SIZE + SUM_SIZE) as u64;
             let remaining = self.expected.load(Ordering::Relaxed).saturating_sub(size).max(1);
             self.send_begun(remaining)?;
         }
@@ -118,12 +115,10 @@ impl Write for Parts {
 /// The size of a message, as in etcd.
 const PART_SIZE: usize = 32 << 10;
 
-/// `etcdctl snapshot save` refuses a file unless its size without the hash is a multiple of this.
-const SECTOR_SIZE: usize = 512;
+/// The size of the SHA-256 after the database.
+const SUM_SIZE: usize = 32;
 
 const PARTS_WAITING_MAX: usize = 4;
 
 /// The time that a reader has for one message.
 const READER_TIMEOUT: Duration = Duration::from_secs(60);
-
-const _: () = assert!(PART_SIZE.is_multiple_of(SECTOR_SIZE), "all parts but the last are whole");

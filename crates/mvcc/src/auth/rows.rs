@@ -12,6 +12,8 @@ use crate::{META, StoreError};
 
 /// The start of the keys of all these records.
 pub(crate) const AUTH_PREFIX: &[u8] = b"auth/";
+pub(crate) const V2_PREFIX: &str = "auth/2/";
+pub(super) const V3_PREFIX: &str = "auth/3/";
 
 /// The writer's users and roles, and their changes since the last write.
 #[derive(Debug, Default)]
@@ -101,7 +103,7 @@ impl Row {
 
 fn prefix(api: Api) -> &'static str {
     match api {
-        Api::V3 => "auth/3/",
-        Api::V2 => "auth/2/",
+        Api::V3 => V3_PREFIX,
+        Api::V2 => V2_PREFIX,
     }
 }

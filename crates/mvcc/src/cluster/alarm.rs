@@ -101,6 +101,16 @@ impl Alarms {
     }
 }
 
+/// Appends the change that replaces all alarms.
+pub(crate) fn replace_alarms(
+    batch: &mut WriteBatch,
+    alarms: &[AlarmMember],
+) -> Result<(), Malformed> {
+    let raised = decode(&encode(&alarms.iter().copied().collect()))?;
+    Alarms { raised, has_changed: true }.write_changed(batch);
+    Ok(())
+}
+
 fn encode(raised: &BTreeSet<AlarmMember>) -> Bytes {
     let mut out = vec![ALARMS_VERSION];
     put_varint(&mut out, raised.len() as u64);

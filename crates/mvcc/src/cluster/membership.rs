@@ -183,6 +183,11 @@ impl Members {
         Self { members, removed, founders, changed: index, version }
     }
 
+    /// Returns the membership of a cluster whose members all run this build.
+    pub(crate) fn at_newest_version(self) -> Self {
+        Self { version: COMMANDS_VERSION, ..self }
+    }
+
     /// Applies a membership change: either all of its steps or none.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M133))]
     pub(crate) fn change(

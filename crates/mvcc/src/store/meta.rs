@@ -55,7 +55,7 @@ pub(crate) const UNFINISHED: &[u8] = &[1];
 pub(crate) const SWEPT_KEY: &[u8] = b"swept";
 
 /// Higher than any store gets, with room for further increases.
-const REVISION_MAX: i64 = 1 << 62;
+pub(crate) const REVISION_MAX: i64 = 1 << 62;
 
 const HEAD_VERSION: u8 = 1;
 const SWEPT_VERSION: u8 = 1;

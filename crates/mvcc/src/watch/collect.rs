@@ -138,7 +138,8 @@ fn before(
     main: i64,
     record: &HistoryRecord,
 ) -> Result<Option<KeyValue>, StoreError> {
-    if main <= head.compact_revision {
+    // An imported history may lack the earlier versions of a key.
+    if main <= head.compact_revision || record.superseded == Revision::default() {
         return Ok(None);
     }
     let key = record.shared_key();

@@ -14,6 +14,7 @@ mod properties;
 mod snapshots;
 mod steps;
 mod sweeps;
+mod transfer;
 mod trees;
 mod values;
 mod watch_limits;

@@ -21,14 +21,14 @@ fn copies(single: &Single, value: &str) -> Vec<&'static str> {
 }
 
 /// Returns all events that are not compacted, with previous values, from the tables.
-fn events(store: &Store) -> Result<Vec<Event>, RequestError> {
+pub(crate) fn events(store: &Store) -> Result<Vec<Event>, RequestError> {
     let reader = store.reader();
     let all = WatchQuery::new(KeySpan::From(Bytes::new()), reader.compact_revision().max(1));
     Ok(reader.watch_now(&WatchQuery { prev_kv: true, ..all })?.events)
 }
 
 /// Returns the keys and the hash at each revision that is not compacted.
-fn revisions(store: &Store) -> Vec<(Vec<KeyValue>, u32)> {
+pub(crate) fn revisions(store: &Store) -> Vec<(Vec<KeyValue>, u32)> {
     let reader = store.reader();
     let at = |revision| {
         let all = RangeRequest { range_end: "\0".into(), revision, ..RangeRequest::key("\0") };

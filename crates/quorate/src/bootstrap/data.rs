@@ -217,6 +217,24 @@ impl OpenData {
             }
         }
     }
+
+    /// Opens the data of an interrupted restore; `None` if there are no data.
+    pub(crate) fn resume_restore(config: &Config) -> Result<Option<Self>, OpenError> {
+        match &config.data {
+            #[cfg(feature = "durable")]
+            Data::Folder(path) => crate::bootstrap::data::folder::resume_restore(config, path),
+            #[cfg(not(feature = "durable"))]
+            Data::Folder(path) => Err(no_folders(path)),
+            Data::Memory(data) => {
+                let place = hold(data)?;
+                let Some(identity) = data.identity.lock().clone() else { return Ok(None) };
+                if *data.seal.lock() != Some(Seal::Restore) {
+                    return Err(OpenError::DataExists { path: place.path() });
+                }
+                Ok(Some(open_memory(data, place, identity)))
+            }
+        }
+    }
 }
 
 impl Data {

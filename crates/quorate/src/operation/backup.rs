@@ -22,35 +22,44 @@
 //! ```
 //!
 //! A backup contains the same data as a Raft snapshot, with a header and a trailer.
-//! `docs/disk_format.md` describes it byte by byte.
+//! `docs/disk_format.md` describes it byte by byte. A backup can also be a snapshot of etcd; see
+//! [`Format`].
 
 mod error;
-mod file;
-mod reading;
-mod restoring;
-mod writing;
+pub(crate) mod file;
+mod options;
+pub(crate) mod reading;
+pub(crate) mod restoring;
+pub(crate) mod writing;
 
 use std::time::SystemTime;
 
 use quorate_types::{ClusterId, LogPosition};
 
 pub use error::BackupError;
+pub use options::{Format, Options};
 pub use reading::verify;
 pub use restoring::{Restore, restore};
-pub use writing::{Options, Source, save};
+pub use writing::{Source, save};
 
 /// The description of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct BackupInfo {
-    /// The cluster from which it was taken.
+    /// The cluster from which it was taken; [`Self::UNKNOWN_CLUSTER`] if etcd wrote the file.
     pub cluster_id: ClusterId,
     /// The newest revision that it contains.
     pub revision: i64,
     /// The last log entry that it includes.
     pub applied: LogPosition,
-    /// The time of the backup by the clock of the machine, in whole seconds.
+    /// The time of the backup by the clock of the machine, in whole seconds; 1970 if etcd wrote the
+    /// file.
     pub made_at: SystemTime,
     /// The size of the file in bytes.
     pub size: u64,
+}
+
+impl BackupInfo {
+    /// The id of a cluster that the file does not name.
+    pub const UNKNOWN_CLUSTER: ClusterId = ClusterId::new(u64::MAX);
 }

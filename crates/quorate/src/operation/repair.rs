@@ -9,6 +9,7 @@ mod comparing;
 #[cfg(feature = "durable")]
 mod converting;
 mod forcing;
+mod inspecting;
 mod running;
 mod survivor;
 
@@ -21,6 +22,8 @@ pub use comparing::{Comparison, Found, Holding, compare};
 #[cfg(feature = "durable")]
 pub use converting::convert_engine;
 pub use forcing::{ForcedCluster, Forcing, force_new_cluster, force_new_cluster_once};
+#[doc(hidden)]
+pub use inspecting::Inspection;
 pub use running::RunningMember;
 
 pub(crate) use survivor::Survivor;

@@ -73,6 +73,27 @@ pub(crate) fn begin_restore(
     open_stores(config, place, identity, owner, is_disk_full)
 }
 
+/// Opens the data of an interrupted restore in the folder `path`; `None` if it has no data.
+pub(crate) fn resume_restore(config: &Config, path: &Path) -> Result<Option<OpenData>, OpenError> {
+    if IdentityFile::load(path)?.is_none() {
+        return Ok(None);
+    }
+    let (path, place) = hold(path)?;
+    if read_seal(&path)? != Some(Seal::Restore) {
+        return Err(OpenError::DataExists { path });
+    }
+    let Some(IdentityFile { identity, data_id: Some(data_id) }) = IdentityFile::load(&path)? else {
+        return Ok(None);
+    };
+    // The state is opened before the log, so without a log the state is still empty.
+    if !path.join("log").exists() {
+        return Ok(None);
+    }
+    let owner = LogOwner { data_id, watermark: path.join("WATERMARK") };
+    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    open_stores(config, place, identity, owner, is_disk_full).map(Some)
+}
+
 /// Locks the data folder of a stopped member, to convert its state. Returns its path, its id and
 /// why no member may open it.
 pub(crate) fn hold_for_conversion(

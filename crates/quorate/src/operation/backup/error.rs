@@ -3,9 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use quorate_etcd_files::FileError;
 use quorate_mvcc::StoreError;
 use quorate_raft_node::driver::StopCause;
 use quorate_storage::StorageError;
+use quorate_types::ByteSize;
 use thiserror::Error;
 
 use crate::error::OpenError;
@@ -74,6 +76,22 @@ pub enum BackupError {
     /// The log of the new member could not be written.
     #[error("cannot write the log: {0}")]
     Log(StorageError),
+    /// A file in etcd's format is damaged, too new, or cannot be read.
+    #[error(transparent)]
+    Etcd(#[from] FileError),
+    /// A snapshot of etcd could not be copied to the folder for temporary files.
+    #[error("cannot copy the snapshot to a temporary file: {cause}")]
+    TemporaryFile {
+        /// The error of the operating system.
+        cause: Arc<io::Error>,
+    },
+    /// The imported data exceed the space quota of the checkpoint engine, which keeps them in
+    /// memory.
+    #[error("the data exceed the {quota} of the checkpoint engine: use RocksDB or a higher quota")]
+    TooLarge {
+        /// The space quota.
+        quota: ByteSize,
+    },
 }
 
 impl BackupError {
@@ -81,7 +99,8 @@ impl BackupError {
     /// again.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Read { .. } | Self::Write { .. } => true,
+            Self::Read { .. } | Self::Write { .. } | Self::TemporaryFile { .. } => true,
+            Self::Etcd(cause) => cause.is_retryable(),
             Self::Open(cause) => cause.is_retryable(),
             _ => false,
         }

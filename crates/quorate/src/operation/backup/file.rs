@@ -28,15 +28,21 @@ pub(super) const BLOCK_SIZE_MAX: ByteSize = ByteSize::mib(64);
 
 /// The header of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Head {
-    pub(super) cluster_id: ClusterId,
-    pub(super) revision: i64,
-    pub(super) applied: LogPosition,
+pub(crate) struct Head {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) revision: i64,
+    pub(crate) applied: LogPosition,
     /// Seconds since 1970.
-    pub(super) made_at: u64,
+    pub(crate) made_at: u64,
 }
 
 impl Head {
+    /// Creates the header of a backup that is made now.
+    pub(crate) fn now(cluster_id: ClusterId, revision: i64, applied: LogPosition) -> Self {
+        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Self { cluster_id, revision, applied, made_at: since.as_secs() }
+    }
+
     /// Encodes the magic number, the version and the header.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(START_SIZE + HEAD_SIZE);
@@ -68,7 +74,7 @@ impl Head {
     }
 
     /// Describes a file of `size` bytes with this header.
-    pub(super) fn info(&self, size: u64) -> BackupInfo {
+    pub(crate) fn info(&self, size: u64) -> BackupInfo {
         let since = Duration::from_secs(self.made_at);
         let made_at = SystemTime::UNIX_EPOCH.checked_add(since);
         BackupInfo {

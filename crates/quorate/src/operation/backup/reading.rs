@@ -7,9 +7,13 @@ use quorate_mvcc::{StagedSnapshot, StoreError};
 
 use super::file::{BLOCK_SIZE_MAX, END_SIZE, End, HEAD_SIZE, Head, MAGIC, START_SIZE, VERSION};
 use super::{BackupError, BackupInfo};
+use crate::operation::migration::restoring::{self, Sniffed, sniff};
 
 /// Reads a whole backup and checks every byte, as [`restore`](super::restore) does, without writing
 /// anything. It needs memory for one block.
+///
+/// A snapshot of etcd is copied to a temporary file first. To check a file in place, use
+/// [`migration::verify`](crate::migration::verify).
 ///
 /// ```
 /// # use quorate::backup;
@@ -28,13 +32,18 @@ use super::{BackupError, BackupInfo};
 /// - [`BackupError::CutOff`] or [`BackupError::Damaged`] if it is incomplete or damaged.
 /// - [`BackupError::Read`] if `reader` fails.
 /// - [`BackupError::Store`] if the content was written by a newer version of Quorate.
+/// - [`BackupError::Etcd`] or [`BackupError::TemporaryFile`] for a snapshot of etcd.
 pub fn verify(reader: impl Read) -> Result<BackupInfo, BackupError> {
-    let mut staged = StagedSnapshot::only_checking();
-    Reading::begin(reader)?.read_into(&mut staged)
+    match sniff(reader)? {
+        Sniffed::Other(reader) => {
+            Reading::begin(reader)?.read_into(&mut StagedSnapshot::only_checking())
+        }
+        Sniffed::Etcd(mut file) => restoring::verify(&mut file),
+    }
 }
 
 /// A backup file that is being read.
-pub(super) struct Reading<R> {
+pub(crate) struct Reading<R> {
     source: Source<R>,
     head: Head,
 }
@@ -49,7 +58,7 @@ struct Source<R> {
 }
 
 impl<R: Read> Reading<R> {
-    pub(super) fn begin(reader: R) -> Result<Self, BackupError> {
+    pub(crate) fn begin(reader: R) -> Result<Self, BackupError> {
         let mut source = Source { reader, blocks: 0, size: 0, sum: 0 };
         let start = source.take(START_SIZE as u64)?;
         let magic = &start[..start.len().min(MAGIC.len())];
@@ -73,7 +82,7 @@ impl<R: Read> Reading<R> {
     }
 
     /// Passes all blocks to `staged`. Succeeds if the file is complete and correct.
-    pub(super) fn read_into(self, staged: &mut StagedSnapshot) -> Result<BackupInfo, BackupError> {
+    pub(crate) fn read_into(self, staged: &mut StagedSnapshot) -> Result<BackupInfo, BackupError> {
         let Self { mut source, head } = self;
         let mut offset = source.size;
         while let Some(block) = source.block()? {

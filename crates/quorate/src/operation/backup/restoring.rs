@@ -12,6 +12,8 @@ use crate::bootstrap::data::OpenData;
 use crate::bootstrap::identity::Predecessor;
 use crate::bootstrap::successor;
 use crate::error::{ConfigError, OpenError};
+use crate::operation::migration::import;
+use crate::operation::migration::restoring::{Sniffed, sniff};
 
 /// Options of a restore. They must be equal for all members of the new cluster.
 ///
@@ -51,7 +53,8 @@ pub struct Restore {
 /// Alarms and the old membership are dropped. Existing data are never overwritten. The backup is
 /// verified while it is read, and takes effect only if all of it is correct. After a failure or a
 /// crash, the data cannot be opened, and the restore can be repeated. It needs memory for one block
-/// and the buffers of the stores, whatever the size of the backup.
+/// and the buffers of the stores, whatever the size of the backup. A snapshot of etcd is copied to
+/// a temporary file first.
 ///
 /// ```
 /// # use quorate::{Config, MemoryData, Node, backup};
@@ -76,7 +79,10 @@ pub fn restore(
     options: &Restore,
 ) -> Result<BackupInfo, BackupError> {
     check(config)?;
-    let file = Reading::begin(reader)?;
+    let file = match sniff(reader)? {
+        Sniffed::Other(reader) => Reading::begin(reader)?,
+        Sniffed::Etcd(mut file) => return import(&mut file, config, &(*options).into()),
+    };
     let difference = difference(file.head(), options);
     let identity = successor::identity(&config.name, config.described_cluster(), &difference);
     let identity = identity.expect("a valid cluster has this member");
@@ -95,7 +101,7 @@ pub fn restore(
     Ok(info)
 }
 
-fn check(config: &Config) -> Result<(), OpenError> {
+pub(crate) fn check(config: &Config) -> Result<(), OpenError> {
     config.validate()?;
     #[cfg(feature = "discovery")]
     if config.discovery.is_some() {

@@ -2,87 +2,20 @@
 
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use quorate_mvcc::{SnapshotReader, StoreError};
-use quorate_raft_node::driver::StopCause;
-use quorate_types::{ByteSize, ClusterId};
+use quorate_mvcc::{Exporter, Reader, SnapshotReader, StoreError};
+use quorate_raft_node::driver::{Pacer, StopCause};
+use quorate_types::{ClusterId, Instant};
 
 use super::file::{BLOCK_SIZE_MAX, End, Head};
-use super::{BackupError, BackupInfo};
+use super::{BackupError, BackupInfo, Format, Options};
 use crate::bootstrap::config::{Config, Data};
 use crate::client::Client;
 use crate::member::Member;
 use crate::member::node::Node;
+use crate::member::open_store::Loan;
+use crate::operation::migration::exporting::{Exported, export};
 use crate::operation::repair::{RepairError, Survivor};
-
-/// Options of a backup. Start with [`Options::new`] and change what you need.
-#[derive(Default)]
-pub struct Options<'a> {
-    rate_max: Option<ByteSize>,
-    progress: Option<Box<dyn FnMut(u64, u64) + 'a>>,
-}
-
-impl<'a> Options<'a> {
-    /// Creates options without a rate limit or a progress report.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Limits the write rate to about `bytes` per second, at least 1, to leave disk bandwidth to
-    /// other work. The longer the backup takes, the longer the member keeps data that is deleted in
-    /// the meantime.
-    ///
-    /// ```
-    /// # use quorate::{ByteSize, backup};
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let options = backup::Options::new().rate_max(ByteSize::mib(50));
-    /// node.backup_source().write(Vec::new(), options)?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    #[must_use]
-    pub fn rate_max(mut self, bytes: ByteSize) -> Self {
-        self.rate_max = Some(bytes);
-        self
-    }
-
-    /// Calls `progress` after each block, with the number of bytes written and the maximum size of
-    /// the file. At the end, both are equal.
-    ///
-    /// ```
-    /// # use quorate::backup;
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let options = backup::Options::new().progress(|done, all| println!("{done} of {all}"));
-    /// node.backup_source().write(Vec::new(), options)?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    #[must_use]
-    pub fn progress(mut self, progress: impl FnMut(u64, u64) + 'a) -> Self {
-        self.progress = Some(Box::new(progress));
-        self
-    }
-
-    /// Returns how long to wait before the next block, given that `written` bytes were written in
-    /// `elapsed`.
-    fn early(&self, written: u64, elapsed: Duration) -> Duration {
-        let Some(rate_max) = self.rate_max else { return Duration::ZERO };
-        let seconds = written as f64 / rate_max.bytes().max(1) as f64;
-        let due = Duration::try_from_secs_f64(seconds).unwrap_or(WAIT_MAX);
-        due.saturating_sub(elapsed).min(WAIT_MAX)
-    }
-
-    fn tell(&mut self, done: u64, of: u64) {
-        if let Some(progress) = &mut self.progress {
-            progress(done, of.max(done));
-        }
-    }
-}
-
-impl std::fmt::Debug for Options<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Options").field("rate_max", &self.rate_max).finish_non_exhaustive()
-    }
-}
 
 impl Node {
     /// Writes the whole state of this member, as of one moment, while the member remains in use. It
@@ -175,30 +108,34 @@ impl Source {
         // The state is held only while the consistent view is created and while a block is read: a
         // slow writer must not prevent the member from closing.
         let reader = self.member.reader().map_err(|_| self.stopped())?;
+        let cluster_id = self.member.cluster_id;
+        let mut pace =
+            Pace { source: self, begun: self.client.now(), pacer: self.member.driver.pacer() };
+        if options.format == Format::Etcd {
+            let exporter = self.member.store.lend(reader.exporter().map_err(BackupError::Store)?);
+            drop(reader);
+            let info =
+                export(&mut Running { exporter, pace, options: &mut options }, cluster_id, writer)?;
+            options.tell(info.size, info.size);
+            return Ok(info);
+        }
         let snapshot = reader.snapshot().map_err(BackupError::Store)?;
-        let mut file = Writing::new(writer, self.member.cluster_id, &snapshot)?;
-        let picture = self.member.store.lend(snapshot);
+        let mut file = Writing::new(writer, cluster_id, &snapshot)?;
+        let view = self.member.store.lend(snapshot);
         drop(reader);
-        let begun = self.client.now();
-        let mut pacer = self.member.driver.pacer();
-        loop {
-            let block = picture.step(SnapshotReader::next_block).ok_or_else(|| self.stopped())?;
-            let Some(block) = block.map_err(|failure| self.unreadable(failure))? else { break };
+        while let Some(block) = self.step(&view, SnapshotReader::next_block)? {
             file.put_block(&block, &mut options)?;
-            let early = options.early(file.size, self.client.now().saturating_since(begun));
-            if !early.is_zero() {
-                self.client.after(early).wait().map_err(|_| self.stopped())?;
-            }
-            while early.is_zero()
-                && let Some(end) = pacer.paused_until()
-            {
-                self.client.sleep(end.saturating_since(self.client.now()));
-            }
-            if self.member.stop_error().is_some() {
-                return Err(self.stopped());
-            }
+            pace.wait(&options, file.size)?;
         }
         file.finish(&mut options)
+    }
+
+    fn step<W, T>(
+        &self,
+        work: &Loan<W>,
+        step: impl FnOnce(&mut W) -> Result<T, StoreError>,
+    ) -> Result<T, BackupError> {
+        work.step(step).ok_or_else(|| self.stopped())?.map_err(|failure| self.unreadable(failure))
     }
 
     /// Reports damage also to the background maintenance, which notifies all members.
@@ -217,6 +154,77 @@ impl Source {
 impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Source({:?})", self.member.name)
+    }
+}
+
+/// The pauses of a backup of a running member.
+struct Pace<'a> {
+    source: &'a Source,
+    begun: Instant,
+    pacer: Pacer,
+}
+
+impl Pace<'_> {
+    /// Waits for the rate limit, or else while the member's writes need the machine.
+    fn wait(&mut self, options: &Options<'_>, written: u64) -> Result<(), BackupError> {
+        let Source { member, client } = self.source;
+        let early = options.early(written, client.now().saturating_since(self.begun));
+        if !early.is_zero() {
+            client.after(early).wait().map_err(|_| self.source.stopped())?;
+        }
+        while early.is_zero()
+            && let Some(end) = self.pacer.paused_until()
+        {
+            client.sleep(end.saturating_since(client.now()));
+        }
+        member.stop_error().map_or(Ok(()), |_| Err(self.source.stopped()))
+    }
+}
+
+/// The export of a running member.
+struct Running<'a, 'o> {
+    exporter: Loan<Exporter>,
+    pace: Pace<'a>,
+    options: &'a mut Options<'o>,
+}
+
+impl Exported for Running<'_, '_> {
+    fn read<T>(
+        &mut self,
+        read: impl FnOnce(&mut Exporter) -> Result<T, StoreError>,
+    ) -> Result<T, BackupError> {
+        self.pace.source.step(&self.exporter, read)
+    }
+
+    fn stepped(&mut self, written: u64, size: Option<u64>) -> Result<(), BackupError> {
+        if let Some(size) = size {
+            self.options.tell(written, size);
+        }
+        self.pace.wait(self.options, written)
+    }
+}
+
+/// The export of a member that is not running.
+struct Stopped<'a, 'o> {
+    exporter: Exporter,
+    begun: std::time::Instant,
+    options: &'a mut Options<'o>,
+}
+
+impl Exported for Stopped<'_, '_> {
+    fn read<T>(
+        &mut self,
+        read: impl FnOnce(&mut Exporter) -> Result<T, StoreError>,
+    ) -> Result<T, BackupError> {
+        read(&mut self.exporter).map_err(BackupError::Store)
+    }
+
+    fn stepped(&mut self, written: u64, size: Option<u64>) -> Result<(), BackupError> {
+        if let Some(size) = size {
+            self.options.tell(written, size);
+        }
+        std::thread::sleep(self.options.early(written, self.begun.elapsed()));
+        Ok(())
     }
 }
 
@@ -245,22 +253,40 @@ impl std::fmt::Debug for Source {
 pub fn save(
     data: impl Into<Data>,
     writer: impl Write,
-    mut options: Options<'_>,
+    options: Options<'_>,
 ) -> Result<BackupInfo, RepairError> {
     let mut survivor = Survivor::open(&Config::with_data(data.into()))?;
     survivor.apply_through(survivor.commit)?;
-    let mut snapshot = survivor.store.snapshot()?;
-    let mut file = Writing::new(writer, survivor.data.identity.cluster_id, &snapshot)?;
+    let cluster_id = survivor.data.identity.cluster_id;
+    write_stopped(&survivor.store.reader(), cluster_id, writer, options).map_err(|it| match it {
+        BackupError::Store(cause) => RepairError::Store(cause),
+        other => RepairError::Backup(other),
+    })
+}
+
+/// Writes a backup of a state that no member runs on.
+pub(crate) fn write_stopped(
+    state: &Reader,
+    cluster_id: ClusterId,
+    writer: impl Write,
+    mut options: Options<'_>,
+) -> Result<BackupInfo, BackupError> {
     let begun = std::time::Instant::now();
-    while let Some(block) = snapshot.next_block()? {
+    if options.format == Format::Etcd {
+        let exporter = state.exporter().map_err(BackupError::Store)?;
+        let info =
+            export(&mut Stopped { exporter, begun, options: &mut options }, cluster_id, writer)?;
+        options.tell(info.size, info.size);
+        return Ok(info);
+    }
+    let mut snapshot = state.snapshot().map_err(BackupError::Store)?;
+    let mut file = Writing::new(writer, cluster_id, &snapshot)?;
+    while let Some(block) = snapshot.next_block().map_err(BackupError::Store)? {
         file.put_block(&block, &mut options)?;
         std::thread::sleep(options.early(file.size, begun.elapsed()));
     }
-    Ok(file.finish(&mut options)?)
+    file.finish(&mut options)
 }
-
-/// No block takes longer at a sensible rate.
-const WAIT_MAX: Duration = Duration::from_secs(86_400);
 
 /// A backup file that is being written.
 struct Writing<W> {
@@ -280,13 +306,7 @@ impl<W: Write> Writing<W> {
         cluster_id: ClusterId,
         snapshot: &SnapshotReader,
     ) -> Result<Self, BackupError> {
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let head = Head {
-            cluster_id,
-            revision: snapshot.revision(),
-            applied: snapshot.position(),
-            made_at: since.as_secs(),
-        };
+        let head = Head::now(cluster_id, snapshot.revision(), snapshot.position());
         let bound = snapshot.size_max().map_err(BackupError::Store)?;
         Ok(Self { writer, head, bound, blocks: 0, size: 0, sum: 0 })
     }

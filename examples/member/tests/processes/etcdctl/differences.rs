@@ -56,8 +56,8 @@ const DIFFERENCES: &[Difference] = &[
         formats: EVERY_FORM,
         only_in_3_4: false,
         etcd: "[exit status: 0]",
-        here: "Error: invalid database",
-        reason: "a snapshot is a backup of Quorate, not a file of etcd's engine",
+        here: "[exit status: 0]",
+        reason: "the hash, the count and the size include records of the cluster itself",
     },
     Difference {
         command: "alarm list",

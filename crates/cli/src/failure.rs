@@ -1,0 +1,185 @@
+//! Errors that end the program, each with advice.
+
+use std::error::Error;
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+
+use quorate::OpenError;
+use quorate::backup::BackupError;
+use quorate::migration::FileError;
+use quorate::repair::RepairError;
+use quorate_kv_api::KvError;
+use quorate_mvcc::{RequestError, StoreError};
+use quorate_storage::StorageError;
+use serde_json::json;
+
+/// What went wrong, and what to do about it.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    message: String,
+    advice: Option<&'static str>,
+    status: u8,
+}
+
+impl Failure {
+    pub(crate) fn new(message: impl Display) -> Self {
+        Self { message: message.to_string(), advice: None, status: 1 }
+    }
+
+    /// Creates the error for an invalid command line.
+    pub(crate) fn usage(message: impl Display) -> Self {
+        Self { status: 2, ..Self::new(message) }
+    }
+
+    pub(crate) fn io(action: &str, path: &Path, error: &io::Error) -> Self {
+        let failure = Self::new(format!("cannot {action} {}: {error}", path.display()));
+        Self { advice: advice_for_io(error), ..failure }
+    }
+
+    /// Creates the error of a write to standard output. A closed pipe ends the program quietly.
+    pub(crate) fn output(error: io::Error) -> Self {
+        let status = u8::from(error.kind() != io::ErrorKind::BrokenPipe);
+        Self { status, ..Self::new(format!("cannot write the output: {error}")) }
+    }
+
+    #[must_use]
+    pub(crate) fn advice(self, advice: &'static str) -> Self {
+        Self { advice: Some(advice), ..self }
+    }
+
+    /// Names the folder `original` where the message names its temporary copy.
+    #[must_use]
+    pub(crate) fn about_original(self, copy: &Path, original: &Path) -> Self {
+        let message = self.message.replace(&*copy.to_string_lossy(), &original.to_string_lossy());
+        Self { message, ..self }
+    }
+
+    /// Joins the messages of an error and its causes.
+    pub(crate) fn of(error: &dyn Error) -> Self {
+        let mut message = error.to_string();
+        for cause in std::iter::successors(error.source(), |cause| (*cause).source()) {
+            if !message.contains(&cause.to_string()) {
+                message += &format!(": {cause}");
+            }
+        }
+        Self::new(message)
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+
+    /// Writes the error to standard error, and returns the exit status.
+    pub(crate) fn show(&self, is_json: bool) -> ExitCode {
+        let Self { message, advice, status } = self;
+        let text = match (is_json, advice) {
+            _ if *status == 0 => String::new(),
+            (true, _) => format!("{}\n", json!({ "error": message, "advice": advice })),
+            (false, Some(advice)) => format!("quorate: {message}\n{advice}\n"),
+            (false, None) => format!("quorate: {message}\n"),
+        };
+        // There is no other place to report this error.
+        let _ = io::stderr().write_all(text.as_bytes());
+        ExitCode::from(*status)
+    }
+}
+
+impl From<FileError> for Failure {
+    fn from(error: FileError) -> Self {
+        let advice = match &error {
+            FileError::NotADatabase => Some(KNOWN_FILES),
+            FileError::Newer { .. } => Some("Use a newer version of quorate."),
+            FileError::Truncated { .. } => Some(COPY_AGAIN),
+            FileError::LogGap { .. } | FileError::LogTooLong { .. } => {
+                Some("Start that etcd once and stop it again, or use another member's folder.")
+            }
+            FileError::LogRead { .. } => Some("If that etcd had --wal-dir, give it here, too."),
+            FileError::Read { .. } => None,
+            _ => Some(USE_ANOTHER),
+        };
+        Self { advice, ..Self::of(&error) }
+    }
+}
+
+impl From<OpenError> for Failure {
+    fn from(error: OpenError) -> Self {
+        let advice = match &error {
+            OpenError::Config(_) => {
+                let failure = Self::usage(Self::of(&error).message);
+                return failure.advice("Check --name, --member and --engine.");
+            }
+            OpenError::DataExists { .. } => Some("Choose a new folder. Data are never replaced."),
+            OpenError::NoData { .. } => Some("Give the folder that contains the file IDENTITY."),
+            OpenError::Storage(StorageError::Locked { .. }) => Some(STOP_IT),
+            _ => None,
+        };
+        Self { advice, ..Self::of(&error) }
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        let advice = match &error {
+            BackupError::Etcd(cause) => return cause.clone().into(),
+            BackupError::Open(cause) => return cause.clone().into(),
+            BackupError::NoBackup => Some(KNOWN_FILES),
+            BackupError::CutOff { .. } => Some(COPY_AGAIN),
+            BackupError::Damaged { .. } => Some(USE_ANOTHER),
+            BackupError::Write { cause, .. } => advice_for_io(cause),
+            BackupError::TemporaryFile { .. } => Some("Give the path of the file instead of -."),
+            BackupError::TooLarge { .. } => Some("Use --engine rocksdb."),
+            _ => None,
+        };
+        Self { advice, ..Self::of(&error) }
+    }
+}
+
+impl From<RepairError> for Failure {
+    fn from(error: RepairError) -> Self {
+        match error {
+            RepairError::Open(cause) => cause.into(),
+            RepairError::Backup(cause) => cause.into(),
+            other => Self::of(&other),
+        }
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Refused(
+                it @ (KvError::Compacted { .. } | KvError::FutureRevision { .. }),
+            ) => Self::of(&it).advice("`quorate inspect` without a subject shows the revisions."),
+            other => Self::of(&other),
+        }
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self::of(&error)
+    }
+}
+
+impl From<StorageError> for Failure {
+    fn from(error: StorageError) -> Self {
+        Self::of(&error)
+    }
+}
+
+fn advice_for_io(error: &io::Error) -> Option<&'static str> {
+    match error.kind() {
+        io::ErrorKind::StorageFull => Some("Free some space. --scratch moves temporary copies."),
+        io::ErrorKind::PermissionDenied => Some("Run this as the user that owns the data."),
+        _ => None,
+    }
+}
+
+pub(crate) const STOP_IT: &str = "Stop the process that uses the folder. \
+    To copy the data of a running member: quorate export URL FILE";
+const KNOWN_FILES: &str =
+    "Give a file of `quorate backup` or `etcdctl snapshot save`. Unpack it if it is compressed.";
+const COPY_AGAIN: &str = "Copy or save the file again, and check the free space of its disk.";
+const USE_ANOTHER: &str = "Use another copy, or save a new one.";

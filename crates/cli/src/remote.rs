@@ -1,0 +1,253 @@
+//! A client of a running etcd, or of a member's gateway.
+
+mod connecting;
+pub(crate) mod messages;
+
+use std::fs::File;
+use std::io::Write as _;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use prost::Message;
+use quorate_kv_api::{RangeRequest, RangeResponse, ResponseHeader};
+use tokio::runtime::{Builder, Runtime};
+use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+use crate::arguments::Access;
+use crate::failure::Failure;
+use crate::progress;
+use messages::{Login, SnapshotPart, Token};
+
+/// A blocking client of one cluster.
+pub(crate) struct Remote {
+    connection: Connection,
+    runtime: Runtime,
+    /// The members; the first one is in use.
+    urls: Vec<String>,
+    access: Access,
+}
+
+/// A connection with the token of its user.
+#[derive(Clone)]
+pub(crate) struct Connection {
+    channel: Channel,
+    token: Option<AsciiMetadataValue>,
+}
+
+/// The reason why work with a cluster has ended.
+pub(crate) enum Stop {
+    /// The cluster has refused a call, or cannot be reached.
+    Call(Status),
+    Failed(Failure),
+}
+
+impl Remote {
+    /// Connects to the first member that responds. The URLs are separated by commas.
+    pub(crate) fn connect(urls: &str, access: &Access) -> Result<Self, Failure> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.map_err(|it| Failure::new(format!("cannot start a thread: {it}")))?;
+        let urls: Vec<String> = urls.split(',').map(|url| url.trim().to_owned()).collect();
+        let connection = Connection::new(&runtime, &urls[0], access)?;
+        let mut remote = Self { connection, runtime, urls, access: access.clone() };
+        let mut connected = remote.log_in();
+        for _ in 1..remote.urls.len() {
+            if connected.as_ref().is_err_and(Stop::is_temporary) {
+                connected = remote.reconnect();
+            }
+        }
+        connected.map_err(|stop| remote.failure(stop))?;
+        Ok(remote)
+    }
+
+    /// Connects to the next member, and logs in again.
+    pub(crate) fn reconnect(&mut self) -> Result<(), Stop> {
+        self.urls.rotate_left(1);
+        self.connection = Connection::new(&self.runtime, self.url(), &self.access)?;
+        self.log_in()
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        &self.urls[0]
+    }
+
+    /// Returns the connection and its runtime, for concurrent calls.
+    pub(crate) fn parts(&self) -> (&Connection, &Runtime) {
+        (&self.connection, &self.runtime)
+    }
+
+    /// Calls a method such as `KV/Range`.
+    pub(crate) fn call<Out: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<Out, Status> {
+        let timeout = if method.starts_with("Maintenance") { LONG_TIMEOUT } else { CALL_TIMEOUT };
+        self.within(timeout, self.connection.call(method, request)).unwrap_or_else(timed_out)
+    }
+
+    /// Opens a stream of responses. With `stays_open`, further requests seem to follow.
+    pub(crate) fn stream<Out: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+        stays_open: bool,
+    ) -> Result<Streaming<Out>, Status> {
+        let requests = stream::iter([request]).chain(stream::pending());
+        let requests = requests.take(if stays_open { usize::MAX } else { 1 });
+        let opening = async {
+            let (mut client, request, path) = self.connection.prepare(method, requests).await?;
+            Ok(client.streaming(request, path, ProstCodec::default()).await?.into_inner())
+        };
+        self.within(LONG_TIMEOUT, opening).unwrap_or_else(timed_out)
+    }
+
+    /// Runs a future; `None` if it takes longer than `timeout`.
+    pub(crate) fn within<T>(&self, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+        self.runtime.block_on(async { tokio::time::timeout(timeout, work).await.ok() })
+    }
+
+    /// Returns the header of a linearizable read: the id and current revision of the cluster.
+    pub(crate) fn header(&self) -> Result<ResponseHeader, Status> {
+        let read = RangeRequest { count_only: true, ..RangeRequest::key("\0") };
+        Ok(self.call::<RangeResponse>("KV/Range", read)?.header)
+    }
+
+    /// Writes a snapshot of the member into `file`.
+    pub(crate) fn download(&self, mut file: &File) -> Result<(), Stop> {
+        let bar = progress::bar("downloading", 0);
+        let mut parts = self.stream::<SnapshotPart>("Maintenance/Snapshot", (), false)?;
+        while let Some(part) =
+            self.within(LONG_TIMEOUT, parts.message()).unwrap_or_else(timed_out)?
+        {
+            file.write_all(&part.blob).map_err(|error| {
+                let failure = Failure::new(format!("cannot save the snapshot: {error}"));
+                failure.advice("Free some space. --scratch moves temporary copies.")
+            })?;
+            bar.inc(part.blob.len() as u64);
+            bar.set_length(bar.position().saturating_add(part.remaining_bytes));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn failure(&self, stop: Stop) -> Failure {
+        let status = match stop {
+            Stop::Call(status) => status,
+            Stop::Failed(failure) => return failure,
+        };
+        let cause = std::error::Error::source(&status).map(Failure::of);
+        let text = cause.as_ref().map_or(status.message(), Failure::message);
+        let failure = Failure::new(format!("{}: {text}", self.url()));
+        let is_denied = ["user name", "auth", "permission"].iter().any(|it| text.contains(it));
+        if cause.is_some() {
+            failure
+                .advice("Check that it is a client URL, its scheme, and --cacert, --cert, --key.")
+        } else if is_denied {
+            failure.advice("Give --user, or a certificate, of a user with the role root.")
+        } else {
+            failure
+        }
+    }
+
+    fn log_in(&mut self) -> Result<(), Stop> {
+        if let Some(user) = &self.access.user {
+            let from_environment = || Some((&user[..], std::env::var("QUORATE_PASSWORD").ok()?));
+            let given = user.split_once(':').map(|(name, password)| (name, password.to_owned()));
+            let (name, password) = given.or_else(from_environment).ok_or_else(|| {
+                Failure::usage("--user needs NAME:PASSWORD, or the password in QUORATE_PASSWORD")
+            })?;
+            match self.call::<Token>("Auth/Authenticate", Login { name: name.into(), password }) {
+                Ok(Token { token }) => self.connection.token = token.parse().ok(),
+                Err(status) if status.message().ends_with("authentication is not enabled") => {}
+                Err(status) => return Err(status.into()),
+            }
+        }
+        match self.header() {
+            // The user may have the keys that it needs, but not this one.
+            Err(status) if status.code() != Code::PermissionDenied => Err(status.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Connection {
+    fn new(runtime: &Runtime, url: &str, access: &Access) -> Result<Self, Failure> {
+        let _inside = runtime.enter();
+        Ok(Self { channel: connecting::channel(url, access)?, token: None })
+    }
+
+    pub(crate) async fn call<Out: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<Out, Status> {
+        let (mut client, request, path) = self.prepare(method, request).await?;
+        Ok(client.unary(request, path, ProstCodec::default()).await?.into_inner())
+    }
+
+    async fn prepare<In>(
+        &self,
+        method: &str,
+        message: In,
+    ) -> Result<(Grpc<Channel>, Request<In>, http::uri::PathAndQuery), Status> {
+        let mut client =
+            Grpc::new(self.channel.clone()).max_decoding_message_size(RESPONSE_SIZE_MAX);
+        client.ready().await.map_err(|error| Status::from_error(error.into()))?;
+        let mut request = Request::new(message);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        if method == "Watch/Watch" {
+            // Otherwise a member that is cut off from its cluster would just send no events.
+            request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
+        }
+        let path = format!("/etcdserverpb.{method}").parse().expect("methods are valid paths");
+        Ok((client, request, path))
+    }
+}
+
+impl Stop {
+    /// Returns whether another attempt, maybe at another member, can succeed.
+    pub(crate) fn is_temporary(&self) -> bool {
+        use Code::{Cancelled, DeadlineExceeded, Internal, Unauthenticated, Unavailable, Unknown};
+        let Self::Call(status) = self else { return false };
+        // Some calls of etcd report these, and a lack of permissions, with the code `Unknown`.
+        let old_tokens = ["invalid auth token", "auth store is old", "revision in header is old"];
+        let is_old_token = old_tokens.iter().any(|text| status.message().contains(text));
+        let codes = [Cancelled, DeadlineExceeded, Internal, Unauthenticated, Unavailable, Unknown];
+        codes.contains(&status.code()) && !status.message().contains("auth: ") || is_old_token
+    }
+}
+
+impl From<Status> for Stop {
+    fn from(status: Status) -> Self {
+        Self::Call(status)
+    }
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<quorate::backup::BackupError> for Stop {
+    fn from(error: quorate::backup::BackupError) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+fn timed_out<T>() -> Result<T, Status> {
+    Err(Status::deadline_exceeded("no response in time"))
+}
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// For calls that read the whole store. Pings detect a lost member much earlier.
+const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// Above the largest value that can be imported, and the list of millions of leases.
+const RESPONSE_SIZE_MAX: usize = 128 << 20;

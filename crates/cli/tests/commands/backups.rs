@@ -1,0 +1,114 @@
+//! Backups, repairs, and the commands that need no data.
+
+use std::fs::{self, File};
+
+use quorate::settings::Engine;
+use quorate::{Config, Node};
+use serde_json::{Value, json};
+
+use crate::program::{Site, assert_contains, succeeded};
+use crate::servers::with_each_etcd;
+
+#[test]
+fn both_kinds_of_files_are_verified_and_restored_from_paths_and_streams() {
+    let site = Site::with_member(Engine::RocksDb);
+    let cluster = site.json("backup data backup")["cluster"].clone();
+    assert_contains(
+        &site.text("export data snapshot"),
+        &["snapshot contains revision 7 of cluster"],
+    );
+    for file in ["backup", "snapshot"] {
+        assert_contains(&site.text(&format!("verify {file}")), &["is valid", "made at 20"]);
+        assert_eq!(site.json(&format!("verify {file}"))["cluster"], cluster);
+        site.text(&format!("restore {file} {file}-path --bump-revision 100"));
+        for line in ["verify -".to_owned(), format!("restore - {file}-stream")] {
+            let output = site.quorate(&line).stdin(File::open(site.path(file)).unwrap()).output();
+            assert_contains(&succeeded(&line, &output.unwrap()), &["revision 7"]);
+        }
+        for (folder, revision) in [("path", 108), ("stream", 8)] {
+            let node = Node::open(Config::new(site.path(&format!("{file}-{folder}")))).unwrap();
+            assert_eq!(node.get("/app/config/color").wait().unwrap().unwrap().value, "green");
+            assert_eq!(node.put("k", "v").wait().unwrap().header.revision, revision);
+        }
+    }
+}
+
+#[test]
+fn nothing_is_replaced_and_failures_leave_no_file() {
+    let site = Site::with_member(Engine::Checkpoint);
+    site.text("backup data backup");
+    site.refuses("backup data backup", 1, &["already exists", "never replaced"]);
+    site.refuses("export data backup", 1, &["already exists"]);
+    site.refuses("restore backup data", 1, &["Choose a new folder"]);
+    site.refuses("backup absent other", 1, &["IDENTITY"]);
+    site.refuses("export absent other", 1, &["cannot read absent"]);
+    assert_eq!(fs::read_dir(site.path("")).unwrap().count(), 3, "data, backup and scratch");
+    fs::write(site.path("short"), &fs::read(site.path("backup")).unwrap()[..200]).unwrap();
+    site.refuses("verify short", 1, &["truncated at byte 200", "save the file again"]);
+    site.refuses("verify data", 2, &["is a folder"]);
+    site.refuses("restore backup new --member a", 2, &["NAME=URL"]);
+}
+
+#[test]
+fn folders_are_compared_forced_and_converted() {
+    let site = Site::with_member(Engine::Checkpoint);
+    let compared = site.json("compare absent data");
+    assert_eq!(
+        (&compared["newest"], &compared["folders"][1]["entries_behind"]),
+        (&json!("data"), &json!(0))
+    );
+    assert_contains(&site.text("compare data"), &["NEWEST"]);
+    site.refuses("compare absent", 1, &["no folder is the newest"]);
+
+    let cluster = || site.json("inspect data")["cluster"].clone();
+    let old = cluster();
+    assert_contains(&site.text("force-new-cluster data"), &["Nothing was changed"]);
+    assert_eq!(cluster(), old);
+    let forced = site.json("force-new-cluster data --yes");
+    assert_eq!((&forced["old_cluster"], &forced["new_cluster"]), (&old, &cluster()));
+    assert_ne!(cluster(), old);
+    site.refuses("force-new-cluster absent", 1, &["IDENTITY"]);
+
+    assert_eq!(site.text("convert-engine data rocksdb"), "data has the engine rocksdb\n");
+    assert_eq!(site.json("inspect data")["engine"], "rocksdb");
+    site.refuses("convert-engine data sqlite", 2, &["checkpoint or rocksdb"]);
+}
+
+#[test]
+fn errors_are_json_on_request() {
+    let site = Site::new();
+    for (line, status) in [("--json verify absent", 1), ("--json sing", 2)] {
+        let output = site.quorate(line).output().unwrap();
+        let error: Value = serde_json::from_slice(&output.stderr).unwrap();
+        assert!(error["error"].is_string() && output.stdout.is_empty(), "{error}");
+        assert_eq!(output.status.code(), Some(status));
+    }
+}
+
+#[test]
+fn member_has_the_flags_of_etcd_also_in_the_completions() {
+    let site = Site::new();
+    assert_contains(&site.text("member --help"), &["--initial-cluster-state"]);
+    site.refuses("member --no-such-flag", 2, &["no-such-flag"]);
+    for shell in ["bash", "zsh", "fish"] {
+        let script = site.text(&format!("completions {shell}"));
+        assert_contains(&script, &["force-new-cluster", "listen-client-urls", "switch"]);
+    }
+    site.refuses("completions dos", 2, &["bash"]);
+}
+
+#[test]
+fn bench_measures_each_case_for_each_subject() {
+    with_each_etcd(|tools, site| {
+        let line =
+            format!("bench --duration 10ms --data scratch --etcd {}", tools.program().display());
+        let results = site.json(&line)["results"].as_array().unwrap().clone();
+        assert_eq!(results.len(), 1 + 4 * 3);
+        assert!(results.iter().all(|it| it["per_second"].as_u64() > Some(0)), "{results:?}");
+    });
+    let site = Site::new();
+    let output = site.quorate("bench --duration 10ms").env("PATH", "").output().unwrap();
+    assert_contains(&succeeded("bench", &output), &["not found", "append and fsync", "p99 us"]);
+    site.refuses("bench --etcd absent", 1, &["cannot run absent"]);
+    site.refuses("bench --data absent", 1, &["cannot create a folder in absent"]);
+}

@@ -1,0 +1,9 @@
+//! Runs the program `quorate`, alone and with every etcd of this machine.
+
+mod backups;
+mod following;
+mod importing;
+mod inspecting;
+mod program;
+mod round_trips;
+mod servers;

@@ -1,0 +1,192 @@
+//! Reads a store as records.
+
+use bytes::Bytes;
+use quorate_kv_api::{
+    AlarmMember, Event, EventType, KeyValue, Stored, StoredAuth, StoredChange, StoredLease,
+    StoredRow,
+};
+use quorate_storage::{KeyRange, Table};
+use quorate_types::LogPosition;
+
+use super::is_plain_row;
+use crate::auth::rows::AuthRows;
+use crate::budget::Budget;
+use crate::cluster::alarm::{ALARMS_KEY, Alarms};
+use crate::keys::record::{
+    Change, HistoryRecord, OldVersion, Revision, encode_version_key, key_value,
+};
+use crate::keys::source::ViewSource;
+use crate::lease::decode_lease;
+use crate::store::meta::{self, FORMAT_KEY, Head, SWEPT_KEY};
+use crate::{HISTORY, LEASES, META, NODE_EVENTS, NODE_TTLS, NODES, Reader, StoreError, VERSIONS};
+
+/// Reads one consistent view of a store in steps. The engine keeps the view until this is dropped.
+///
+/// The records do not depend on the progress of garbage collection.
+pub struct Exporter {
+    source: ViewSource,
+    head: Head,
+    /// Whether `history` may contain records that the last compaction has made unreachable.
+    has_garbage: bool,
+    reads_values: bool,
+    /// The tables that are not read completely.
+    tables: &'static [Table],
+    /// The next key of the first of them.
+    next: Bytes,
+}
+
+impl Reader {
+    /// Returns an exporter of the current state.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    pub fn exporter(&self) -> Result<Exporter, StoreError> {
+        let (source, head) = self.picture()?;
+        let swept = meta::read_swept(source.view.get(META, SWEPT_KEY)?, &head)?;
+        let has_garbage = swept < head.compact_revision;
+        let next = Bytes::new();
+        Ok(Exporter { source, head, has_garbage, reads_values: true, tables: EXPORTED, next })
+    }
+}
+
+impl Exporter {
+    /// Returns the newest revision.
+    pub fn revision(&self) -> i64 {
+        self.head.revision
+    }
+
+    /// Returns the oldest readable revision; -1 if the store was never compacted.
+    pub fn compact_revision(&self) -> i64 {
+        self.head.compact_revision
+    }
+
+    /// Returns the last applied log entry.
+    pub fn applied(&self) -> LogPosition {
+        self.head.applied
+    }
+
+    /// Returns the format of the tables.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    pub fn format(&self) -> Result<u32, StoreError> {
+        meta::check_format(self.source.view.get(META, FORMAT_KEY)?)
+    }
+
+    /// Returns the raised alarms.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    pub fn alarms(&self) -> Result<Vec<AlarmMember>, StoreError> {
+        Ok(Alarms::load(self.source.view.get(META, ALARMS_KEY)?)?.list())
+    }
+
+    /// Returns the users and roles of the v3 API.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    pub fn auth(&self) -> Result<StoredAuth, StoreError> {
+        Ok(AuthRows::load(&*self.source.view)?.state.stored())
+    }
+
+    /// Returns to the first record. Without `reads_values`, zeros of the same size may take the
+    /// place of values, which saves a lookup for each.
+    pub fn restart(&mut self, reads_values: bool) {
+        self.reads_values = reads_values;
+        self.tables = EXPORTED;
+        self.next = Bytes::new();
+    }
+
+    /// Returns the records among the next rows, or `None` after the last row. Changes come first,
+    /// by revision; then leases, by their id as an unsigned number; then plain rows.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    pub fn step(&mut self) -> Result<Option<Vec<Stored>>, StoreError> {
+        let Some((&table, rest)) = self.tables.split_first() else { return Ok(None) };
+        let view = self.source.view.clone();
+        let mut budget = Budget::new(RECORDS_MAX);
+        let mut records = Vec::new();
+        for row in view.bulk_scan(table, &KeyRange { start: self.next.clone(), end: None }) {
+            let (key, value) = row?;
+            if budget.is_spent() {
+                self.next = key;
+                return Ok(Some(records));
+            }
+            let size = value.len();
+            let record = self.record(table, key, value)?;
+            budget.spend(match &record {
+                Some(Stored::Change(change)) => size.max(change.event.kv.value.len()),
+                _ => size,
+            });
+            records.extend(record);
+        }
+        self.tables = rest;
+        self.next = Bytes::new();
+        Ok(Some(records))
+    }
+
+    fn record(&self, table: Table, key: Bytes, value: Bytes) -> Result<Option<Stored>, StoreError> {
+        Ok(match table {
+            HISTORY => self.change(&key, value)?.map(Stored::Change),
+            LEASES => {
+                let (id, lease) = decode_lease(&key, &value)?;
+                let remaining_ttl = lease.remaining_ttl.unwrap_or(0);
+                Some(Stored::Lease(StoredLease { id, ttl: lease.granted_ttl, remaining_ttl }))
+            }
+            _ if is_plain_row(table, &key) => {
+                Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))
+            }
+            _ => None,
+        })
+    }
+
+    fn change(&self, row: &[u8], record: Bytes) -> Result<Option<StoredChange>, StoreError> {
+        let corrupt = |detail| StoreError::corrupt(HISTORY, row, detail);
+        let at = Revision::from_key(row).map_err(corrupt)?;
+        let record = HistoryRecord::decode(record).map_err(corrupt)?;
+        if self.is_garbage(at, &record)? {
+            return Ok(None);
+        }
+        let key = record.shared_key();
+        let (kind, kv) = match record.change {
+            Change::Delete => {
+                (EventType::Delete, KeyValue { key, mod_revision: at.main, ..KeyValue::default() })
+            }
+            Change::Put(attributes) => {
+                let value = record.value().or_else(|digest| {
+                    let zeros = digest.placeholder().filter(|_| !self.reads_values);
+                    zeros.map_or_else(|| digest.read_value(&self.source, at, &key), Ok)
+                })?;
+                (EventType::Put, key_value(key, at.main, attributes, value))
+            }
+        };
+        let event = Event { r#type: kind.into(), kv, prev_kv: None };
+        Ok(Some(StoredChange { sub: at.sub, event }))
+    }
+
+    fn is_garbage(&self, at: Revision, record: &HistoryRecord) -> Result<bool, StoreError> {
+        let compacted = self.head.compact_revision;
+        if record.change == Change::Delete {
+            return Ok(at.main < compacted);
+        }
+        if at.main > compacted || !self.has_garbage {
+            return Ok(false);
+        }
+        let key = encode_version_key(record.key(), at);
+        let Some(value) = self.source.view.get(VERSIONS, &key)? else { return Ok(false) };
+        let version = OldVersion::decode(&key, &value);
+        Ok(version.map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?.ended
+            <= compacted)
+    }
+}
+
+const EXPORTED: &[Table] = &[HISTORY, LEASES, NODES, NODE_EVENTS, NODE_TTLS, META];
+
+/// A step reads about as much as a block of a snapshot has.
+const RECORDS_MAX: usize = 256;
