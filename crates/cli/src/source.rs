@@ -150,9 +150,10 @@ pub(crate) fn as_url(source: &Path) -> Option<&str> {
     source.to_str().filter(|text| text.starts_with("http://") || text.starts_with("https://"))
 }
 
-/// Returns a configuration with small buffers, so that data of any size need less than 200 MiB.
+/// Returns a configuration with a small write buffer, so that data of any size need less than
+/// 200 MiB. A smaller cache would not hold the filters and indexes of gigabytes.
 pub(crate) fn frugal(data: &Path) -> Config {
-    Config::new(data).cache_size(ByteSize::mib(16)).write_buffer_size(ByteSize::mib(24))
+    Config::new(data).write_buffer_size(ByteSize::mib(24))
 }
 
 /// Returns etcd's folder `member`, given that folder or the one around it.

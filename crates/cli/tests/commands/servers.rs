@@ -148,7 +148,7 @@ impl Client {
     /// Writes keys of all bytes, large and empty values, transactions, deletions and two leases.
     /// Returns a revision in the middle of them.
     pub(crate) fn write(&mut self, round: u8) -> i64 {
-        let leases = [i64::from(round) + 1, i64::MAX - i64::from(round)];
+        let leases = [i64::from(round) + 1, i64::MAX - 1 - i64::from(round)];
         leases.into_iter().for_each(|id| self.grant(id));
         for group in 0..8_u8 {
             let put = |byte: u8| {
