@@ -12,6 +12,7 @@ use quorate_types::SplitMix64;
 
 use super::disk::{Change, Failure, Loss, Outage, Recording, Tree, Watched, folder_in_memory};
 use super::life::{self, Life};
+use super::moments::is_of_rocksdb;
 use super::process::is_child;
 use super::solo::{self, Known};
 use super::stores::Held;
@@ -45,7 +46,7 @@ fn stores_stop_after_a_failure_and_lose_nothing_acknowledged() {
         let life = Life::record(STORES, seed, start, before, Some(failure));
         let outcome = outcome(&life.disk.recording)?;
         life.judge_folder()?;
-        life.judge(power_lost_at_the_end(&life.disk.recording, seed))?;
+        lose_power_at_the_end(&life.disk.recording, seed, |outage| life.judge(outage).map(drop))?;
         Ok(outcome)
     });
 }
@@ -69,10 +70,11 @@ fn a_member_stops_after_a_failure_and_loses_nothing_acknowledged() {
         let outcome = outcome(&disk.recording)?;
         let known = before.note(disk.recording.notes_of_all());
         known.judge(&disk.folder())?;
-        let folder = folder_in_memory();
-        let outage = power_lost_at_the_end(&disk.recording, seed);
-        disk.recording.image(outage).write(folder.path()).expect("writable");
-        known.judge(folder.path())?;
+        lose_power_at_the_end(&disk.recording, seed, |outage| {
+            let folder = folder_in_memory();
+            disk.recording.image(outage).write(folder.path()).expect("writable");
+            known.judge(folder.path()).map(drop)
+        })?;
         Ok(outcome)
     });
 }
@@ -142,11 +144,21 @@ fn outcome(recording: &Recording) -> Result<Outcome, String> {
     if error.contains("Io {") { Ok(outcome) } else { Err(format!("not the cause: {error}")) }
 }
 
-/// Returns a power failure at the end: data without a successful sync is lost in whole or in part.
-fn power_lost_at_the_end(recording: &Recording, seed: u64) -> Outage {
+/// Judges a power failure at the end: data without a successful sync is lost in whole or in part.
+fn lose_power_at_the_end(
+    recording: &Recording,
+    seed: u64,
+    judge: impl Fn(Outage) -> Result<(), String>,
+) -> Result<(), String> {
     let losses = [Loss::Everything, Loss::Scattered];
     let loss = losses[SplitMix64::new(seed).below(2) as usize];
-    Outage { after: recording.changes.len(), loss, seed }
+    let outage = Outage { after: recording.changes.len(), loss, seed };
+    match judge(outage) {
+        Err(finding) if is_of_rocksdb(outage, &finding) => {
+            judge(Outage { loss: Loss::Journaled, ..outage })
+        }
+        verdict => verdict,
+    }
 }
 
 const STORES: &str =

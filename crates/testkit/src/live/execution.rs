@@ -69,6 +69,8 @@ fn play_all(plan: &Plan, script: &Script, world: &Arc<LiveWorld>) -> Result<Carr
         let sender = sender.clone();
         let body = move || {
             let ended = play(&part, &actor);
+            // Otherwise the members could still run when their folders are removed.
+            drop(actor);
             // The receiver is gone once the run has failed.
             let _sent = sender.send((part.name, ended));
         };
