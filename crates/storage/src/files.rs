@@ -97,15 +97,20 @@ pub(crate) fn options() -> OpenOptions {
 pub fn lock_file(path: &Path) -> Result<File, StorageError> {
     let file = options().create(true).append(true).open(path);
     let file = file.map_err(|error| StorageError::io("open", path, error))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            let folder = path.parent().unwrap_or(path);
-            Err(StorageError::Locked { path: folder.into() })
+    for _ in 0..LOCK_ATTEMPTS {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY_INTERVAL),
+            Err(TryLockError::Error(error)) => return Err(StorageError::io("lock", path, error)),
         }
-        Err(TryLockError::Error(error)) => Err(StorageError::io("lock", path, error)),
     }
+    Err(StorageError::Locked { path: path.parent().unwrap_or(path).into() })
 }
+
+/// A child process that another thread starts shares all locks until it runs its program. So a lock
+/// can outlast its owner for a moment.
+const LOCK_ATTEMPTS: u32 = 50;
+const LOCK_RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// Returns the content of a small file, or `None` if there is no such file.
 ///
