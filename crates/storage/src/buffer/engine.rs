@@ -44,7 +44,8 @@ pub struct BufferedEngine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BufferOptions {
     /// The memory at which a layer is frozen. If the layer before it is not spilled by then, writes
-    /// slow down. At one and a half times this size they wait for the spill.
+    /// slow down. At one and a half times this size they wait for the spill, and so do batches of
+    /// an eighth of this size.
     ///
     /// Default 48 MiB. Any size is allowed; with 0 each batch is a layer.
     pub layer_size: ByteSize,
@@ -117,7 +118,8 @@ impl BufferedEngine {
         if size < layer_size || size == 0 {
             return Ok(());
         }
-        let may_grow = size - layer_size < layer_size / 2;
+        // The writer of a large batch holds much memory itself.
+        let may_grow = size - layer_size < layer_size / 2 && (written as u64) < layer_size / 8;
         if may_grow && buffer.layers.read().frozen.is_some() {
             let delay = Duration::from_nanos(written as u64 * DELAY_NANOS_PER_BYTE);
             if buffer.spilling.is_locked() && buffer.spilling.try_lock_for(delay).is_none() {

@@ -73,7 +73,7 @@ impl Engine {
     }
 }
 
-/// Opens RocksDB behind a write buffer. Its two layers stay below twice the configured size.
+/// Opens RocksDB behind a write buffer. Its two layers share the configured size.
 #[cfg(feature = "rocksdb")]
 fn open_rocksdb(
     config: &Config,
@@ -94,7 +94,7 @@ fn open_rocksdb(
         // The buffer would write files.
         return Ok(rocksdb);
     }
-    let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 4 * 3);
+    let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 2);
     let options = BufferOptions { layer_size, ..BufferOptions::default() };
     Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?))
 }
