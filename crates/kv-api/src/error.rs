@@ -1,8 +1,11 @@
 //! Errors of the key-value API.
 
+use std::time::SystemTime;
+
+use bytes::Bytes;
 use thiserror::Error;
 
-use crate::{AuthError, TreeError};
+use crate::{AuthError, LimitKind, TreeError};
 
 /// A definite refusal by the key-value store: nothing was changed.
 ///
@@ -208,14 +211,68 @@ pub enum KvError {
     /// The caller lacks a permission, or a change of users and roles is invalid.
     #[error(transparent)]
     Auth(#[from] AuthError),
+    /// The request would exceed a [limit of a prefix](crate::PrefixLimits).
+    #[error("prefix \"{}\" is limited to {limit} {kind}", prefix.escape_ascii())]
+    LimitExceeded {
+        /// The whole prefix, including that of a namespace.
+        prefix: Bytes,
+        /// Which of its limits.
+        kind: LimitKind,
+        /// The value of that limit.
+        limit: u64,
+    },
+    /// The cluster has reached its number of prefixes with limits.
+    #[error("too many prefixes with limits, at most {limit} are allowed")]
+    TooManyPrefixes {
+        /// The largest number of such prefixes.
+        limit: usize,
+    },
+    /// A key of a conditional restore has changed.
+    #[error("keys have changed since revision {revision}")]
+    ChangedSince {
+        /// The revision of the condition.
+        revision: i64,
+    },
+    /// The time is earlier than the first one that the cluster has noted.
+    #[error("no revision is known for that time: it is before the first time mark")]
+    UnknownTime {
+        /// The earliest time with a known revision; `None` if there is none yet.
+        oldest: Option<SystemTime>,
+    },
+    /// The compaction would drop changes that a consumer has not received yet.
+    #[error(
+        "cannot compact beyond revision {revision}: the consumer at \"{}\" still needs it",
+        key.escape_ascii()
+    )]
+    HistoryHeld {
+        /// The key with the position of the consumer. Deleting it releases the history.
+        key: Bytes,
+        /// The highest revision that can be compacted now.
+        revision: i64,
+    },
+    /// The cluster has reached its number of consumers that hold history.
+    #[error("too many holds on the history, at most {limit} are allowed")]
+    TooManyHolds {
+        /// The largest number of holds.
+        limit: usize,
+    },
+    /// A consumer asks to hold too much history.
+    #[error("a hold may keep at most {limit} revisions")]
+    HoldTooLong {
+        /// The largest number of revisions.
+        limit: u64,
+    },
 }
 
 impl KvError {
-    /// Returns whether sending the same request again may succeed. Only the limit of watches is
-    /// temporary; in all other cases the request itself is refused or an alarm must be cleared
-    /// first.
+    /// Returns whether sending the same request again may succeed. Only the limits of watches and
+    /// of writes per second are temporary; in all other cases the request itself is refused or an
+    /// alarm must be cleared first.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::TooManyWatches { .. })
+        match self {
+            Self::LimitExceeded { kind, limit, .. } => kind.is_of_load() && *limit > 0,
+            other => matches!(other, Self::TooManyWatches { .. }),
+        }
     }
 
     /// Returns whether the request may have taken effect in spite of the error: always `false`.
@@ -272,6 +329,16 @@ impl KvError {
             Self::Auth(cause) => cause.etcd_status().1,
             Self::Tree(cause) => cause.kind.message(),
             Self::NoTreeInNamespace => "v2 store is not available within a namespace",
+            Self::LimitExceeded { kind, .. } if kind.is_of_load() => {
+                "etcdserver: too many requests"
+            }
+            Self::LimitExceeded { .. } => "etcdserver: mvcc: database space exceeded",
+            Self::TooManyPrefixes { .. } => "too many prefixes with limits",
+            Self::ChangedSince { .. } => "keys have changed since the given revision",
+            Self::UnknownTime { .. } => "no revision is known for that time",
+            Self::HistoryHeld { .. } => "a consumer still needs that revision",
+            Self::TooManyHolds { .. } => "too many holds on the history",
+            Self::HoldTooLong { .. } => "hold is too long",
         }
     }
 
@@ -287,25 +354,32 @@ impl KvError {
             | Self::DuplicateKey
             | Self::InvalidSortOption
             | Self::InvalidAlarm
+            | Self::HoldTooLong { .. }
             | Self::InvalidMember
             | Self::KeyTooLarge { .. }
             | Self::ValueTooLarge { .. }
             | Self::RequestTooLarge { .. } => INVALID_ARGUMENT,
             Self::LeaseNotFound { .. } | Self::MemberNotFound { .. } => NOT_FOUND,
             Self::NotKnownToAll | Self::Tree(_) | Self::NoTreeInNamespace => FAILED_PRECONDITION,
-            Self::NoSpace | Self::TooManyWatches { .. } | Self::ResponseTooLarge { .. } => {
-                RESOURCE_EXHAUSTED
-            }
+            Self::NoSpace
+            | Self::LimitExceeded { .. }
+            | Self::TooManyWatches { .. }
+            | Self::ResponseTooLarge { .. } => RESOURCE_EXHAUSTED,
             Self::LeaseExists { .. }
             | Self::MemberExists { .. }
             | Self::PeerAddressExists { .. }
             | Self::NotLearner { .. }
             | Self::TooManyMembers { .. }
             | Self::MembersChanged
+            | Self::TooManyPrefixes { .. }
+            | Self::ChangedSince { .. }
+            | Self::HistoryHeld { .. }
+            | Self::TooManyHolds { .. }
             | Self::MemberDataLost { .. }
             | Self::MembersNotKept => FAILED_PRECONDITION,
             Self::Compacted { .. }
             | Self::FutureRevision { .. }
+            | Self::UnknownTime { .. }
             | Self::LeaseTtlTooLarge { .. } => OUT_OF_RANGE,
             Self::UnorderedStream => UNIMPLEMENTED,
             Self::Corrupt => DATA_LOSS,

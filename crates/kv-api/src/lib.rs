@@ -12,12 +12,15 @@ mod command;
 mod compaction;
 mod decode;
 mod error;
+mod history;
 mod key_value;
 mod lease;
 mod limits;
 mod maintenance;
 mod members;
+mod native;
 mod overlap;
+mod prefix_limits;
 mod proposal;
 mod range;
 mod request;
@@ -39,6 +42,7 @@ pub use auth::{
 pub use command::{Command, CommandKind};
 pub use compaction::{CompactionRequest, CompactionResponse};
 pub use error::KvError;
+pub use history::{Change, ChangeKind, Difference, RestoreRequest, Restored, TimeMark};
 pub use key_value::{KeyValue, ResponseHeader};
 pub use lease::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
@@ -52,6 +56,8 @@ pub use members::{
     COMMANDS_VERSION, Member, MemberChange, MemberChangeKind, MemberPublishRequest,
     MembersChangeRequest, MembersFoundRequest, MembersResponse, VersionRequest,
 };
+pub use native::{HoldRequest, NATIVE_VERSION, NativeCommand, SetLimitsRequest};
+pub use prefix_limits::{LimitKind, PrefixLimits, Usage};
 pub use proposal::Proposal;
 pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};

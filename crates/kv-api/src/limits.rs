@@ -76,6 +76,19 @@ impl Limits {
 
     /// The longest time to live of a lease or a v2 node, in seconds; the same as in etcd.
     pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
+
+    /// The largest number of prefixes with limits. Every member keeps them in memory.
+    pub const LIMITED_PREFIXES_MAX: usize = 10_000;
+
+    /// The largest size of such a prefix, and of the key of a hold, in bytes.
+    pub const PREFIX_SIZE_MAX: u32 = 1024;
+
+    /// The largest number of holds on the history. Each compaction reads all their keys.
+    pub const HOLDS_MAX: usize = 1024;
+
+    /// The largest number of revisions that a hold keeps from compaction. Any caller that may write
+    /// a key can create a hold, so this bounds the disk space that it takes from others.
+    pub const HELD_REVISIONS_MAX: u64 = 10_000_000;
 }
 
 /// The nesting depth of messages at which `prost` stops decoding.

@@ -15,7 +15,8 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 2 | the v2 store |
 /// | 3 | users, roles and callers |
 /// | 4 | the first value of a key is stored once |
-pub const COMMANDS_VERSION: u32 = 4;
+/// | 5 | native commands; the time and the user of each revision |
+pub const COMMANDS_VERSION: u32 = 5;
 
 /// A member of a cluster: etcd's `Member` with additional fields.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]

@@ -5,20 +5,25 @@ use prost::Message;
 use prost::encoding::message;
 
 use crate::decode::for_each_message;
-use crate::{AUTH_VERSION, AuthChange, Caller, Command, KvError, Limits};
+use crate::native::NativeField;
+use crate::{
+    AUTH_VERSION, AuthChange, Caller, Command, KvError, Limits, NATIVE_VERSION, NativeCommand,
+};
 
-/// A command or a change of users and roles, with its caller.
+/// A command, a native command or a change of users and roles, with its caller.
 ///
 /// It is encoded as a [`Command`] with further fields, which earlier versions skip.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Proposal {
-    /// The command. It has no kind if `auth` is set.
+    /// The command. It has no kind if `auth` or `native` is set.
     pub command: Command,
     /// A change of users and roles.
     pub auth: Option<AuthChange>,
     /// The caller.
     pub caller: Caller,
+    /// A native command.
+    pub native: Option<NativeCommand>,
 }
 
 impl Proposal {
@@ -42,6 +47,14 @@ impl Proposal {
         payload.into()
     }
 
+    /// Encodes a native command of a caller.
+    pub fn of_native(command: &NativeCommand, caller: &Caller) -> Bytes {
+        let mut payload = Vec::new();
+        message::encode(NATIVE, &NativeField { command: Some(command.clone()) }, &mut payload);
+        payload.extend(Self::of_command(&Command { kind: None, since: NATIVE_VERSION }, caller));
+        payload.into()
+    }
+
     /// Decodes the payload of a log entry.
     ///
     /// # Errors
@@ -50,6 +63,7 @@ impl Proposal {
     pub fn from_payload(payload: &Bytes) -> Result<Self, KvError> {
         let command = Command::from_payload(payload.clone())?;
         let mut auth = None;
+        let mut native = None;
         let mut caller = Caller::default();
         let decoded = for_each_message(payload, |tag, field| {
             match tag {
@@ -57,26 +71,33 @@ impl Proposal {
                     return None;
                 }
                 AUTH => auth = Some(AuthChange::decode(field).ok()?),
+                NATIVE => native = NativeField::decode(field).ok().and_then(|it| it.command),
                 CALLER => caller = Caller::decode(field).ok().filter(Caller::is_known)?,
                 _ => {}
             }
             Some(())
         });
-        let is_marked = command.kind.is_none() && command.since >= AUTH_VERSION;
-        if decoded.is_none() || (auth.is_some() && !is_marked) {
+        let is_marked = |version| command.kind.is_none() && command.since >= version;
+        // Earlier versions skip the field, so it counts only in a command that they refuse.
+        let native = native.filter(|_| auth.is_none() && is_marked(NATIVE_VERSION));
+        if decoded.is_none() || (auth.is_some() && !is_marked(AUTH_VERSION)) {
             return Err(KvError::MalformedCommand);
         }
-        Ok(Self { command, auth, caller })
+        Ok(Self { command, auth, caller, native })
     }
 
     /// Returns the name for log lines and messages: `Put`, `Auth`.
     pub fn name(&self) -> &'static str {
-        self.command.kind.as_ref().map_or("Auth", |kind| kind.name())
+        let other = self.native.as_ref().map_or("Auth", NativeCommand::name);
+        self.command.kind.as_ref().map_or(other, |kind| kind.name())
     }
 }
 
 /// The field number of a change of users and roles.
 pub(crate) const AUTH: u32 = 2009;
+
+/// The field number of a native command.
+const NATIVE: u32 = 2010;
 
 /// The field number of the caller.
 const CALLER: u32 = 3001;

@@ -15,15 +15,21 @@ use crate::auth::rows::AuthRows;
 use crate::cluster::alarm::{ALARMS_KEY, Alarms};
 use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
 use crate::cluster::membership::{MEMBERS_KEY, Members};
+use crate::past::holds::Holds;
+use crate::past::timeline::Timeline;
+use crate::prefixes::accounts::Accounts;
 use crate::store::meta::{self, FORMAT_KEY};
 use crate::{META, StoreError};
 
-/// Members, alarms, users and the current hash comparison.
+/// The state of the table `meta` that commands change.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterState {
     pub(crate) alarms: Alarms,
     pub(crate) comparison: Comparison,
     pub(crate) auth: AuthRows,
+    pub(crate) timeline: Timeline,
+    pub(crate) holds: Holds,
+    pub(crate) accounts: Accounts,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -38,6 +44,9 @@ impl ClusterState {
             members: Arc::new(Members::load(view.get(META, MEMBERS_KEY)?)?),
             members_touched: false,
             auth: AuthRows::load(view)?,
+            timeline: Timeline::load(view)?,
+            holds: Holds::load(view)?,
+            accounts: Accounts::load(view)?,
         })
     }
 
@@ -51,7 +60,8 @@ impl ClusterState {
         Arc::make_mut(&mut self.members)
     }
 
-    /// Appends the changed records to `batch`, except users; returns whether there are any.
+    /// Appends the changed records to `batch`, except users; returns whether any of them must be
+    /// published to readers.
     pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> bool {
         let alarms = self.alarms.write_changed(batch);
         let comparison = self.comparison.write_changed(batch);
@@ -61,6 +71,9 @@ impl ClusterState {
             let format = meta::members_format(self.members.version());
             batch.put(META, FORMAT_KEY, format);
         }
-        alarms || comparison || members
+        self.timeline.write_changed(batch);
+        let holds = self.holds.write_changed(batch);
+        let limits = self.accounts.write_changed(batch);
+        alarms || comparison || members || holds || limits
     }
 }

@@ -10,6 +10,7 @@ mod health;
 mod keys;
 mod leases;
 mod membership;
+mod native;
 mod v2;
 
 use quorate_kv_api::{CommandKind, command_table};

@@ -85,6 +85,9 @@ mod keys;
 mod lease;
 #[cfg(feature = "mutants")]
 mod mutations;
+mod past;
+mod prefixes;
+mod query;
 mod snapshot;
 mod store;
 mod transfer;
@@ -106,6 +109,10 @@ pub use keys::hash::{Hashing, StoreHash};
 pub use keys::range::RangeReading;
 pub use keys::read_only_txn::TxnReading;
 pub use lease::{LeaseReading, Lessor, LessorTiming};
+pub use past::changes::{HistoryCursor, HistoryPage, HistoryQuery};
+pub use past::differences::{DiffPage, DiffQuery};
+pub use prefixes::LimitedPrefixes;
+pub use query::{NativeQuery, NativeResponse, QueryView};
 pub use snapshot::{SnapshotReader, StagedSnapshot};
 pub use store::metrics::StoreMetrics;
 pub use store::reader::Reader;
@@ -135,7 +142,7 @@ pub type Ranging = RangeReading;
 /// | `nodes` | path | the nodes of the v2 store |
 /// | `node_events` | index | the event history of the v2 store |
 /// | `node_ttls` | index | the nodes with a time to live |
-/// | `meta` | name | format, revisions, applied position, members, alarms, users, v2 index … |
+/// | `meta` | name | format, revisions, applied position, members, alarms, users, limits, times … |
 pub const TABLES: &[Table] =
     &[LIVE, HISTORY, VERSIONS, SESSIONS, LEASES, LEASE_KEYS, NODES, NODE_EVENTS, NODE_TTLS, META];
 

@@ -10,14 +10,16 @@ use quorate_storage::Table;
 
 use crate::auth::rows::V2_PREFIX;
 use crate::cluster::membership::MEMBERS_KEY;
+use crate::store::meta::is_native_record;
 use crate::v2::TREE_KEY;
 use crate::{META, NODE_EVENTS, NODE_TTLS, NODES};
 
-/// Returns whether a row is transferred as it is: it belongs to the v2 store or its users, or it
-/// lists the members.
+/// Returns whether a row is transferred as it is: it belongs to the v2 store or its users, to the
+/// timeline, a hold or a limit, or it lists the members.
 fn is_plain_row(table: Table, key: &[u8]) -> bool {
     match table {
         NODES | NODE_EVENTS | NODE_TTLS => true,
+        META if is_native_record(key) => true,
         META => key == TREE_KEY || key == MEMBERS_KEY || key.starts_with(V2_PREFIX.as_bytes()),
         _ => false,
     }

@@ -19,6 +19,7 @@ mod waiters;
 use quorate_kv_api::{Event, KeySpan};
 
 pub(crate) use announcer::{Announcer, Registration};
+pub(crate) use collect::key_before;
 pub(crate) use recent::{Moment, decode};
 pub use subscription::Subscription;
 pub(crate) use waiters::Waiter;

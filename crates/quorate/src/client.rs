@@ -13,6 +13,10 @@ pub(crate) mod txn;
 
 pub(crate) mod watch;
 
+pub(crate) mod past;
+
+pub(crate) mod cached;
+
 pub(crate) mod lease;
 
 #[cfg(feature = "serde")]
@@ -23,6 +27,8 @@ pub mod tree;
 pub mod recipes;
 
 pub(crate) mod auth;
+
+pub(crate) mod prefix_limits;
 
 pub(crate) mod known;
 
@@ -35,16 +41,18 @@ pub(crate) mod lazy_request;
 pub(crate) mod pending;
 pub(crate) mod request;
 pub(crate) mod seam;
+mod staleness;
 pub(crate) mod streamed;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::{Command, CommandResponse, KvError};
+use quorate_kv_api::{Command, CommandResponse, KvError, NativeCommand};
 use quorate_types::Instant;
 
 use crate::client::pending::Pending;
 use crate::client::seam::{Promise, Request, Response, Seam, Task};
+use crate::client::staleness::Confirmed;
 use crate::error::Error;
 use crate::status::Status;
 
@@ -90,6 +98,7 @@ use crate::status::Status;
 pub struct Client {
     seam: Arc<dyn Seam>,
     timeout: Duration,
+    confirmed: Arc<Confirmed>,
 }
 
 impl std::fmt::Debug for Client {
@@ -103,7 +112,7 @@ impl Client {
     /// [`Node::client`](crate::Node::client) instead.
     #[doc(hidden)]
     pub fn new(seam: Arc<dyn Seam>, timeout: Duration) -> Self {
-        Self { seam, timeout }
+        Self { seam, timeout, confirmed: Arc::default() }
     }
 
     /// Returns the seam of this handle, to create another handle or to wrap it in one that observes
@@ -136,12 +145,12 @@ impl Client {
     /// ```
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { seam: self.seam.clone(), timeout }
+        Self { timeout, ..self.clone() }
     }
 
     /// Returns the same handle on another seam.
     pub(crate) fn with_seam(&self, seam: Arc<dyn Seam>) -> Self {
-        Self { seam, timeout: self.timeout }
+        Self { seam, timeout: self.timeout, confirmed: self.confirmed.clone() }
     }
 
     /// Returns a future that completes after `duration`, measured by [`Self::now`]. Dropping it
@@ -224,6 +233,10 @@ impl Client {
             Ok(()) => self.submit(Request::Write(command), Response::into_command),
             Err(refused) => Pending::ready(Err(refused.into())),
         }
+    }
+
+    pub(crate) fn write_native(&self, command: NativeCommand) -> Pending<Response> {
+        self.once_supported(move |client| client.seam.submit_native(&command, client.timeout))
     }
 
     /// Sends a command, and repeats it while the members of a new cluster announce their versions.

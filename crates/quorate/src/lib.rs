@@ -41,8 +41,11 @@
 //! | read | [`Client::get`], [`Client::list`], [`Client::scan`]; [`Range`] selects the keys |
 //! | transactions | [`Client::txn`]; [`client::recipes::transact()`] to read, decide and write |
 //! | watch | [`Client::watch`] with a [`Watch`] |
+//! | look back, and undo | [`Client::history`], [`Client::diff`], [`Client::restore`] |
+//! | a prefix in memory | [`Client::cached`]; [`Range::max_staleness`] for other reads |
+//! | limits for tenants | [`Client::set_limits`], [`Client::usage`] |
 //! | keys that expire | [`Client::lease`] |
-//! | coordination | [`recipes`]: locks, elections, queues, barriers, registries, live settings |
+//! | coordination | [`recipes`]: locks, elections, queues, barriers, registries, deliveries |
 //! | your own types | [`Client::typed`], with the feature `serde` |
 //! | clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
 //! | operations | [`Node::problems`], [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
@@ -83,6 +86,7 @@ mod status;
 pub use bootstrap::cluster::Cluster;
 pub use bootstrap::config::Config;
 pub use bootstrap::data::memory::MemoryData;
+pub use client::cached::{Cached, CachedView};
 pub use client::lazy_request::LazyRequest;
 pub use client::lease::{Lease, LeaseKeeper};
 pub use client::pending::Pending;
@@ -143,6 +147,22 @@ pub mod auth {
     pub use crate::operation::audit::{Audit, Missed};
     #[doc(hidden)]
     pub use crate::operation::logins::Logins;
+}
+
+/// The past of keys.
+///
+/// Start with [`Client::history`], [`Client::diff`] and [`Client::restore`].
+pub mod history {
+    pub use quorate_kv_api::{Change, ChangeKind, Difference, Restored};
+
+    pub use crate::client::past::{At, History, Keys, Paged};
+}
+
+/// Limits and usage by prefix.
+///
+/// Start with [`Client::set_limits`] and [`Client::usage`].
+pub mod limits {
+    pub use quorate_kv_api::{LimitKind, PrefixLimits, Usage};
 }
 
 /// Types of individual [`Config`] settings.

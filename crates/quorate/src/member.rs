@@ -1,6 +1,7 @@
 //! A running member: its node, stores and background maintenance, and the state that all its
 //! handles share.
 
+pub(crate) mod admission;
 pub(crate) mod audit_log;
 pub mod descriptors;
 pub(crate) mod foreign_tasks;
@@ -34,11 +35,13 @@ use quorate_types::{ClusterId, Instant, MemberId};
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::client::seam::Response;
 use crate::error::Error;
+use crate::member::admission::PrefixAdmission;
 use crate::member::audit_log::AuditLog;
 use crate::member::foreign_tasks::ForeignTasks;
 use crate::member::open_store::OpenStore;
 use crate::member::space_quota::SpaceQuota;
 use crate::member::tokens::Tokens;
+use crate::operation::problems::Problem;
 use crate::status::{Consensus, Progress, Status};
 
 /// The result of a command, as consensus returns it.
@@ -79,6 +82,9 @@ pub(crate) struct Member {
     pub(crate) collection_due: Mutex<Option<Instant>>,
     /// The number of running watches.
     pub(crate) watches: AtomicU32,
+    pub(crate) admission: PrefixAdmission,
+    /// The voters that do not respond, if dead members are replaced.
+    pub(crate) members_down: Mutex<Vec<Problem>>,
     /// Identifies this incarnation among all incarnations of the member.
     pub(crate) birth: u64,
     /// The number of unique names given in this incarnation.

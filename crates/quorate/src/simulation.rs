@@ -3,7 +3,9 @@
 pub use quorate_mvcc::LessorTiming;
 
 pub use crate::bootstrap::given_addresses::GivenAddresses;
+pub use crate::member::admission::{PrefixAdmission, Rates};
 pub use crate::member::machine::KvMachine;
+pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork, KeptHistory};
 pub use crate::member::maintenance::membership::MemberFacts;
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig, MaintenanceWork};
 pub use crate::member::space_quota::SpaceQuota;

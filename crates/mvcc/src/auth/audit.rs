@@ -1,7 +1,9 @@
 //! Records of what callers have changed, and of what they were refused.
 
 use bytes::Bytes;
-use quorate_kv_api::{AuthError, Caller, CommandKind, CommandResponse, KvError, Login, Proposal};
+use quorate_kv_api::{
+    AuthError, Caller, CommandKind, CommandResponse, KvError, Login, NativeCommand, Proposal,
+};
 
 use crate::commands::execute::Execution;
 
@@ -31,7 +33,7 @@ pub enum AuditOutcome {
         /// The number of changes.
         count: u64,
     },
-    /// Users, roles, members, alarms or the kept history were changed, as the text describes.
+    /// Users, roles, members, alarms, limits or the kept history were changed, as the text describes.
     Administered(String),
     /// The caller has logged in.
     LoggedIn,
@@ -79,7 +81,7 @@ impl Journal {
                 (!steps.is_empty()).then_some(AuditOutcome::Administered(text))
             }
             _ if !self.is_auditing => None,
-            (Ok(_), None) => proposal.command.kind.as_ref().and_then(|it| effect(execution, it)),
+            (Ok(_), None) => effect(execution, proposal),
             (Err(KvError::Auth(cause)), _) if cause.is_denial() => {
                 Some(AuditOutcome::Denied(cause.clone()))
             }
@@ -91,12 +93,17 @@ impl Journal {
     }
 }
 
-fn effect(execution: &Execution<'_, '_>, command: &CommandKind) -> Option<AuditOutcome> {
-    match command {
-        CommandKind::Compaction(_) | CommandKind::Alarm(_) | CommandKind::MembersChange(_) => {
-            Some(AuditOutcome::Administered(format!("{command:?}")))
-        }
-        CommandKind::Tree(request) => {
+fn effect(execution: &Execution<'_, '_>, proposal: &Proposal) -> Option<AuditOutcome> {
+    if let Some(command @ NativeCommand::SetLimits(_)) = &proposal.native {
+        return Some(AuditOutcome::Administered(format!("{command:?}")));
+    }
+    match &proposal.command.kind {
+        Some(
+            command @ (CommandKind::Compaction(_)
+            | CommandKind::Alarm(_)
+            | CommandKind::MembersChange(_)),
+        ) => Some(AuditOutcome::Administered(format!("{command:?}"))),
+        Some(CommandKind::Tree(request)) => {
             Some(AuditOutcome::Changed { keys: vec![request.path.clone().into()], count: 1 })
         }
         _ if execution.changes() == 0 => None,

@@ -6,10 +6,10 @@
 use quorate_kv_api::Access::{Read, Write};
 use quorate_kv_api::{
     Access, AlarmAction, Api, AuthQuery, CommandKind, DeleteRangeRequest, KeySpan,
-    LeaseTimeToLiveRequest, OpRequest, PutRequest, RangeRequest, TxnRequest,
+    LeaseTimeToLiveRequest, NativeCommand, OpRequest, PutRequest, RangeRequest, TxnRequest,
 };
 
-use crate::RequestError;
+use crate::{NativeQuery, RequestError};
 
 /// Something that a caller wants to do.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +42,10 @@ pub enum Operation<'a> {
     Manage(Api),
     /// Reads users and roles.
     Query(&'a AuthQuery),
+    /// Applies a native command.
+    Native(&'a NativeCommand),
+    /// Reads history or usage.
+    NativeQuery(&'a NativeQuery),
 }
 
 /// One requirement of an operation.
@@ -89,6 +93,8 @@ impl Operation<'_> {
             Self::Inspect | Self::Query(AuthQuery::MayInspect) => "Inspect",
             Self::Administer | Self::Query(AuthQuery::MayAdminister) => "Administer",
             Self::Manage(_) | Self::Query(_) => "Auth",
+            Self::Native(command) => command.name(),
+            Self::NativeQuery(query) => query.name(),
         }
     }
 
@@ -111,6 +117,11 @@ impl Operation<'_> {
             Self::Administer => check(Need::Root),
             Self::Manage(api) => check(Need::RootOf(api)),
             Self::Query(query) => of_query(query).map_or(Ok(()), check),
+            Self::Native(command) => of_native(command, check),
+            Self::NativeQuery(query) => match query.span() {
+                Some(span) => Operation::Watch(&span).needs(check),
+                None => check(Need::AnyUser),
+            },
         }
     }
 }
@@ -177,6 +188,18 @@ fn of_txn(txn: &TxnRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Chec
         }
     }
     Ok(())
+}
+
+/// A restore needs both rights, because its counts and its condition reveal earlier content.
+fn of_native(command: &NativeCommand, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+    match command {
+        NativeCommand::Restore(request) => {
+            check(keys(Write, &request.key, &request.range_end))?;
+            check(keys(Read, &request.key, &request.range_end))
+        }
+        NativeCommand::HoldHistory(request) => check(keys(Write, &request.key, b"")),
+        _ => check(Need::Root),
+    }
 }
 
 fn of_query(query: &AuthQuery) -> Option<Need<'_>> {

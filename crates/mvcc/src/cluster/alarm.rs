@@ -90,6 +90,14 @@ impl Alarms {
         Ok(())
     }
 
+    /// Returns an error if an alarm blocks commands that add keys or values.
+    pub(crate) fn check_write(&self) -> Result<(), KvError> {
+        if self.is_raised(AlarmType::Corrupt) {
+            return Err(KvError::Corrupt);
+        }
+        if self.is_raised(AlarmType::NoSpace) { Err(KvError::NoSpace) } else { Ok(()) }
+    }
+
     /// Raises the `Corrupt` alarm for a member.
     pub(crate) fn raise_corrupt(&mut self, member_id: u64) {
         let alarm = AlarmMember { member_id, alarm: AlarmType::Corrupt.into() };

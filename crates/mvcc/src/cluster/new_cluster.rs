@@ -5,21 +5,22 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::Member;
+use quorate_kv_api::{Member, prefix_end};
 use quorate_storage::{Direction, KeyRange, Restore, Table, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
 use crate::auth::rows::AUTH_PREFIX;
 use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::lease::{Lease, decode_lease};
+use crate::past::timeline::STRETCH_PREFIX;
 use crate::store::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
 use crate::v2::{TREE_KEY, Timer, TreeHead};
 use crate::{LEASES, META, NODE_EVENTS, NODE_TTLS, SESSIONS, Store, StoreError};
 
 /// The configuration of a new cluster that continues with the data of another.
 ///
-/// Keys, their history, leases and users are kept. Sessions, alarms and the hash comparison are
-/// discarded. All previous members are removed, and their ids are never reused.
+/// Keys, their history, leases, users and limits are kept. Sessions, alarms and the hash comparison
+/// are discarded. All previous members are removed, and their ids are never reused.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NewCluster {
     /// The members of the new cluster. All of them are voters.
@@ -53,7 +54,9 @@ impl NewCluster {
         let members = Members::load(before.get(MEMBERS_KEY).cloned())?;
         let members = members.succeeded_by(&self.members, head.applied.index.get());
         let mut rows = before.clone();
-        rows.retain(|key, _| key == SWEPT_KEY || key.starts_with(AUTH_PREFIX));
+        rows.retain(|key, _| {
+            key == SWEPT_KEY || key.starts_with(AUTH_PREFIX) || meta::is_native_record(key)
+        });
         let mut put = |key, row| rows.insert(Bytes::from_static(key), row);
         if let Some(tree) = before.get(TREE_KEY) {
             let tree = TreeHead::load(Some(tree.clone()))?.bumped(self.revision_bump);
@@ -70,7 +73,7 @@ impl NewCluster {
 /// Converts the rows of a snapshot into those of a new cluster.
 pub(crate) struct Succession {
     cluster: NewCluster,
-    /// The rows of the table `meta`, which is small and comes last.
+    /// The rows of the table `meta`, which comes last. It is small without the timeline.
     meta: BTreeMap<Bytes, Bytes>,
 }
 
@@ -88,7 +91,7 @@ impl Succession {
     ) -> Result<(), StoreError> {
         match table {
             SESSIONS => {}
-            META => {
+            META if !key.starts_with(STRETCH_PREFIX) => {
                 self.meta.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             }
             LEASES => {
@@ -126,11 +129,12 @@ impl Store {
     pub fn into_new_cluster(self, cluster: &NewCluster) -> Result<(), StoreError> {
         self.check_running()?;
         let view = self.engine().view()?;
-        let before = view.scan(META, &KeyRange::all(), Direction::Forward);
+        let after_timeline = KeyRange { start: prefix_end(STRETCH_PREFIX), end: None };
+        let before = view.scan(META, &after_timeline, Direction::Forward);
         let before = before.collect::<Result<BTreeMap<_, _>, _>>()?;
         let mut batch = WriteBatch::new();
         batch.delete_range(SESSIONS, KeyRange::all());
-        batch.delete_range(META, KeyRange::all());
+        batch.delete_range(META, after_timeline);
         if cluster.revision_bump > 0 {
             batch.delete_range(NODE_EVENTS, KeyRange::all());
         }

@@ -5,11 +5,20 @@ use quorate_kv_api::{CommandResponse, CompactionRequest, CompactionResponse, KvE
 
 use crate::RequestError;
 use crate::commands::execute::{Execute, Execution};
+use crate::past::holds::strictest;
 use crate::store::meta::Head;
 
 impl Execute for CompactionRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        compact(execution.head, self)?;
+        let mut head = *execution.head;
+        compact(&mut head, self)?;
+        let holds = &mut execution.cluster.holds;
+        let held = strictest(&holds.all, &*execution.changeset, execution.head)?;
+        if let Some((revision, key)) = held.filter(|(allowed, _)| self.revision > *allowed) {
+            return Err(KvError::HistoryHeld { key, revision }.into());
+        }
+        holds.remove_released(&*execution.changeset)?;
+        *execution.head = head;
         assert_eq!(execution.changes(), 0, "a compaction keeps the revision");
         Ok(CompactionResponse { header: execution.header() }.into())
     }

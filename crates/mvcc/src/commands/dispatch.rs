@@ -1,7 +1,9 @@
 //! The way of a command from its payload to its result.
 
 use bytes::Bytes;
-use quorate_kv_api::{AUTH_VERSION, Caller, CommandResponse, KvError, Proposal, TREE_VERSION};
+use quorate_kv_api::{
+    AUTH_VERSION, Caller, CommandResponse, KvError, NATIVE_VERSION, Proposal, TREE_VERSION,
+};
 use quorate_storage::KeyRange;
 
 use super::execute::Execution;
@@ -21,10 +23,18 @@ impl Execution<'_, '_> {
         };
         let before = *self.head;
         let result = match self.dispatch(&proposal) {
-            Ok(response) => Ok(response),
+            Ok(response) => self.cluster.accounts.check().map(|()| response),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(RequestError::Failed(cause)) => return Err(cause),
         };
+        self.cluster.accounts.end_command(result.is_ok());
+        if result.is_ok()
+            && self.changes() > 0
+            && self.cluster.members().version() >= NATIVE_VERSION
+        {
+            let user = proposal.caller.user().unwrap_or_default();
+            self.cluster.timeline.note_user(before.revision + 1, user);
+        }
         journal.note(&self, &proposal, &result);
         assert_eq!(self.head.revision, before.revision, "the revision moves after the command");
         match result {
@@ -50,6 +60,10 @@ impl Execution<'_, '_> {
             self.authorize(&proposal.caller, Operation::Manage(change.api()))?;
             self.cluster.auth.change(change)?;
             return Ok(self.header().into());
+        }
+        if let Some(native) = &proposal.native {
+            self.authorize(&proposal.caller, Operation::Native(native))?;
+            return self.native(native);
         }
         let Some(kind) = &command.kind else { return Err(KvError::MalformedCommand.into()) };
         self.authorize(&proposal.caller, Operation::Command(kind))?;

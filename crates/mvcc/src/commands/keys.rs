@@ -54,7 +54,7 @@ impl Execution<'_, '_> {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M66, M83))]
-    fn put(&mut self, request: &PutRequest) -> Result<PutResponse, RequestError> {
+    pub(super) fn put(&mut self, request: &PutRequest) -> Result<PutResponse, RequestError> {
         let key = &request.key;
         let (old, record) = self.old(key, request.ignore_value || request.prev_kv)?;
         let revision = self.next_revision();
@@ -98,6 +98,8 @@ impl Execution<'_, '_> {
             true => HistoryRecord::first_put(key, attributes, &live.value),
             false => HistoryRecord::put(key, superseded, attributes, &live.value),
         };
+        let old_size = old.map(|old| old.value_size);
+        self.cluster.accounts.count(key, old_size, Some(live.header.value_size));
         self.changeset.add_history(revision, history);
         self.changeset.set_live(key, Some(live));
         self.changeset.relieve()?;
@@ -206,6 +208,7 @@ impl Execution<'_, '_> {
         self.changeset.keep_value(key, header, record);
         self.changeset.add_history(revision, HistoryRecord::delete(key, header.revision));
         self.changeset.shared.key_counts.change(key, false, revision.main);
+        self.cluster.accounts.count(key, Some(header.value_size), None);
         self.changeset.set_live(key, None);
         self.changeset.relieve()
     }

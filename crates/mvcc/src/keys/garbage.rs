@@ -4,7 +4,7 @@
 //! previous compaction up to the current one therefore finds all new garbage, whatever the number
 //! of keys: the versions superseded by the scanned records, and the scanned deletions. A deletion
 //! at the compact revision itself is kept until the next compaction, because a watch from that
-//! revision must receive it.
+//! revision must receive it. Each pass first removes the times and users of compacted revisions.
 
 pub(crate) mod index;
 
@@ -80,6 +80,15 @@ impl GarbageCollector {
         }
         let records_max = records_max.max(1);
         let view = self.shared.engine().view()?;
+        if position.is_none() {
+            let trimmed = sweeping.timeline.step(&*view, target, &mut step.batch)?;
+            if !step.batch.is_empty() {
+                drop(view);
+                self.shared.engine().write(&step.batch)?;
+                sweeping.timeline = trimmed;
+                return Ok(true);
+            }
+        }
         let next = step.walk(&*view, &sweeping.index, start, records_max)?;
         if next.is_none() {
             sweeping.index = GarbageIndex::default();

@@ -84,13 +84,15 @@ pub(crate) struct LiveHeader {
     pub(crate) attributes: Attributes,
     /// Whether `history` has only a digest of the value.
     pub(crate) is_single_copy: bool,
-    value_start: u32,
+    value_start: u8,
+    pub(crate) value_size: u32,
 }
 
 impl LiveHeader {
     pub(crate) fn new(revision: Revision, attributes: Attributes) -> Self {
-        let mut header = Self { revision, attributes, is_single_copy: false, value_start: 0 };
-        header.value_start = 1 + numbers_len(&header.numbers()) as u32;
+        let mut header =
+            Self { revision, attributes, is_single_copy: false, value_start: 0, value_size: 0 };
+        header.value_start = 1 + numbers_len(&header.numbers()) as u8;
         header
     }
 
@@ -106,7 +108,10 @@ impl LiveHeader {
         decoder.version(if is_single_copy { SINGLE_COPY } else { RECORD_VERSION })?;
         let revision = Revision::new(decoder.natural()?, decoder.natural()?);
         let attributes = decode_attributes(&mut decoder)?;
-        Ok(Self { revision, attributes, is_single_copy, value_start: decoder.position() as u32 })
+        // Five numbers take at most 50 bytes.
+        let value_start = decoder.position() as u8;
+        let value_size = (record.len() - decoder.position()) as u32;
+        Ok(Self { revision, attributes, is_single_copy, value_start, value_size })
     }
 
     /// Returns the value in `record`, from which this header was decoded.
@@ -139,7 +144,8 @@ pub(crate) struct LiveRecord {
 
 impl LiveRecord {
     pub(crate) fn new(revision: Revision, attributes: Attributes, value: Bytes) -> Self {
-        Self { header: LiveHeader::new(revision, attributes), value }
+        let value_size = value.len() as u32;
+        Self { header: LiveHeader { value_size, ..LiveHeader::new(revision, attributes) }, value }
     }
 
     /// Returns the encoded size in bytes.

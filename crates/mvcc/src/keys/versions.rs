@@ -119,6 +119,11 @@ fn rows(span: &KeySpan, at: i64) -> KeyRange {
     }
 }
 
+/// Returns the rows of `versions` of all keys of `span`.
+pub(crate) fn all_versions(span: &KeySpan) -> KeyRange {
+    rows(span, i64::MAX)
+}
+
 fn escaped(key: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(key.len() + 8);
     put_escaped(&mut out, key);

@@ -3,6 +3,7 @@
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch};
@@ -220,6 +221,8 @@ impl<'a> Changeset<'a> {
                 batch.put(HISTORY, revision.to_key(), record.encoded());
             }
         }
+        let size: usize = self.history.iter().map(|(_, record)| record.encoded().len()).sum();
+        self.shared.changes_size.fetch_add(size as u64, Ordering::Relaxed);
         self.versions.drain(VERSIONS, batch);
         self.lease_keys.drain(LEASE_KEYS, batch);
         self.live.drain(LIVE, batch);

@@ -11,6 +11,10 @@ use crate::cluster::alarm::{ALARMS_KEY, Alarms};
 use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
 use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::codec::{Decoder, Malformed};
+use crate::keys::single_copy::SINGLE_COPY_VERSION;
+use crate::past::holds::{HOLD_PREFIX, decode_hold};
+use crate::past::timeline::{STRETCH_PREFIX, TIMELINE_KEY, TimelineHead, check_stretch};
+use crate::prefixes::accounts::{LIMIT_PREFIX, count_imported, without_usage};
 use crate::v2::{TREE_KEY, TreeHead};
 use crate::{META, StoreError};
 
@@ -24,7 +28,11 @@ use crate::{META, StoreError};
 /// | 5 | the v2 store, once all members support it |
 /// | 6 | users and roles, once all members support them |
 /// | 7 | values that are stored once, as soon as all members support that |
-pub(crate) const FORMAT: u32 = 7;
+/// | 8 | the timeline, holds and limits by prefix, once all members support them |
+pub(crate) const FORMAT: u32 = 8;
+
+/// The format while some members do not support native commands.
+const SINGLE_COPY_FORMAT: u32 = 7;
 
 /// The format while some members cannot read values that are stored once.
 const AUTH_FORMAT: u32 = 6;
@@ -176,9 +184,20 @@ pub(crate) fn check_record(
         (MEMBERS_KEY, _) => Members::load(Some(record)).map(|_| ()),
         (MEMBERSHIP_KEY, _) => Ok(()),
         (TREE_KEY, _) => TreeHead::load(Some(record)).map(|_| ()),
+        (TIMELINE_KEY, _) => TimelineHead::load(Some(record)).map(|_| ()),
+        _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),
+        _ if key.starts_with(HOLD_PREFIX) => decode_hold(key, &record).map(|_| ()),
+        _ if key.starts_with(LIMIT_PREFIX) => without_usage(key, &record).map(|_| ()),
         _ if key.starts_with(AUTH_PREFIX) => AuthRows::default().add(key, &record),
         _ => Err(StoreError::corrupt(META, key, "unexpected record")),
     }
+}
+
+/// Returns whether a record belongs to the timeline, a hold or the limits of a prefix. These stay
+/// with the keys when the keys move to another cluster.
+pub(crate) fn is_native_record(key: &[u8]) -> bool {
+    let prefixes = [STRETCH_PREFIX, HOLD_PREFIX, LIMIT_PREFIX];
+    key == TIMELINE_KEY || prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Appends the initial records of a fresh store to `batch`.
@@ -188,14 +207,14 @@ pub(crate) fn initialise(batch: &mut WriteBatch) {
 }
 
 /// Upgrades the tables of an earlier version. Each earlier format is a subset of the current one,
-/// so only the format number changes.
+/// so only the format number changes. Then completes the records of an import.
 pub(crate) fn upgrade(engine: &dyn Engine) -> Result<(), StoreError> {
     if check_format(engine.get(META, FORMAT_KEY)?)? < FORMAT_AT_LEAST {
         let mut batch = WriteBatch::new();
         batch.put(META, FORMAT_KEY, FORMAT_AT_LEAST.to_be_bytes());
         engine.write(&batch)?;
     }
-    Ok(())
+    count_imported(engine)
 }
 
 /// Returns the format of tables with recorded membership, which depends on the cluster version.
@@ -204,6 +223,7 @@ pub(crate) fn members_format(version: u32) -> Bytes {
         ..TREE_VERSION => MEMBERS_FORMAT,
         TREE_VERSION => TREE_FORMAT,
         AUTH_VERSION => AUTH_FORMAT,
+        SINGLE_COPY_VERSION => SINGLE_COPY_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())
@@ -260,8 +280,8 @@ mod tests {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 8])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 8, supported: 7 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 9])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 9, supported: 8 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

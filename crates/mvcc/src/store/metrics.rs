@@ -1,5 +1,7 @@
 //! Metrics of a store.
 
+use std::sync::atomic::Ordering;
+
 use quorate_types::ByteSize;
 
 use crate::{Reader, TreeCounts};
@@ -46,6 +48,12 @@ impl Reader {
     /// removal.
     pub fn swept(&self) -> i64 {
         self.shared().swept()
+    }
+
+    /// Returns the bytes of all changes that were applied since the store was opened: keys, values
+    /// and about ten bytes for each.
+    pub fn changes_size(&self) -> u64 {
+        self.shared().changes_size.load(Ordering::Relaxed)
     }
 
     /// Returns how often the alarms have changed since the store was opened, by commands or

@@ -1,6 +1,6 @@
 //! The state that the writer shares with readers and garbage collectors.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
@@ -8,7 +8,6 @@ use quorate_kv_api::AlarmMember;
 use quorate_storage::{Engine, StorageError, View};
 use quorate_types::LogPosition;
 
-use crate::StoreError;
 use crate::auth::AuthState;
 use crate::cluster::ClusterState;
 use crate::cluster::comparison::Comparison;
@@ -17,9 +16,12 @@ use crate::keys::counts::KeyCounts;
 use crate::keys::garbage::index::GarbageIndex;
 use crate::keys::record::Revision;
 use crate::lease::Lessor;
+use crate::past::holds::HoldMap;
+use crate::past::timeline::Trimming;
 use crate::store::meta::Head;
 use crate::v2::TreeBoard;
 use crate::watch::Announcer;
+use crate::{LimitedPrefixes, StoreError};
 
 /// The state published by the writer.
 pub(crate) struct SharedState {
@@ -43,6 +45,12 @@ pub(crate) struct SharedState {
     pub(crate) members: Mutex<Arc<Members>>,
     /// The users and roles of the state that readers see. Lock it before `concealed`.
     pub(crate) auth: RwLock<AuthState>,
+    pub(crate) holds: Mutex<Arc<HoldMap>>,
+    pub(crate) limited_prefixes: RwLock<Arc<LimitedPrefixes>>,
+    /// Whether there are such prefixes. Every write asks, so that takes no lock.
+    pub(crate) has_limits: AtomicBool,
+    /// The bytes of all changes since the store was opened.
+    pub(crate) changes_size: AtomicU64,
     sweeping: Mutex<Sweeping>,
     /// The revision up to which all garbage of compactions is removed.
     swept: AtomicI64,
@@ -75,6 +83,10 @@ impl SharedState {
             comparison: Mutex::default(),
             members: Mutex::default(),
             auth: RwLock::default(),
+            holds: Mutex::default(),
+            limited_prefixes: RwLock::default(),
+            has_limits: AtomicBool::new(false),
+            changes_size: AtomicU64::new(0),
             sweeping: Mutex::default(),
             swept: AtomicI64::new(swept),
             announcer: Arc::new(announcer),
@@ -176,6 +188,9 @@ impl SharedState {
 
     pub(crate) fn publish_cluster(&self, cluster: &ClusterState) {
         *self.comparison.lock() = cluster.comparison.clone();
+        *self.holds.lock() = cluster.holds.all.clone();
+        *self.limited_prefixes.write() = cluster.accounts.prefixes.clone();
+        self.has_limits.store(cluster.accounts.prefixes.count() > 0, Ordering::Release);
         let members = cluster.members().clone();
         let alarms = cluster.alarms.list();
         let members_before = std::mem::replace(&mut *self.members.lock(), members.clone());
@@ -203,6 +218,7 @@ pub(crate) struct Sweeping {
     pub(crate) position: Option<SweepPosition>,
     /// Belongs to the target of `position`.
     pub(crate) index: GarbageIndex,
+    pub(crate) timeline: Trimming,
     /// Whether the content of the engine is unknown or belongs to another store.
     pub(crate) is_over: bool,
 }

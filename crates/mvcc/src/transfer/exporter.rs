@@ -17,6 +17,7 @@ use crate::keys::record::{
 };
 use crate::keys::source::ViewSource;
 use crate::lease::decode_lease;
+use crate::past::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::store::meta::{self, FORMAT_KEY, Head, SWEPT_KEY};
 use crate::{HISTORY, LEASES, META, NODE_EVENTS, NODE_TTLS, NODES, Reader, StoreError, VERSIONS};
 
@@ -138,6 +139,10 @@ impl Exporter {
                 let (id, lease) = decode_lease(&key, &value)?;
                 let remaining_ttl = lease.remaining_ttl.unwrap_or(0);
                 Some(Stored::Lease(StoredLease { id, ttl: lease.granted_ttl, remaining_ttl }))
+            }
+            META if key == TIMELINE_KEY => {
+                let value = TimelineHead::load(Some(value))?.export(self.head.revision);
+                Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))
             }
             _ if is_plain_row(table, &key) => {
                 Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))

@@ -19,6 +19,8 @@ use crate::keys::record::{
 use crate::keys::rows::{Ended, Row as _};
 use crate::keys::single_copy::is_stored_once;
 use crate::lease::{Lease, attached_key, attachment, attachments, lease_key};
+use crate::past::timeline::{TIMELINE_KEY, TimelineHead};
+use crate::prefixes::accounts::{LIMIT_PREFIX, without_usage};
 use crate::store::meta::{self, FORMAT, FORMAT_KEY, HEAD_KEY, Head, REVISION_MAX};
 use crate::v2::Timer;
 use crate::{
@@ -328,6 +330,8 @@ fn add_row(batch: &mut WriteBatch, row: &StoredRow) -> Result<(), StoreError> {
         META if key == MEMBERS_KEY => {
             Members::load(Some(value.clone()))?.at_newest_version().write(batch);
         }
+        META if key == TIMELINE_KEY => TimelineHead::load(Some(value.clone()))?.import(batch),
+        META if key.starts_with(LIMIT_PREFIX) => batch.put(META, key, without_usage(key, value)?),
         META => {
             meta::check_record(key, value.clone(), None)?;
             batch.put(META, key, value);

@@ -125,14 +125,14 @@ impl<'a> Collector<'a> {
         let mut event = Event { r#type: kind.into(), kv, prev_kv: None };
         if self.query.prev_kv && !is_create {
             let picture = picture()?;
-            event.prev_kv = before(&picture.0, &picture.1, at.main, record)?;
+            event.prev_kv = key_before(&picture.0, &picture.1, at.main, record)?;
         }
         Ok(event)
     }
 }
 
 /// Returns the key of `record` as it was at the revision before `main`, unless that is compacted.
-fn before(
+pub(crate) fn key_before(
     source: &ViewSource,
     head: &Head,
     main: i64,

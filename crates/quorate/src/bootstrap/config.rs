@@ -2,6 +2,7 @@
 
 #[cfg(feature = "serde")]
 mod file;
+mod maintenance;
 mod tuning;
 
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use std::time::Duration;
 #[cfg(feature = "discovery")]
 use quorate_discovery::Discovery;
 use quorate_kv_api::Limits;
-use quorate_mvcc::{LessorTiming, TreeHistory};
+use quorate_mvcc::TreeHistory;
 use quorate_raft_node::core::Tuning;
 use quorate_transport::hub::Hub;
 use quorate_transport::tcp::{Security, TcpTuning};
@@ -23,8 +24,8 @@ use crate::bootstrap::data::memory::MemoryData;
 use crate::bootstrap::engine::Engine;
 use crate::bootstrap::join::Join;
 use crate::error::ConfigError;
-use crate::member::maintenance::auto_compaction::{AutoCompaction, REVISIONS_INTERVAL};
-use crate::member::maintenance::{MaintenanceConfig, SWEEP_RECORDS_MAX};
+use crate::member::maintenance::auto_compaction::AutoCompaction;
+use crate::member::maintenance::history::KeptHistory;
 
 /// The configuration of one member. Start with [`Config::new`] and change what you need.
 ///
@@ -67,6 +68,8 @@ pub struct Config {
     pub(crate) log_keep_size: ByteSize,
     pub(crate) snapshot_rate_max: Option<ByteSize>,
     pub(crate) auto_compaction: AutoCompaction,
+    pub(crate) kept_history: Option<KeptHistory>,
+    pub(crate) replace_dead_members: Option<Duration>,
     pub(crate) space_quota: Option<ByteSize>,
     pub(crate) lease_checkpoint_interval: Duration,
     pub(crate) hash_check_interval: Option<Duration>,
@@ -186,6 +189,8 @@ impl Config {
             log_keep_size: ByteSize::mib(64),
             snapshot_rate_max: None,
             auto_compaction: AutoCompaction::Off,
+            kept_history: None,
+            replace_dead_members: None,
             space_quota: None,
             lease_checkpoint_interval: Duration::from_secs(300),
             hash_check_interval: Some(Duration::from_secs(86_400)),
@@ -468,15 +473,7 @@ impl Config {
         if let Some(quota) = self.space_quota {
             size("space_quota", quota, ByteSize::mib(1), ByteSize::new(u64::MAX))?;
         }
-        match self.auto_compaction {
-            AutoCompaction::Off => Ok(()),
-            AutoCompaction::Revisions(keep) => {
-                within("auto_compaction (revisions)", keep, 1, i64::MAX)
-            }
-            AutoCompaction::Periodic(time) => {
-                within("auto_compaction (time)", time, second, day * 3_650)
-            }
-        }
+        self.validate_maintenance()
     }
 
     /// Returns the limits, with the minimum time to live of a lease that the election timeout
@@ -494,21 +491,6 @@ impl Config {
             key_bytes_max: follow(key_bytes_max),
             value_bytes_max: follow(value_bytes_max),
             ..self.limits
-        }
-    }
-
-    pub(crate) fn housekeeping(&self, member: MemberId) -> MaintenanceConfig {
-        MaintenanceConfig {
-            leases: LessorTiming {
-                election_timeout: self.election_timeout,
-                checkpoint_interval: self.lease_checkpoint_interval,
-                ..LessorTiming::default()
-            },
-            auto_compaction: self.auto_compaction,
-            revisions_interval: REVISIONS_INTERVAL,
-            sweep_records_max: SWEEP_RECORDS_MAX,
-            member,
-            hash_check_interval: self.hash_check_interval,
         }
     }
 

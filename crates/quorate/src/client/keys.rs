@@ -162,9 +162,13 @@ impl Client {
         range: Range,
         pick: impl FnOnce(RangeResponse) -> T + Send + 'static,
     ) -> Pending<T> {
-        let Range { request: range, at_least, by_clock, is_counted } = range;
+        let Range { request: range, at_least, by_clock, is_counted, staleness_max } = range;
         let is_part = !is_counted && !range.count_only;
-        self.read_with(Read { range, at_least, by_clock, is_part }, pick)
+        let read = Read { range, at_least, by_clock, is_part };
+        match staleness_max.filter(|_| !read.range.serializable) {
+            Some(max) => self.read_within(max, read, |read| self.read_with(read, pick)),
+            None => self.read_with(read, pick),
+        }
     }
 
     fn read_with<T: 'static>(

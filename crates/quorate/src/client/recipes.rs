@@ -1,7 +1,8 @@
-//! Coordination primitives: sessions, locks, elections, barriers, queues, registries.
+//! Coordination primitives: sessions, locks, elections, barriers, queues, registries, deliveries.
 //!
 //! They use only the public API of a [`Client`](crate::Client). So they run on every member and in
-//! the simulator, and an application can build its own in the same way.
+//! the simulator, and an application can build its own in the same way. Only [`Delivery`] needs
+//! more: its hold on the history.
 //!
 //! Calls that take several requests return a [`LazyRequest`](crate::LazyRequest): nothing is sent
 //! until the handle is awaited or waited for, and dropping it halfway undoes what was written so
@@ -23,6 +24,7 @@
 //! | [`Queue`] | `NAME/item/REVISION-UNIQUE`, `NAME/taken`, `NAME/void/UNIQUE` |
 //! | [`PriorityQueue`] | `NAME/item/PRIORITY/REVISION-UNIQUE`, and the other keys of [`Queue`] |
 //! | [`ServiceRegistry`] | `PREFIX/SERVICE/INSTANCE` |
+//! | [`Delivery`] | `NAME/position`, `NAME/consumer/LEASE`, `NAME/failed/REVISION-NUMBER` |
 //! | [`LiveConfig`] | the given key |
 //! | [`transact()`] | any |
 //!
@@ -33,6 +35,7 @@ mod agreement;
 mod attempt;
 mod barrier;
 mod changes;
+mod delivery;
 mod double_barrier;
 mod election;
 mod error;
@@ -53,6 +56,7 @@ mod session;
 mod transact;
 
 pub use barrier::Barrier;
+pub use delivery::{Delivery, FailedChange, Lag};
 pub use double_barrier::{DoubleBarrier, Participation};
 pub use election::{Election, Leadership, Observer};
 pub use error::RecipeError;

@@ -2,6 +2,8 @@
 
 mod compare;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_kv_api::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, prefix_end,
@@ -51,6 +53,8 @@ pub struct Range {
     /// Whether a leader may answer under its leader lease.
     pub(crate) by_clock: bool,
     pub(crate) is_counted: bool,
+    /// How stale the result may be, unless the request is `serializable`.
+    pub(crate) staleness_max: Option<Duration>,
 }
 
 impl Range {
@@ -70,7 +74,7 @@ impl Range {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn key(key: impl Into<Bytes>) -> Self {
-        Self { request: RangeRequest::key(key), at_least: None, by_clock: false, is_counted: true }
+        RangeRequest::key(key).into()
     }
 
     /// Creates a range of all keys that start with `prefix`; an empty prefix means all keys.
@@ -289,6 +293,29 @@ impl Range {
         self.request.serializable = false;
         self.at_least = None;
         self.by_clock = true;
+        self.staleness_max = None;
+        self
+    }
+
+    /// Accepts a result that may lack the writes of the last `staleness`, but none before.
+    ///
+    /// The member answers from its own state if a quorum has confirmed such a read within that
+    /// time, and asks a quorum otherwise. So about one read in each period waits, and a member that
+    /// is cut off fails instead of serving older data. In a transaction this has no effect.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let recent = quorate::Range::key("color").max_staleness(Duration::from_secs(2));
+    /// assert!(node.get(recent).wait()?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn max_staleness(mut self, staleness: Duration) -> Self {
+        self.request.serializable = false;
+        self.at_least = None;
+        self.by_clock = false;
+        self.staleness_max = Some(staleness);
         self
     }
 
@@ -367,7 +394,7 @@ impl Range {
 
 impl From<RangeRequest> for Range {
     fn from(request: RangeRequest) -> Self {
-        Self { request, at_least: None, by_clock: false, is_counted: true }
+        Self { request, at_least: None, by_clock: false, is_counted: true, staleness_max: None }
     }
 }
 

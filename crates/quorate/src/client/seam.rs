@@ -5,11 +5,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_kv_api::{
-    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandResponse, Constraint, KvError,
-    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits, RangeRequest,
-    RangeResponse, ResponseHeader, TreeRead, TreeWait, TxnRequest,
+    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandResponse, Constraint, KeySpan,
+    KvError, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits,
+    NativeCommand, RangeRequest, RangeResponse, ResponseHeader, TreeRead, TreeWait, TxnRequest,
 };
-use quorate_mvcc::{Operation, StoreHash, TreeNews, WatchBatch, WatchQuery};
+use quorate_mvcc::{
+    NativeQuery, NativeResponse, Operation, StoreHash, TreeNews, WatchBatch, WatchQuery,
+};
 pub use quorate_raft_node::driver::Task;
 use quorate_types::Instant;
 
@@ -225,6 +227,33 @@ pub trait Seam: Send + Sync {
     /// As [`Self::change_auth`].
     fn query_auth(&self, _query: &AuthQuery) -> Pending<AuthInfo> {
         Pending::ready(Err(KvError::NotKnownToAll.into()))
+    }
+
+    /// Starts a native command, as [`Self::submit`] starts a write.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::submit`]; by default [`KvError::NotKnownToAll`].
+    fn submit_native(&self, _command: &NativeCommand, _timeout: Duration) -> Pending<Response> {
+        Pending::ready(Err(KvError::NotKnownToAll.into()))
+    }
+
+    /// Answers a native query from the member's own state.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::submit_native`].
+    fn query_native(&self, _query: &NativeQuery) -> Pending<NativeResponse> {
+        Pending::ready(Err(KvError::NotKnownToAll.into()))
+    }
+
+    /// Reserves a watch of `span`, which also counts for the limits of its prefixes.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::LimitExceeded`], and as [`Self::begin_watch`].
+    fn begin_watch_of(&self, _span: &KeySpan) -> Result<WatchPermit, KvError> {
+        self.begin_watch()
     }
 
     /// Reserves one of the watches that the member allows.

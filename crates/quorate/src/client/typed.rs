@@ -15,6 +15,7 @@ pub use changes::{Change, Changes};
 pub use encoding::{Encoding, Json, Malformed};
 
 use crate::client::Client;
+use crate::client::cached::Cached;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::recipes::LiveConfig;
@@ -285,6 +286,24 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
     pub fn live(&self, name: &str, default: T) -> LazyRequest<LiveConfig<T>> {
         let encoding = self.encoding.clone();
         LiveConfig::open(&self.client, self.key(name), default, move |value| encoding.decode(value))
+    }
+
+    /// Returns a local copy of all values that is updated in the background; see [`Cached`].
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<u64>("sizes/");
+    /// sizes.put("pool", &8).wait()?;
+    /// assert_eq!(sizes.cached().wait()?.get("pool").as_deref(), Some(&8));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::cached`].
+    pub fn cached(&self) -> LazyRequest<Cached<T>> {
+        let encoding = self.encoding.clone();
+        self.client.cached_with(self.prefix.clone(), move |value| encoding.decode(value))
     }
 }
 

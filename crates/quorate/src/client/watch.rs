@@ -42,7 +42,8 @@ impl Client {
     /// - [`KvError::EmptyWatchRange`](crate::error::KvError::EmptyWatchRange) if the range cannot
     ///   contain any key.
     /// - [`KvError::TooManyWatches`](crate::error::KvError::TooManyWatches) if the member has as
-    ///   many watchers as it allows.
+    ///   many watchers as it allows; [`KvError::LimitExceeded`](crate::error::KvError::LimitExceeded)
+    ///   if a prefix has.
     /// - [`KvError::Compacted`](crate::error::KvError::Compacted) for a negative start revision. If
     ///   a positive start revision was compacted, this call succeeds and the watcher returns the
     ///   error as its first item.
@@ -53,7 +54,7 @@ impl Client {
         }
         let seam = self.seam();
         let timeout = self.timeout();
-        let place = match seam.begin_watch() {
+        let place = match seam.begin_watch_of(&watch.span()) {
             Ok(place) => place,
             Err(refused) => return Pending::ready(Err(refused.into())),
         };

@@ -5,13 +5,15 @@ pub(crate) mod auto_compaction;
 pub(crate) mod certificate;
 pub(crate) mod damage_alarm;
 pub(crate) mod hash_check;
+pub(crate) mod history;
 pub(crate) mod membership;
+mod replacement;
 mod yielding;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::{Command, CompactionRequest};
+use quorate_kv_api::{Caller, Command, CompactionRequest, NativeCommand, Proposal};
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::MachineError;
 use quorate_raft_node::core::HealthReport;
@@ -25,7 +27,9 @@ use crate::member::maintenance::auto_compaction::{AutoCompaction, AutoCompactor}
 use crate::member::maintenance::certificate::ExpiryWatch;
 use crate::member::maintenance::damage_alarm::DamageAlarm;
 use crate::member::maintenance::hash_check::Comparer;
+use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
+use crate::member::maintenance::replacement::Replacement;
 use crate::operation::problems::LoggedAlarms;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
@@ -42,6 +46,9 @@ pub struct Maintenance {
     comparer: Comparer,
     damage_alarm: DamageAlarm,
     membership: Option<MembershipMaintenance>,
+    replacement: Option<Replacement>,
+    /// It needs the time of day, so only the thread of a member calls it.
+    pub(crate) history: Option<HistoryMaintenance>,
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
 }
@@ -105,6 +112,8 @@ impl Maintenance {
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
             comparer: Comparer::new(store.reader(), config.member, config.hash_check_interval),
             membership: None,
+            replacement: None,
+            history: None,
             paused_until: None,
         }
     }
@@ -124,6 +133,12 @@ impl Maintenance {
             keeper.given = Some(given);
         }
         self
+    }
+
+    /// Adds the replacement of voters that have not responded for `after`.
+    #[must_use]
+    pub fn replacing_dead_members(self, after: Option<Duration>) -> Self {
+        Self { replacement: after.map(Replacement::new), ..self }
     }
 
     /// Carries out the work that is due. `survey` is the latest health report of the leader.
@@ -148,10 +163,11 @@ impl Maintenance {
             self.next_lease_tick = now + pause;
         }
         let head = (self.reader.revision(), self.reader.compact_revision());
-        if let Some(revision) = self.compactor.look(now, head.0, head.1)
-            && leadership.leads
-        {
-            commands.push(CompactionRequest { revision, physical: false }.into());
+        let target = self.compactor.look(now, head.0, head.1).filter(|_| leadership.leads);
+        commands.extend(compaction_up_to(&self.reader, target)?.map(Command::from));
+        if let Some(replacement) = self.replacement.as_mut().filter(|_| has_looked_at_leases) {
+            let members = self.reader.members();
+            commands.extend(replacement.step(now, leadership.leads, &members, survey));
         }
         commands.extend(self.damage_alarm.step(now));
         let next_comparison = match self.paused_until {
@@ -172,6 +188,34 @@ impl Maintenance {
         let hashing = self.comparer.progress();
         Ok(MaintenanceWork { commands, next, has_swept, has_looked_at_leases, hashing })
     }
+}
+
+/// Returns the compaction that gets as near to `target` as the holds of consumers allow.
+fn compaction_up_to(
+    reader: &Reader,
+    target: Option<i64>,
+) -> Result<Option<CompactionRequest>, StoreError> {
+    let Some(target) = target else { return Ok(None) };
+    let revision = target.min(reader.held_revision()?.unwrap_or(target));
+    let is_new = revision > reader.compact_revision().max(1);
+    Ok(is_new.then_some(CompactionRequest { revision, physical: false }))
+}
+
+/// Proposes the time marks and compactions that are due. Lost ones are proposed again.
+fn keep_history(
+    member: &Member,
+    history: &mut HistoryMaintenance,
+    now: Instant,
+) -> Result<(), StoreError> {
+    let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
+    if let Some(mark) = work.mark.map(NativeCommand::MarkTime) {
+        let payload = Proposal::of_native(&mark, Caller::application());
+        let _abandoned = member.driver.propose(mark.name(), payload, CHORE_TIMEOUT);
+    }
+    if let Some(compaction) = work.compaction {
+        let _abandoned = member.propose(&compaction.into(), CHORE_TIMEOUT);
+    }
+    Ok(())
 }
 
 /// Runs the background maintenance on a thread of the member until the member stops.
@@ -199,6 +243,13 @@ pub(crate) fn run(
         let work = maintenance
             .step(now, driver.leadership(), driver.probe().survey.as_deref())
             .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
+        if let Some(history) = &mut maintenance.history {
+            keep_history(member, history, now)
+                .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
+        }
+        if let Some(replacement) = &maintenance.replacement {
+            *member.members_down.lock() = replacement.problems().to_vec();
+        }
         *member.hashing.lock() = work.hashing;
         for command in work.commands {
             // The response is ignored: a lost command is proposed again.

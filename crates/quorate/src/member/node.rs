@@ -23,10 +23,10 @@ use crate::client::pending::Pending;
 use crate::client::seam::Wait as _;
 use crate::error::OpenError;
 use crate::member::Member;
+use crate::member::admission::PrefixAdmission;
 use crate::member::foreign_tasks::ForeignTasks;
 use crate::member::leadership::HandOver;
 use crate::member::machine::KvMachine;
-use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
@@ -105,7 +105,7 @@ impl Node {
         let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
         let limits = config.effective_limits();
         let birth = draw_number();
-        let maintenance = Maintenance::new(&store, config.housekeeping(identity.member_id));
+        let maintenance = config.maintenance(&store, identity.member_id);
         let machine = KvMachine::new(store)
             .bootstrapping(identity.founders())
             .with_given_addresses(given.clone());
@@ -151,6 +151,8 @@ impl Node {
             hashing: Mutex::default(),
             collection_due: Mutex::default(),
             watches: AtomicU32::new(0),
+            admission: PrefixAdmission::default(),
+            members_down: Mutex::default(),
             birth,
             uniques: AtomicU64::new(0),
         };

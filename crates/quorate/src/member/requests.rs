@@ -1,5 +1,6 @@
 //! The production implementation of the seam: a member and its threads.
 
+mod native;
 mod waits;
 
 use std::future::poll_fn;
@@ -12,9 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::{
     AUTH_VERSION, AlarmResponse, AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind,
-    Constraint, KvError, LeaseTimeToLiveRequest, Limits, MembersResponse, Proposal, ResponseHeader,
+    Constraint, KeySpan, KvError, LeaseTimeToLiveRequest, Limits, MembersResponse, NativeCommand,
+    Proposal, ResponseHeader,
 };
-use quorate_mvcc::{Milestone, Operation, Reader, RequestError};
+use quorate_mvcc::{Milestone, NativeQuery, NativeResponse, Operation, Reader, RequestError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Abandoned, Completion, Deadline, Signal, block_on, completion};
 use quorate_types::Instant;
@@ -78,6 +80,18 @@ impl Seam for MemberSeam {
             Ok(info
                 .inspect_err(|error| self.gate.record(&reader, Operation::Query(query), error))?)
         }))
+    }
+
+    fn submit_native(&self, command: &NativeCommand, timeout: Duration) -> Pending<Response> {
+        self.write_native(command, timeout).unwrap_or_else(|refused| Pending::ready(Err(refused)))
+    }
+
+    fn query_native(&self, query: &NativeQuery) -> Pending<NativeResponse> {
+        Pending::ready(self.read_native(query))
+    }
+
+    fn begin_watch_of(&self, span: &KeySpan) -> Result<WatchPermit, KvError> {
+        self.admit_watch(span)
     }
 
     fn begin_watch(&self) -> Result<WatchPermit, KvError> {
@@ -315,7 +329,7 @@ impl MemberSeam {
             let _abandoned = member.propose(&SpaceQuota::alarm(member.member_id), timeout);
             return Err(KvError::NoSpace.into());
         }
-        Ok(())
+        command.kind.as_ref().map_or(Ok(()), |kind| self.check_rates(kind))
     }
 
     fn propose(&self, name: &'static str, payload: Bytes, timeout: Duration) -> Pending<Response> {

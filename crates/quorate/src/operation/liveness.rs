@@ -40,7 +40,7 @@ impl<'a> Liveness<'a> {
         Some(self.survey.get(member)?.silent + self.age)
     }
 
-    fn is_alive(&self, member: MemberId) -> bool {
+    pub(crate) fn is_alive(&self, member: MemberId) -> bool {
         self.silent(member).is_some_and(|silent| silent < self.alive_within)
     }
 

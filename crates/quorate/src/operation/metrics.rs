@@ -2,11 +2,13 @@
 
 mod connections;
 pub(crate) mod page;
+mod prefixes;
 mod prometheus;
 
 use std::sync::atomic::Ordering;
 
-use quorate_mvcc::StoreMetrics;
+use quorate_kv_api::Usage;
+use quorate_mvcc::{NativeQuery, NativeResponse, StoreMetrics};
 use quorate_raft_node::driver::DriverMetrics;
 use quorate_transport::tcp::TcpStats;
 
@@ -44,6 +46,8 @@ pub struct Metrics {
     pub descriptors_used: Option<u64>,
     /// The maximum number of open file descriptors; `None` if there is no limit.
     pub descriptors_limit: Option<u64>,
+    /// The usage of the [prefixes with limits](crate::Client::set_limits), in order.
+    pub prefixes: Vec<Usage>,
 }
 
 impl Metrics {
@@ -74,6 +78,17 @@ impl Member {
             space_quota: self.space_quota.size(),
             descriptors_used: descriptors::used(),
             descriptors_limit: descriptors::limit(),
+            prefixes: self.usage().unwrap_or_default(),
+        }
+    }
+
+    fn usage(&self) -> Option<Vec<Usage>> {
+        let reader = self.reader().ok()?;
+        reader.limited_prefixes()?;
+        let all = NativeQuery::Usage { prefix: Default::default(), with_nested: true };
+        match reader.query_view().ok()?.query(&all).ok()? {
+            NativeResponse::Usage(usage) => Some(usage),
+            _ => None,
         }
     }
 }

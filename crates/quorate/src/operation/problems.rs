@@ -1,6 +1,7 @@
 //! Problems that keep a member from serving normally.
 
 use std::fmt;
+use std::time::Duration;
 
 use quorate_kv_api::{AlarmMember, AlarmType};
 use quorate_mvcc::StoreError;
@@ -30,6 +31,16 @@ pub enum Problem {
         /// The number of entries.
         entries: u64,
     },
+    /// A voter does not respond. This is reported only with
+    /// [`Config::replace_dead_members`](crate::Config::replace_dead_members).
+    MemberDown {
+        /// The voter.
+        member: MemberId,
+        /// The learner that will take its place; `None` if there is none that safely can.
+        successor: Option<MemberId>,
+        /// The time until the replacement.
+        replaced_in: Duration,
+    },
 }
 
 impl fmt::Display for Problem {
@@ -53,6 +64,16 @@ impl fmt::Display for Problem {
                 "the disk was full when the member was opened; free space and reopen it",
             ),
             Self::Behind { entries } => write!(f, "the member is {entries} log entries behind"),
+            Self::MemberDown { member, successor: Some(learner), replaced_in } => write!(
+                f,
+                "member {member} does not respond; learner {learner} replaces it in {} s",
+                replaced_in.as_secs()
+            ),
+            Self::MemberDown { member, successor: None, .. } => write!(
+                f,
+                "member {member} does not respond, and no learner can replace it; start it, or \
+                 add a learner"
+            ),
         }
     }
 }
@@ -73,6 +94,7 @@ impl Member {
         problems.extend(alarms.into_iter().map(Problem::Alarm));
         problems.extend(self.is_disk_full.then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
+        problems.extend(self.members_down.lock().iter().cloned());
         problems
     }
 }

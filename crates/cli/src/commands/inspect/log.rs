@@ -48,6 +48,11 @@ fn commands(entry: LogEntry) -> Vec<Record> {
     entry.commands.iter().map(|it| command(it.id.origin.get(), &it.payload)).collect()
 }
 
+fn shortened(text: &str) -> String {
+    let end = text.floor_char_boundary(DETAILS_SIZE_MAX);
+    format!("{}{}", &text[..end], if end < text.len() { "…" } else { "" })
+}
+
 fn command(origin: u64, payload: &Bytes) -> Record {
     let proposal = match Proposal::from_payload(payload) {
         Ok(proposal) => proposal,
@@ -65,12 +70,11 @@ fn command(origin: u64, payload: &Bytes) -> Record {
                 if put.lease == 0 { String::new() } else { format!(", lease {:016x}", put.lease) };
             format!("{} = {}{lease}", quoted(&put.key), quoted(&put.value))
         }
-        (None, Some(kind)) => {
-            let text = format!("{kind:?}");
-            let end = text.floor_char_boundary(DETAILS_SIZE_MAX);
-            format!("{}{}", &text[..end], if end < text.len() { "…" } else { "" })
-        }
-        (None, None) => "a command of a newer version".to_owned(),
+        (None, Some(kind)) => shortened(&format!("{kind:?}")),
+        (None, None) => match &proposal.native {
+            Some(command) => shortened(&format!("{command:?}")),
+            None => "a command of a newer version".to_owned(),
+        },
     };
     row(origin, proposal.name(), Some(proposal.caller.to_string()), details)
 }

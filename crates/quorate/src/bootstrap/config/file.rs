@@ -72,6 +72,8 @@ struct Written {
     log_keep_size: Option<Size>,
     snapshot_rate_max: Option<Size>,
     auto_compaction: Option<WrittenCompaction>,
+    keep_history: Option<WrittenKeptHistory>,
+    replace_dead_members: Option<Time>,
     space_quota: Option<Size>,
     lease_checkpoint_interval: Option<Time>,
     hash_check_interval: Option<Time>,
@@ -108,6 +110,13 @@ enum WrittenSecurity {
 enum WrittenCompaction {
     Revisions(i64),
     Periodic(Time),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenKeptHistory {
+    duration: Time,
+    size: Size,
 }
 
 /// Text in the format of [`humantime`].
@@ -272,6 +281,10 @@ impl Written {
         set!(config, written, bytes => cache_size, write_buffer_size, flush_after_size);
         set!(config, written, bytes => log_keep_size, snapshot_rate_max, space_quota);
         set!(config, written, WrittenCompaction::read => auto_compaction);
+        set!(config, written, time => replace_dead_members);
+        if let Some(WrittenKeptHistory { duration, size }) = written.keep_history {
+            config = config.keep_history(duration.0, size.0);
+        }
         set!(config, written, WrittenLimits::read => limits);
         set!(config, written, WrittenHistory::read => tree_history);
         set!(config, written, WrittenTcp::read => tcp);

@@ -72,4 +72,10 @@ pub enum RecipeError {
         /// The error of the parser.
         reason: String,
     },
+    /// A delivery has no position: it was not created, or it was removed.
+    #[error("delivery {name:?} does not exist")]
+    NoDelivery {
+        /// The name of the delivery.
+        name: String,
+    },
 }

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind, Constraint, KvError, Limits,
+    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind, Constraint, KeySpan, KvError,
+    Limits, NativeCommand,
 };
+use quorate_mvcc::{NativeQuery, NativeResponse};
 use quorate_types::Instant;
 
 use crate::client::Client;
@@ -113,6 +115,29 @@ impl Seam for Namespace {
 
     fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
         self.seam.query_auth(query)
+    }
+
+    fn submit_native(&self, command: &NativeCommand, timeout: Duration) -> Pending<Response> {
+        let mut command = command.clone();
+        confine::native_command(&self.prefix, &mut command);
+        self.seam.submit_native(&command, timeout)
+    }
+
+    fn query_native(&self, query: &NativeQuery) -> Pending<NativeResponse> {
+        let Some(query) = confine::native_query(&self.prefix, query.clone()) else {
+            return Pending::ready(Err(KvError::NotKnownToAll.into()));
+        };
+        let prefix = self.prefix.clone();
+        self.seam.query_native(&query).then(move |mut response| {
+            reveal::native_response(&prefix, &mut response);
+            Ok(response)
+        })
+    }
+
+    fn begin_watch_of(&self, span: &KeySpan) -> Result<WatchPermit, KvError> {
+        let mut span = span.clone();
+        confine::watched(&self.prefix, &mut span);
+        self.seam.begin_watch_of(&span)
     }
 
     fn begin_watch(&self) -> Result<WatchPermit, KvError> {

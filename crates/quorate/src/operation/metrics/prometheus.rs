@@ -27,6 +27,7 @@ impl Metrics {
         self.requests(&mut text);
         self.store(&mut text);
         self.tree(&mut text);
+        super::prefixes::render(&self.prefixes, &mut text);
         self.disk(&mut text);
         self.peers(&mut text);
         self.connections(&mut text);

@@ -1,7 +1,8 @@
 //! Requests into a namespace: the prefix is added to their keys.
 
 use bytes::Bytes;
-use quorate_kv_api::{CommandRequest as _, KeySpan, prefix_end};
+use quorate_kv_api::{CommandRequest as _, KeySpan, NativeCommand, prefix_end};
+use quorate_mvcc::NativeQuery;
 
 use crate::client::seam::Request;
 
@@ -28,6 +29,22 @@ pub(super) fn request(prefix: &Bytes, request: &mut Request) {
     }
 }
 
+pub(super) fn native_command(prefix: &Bytes, command: &mut NativeCommand) {
+    command.visit_keys(&mut |key, range_end| visited(prefix, key, range_end));
+}
+
+/// Returns `None` for a query that this function does not know, which must not pass unconfined.
+pub(super) fn native_query(prefix: &Bytes, mut query: NativeQuery) -> Option<NativeQuery> {
+    match &mut query {
+        NativeQuery::History(query) => watched(prefix, &mut query.span),
+        NativeQuery::Diff(query) => watched(prefix, &mut query.span),
+        NativeQuery::Usage { prefix: inner, .. } => *inner = key(prefix, inner),
+        NativeQuery::RevisionAt(_) => {}
+        _ => return None,
+    }
+    Some(query)
+}
+
 /// Confines a single key or a range.
 fn visited(prefix: &Bytes, first: &mut Bytes, range_end: Option<&mut Bytes>) {
     match range_end {
@@ -36,7 +53,7 @@ fn visited(prefix: &Bytes, first: &mut Bytes, range_end: Option<&mut Bytes>) {
     }
 }
 
-fn watched(prefix: &Bytes, keys: &mut KeySpan) {
+pub(super) fn watched(prefix: &Bytes, keys: &mut KeySpan) {
     *keys = match keys {
         KeySpan::Key(only) => KeySpan::Key(key(prefix, only)),
         KeySpan::From(start) => KeySpan::new(&key(prefix, start), &prefix_end(prefix)),

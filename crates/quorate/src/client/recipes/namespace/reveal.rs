@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{CommandResponse, DeleteRangeResponse, KeyValue, OpResponse, TxnResponse};
+use quorate_mvcc::NativeResponse;
 
 use crate::client::seam::Response;
 
@@ -19,6 +20,26 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
         }
         // These have no keys.
         Response::Hash(_) | Response::Leases(_) | Response::TreeNews(_) | Response::Done => {}
+    }
+}
+
+pub(super) fn native_response(prefix: &Bytes, response: &mut NativeResponse) {
+    match response {
+        NativeResponse::History(page) => {
+            for change in &mut page.changes {
+                key(prefix, &mut change.key);
+                values(prefix, change.before.iter_mut().chain(&mut change.after));
+            }
+        }
+        NativeResponse::Diff(page) => {
+            page.next.iter_mut().for_each(|next| key(prefix, next));
+            for difference in &mut page.differences {
+                key(prefix, &mut difference.key);
+                values(prefix, difference.before.iter_mut().chain(&mut difference.after));
+            }
+        }
+        NativeResponse::Usage(all) => all.iter_mut().for_each(|it| key(prefix, &mut it.prefix)),
+        _ => {}
     }
 }
 
@@ -48,9 +69,13 @@ fn txn(prefix: &Bytes, response: &mut TxnResponse) {
 
 fn values<'a>(prefix: &Bytes, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
     for kv in kvs {
-        assert!(kv.key.starts_with(prefix), "a confined request gives keys of its namespace");
-        kv.key = kv.key.slice(prefix.len()..);
+        key(prefix, &mut kv.key);
     }
+}
+
+fn key(prefix: &Bytes, key: &mut Bytes) {
+    assert!(key.starts_with(prefix), "a confined request gives keys of its namespace");
+    *key = key.slice(prefix.len()..);
 }
 
 /// Removes the keys outside of the namespace. A lease may have such keys, because it is not

@@ -1,0 +1,174 @@
+//! The history of keys: changes, differences between revisions, restores and time marks.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+
+use crate::{
+    DeleteRangeResponse, KeySpan, KeyValue, OpResponse, RangeResponse, ResponseHeader, TxnResponse,
+};
+
+/// One change of one key.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Change {
+    /// The key.
+    pub key: Bytes,
+    /// The revision of the change. All changes of one request have the same one.
+    pub revision: i64,
+    /// When the leader noted the revision, by its clock. That is up to about a second after the
+    /// change, or later if the cluster had no leader in between. It is `None` until then, and for
+    /// imported changes.
+    pub time: Option<SystemTime>,
+    /// The user that made the change; `None` for the application itself, for anonymous clients and
+    /// for the expiry of a lease.
+    pub user: Option<String>,
+    /// The key before the change; `None` if it did not exist.
+    pub before: Option<KeyValue>,
+    /// The key after the change; `None` if it was deleted.
+    pub after: Option<KeyValue>,
+}
+
+/// A key whose value or lease differs between two revisions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Difference {
+    /// The key.
+    pub key: Bytes,
+    /// The key at the first revision; `None` if it did not exist.
+    pub before: Option<KeyValue>,
+    /// The key at the second revision; `None` if it did not exist.
+    pub after: Option<KeyValue>,
+    /// Whether the lease of `after` has ended by now. A restore leaves such a key as it is.
+    pub has_lease_ended: bool,
+}
+
+/// What happens to a key.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum ChangeKind {
+    /// The key did not exist before.
+    Created,
+    /// The key exists before and after.
+    Updated,
+    /// The key does not exist afterwards.
+    Deleted,
+}
+
+impl Change {
+    /// Returns whether the key was created, updated or deleted.
+    pub fn kind(&self) -> ChangeKind {
+        match &self.after {
+            None => ChangeKind::Deleted,
+            Some(after) if after.version == 1 => ChangeKind::Created,
+            Some(_) => ChangeKind::Updated,
+        }
+    }
+}
+
+impl Difference {
+    /// Returns what turns `before` into `after`.
+    pub fn kind(&self) -> ChangeKind {
+        match (&self.before, &self.after) {
+            (_, None) => ChangeKind::Deleted,
+            (None, _) => ChangeKind::Created,
+            _ => ChangeKind::Updated,
+        }
+    }
+}
+
+/// Gives the keys of a range the values and leases that they had at an earlier revision.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RestoreRequest {
+    /// The first key; must not be empty.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    /// The end of the range, as in [`RangeRequest`](crate::RangeRequest).
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: Bytes,
+    /// The revision to go back to.
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
+    /// If set, the request is refused unless each key still has its version of this revision.
+    #[prost(int64, optional, tag = "4")]
+    pub unchanged_since: Option<i64>,
+}
+
+impl RestoreRequest {
+    /// Returns the keys to restore.
+    pub fn span(&self) -> KeySpan {
+        KeySpan::new(&self.key, &self.range_end)
+    }
+}
+
+/// The result of a restore.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The revision of all its changes; the current one if there were none.
+    pub revision: i64,
+    /// The number of keys that were put.
+    pub put: i64,
+    /// The number of keys that were deleted.
+    pub deleted: i64,
+    /// The number of keys that were left as they are, because their earlier lease has ended.
+    pub skipped: i64,
+}
+
+/// A restore is answered like a transaction with a count of the puts, a count of the skipped keys
+/// and a deletion.
+impl From<Restored> for TxnResponse {
+    fn from(Restored { revision, put, deleted, skipped }: Restored) -> Self {
+        let count = |count| OpResponse::Range(RangeResponse { count, ..RangeResponse::default() });
+        let deletion = DeleteRangeResponse { deleted, ..DeleteRangeResponse::default() };
+        let responses = [count(put), count(skipped), OpResponse::DeleteRange(deletion)];
+        let responses = responses.map(Into::into).into();
+        Self { header: ResponseHeader::at(revision), succeeded: true, responses }
+    }
+}
+
+impl Restored {
+    /// Reads the response to a restore. Returns `None` for any other response.
+    pub fn from_response(response: &TxnResponse) -> Option<Self> {
+        use OpResponse::{DeleteRange, Range};
+        let mut parts = response.responses.iter().flat_map(|op| &op.response);
+        let (Range(put), Range(skipped), DeleteRange(deletion)) =
+            (parts.next()?, parts.next()?, parts.next()?)
+        else {
+            return None;
+        };
+        let revision = response.header.revision;
+        Some(Self { revision, put: put.count, deleted: deletion.deleted, skipped: skipped.count })
+    }
+}
+
+/// The leader's note that the store had reached a revision at some time.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct TimeMark {
+    /// The revision.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// The time, in microseconds since 1970 in UTC.
+    #[prost(uint64, tag = "2")]
+    pub time_us: u64,
+    /// The time also stands for the revisions after this one.
+    #[prost(int64, tag = "3")]
+    pub after: i64,
+    /// The approximate bytes of changes. A command has those since the previous mark, a stored
+    /// mark those of all marks up to it.
+    #[prost(uint64, tag = "4")]
+    pub size: u64,
+}
+
+impl TimeMark {
+    /// Returns the time of the mark.
+    pub fn time(&self) -> SystemTime {
+        let since = Duration::from_micros(self.time_us);
+        SystemTime::UNIX_EPOCH.checked_add(since).unwrap_or(SystemTime::UNIX_EPOCH)
+    }
+
+    /// Converts a time to the unit of [`Self::time_us`]. Times before 1970 become 0.
+    pub fn micros(time: SystemTime) -> u64 {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+    }
+}

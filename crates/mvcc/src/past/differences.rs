@@ -1,0 +1,182 @@
+//! The keys that differ between two revisions, in key order.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_kv_api::{Difference, KeySpan, KeyValue};
+
+use super::PAGE_SIZE;
+use crate::StoreError;
+use crate::budget::Budget;
+use crate::codec::following;
+use crate::keys::record::{Revision, decode_live, key_value};
+use crate::keys::response::{put_at, starting_at, visit_current};
+use crate::keys::source::Source;
+use crate::keys::versions::{Old, OldVersions};
+
+/// Selects a page of differences.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DiffQuery {
+    /// The keys.
+    pub span: KeySpan,
+    /// The revision of [`Difference::before`].
+    pub from: i64,
+    /// The revision of [`Difference::after`]. It may be the earlier one.
+    pub to: i64,
+}
+
+/// Some differences. It may be empty although more follow.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DiffPage {
+    /// The differences, in key order.
+    pub differences: Vec<Difference>,
+    /// The first key of the next page; `None` after the last one.
+    pub next: Option<Bytes>,
+}
+
+impl DiffQuery {
+    /// Returns the query for the keys from `next` on.
+    #[must_use]
+    pub fn continued(&self, next: Bytes) -> Self {
+        Self { span: starting_at(&as_range(&self.span), next), ..*self }
+    }
+}
+
+/// Reads one page. Both revisions must be readable.
+pub(crate) fn read_page(
+    source: &dyn Source,
+    query: &DiffQuery,
+    records_max: usize,
+) -> Result<DiffPage, StoreError> {
+    let Versions { changed, next } = Versions::read(source, query, records_max)?;
+    let mut differences = Vec::new();
+    let mut size = 0;
+    for (key, [before, after]) in changed {
+        if size >= PAGE_SIZE {
+            return Ok(DiffPage { differences, next: Some(key) });
+        }
+        let before = before.map(|version| version.load(source, &key)).transpose()?;
+        let after = after.map(|version| version.load(source, &key)).transpose()?;
+        size += before.iter().chain(&after).map(|kv| key.len() + kv.value.len()).sum::<usize>();
+        if before.as_ref().map(content) == after.as_ref().map(content) {
+            continue;
+        }
+        let lease = after.as_ref().map_or(0, |after| after.lease);
+        let mut difference = Difference::default();
+        difference.has_lease_ended = lease != 0 && !source.has_lease(lease)?;
+        difference.key = key;
+        difference.before = before;
+        difference.after = after;
+        differences.push(difference);
+    }
+    Ok(DiffPage { differences, next })
+}
+
+/// Returns whether any key has different versions at the two revisions, even with equal values.
+pub(crate) fn has_other_version(
+    source: &dyn Source,
+    mut query: DiffQuery,
+    records_max: usize,
+) -> Result<bool, StoreError> {
+    loop {
+        let Versions { changed, next } = Versions::read(source, &query, records_max)?;
+        match next {
+            Some(next) if changed.is_empty() => query = query.continued(next),
+            _ => return Ok(!changed.is_empty()),
+        }
+    }
+}
+
+fn content(kv: &KeyValue) -> (&Bytes, i64) {
+    (&kv.value, kv.lease)
+}
+
+/// The first keys of a span that have different versions at two revisions.
+struct Versions {
+    changed: BTreeMap<Bytes, [Option<Version>; 2]>,
+    /// The first key that was not examined.
+    next: Option<Bytes>,
+}
+
+#[derive(Clone)]
+struct Version {
+    revision: Revision,
+    /// The record in `live`, if this version is the current one.
+    current: Option<Bytes>,
+}
+
+impl Versions {
+    /// Reads the old versions at each revision, then the current ones. Each of the three scans may
+    /// pause, which ends the span for all of them.
+    fn read(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
+        let whole = as_range(&query.span);
+        let revisions = [query.from, query.to];
+        let mut found = Self { changed: BTreeMap::new(), next: None };
+        if whole.is_empty() {
+            return Ok(found);
+        }
+        for (side, at) in revisions.into_iter().enumerate() {
+            let mut budget = Budget::new(max);
+            let mut old = OldVersions::new(source, &found.examined(&whole), at)?;
+            loop {
+                match old.next(&mut budget)? {
+                    Old::Found(key, revision) => {
+                        budget.spend_keys(key.len() / 1024);
+                        let version = Version { revision, current: None };
+                        found.changed.entry(key).or_default()[side] = Some(version);
+                    }
+                    Old::Paused(next) => break found.next = Some(next),
+                    Old::End => break,
+                }
+            }
+        }
+        let mut budget = Budget::new(max);
+        visit_current(source, &found.examined(&whole), |key, record| {
+            if budget.is_spent() {
+                found.next = Some(key);
+                return Ok(false);
+            }
+            budget.spend(key.len() + record.len());
+            let revision = decode_live(&key, &record)?.revision;
+            let sides = revisions.map(|at| revision.main <= at);
+            if let [true, false] | [false, true] = sides {
+                let version = Version { revision, current: Some(record) };
+                found.changed.entry(key).or_default()[usize::from(sides[1])] = Some(version);
+            }
+            Ok(true)
+        })?;
+        let examined = found.examined(&whole);
+        let revision = |version: &Option<Version>| version.as_ref().map(|it| it.revision);
+        found.changed.retain(|key, [a, b]| examined.contains(key) && revision(a) != revision(b));
+        found.next = found.next.filter(|next| whole.contains(next));
+        Ok(found)
+    }
+
+    /// Returns the part of `span` before the first pause.
+    fn examined(&self, span: &KeySpan) -> KeySpan {
+        match (span, &self.next) {
+            (KeySpan::From(start) | KeySpan::Range { start, .. }, Some(end)) => {
+                KeySpan::Range { start: start.clone(), end: end.clone() }
+            }
+            _ => span.clone(),
+        }
+    }
+}
+
+impl Version {
+    fn load(self, source: &dyn Source, key: &Bytes) -> Result<KeyValue, StoreError> {
+        if let Some(record) = self.current {
+            return Ok(decode_live(key, &record)?.key_value(key.clone(), &record));
+        }
+        let (attributes, value) = put_at(source, self.revision)?;
+        Ok(key_value(key.clone(), self.revision.main, attributes, value))
+    }
+}
+
+/// Turns a single key into a range, so that it can be cut like any other span.
+fn as_range(span: &KeySpan) -> KeySpan {
+    match span {
+        KeySpan::Key(key) => KeySpan::Range { start: key.clone(), end: following(key) },
+        other => other.clone(),
+    }
+}

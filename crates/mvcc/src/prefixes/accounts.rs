@@ -1,0 +1,248 @@
+//! The usage of each limited prefix, as records of the table `meta`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::{KvError, LimitKind, Limits, PrefixLimits, Usage, prefix_end};
+use quorate_storage::{Direction, Engine, KeyRange, Scan, View, WriteBatch};
+
+use super::LimitedPrefixes;
+use crate::keys::record::decode_live;
+use crate::keys::source::Source;
+use crate::{LIVE, META, RequestError, StoreError};
+
+/// The start of the keys of these records.
+pub(crate) const LIMIT_PREFIX: &[u8] = b"limit/";
+
+/// The record of one prefix.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct Record {
+    #[prost(message, required, tag = "1")]
+    limits: PrefixLimits,
+    /// `None` after an import, until the store is opened.
+    #[prost(message, optional, tag = "2")]
+    used: Option<Used>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct Used {
+    #[prost(uint64, tag = "1")]
+    keys: u64,
+    #[prost(uint64, tag = "2")]
+    bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    used: Used,
+    /// The usage before the running command, if that has changed it.
+    before: Option<Used>,
+    is_unwritten: bool,
+}
+
+/// The writer's limits and usage.
+#[derive(Debug, Default)]
+pub(crate) struct Accounts {
+    pub(crate) prefixes: Arc<LimitedPrefixes>,
+    /// In the order of `prefixes`.
+    accounts: Vec<Account>,
+    /// The places of the accounts that the running command has changed.
+    changing: Vec<usize>,
+    /// The places of the accounts that have changed since the last write.
+    unwritten: Vec<usize>,
+    /// Records that precede a change of the prefixes, which moves the places. `None` removes one.
+    staged: BTreeMap<Bytes, Option<Record>>,
+}
+
+impl Accounts {
+    pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
+        let all = read_usage(view, b"")?;
+        let account = |it: &Usage| Account {
+            used: Used { keys: it.keys, bytes: it.bytes },
+            ..Account::default()
+        };
+        let accounts = all.iter().map(account).collect();
+        let entries = all.into_iter().map(|usage| (usage.prefix, usage.limits)).collect();
+        Ok(Self { prefixes: Arc::new(LimitedPrefixes::new(entries)), accounts, ..Self::default() })
+    }
+
+    /// Counts the change of a key, given the size of its value before and after it.
+    pub(crate) fn count(&mut self, key: &[u8], before: Option<u32>, after: Option<u32>) {
+        let size = |value: Option<u32>| value.map_or(0, |it| key.len() as u64 + u64::from(it));
+        for place in self.prefixes.places_covering(key) {
+            let Account { used, before: earlier, .. } = &mut self.accounts[place];
+            if earlier.is_none() {
+                *earlier = Some(*used);
+                self.changing.push(place);
+            }
+            let keys = used.keys.saturating_add(after.is_some().into());
+            used.keys = keys.saturating_sub(before.is_some().into());
+            used.bytes = used.bytes.saturating_add(size(after)).saturating_sub(size(before));
+        }
+    }
+
+    /// Refuses the running command if it grows a prefix beyond a limit, and names the first such
+    /// prefix. A prefix that is over its limit may keep its usage or shrink.
+    pub(crate) fn check(&mut self) -> Result<(), KvError> {
+        self.changing.sort_unstable();
+        for place in &self.changing {
+            let (prefix, limits) = &self.prefixes.entries[*place];
+            let Account { used, before, .. } = self.accounts[*place];
+            let before = before.unwrap_or(used);
+            for (kind, max, before, now) in [
+                (LimitKind::Keys, limits.keys_max, before.keys, used.keys),
+                (LimitKind::Bytes, limits.bytes_max, before.bytes, used.bytes),
+            ] {
+                if let Some(limit) = max.filter(|max| now > *max && now > before) {
+                    return Err(KvError::LimitExceeded { prefix: prefix.clone(), kind, limit });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the running command: keeps its counts if it was applied, and undoes them otherwise.
+    pub(crate) fn end_command(&mut self, is_applied: bool) {
+        while let Some(place) = self.changing.pop() {
+            let account = &mut self.accounts[place];
+            let before = account.before.take();
+            if !is_applied {
+                account.used = before.unwrap_or(account.used);
+            } else if !std::mem::replace(&mut account.is_unwritten, true) {
+                self.unwritten.push(place);
+            }
+        }
+    }
+
+    /// Sets or removes the limits of a prefix. The keys of a new one are counted in `source`.
+    pub(crate) fn set(
+        &mut self,
+        source: &dyn Source,
+        prefix: &[u8],
+        limits: Option<PrefixLimits>,
+    ) -> Result<(), RequestError> {
+        assert!(self.changing.is_empty(), "a command that sets limits changes no key");
+        while let Some((prefix, record)) = self.next_unwritten() {
+            self.staged.insert(prefix, Some(record));
+        }
+        // Copied, so that the prefix does not keep its log entry in memory.
+        let prefix = Bytes::copy_from_slice(prefix);
+        let mut entries = self.prefixes.entries.clone();
+        let record = match (self.prefixes.place(&prefix), limits) {
+            (Err(_), None) => return Ok(()),
+            (Ok(place), None) => {
+                entries.remove(place);
+                self.accounts.remove(place);
+                None
+            }
+            (Ok(place), Some(limits)) => {
+                entries[place].1 = limits;
+                Some(Record { limits, used: Some(self.accounts[place].used) })
+            }
+            (Err(_), Some(_)) if entries.len() >= Limits::LIMITED_PREFIXES_MAX => {
+                return Err(KvError::TooManyPrefixes { limit: Limits::LIMITED_PREFIXES_MAX }.into());
+            }
+            (Err(place), Some(limits)) => {
+                let used = count_all(source.live_scan(&keys_of(&prefix))?)?;
+                entries.insert(place, (prefix.clone(), limits));
+                self.accounts.insert(place, Account { used, ..Account::default() });
+                Some(Record { limits, used: Some(used) })
+            }
+        };
+        self.staged.insert(prefix, record);
+        self.prefixes = Arc::new(LimitedPrefixes::new(entries));
+        Ok(())
+    }
+
+    fn next_unwritten(&mut self) -> Option<(Bytes, Record)> {
+        let place = self.unwritten.pop()?;
+        let (prefix, limits) = self.prefixes.entries[place].clone();
+        self.accounts[place].is_unwritten = false;
+        Some((prefix, Record { limits, used: Some(self.accounts[place].used) }))
+    }
+
+    /// Appends the changed records to `batch`; returns whether the prefixes may have changed.
+    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> bool {
+        let has_changed = !self.staged.is_empty();
+        while let Some((prefix, record)) = self.staged.pop_first() {
+            match record {
+                Some(record) => batch.put(META, row_key(&prefix), record.encode_to_vec()),
+                None => batch.delete(META, row_key(&prefix)),
+            }
+        }
+        while let Some((prefix, record)) = self.next_unwritten() {
+            batch.put(META, row_key(&prefix), record.encode_to_vec());
+        }
+        has_changed
+    }
+}
+
+/// Returns the usage of exactly this prefix, if it has limits.
+pub(crate) fn usage_of(view: &dyn View, prefix: &[u8]) -> Result<Option<Usage>, StoreError> {
+    let key = Bytes::from(row_key(prefix));
+    view.get(META, &key)?.map(|record| decode_usage(&key, &record)).transpose()
+}
+
+/// Returns the usage of the limited prefixes that start with `prefix`, in order.
+pub(crate) fn read_usage(view: &dyn View, prefix: &[u8]) -> Result<Vec<Usage>, StoreError> {
+    let rows = view.scan(META, &keys_of(&row_key(prefix)), Direction::Forward);
+    rows.map(|row| row.map_err(StoreError::from).and_then(|(key, it)| decode_usage(&key, &it)))
+        .collect()
+}
+
+/// Returns a record without its usage, which another store may have outdated. This checks it, too.
+pub(crate) fn without_usage(key: &[u8], record: &[u8]) -> Result<Vec<u8>, StoreError> {
+    Ok(Record { used: None, ..decode(key, record)? }.encode_to_vec())
+}
+
+/// Counts the keys of the prefixes that were imported.
+pub(crate) fn count_imported(engine: &dyn Engine) -> Result<(), StoreError> {
+    let view = engine.view()?;
+    let mut batch = WriteBatch::new();
+    for row in view.scan(META, &keys_of(LIMIT_PREFIX), Direction::Forward) {
+        let (key, record) = row?;
+        if let Record { limits, used: None } = decode(&key, &record)? {
+            let used = count_all(view.bulk_scan(LIVE, &keys_of(&key[LIMIT_PREFIX.len()..])))?;
+            batch.put(META, key, Record { limits, used: Some(used) }.encode_to_vec());
+        }
+    }
+    drop(view);
+    if !batch.is_empty() {
+        engine.write(&batch)?;
+    }
+    Ok(())
+}
+
+fn count_all(rows: Scan<'_>) -> Result<Used, StoreError> {
+    let mut used = Used::default();
+    for row in rows {
+        let (key, record) = row?;
+        used.keys += 1;
+        used.bytes += key.len() as u64 + u64::from(decode_live(&key, &record)?.value_size);
+    }
+    Ok(used)
+}
+
+fn decode_usage(key: &Bytes, record: &[u8]) -> Result<Usage, StoreError> {
+    let Record { limits, used } = decode(key, record)?;
+    let mut usage = Usage::default();
+    usage.prefix = Bytes::copy_from_slice(&key[LIMIT_PREFIX.len()..]);
+    usage.limits = limits;
+    Used { keys: usage.keys, bytes: usage.bytes } = used.unwrap_or_default();
+    Ok(usage)
+}
+
+fn decode(key: &[u8], record: &[u8]) -> Result<Record, StoreError> {
+    Record::decode(record).map_err(|_| StoreError::corrupt(META, key, "limits are malformed"))
+}
+
+fn row_key(prefix: &[u8]) -> Vec<u8> {
+    [LIMIT_PREFIX, prefix].concat()
+}
+
+fn keys_of(prefix: &[u8]) -> KeyRange {
+    let end = Some(prefix_end(prefix)).filter(|end| end[..] != [0]);
+    KeyRange { start: Bytes::copy_from_slice(prefix), end }
+}

@@ -1,0 +1,101 @@
+//! Settings for what a leader does on its own with the history and with dead members.
+
+use std::time::Duration;
+
+use quorate_mvcc::{LessorTiming, Store};
+use quorate_types::{ByteSize, MemberId};
+
+use super::{Config, within, wrong};
+use crate::error::ConfigError;
+use crate::member::maintenance::auto_compaction::{AutoCompaction, REVISIONS_INTERVAL};
+use crate::member::maintenance::history::{HistoryMaintenance, KeptHistory};
+use crate::member::maintenance::{Maintenance, MaintenanceConfig, SWEEP_RECORDS_MAX};
+
+impl Config {
+    /// Sets how far [`Client::history`](crate::Client::history) and
+    /// [`Client::restore`](crate::Client::restore) can go back. The leader compacts changes that
+    /// are older than `duration` (1 s to 10 years), and those that are followed by more than `size`
+    /// of newer keys and values (at least 1 KiB). It keeps up to a tenth more, and what a
+    /// [`Delivery`](crate::recipes::Delivery) still needs.
+    ///
+    /// By default nothing is compacted. The setting should be equal on all members, and excludes
+    /// [`Self::auto_compaction`]. Unlike that, it goes by the times stored in the cluster, so
+    /// restarts do not delay it. It does not prevent [`Client::compact`](crate::Client::compact).
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use quorate::{ByteSize, Config};
+    /// let week = Duration::from_secs(7 * 86_400);
+    /// assert!(Config::new("data").keep_history(week, ByteSize::gib(1)).validate().is_ok());
+    /// ```
+    #[must_use]
+    pub fn keep_history(mut self, duration: Duration, size: ByteSize) -> Self {
+        self.kept_history = Some(KeptHistory { duration, size });
+        self
+    }
+
+    /// Makes the leader replace a voter that has not responded for `after` by a learner that has
+    /// caught up. Off by default; from 1 s to 10 years. Choose much more than a restart takes: a
+    /// replaced member is removed for good.
+    ///
+    /// The leader replaces one voter at a time, and only if a quorum of the voters is alive
+    /// afterwards. Any learner may be chosen, except one that is joining as a voter.
+    /// [`Node::problems`](crate::Node::problems) announces a replacement, and the log records it.
+    /// The setting should be equal on all members.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// let config = quorate::Config::new("data").replace_dead_members(Duration::from_secs(600));
+    /// assert!(config.validate().is_ok());
+    /// ```
+    #[must_use]
+    pub fn replace_dead_members(mut self, after: impl Into<Option<Duration>>) -> Self {
+        self.replace_dead_members = after.into();
+        self
+    }
+
+    /// Creates the background maintenance of a member with this configuration.
+    pub(crate) fn maintenance(&self, store: &Store, member: MemberId) -> Maintenance {
+        let config = MaintenanceConfig {
+            leases: LessorTiming {
+                election_timeout: self.election_timeout,
+                checkpoint_interval: self.lease_checkpoint_interval,
+                ..LessorTiming::default()
+            },
+            auto_compaction: self.auto_compaction,
+            revisions_interval: REVISIONS_INTERVAL,
+            sweep_records_max: SWEEP_RECORDS_MAX,
+            member,
+            hash_check_interval: self.hash_check_interval,
+        };
+        let mut maintenance = Maintenance::new(store, config);
+        maintenance.history = Some(HistoryMaintenance::new(store.reader(), self.kept_history));
+        maintenance.replacing_dead_members(self.replace_dead_members)
+    }
+
+    pub(super) fn validate_maintenance(&self) -> Result<(), ConfigError> {
+        let time = |field, time| within(field, time, Duration::from_secs(1), TEN_YEARS);
+        if let Some(after) = self.replace_dead_members {
+            time("replace_dead_members", after)?;
+        }
+        if let Some(KeptHistory { duration, size }) = self.kept_history {
+            time("keep_history", duration)?;
+            if size < ByteSize::kib(1) {
+                return Err(wrong("keep_history", size.to_string(), "at least 1 KiB".to_owned()));
+            }
+        }
+        match self.auto_compaction {
+            AutoCompaction::Off => Ok(()),
+            other if self.kept_history.is_some() => {
+                let expected = "Off, because keep_history is set".to_owned();
+                Err(wrong("auto_compaction", format!("{other:?}"), expected))
+            }
+            AutoCompaction::Revisions(keep) => {
+                within("auto_compaction (revisions)", keep, 1, i64::MAX)
+            }
+            AutoCompaction::Periodic(period) => time("auto_compaction (time)", period),
+        }
+    }
+}
+
+const TEN_YEARS: Duration = Duration::from_secs(3_650 * 86_400);

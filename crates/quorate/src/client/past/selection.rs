@@ -1,0 +1,91 @@
+//! Which keys, and which point of the history.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use quorate_kv_api::{KeySpan, prefix_end};
+
+/// The keys of a history, a difference or a restore. Text and bytes convert into a *prefix*.
+///
+/// ```
+/// use quorate::history::Keys;
+/// assert_eq!(Keys::from("config/"), Keys::prefix("config/"));
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Keys {
+    pub(super) key: Bytes,
+    pub(super) range_end: Bytes,
+}
+
+impl Keys {
+    /// Selects one key.
+    pub fn key(key: impl Into<Bytes>) -> Self {
+        Self { key: key.into(), range_end: Bytes::new() }
+    }
+
+    /// Selects the keys that start with `prefix`.
+    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
+        let key = prefix.into();
+        Self { range_end: prefix_end(&key), key }
+    }
+
+    /// Selects all keys.
+    pub fn all() -> Self {
+        Self { key: FIRST_KEY, range_end: prefix_end(b"") }
+    }
+
+    pub(super) fn span(&self) -> KeySpan {
+        match KeySpan::new(&self.key, &self.range_end) {
+            KeySpan::From(start) if start.is_empty() => KeySpan::From(FIRST_KEY),
+            span => span,
+        }
+    }
+}
+
+macro_rules! prefixes {
+    ($($prefix:ty),*) => {
+        $(
+            impl From<$prefix> for Keys {
+                fn from(prefix: $prefix) -> Self {
+                    Self::prefix(prefix)
+                }
+            }
+        )*
+    };
+}
+
+prefixes!(Bytes, Vec<u8>, String, &'static str, &'static [u8]);
+
+/// A point of the history. A revision or a time converts into it.
+///
+/// ```
+/// use quorate::history::At;
+/// assert_eq!(At::from(7), At::Revision(7));
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum At {
+    /// The current revision, which a quorum confirms.
+    Now,
+    /// The state after this revision. The first one is 1; 0 does not mean the current one.
+    Revision(i64),
+    /// The last revision that the leader had noted by this time, on its own clock. It notes one
+    /// every second while keys change. So the point never includes a later change, and may lack
+    /// those of the second before.
+    Time(SystemTime),
+}
+
+impl From<i64> for At {
+    fn from(revision: i64) -> Self {
+        Self::Revision(revision)
+    }
+}
+
+impl From<SystemTime> for At {
+    fn from(time: SystemTime) -> Self {
+        Self::Time(time)
+    }
+}
+
+/// Keys are not empty.
+const FIRST_KEY: Bytes = Bytes::from_static(b"\0");

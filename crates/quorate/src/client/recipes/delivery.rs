@@ -1,0 +1,279 @@
+//! Delivery of every change of a prefix to a handler.
+
+mod consumer;
+mod records;
+
+use std::fmt::Display;
+use std::future::{Future, poll_fn, ready};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::{Event, HoldRequest, KvError, NativeCommand};
+
+use self::consumer::Consumer;
+use self::records::Position;
+pub use self::records::{FailedChange, Lag};
+use super::RecipeError;
+use crate::client::Client;
+use crate::client::lazy_request::LazyRequest;
+use crate::client::pending::Pending;
+use crate::client::request::Range;
+use crate::error::Error;
+
+/// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
+/// cluster at a time. Use it to feed webhooks, brokers and caches.
+///
+/// Any number of processes may [run](Self::run) a delivery with the same name and prefix. One of
+/// them is the consumer, and another one takes over when it fails. The position is stored in the
+/// cluster after each batch of changes and at least every second, so the next consumer repeats at
+/// most those. Make the handler idempotent; key and revision identify a change.
+///
+/// A consumer that is suspended for longer than its [session](Self::session_seconds) may finish one
+/// call of the handler after another has taken over. It cannot move the position.
+///
+/// A delivery does not receive the changes of its own keys, which start with its name and a slash.
+/// Keep the names of other deliveries outside its prefix, too.
+///
+/// ```
+/// use quorate::recipes::Delivery;
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let delivery = Delivery::new(&node, "deliveries/mail", "orders/");
+/// delivery.create().wait()?;
+/// node.put("orders/17", "paid").wait()?;
+///
+/// let control = delivery.clone();
+/// let handler = move |event: &quorate::Event| {
+///     println!("{:?} is {:?}", event.kv.key, event.kv.value);
+///     control.stop();
+///     Ok::<(), std::io::Error>(())
+/// };
+/// delivery.run(handler).wait()?;
+/// assert_eq!(delivery.lag().wait()?.changes, 0);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    client: Client,
+    /// The name and a slash.
+    folder: String,
+    prefix: Bytes,
+    attempts_max: u32,
+    first_pause: Duration,
+    pause_max: Duration,
+    held_revisions_max: u64,
+    session_seconds: i64,
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl Delivery {
+    /// Creates a handle to the delivery `name` of the keys with `prefix`. It sends no request.
+    pub fn new(client: &Client, name: impl Into<String>, prefix: impl Into<Bytes>) -> Self {
+        Self {
+            client: client.clone(),
+            folder: format!("{}/", name.into()),
+            prefix: prefix.into(),
+            attempts_max: 20,
+            first_pause: Duration::from_millis(100),
+            pause_max: Duration::from_secs(30),
+            held_revisions_max: 1_000_000,
+            session_seconds: 10,
+            is_stopped: Arc::default(),
+        }
+    }
+
+    /// Sets after how many failed calls in a row a change is [moved aside](Self::failed). Default
+    /// 20, which takes six minutes. Every change is tried at least once; with [`u32::MAX`] a
+    /// failing change blocks all later ones. A new consumer counts from the start.
+    #[must_use]
+    pub fn attempts_max(self, attempts_max: u32) -> Self {
+        Self { attempts_max, ..self }
+    }
+
+    /// Sets the pause after the first failed call, which doubles up to `max`. Default 100 ms and
+    /// 30 s. With zero, calls follow each other at once.
+    #[must_use]
+    pub fn backoff(self, first: Duration, max: Duration) -> Self {
+        Self { first_pause: first, pause_max: max, ..self }
+    }
+
+    /// Sets how many revisions of the store the delivery may fall behind before a compaction may
+    /// overtake it. Default 1,000,000; from 0, which protects nothing, to 10,000,000.
+    ///
+    /// Automatic compactions stop at the position, and others are refused with
+    /// [`KvError::HistoryHeld`]. That holds while no consumer runs, until [`Self::remove`].
+    #[must_use]
+    pub fn held_revisions_max(self, held_revisions_max: u64) -> Self {
+        Self { held_revisions_max, ..self }
+    }
+
+    /// Sets the time to live of the consumer's [session](super::Session), after which another one
+    /// takes over from a crashed consumer. Default 10.
+    #[must_use]
+    pub fn session_seconds(self, session_seconds: i64) -> Self {
+        Self { session_seconds, ..self }
+    }
+
+    /// Stores the position, unless the delivery has one: it receives all changes from now on,
+    /// whenever a consumer runs. [`Self::run`] does this, too.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::HoldTooLong`], [`KvError::TooManyHolds`] beyond 1,024 deliveries, and the
+    /// [errors of every request](crate::Client#errors).
+    pub fn create(&self) -> Pending<()> {
+        let key = self.position_key().into();
+        let hold = HoldRequest { key, revisions_max: self.held_revisions_max };
+        self.client.write_native(NativeCommand::HoldHistory(hold)).then(|_| Ok(()))
+    }
+
+    /// Moves the position, so that the next changes are those after `revision`. Use it to start in
+    /// the past, to repeat changes, or to go on after a compaction has overtaken the delivery. A
+    /// running consumer follows at its next change.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::create`]. A compacted revision is reported by [`Self::run`].
+    pub fn seek(&self, revision: i64) -> LazyRequest<()> {
+        let delivery = self.clone();
+        LazyRequest::new(self.client.seam(), async move {
+            delivery.create().await?;
+            let position = Position::at(revision.max(1).saturating_add(1));
+            delivery.client.put(delivery.position_key(), position.to_string()).await?;
+            Ok(())
+        })
+    }
+
+    /// Waits to become the consumer, and then calls `handler` for each change, until
+    /// [`Self::stop`]. The handler runs on the thread that waits for the result. Events have the
+    /// previous value of their key. Dropping the result ends the consumer like a crash.
+    ///
+    /// It outlasts changes of the leader, lost quorums and lost sessions.
+    ///
+    /// # Errors
+    ///
+    /// - [`KvError::Compacted`] if a compaction has overtaken the position; see [`Self::seek`].
+    /// - [`RecipeError::NoDelivery`] if the delivery was removed.
+    /// - [`Error::Stopped`], a missing permission, and the errors of [`Self::create`].
+    pub fn run<E: Display>(
+        &self,
+        mut handler: impl FnMut(&Event) -> Result<(), E> + Send + 'static,
+    ) -> LazyRequest<()> {
+        self.run_async(move |event| ready(handler(&event).map_err(|error| error.to_string())))
+    }
+
+    /// Does the same as [`Self::run`] with a handler that returns a future.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::run`].
+    pub fn run_async<E: Display, F: Future<Output = Result<(), E>> + Send + 'static>(
+        &self,
+        mut handler: impl FnMut(Event) -> F + Send + 'static,
+    ) -> LazyRequest<()> {
+        let handler = move |event| {
+            let handled = handler(event);
+            async move { handled.await.map_err(|error| error.to_string()) }
+        };
+        LazyRequest::new(self.client.seam(), Consumer::new(self.clone(), handler).run())
+    }
+
+    /// Ends [`Self::run`] of this handle and its clones for good. The consumer finishes its call of
+    /// the handler, stores its position, and lets another one take over.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns how far the stored position is behind the store. Any member can ask.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::NoDelivery`], [`KvError::Compacted`] if a compaction has overtaken the
+    /// position, and the [errors of every request](crate::Client#errors).
+    pub fn lag(&self) -> LazyRequest<Lag> {
+        let delivery = self.clone();
+        LazyRequest::new(self.client.seam(), async move {
+            let (position, _) = delivery.position().await?;
+            let now = delivery.client.confirm_revision().await?;
+            let after = (position.revision - 1).min(now);
+            let mut lag = Lag { revisions: now - after, changes: 0, oldest: None };
+            let mut history =
+                delivery.client.history(delivery.prefix.clone()).after(after).until(now);
+            let mut seen = Position::at(position.revision);
+            while lag.changes < Lag::CHANGES_MAX
+                && let Some(change) = poll_fn(|context| history.poll_next(context)).await
+            {
+                let change = change?;
+                if !delivery.is_own(&change.key) && seen.pass(change.revision) > position {
+                    lag.oldest = if lag.changes == 0 { change.time } else { lag.oldest };
+                    lag.changes += 1;
+                }
+            }
+            Ok(lag)
+        })
+    }
+
+    /// Returns the oldest 100 changes that were moved aside. They stay until [`Self::discard`].
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::BadValue`], and the [errors of every request](crate::Client#errors).
+    pub fn failed(&self) -> Pending<Vec<FailedChange>> {
+        let records = self.client.list(Range::prefix(self.failed_prefix()).limit(FAILED_LISTED));
+        records.then(|records| records.into_iter().map(FailedChange::decode).collect())
+    }
+
+    /// Deletes a change that was moved aside.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn discard(&self, change: &FailedChange) -> Pending<()> {
+        self.client.delete(change.record_key.clone()).then(|_| Ok(()))
+    }
+
+    /// Deletes the position and the failed changes, and releases the history. Stop the consumers
+    /// first: one that starts afterwards creates the delivery again.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn remove(&self) -> Pending<()> {
+        self.client.delete_prefix(self.folder.clone()).then(|_| Ok(()))
+    }
+
+    /// Returns the stored position, and the revision that stored it.
+    async fn position(&self) -> Result<(Position, i64), Error> {
+        let Some(stored) = self.client.get(self.position_key()).await? else {
+            let name = self.folder[..self.folder.len() - 1].to_owned();
+            return Err(RecipeError::NoDelivery { name }.into());
+        };
+        Ok((Position::decode(&stored)?, stored.mod_revision))
+    }
+
+    fn position_key(&self) -> String {
+        format!("{}position", self.folder)
+    }
+
+    fn failed_prefix(&self) -> String {
+        format!("{}failed/", self.folder)
+    }
+
+    fn is_own(&self, key: &[u8]) -> bool {
+        key.starts_with(self.folder.as_bytes())
+    }
+}
+
+/// Returns whether a consumer should try again after an error.
+fn is_temporary(error: &Error) -> bool {
+    let is_lost = matches!(
+        error,
+        Error::Recipe(RecipeError::SessionLost { .. })
+            | Error::Refused(KvError::LeaseNotFound { .. })
+    );
+    is_lost || error.is_retryable()
+}
+
+/// Each record may be as large as a request.
+const FAILED_LISTED: i64 = 100;

@@ -1,0 +1,122 @@
+//! What a delivery stores in the cluster.
+
+use std::fmt;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::{Event, KeyValue};
+
+use crate::client::recipes::RecipeError;
+use crate::error::Error;
+
+/// How far a [`Delivery`](super::Delivery) is behind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Lag {
+    /// The number of changes that wait, counted up to [`Self::CHANGES_MAX`].
+    pub changes: u64,
+    /// The [time](crate::history::Change::time) of the oldest of them, if it is known.
+    pub oldest: Option<SystemTime>,
+    /// The number of revisions since the position, of all keys. They are held from compaction.
+    pub revisions: i64,
+}
+
+impl Lag {
+    /// The number of changes after which the counting ends.
+    pub const CHANGES_MAX: u64 = 10_000;
+}
+
+/// A change that was moved aside, because its handler kept failing.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct FailedChange {
+    /// The event.
+    pub event: Event,
+    /// The last error of the handler, up to 256 bytes.
+    pub error: String,
+    /// Whether the event was too large to be stored. It then has no values, and at most the first
+    /// 256 bytes of its key.
+    pub is_truncated: bool,
+    pub(super) record_key: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct FailedRecord {
+    #[prost(message, required, tag = "1")]
+    event: Event,
+    #[prost(string, tag = "2")]
+    error: String,
+    #[prost(bool, tag = "3")]
+    is_truncated: bool,
+}
+
+impl FailedChange {
+    /// Returns the value that stores a failed change, completely or in a few hundred bytes.
+    pub(super) fn encode(event: &Event, error: &str, is_truncated: bool) -> Vec<u8> {
+        let mut event = event.clone();
+        if is_truncated {
+            event.kv.key.truncate(TEXT_SIZE_MAX);
+            event.kv.value = Bytes::new();
+            event.prev_kv = None;
+        }
+        let error = error[..error.floor_char_boundary(TEXT_SIZE_MAX)].to_owned();
+        FailedRecord { event, error, is_truncated }.encode_to_vec()
+    }
+
+    pub(super) fn decode(stored: KeyValue) -> Result<Self, Error> {
+        let FailedRecord { event, error, is_truncated } =
+            FailedRecord::decode(&stored.value[..])
+                .map_err(|error| bad_value(&stored, error.to_string()))?;
+        Ok(Self { event, error, is_truncated, record_key: stored.key })
+    }
+}
+
+/// The place after some change. It is stored as `REVISION`, or `REVISION+PASSED` within one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Position {
+    /// The first revision that may have changes to deliver.
+    pub(super) revision: i64,
+    /// The number of its changes that were delivered.
+    pub(super) passed: u64,
+}
+
+impl Position {
+    pub(super) fn at(revision: i64) -> Self {
+        Self { revision, passed: 0 }
+    }
+
+    /// Moves past the next change, which has this revision. Returns the new position.
+    pub(super) fn pass(&mut self, revision: i64) -> Self {
+        let before = if revision == self.revision { self.passed } else { 0 };
+        *self = Self { revision, passed: before + 1 };
+        *self
+    }
+
+    pub(super) fn decode(stored: &KeyValue) -> Result<Self, Error> {
+        let parse = || {
+            let text = str::from_utf8(&stored.value).ok()?;
+            let (revision, passed) = text.split_once('+').unwrap_or((text, "0"));
+            let revision = revision.parse().ok().filter(|revision| *revision > 0)?;
+            Some(Self { revision, passed: passed.parse().ok()? })
+        };
+        parse().ok_or_else(|| bad_value(stored, "expected a position such as 17+3".to_owned()))
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.passed {
+            0 => write!(f, "{}", self.revision),
+            passed => write!(f, "{}+{passed}", self.revision),
+        }
+    }
+}
+
+fn bad_value(stored: &KeyValue, reason: String) -> Error {
+    let key = String::from_utf8_lossy(&stored.key).into_owned();
+    RecipeError::BadValue { key, revision: stored.mod_revision, reason }.into()
+}
+
+/// Keeps a truncated record below the smallest limit of a request.
+const TEXT_SIZE_MAX: usize = 256;

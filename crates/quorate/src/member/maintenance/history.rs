@@ -1,0 +1,160 @@
+//! Time marks, and the compaction that keeps a history of a stated length.
+
+use std::time::{Duration, SystemTime};
+
+use quorate_kv_api::{CompactionRequest, NATIVE_VERSION, TimeMark};
+use quorate_mvcc::{Reader, StoreError};
+use quorate_types::{ByteSize, Instant};
+
+/// How much history a cluster keeps; see [`Config::keep_history`](crate::Config::keep_history).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct KeptHistory {
+    /// The age of the oldest changes to keep.
+    pub duration: Duration,
+    /// The size of the changes to keep.
+    pub size: ByteSize,
+}
+
+/// The commands that a [`HistoryMaintenance`] wants proposed.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct HistoryWork {
+    /// A new time mark.
+    pub mark: Option<TimeMark>,
+    /// A compaction.
+    pub compaction: Option<CompactionRequest>,
+}
+
+/// Decides when a leader notes the time, and when it compacts. It reads no clock.
+pub struct HistoryMaintenance {
+    reader: Reader,
+    kept: Option<KeptHistory>,
+    /// The earliest time of the next look at the store.
+    next_look: Instant,
+    next_mark: Instant,
+    next_age_check: Instant,
+    next_size_check: Instant,
+    /// Revisions up to this one are older than the member's knowledge, and get no time from it.
+    unknown_until: i64,
+    /// The revision of the last mark, and the size of the member's changes when it was applied.
+    marked: (i64, u64),
+    /// The last compact revision, and the total size of the marks up to it.
+    compacted: Option<(i64, u64)>,
+}
+
+impl std::fmt::Debug for HistoryMaintenance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HistoryMaintenance").field("kept", &self.kept).finish_non_exhaustive()
+    }
+}
+
+impl HistoryMaintenance {
+    /// Creates the maintenance of a store that has applied nothing since it was opened.
+    pub fn new(reader: Reader, kept: Option<KeptHistory>) -> Self {
+        Self {
+            kept,
+            next_look: Instant::ZERO,
+            next_mark: Instant::ZERO,
+            next_age_check: Instant::ZERO,
+            next_size_check: Instant::ZERO,
+            unknown_until: reader.revision(),
+            marked: (0, 0),
+            compacted: None,
+            reader,
+        }
+    }
+
+    /// Returns the commands that are due. Call it about four times a second, on followers too.
+    /// `clock` is called after the revision is read, so that a mark is never earlier than its
+    /// changes.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError`] if the state cannot be read.
+    pub fn step(
+        &mut self,
+        now: Instant,
+        leads: bool,
+        clock: impl FnOnce() -> SystemTime,
+    ) -> Result<HistoryWork, StoreError> {
+        let mut work = HistoryWork::default();
+        if now < self.next_look {
+            return Ok(work);
+        }
+        self.next_look = now + LOOK_INTERVAL;
+        let revision = self.reader.revision();
+        if self.reader.members().version() < NATIVE_VERSION {
+            self.unknown_until = revision;
+            return Ok(work);
+        }
+        let time = clock();
+        let last = self.reader.last_time_mark()?;
+        let size = self.reader.changes_size();
+        // A leader has counted up to its own proposal.
+        if last.revision > self.marked.0 {
+            self.marked = (last.revision, size);
+        }
+        if !leads {
+            return Ok(work);
+        }
+        if revision > last.revision.max(1) && now >= self.next_mark {
+            self.next_mark = now + MARK_INTERVAL;
+            let time_us = TimeMark::micros(time);
+            let added = size - self.marked.1;
+            self.marked = (revision, size);
+            work.mark =
+                Some(TimeMark { revision, time_us, after: self.unknown_until, size: added });
+        }
+        if let Some(kept) = self.kept.filter(|_| now >= self.next_size_check) {
+            self.next_size_check = now + MARK_INTERVAL;
+            let target = self.by_age(kept, now, time)?.max(self.by_size(kept, &last)?);
+            work.compaction = super::compaction_up_to(&self.reader, target)?;
+        }
+        Ok(work)
+    }
+
+    /// Returns the newest revision that is older than the kept duration, if a check is due.
+    fn by_age(
+        &mut self,
+        kept: KeptHistory,
+        now: Instant,
+        time: SystemTime,
+    ) -> Result<Option<i64>, StoreError> {
+        if now < self.next_age_check {
+            return Ok(None);
+        }
+        self.next_age_check = now + (kept.duration / SLACK_PARTS).min(AGE_INTERVAL_MAX);
+        let oldest = time.checked_sub(kept.duration).map_or(0, TimeMark::micros);
+        Ok(self.reader.last_time_mark_with(|mark| mark.time_us <= oldest)?.map(|it| it.revision))
+    }
+
+    /// Returns the newest revision after which the kept size follows, if too much follows the
+    /// compact revision.
+    fn by_size(&mut self, kept: KeptHistory, last: &TimeMark) -> Result<Option<i64>, StoreError> {
+        let compact_revision = self.reader.compact_revision();
+        let dropped = match self.compacted.filter(|(known, _)| *known == compact_revision) {
+            Some((_, size)) => size,
+            None => {
+                let mark = self.reader.last_time_mark_with(|it| it.revision <= compact_revision)?;
+                self.compacted.insert((compact_revision, mark.map_or(0, |it| it.size))).1
+            }
+        };
+        let size = kept.size.bytes();
+        if last.size.saturating_sub(dropped) <= size.saturating_add(size / u64::from(SLACK_PARTS)) {
+            return Ok(None);
+        }
+        let mark = self.reader.last_time_mark_with(|mark| mark.size <= last.size - size)?;
+        Ok(mark.map(|mark| mark.revision))
+    }
+}
+
+/// Less than the interval at which the member's thread calls at the latest.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The precision of times. Each mark costs a log entry and 50 bytes.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The history grows by one of so many parts before it is compacted again.
+const SLACK_PARTS: u32 = 10;
+
+const AGE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
