@@ -25,10 +25,15 @@ mod guide {
         reads: "reads.md",
         errors: "errors.md",
         watches: "watches.md",
+        delivery: "delivery.md",
+        cached: "cached.md",
+        history: "history.md",
         leases_and_locks: "leases_and_locks.md",
         permissions: "permissions.md",
+        limits: "limits.md",
         sizing: "sizing.md",
         operations: "operations.md",
+        dead_members: "dead_members.md",
         testing: "testing.md",
     }
 }

@@ -126,6 +126,15 @@ seed! { in load:
         mutations::at_newest(Head::read(|key| view.get(META, key))?, view)?)
 }
 
+// past/differences.rs
+seed! { in content: mutant!(M217, kv.lease, 0) }
+
+// past/holds.rs
+seed! { in strictest: floor.max(mutant!(M219, position - 1, position)) }
+
+// prefixes/accounts.rs
+seed! { in end_command: if mutant!(M218, !is_applied, false) }
+
 // store/changeset.rs
 seed! { in drain: headers.set(key, mutant!(M79, header, header.or(headers.get(key).flatten()))); }
 seed! { in keep_value: mutant!(M216, old.is_single_copy, false) }

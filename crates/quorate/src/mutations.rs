@@ -19,6 +19,14 @@ seed! { in take:
 seed! { in accept: mutant!(M114, response.header.revision, 0) }
 seed! { in accept: mutant!(M106, key_after(&last.key), last.key.clone()) }
 
+// client/recipes/delivery/records.rs
+seed! { in decode:
+    mutant!(M220, passed.parse().ok()?, passed.parse::<u64>().ok()?.saturating_mul(1 << 32))
+}
+
+// client/staleness.rs
+seed! { in read_within: mutant!(M221, age < staleness_max, age < Duration::MAX) }
+
 // client/recipes/double_barrier.rs
 seed! { in come: mutant!(M111, barrier.no_round_but(seen.round), place.held()) }
 seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), place.held()) }

@@ -320,6 +320,8 @@ pub struct Counts {
     pub elections_between: u64,
     /// Members that stopped because they were notified of their removal.
     pub members_dismissed: u64,
+    /// Proposals of leaders to replace a dead voter by a learner.
+    pub dead_members_replaced: u64,
     /// Members that stopped because their cluster had recorded other data of them.
     pub lost_disks_refused: u64,
     /// Snapshots that brought a member past a change of the voters.
@@ -363,7 +365,7 @@ enum Merge {
     Max,
 }
 
-const FIELDS: [Field; 51] = [
+const FIELDS: [Field; 52] = [
     ("operations", Merge::Sum, |counts| &mut counts.operations),
     ("operations done", Merge::Sum, |counts| &mut counts.operations_done),
     ("operations failed", Merge::Sum, |counts| &mut counts.operations_failed),
@@ -406,6 +408,7 @@ const FIELDS: [Field; 51] = [
     ("leaders without a vote", Merge::Sum, |counts| &mut counts.leaders_leaving),
     ("elections between memberships", Merge::Sum, |counts| &mut counts.elections_between),
     ("members notified of their removal", Merge::Sum, |counts| &mut counts.members_dismissed),
+    ("replacements of dead members", Merge::Sum, |counts| &mut counts.dead_members_replaced),
     ("lost disks refused", Merge::Sum, |counts| &mut counts.lost_disks_refused),
     ("snapshots past membership changes", Merge::Sum, |counts| &mut counts.snapshots_over_changes),
     ("addresses learned from peers", Merge::Sum, |counts| &mut counts.contacts_used),

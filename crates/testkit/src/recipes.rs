@@ -6,6 +6,8 @@
 //! ```
 
 mod accounts;
+mod caches;
+mod deliveries;
 mod elections;
 mod giving_up;
 mod grants;
@@ -16,6 +18,7 @@ mod queues;
 mod reading;
 mod semaphores;
 mod sessions;
+mod undo;
 
 use std::time::Duration;
 
@@ -29,6 +32,8 @@ use crate::rng::Stream;
 use crate::sim::{Nemesis, Shape, secs};
 
 pub use accounts::transactions;
+pub use caches::caches;
+pub use deliveries::deliveries;
 pub use elections::elections;
 pub use giving_up::giving_up;
 pub use grants::grants;
@@ -39,6 +44,7 @@ pub use queues::queues;
 pub use reading::read_locks;
 pub use semaphores::semaphores;
 pub use sessions::sessions;
+pub use undo::undo;
 
 /// Opens a session with a time to live of two to four seconds.
 fn open_session(me: &Actor) -> Result<Session, ActorError> {

@@ -12,6 +12,7 @@ mod lost_disks;
 mod maintenance;
 mod manual;
 mod memberships;
+mod native;
 mod open_snapshots;
 mod parked;
 mod permissions;

@@ -27,6 +27,16 @@ fn every_request_is_decided_by_the_permissions_at_its_position() {
 }
 
 #[test]
+fn histories_restores_and_limits_agree_with_the_model() {
+    recipes::undo().seeds(0..60).run();
+}
+
+#[test]
+fn cached_keys_are_as_fresh_as_they_say() {
+    recipes::caches().seeds(0..60).run();
+}
+
+#[test]
 fn failed_attempts_leave_no_keys_behind() {
     recipes::giving_up().seeds(0..200).run();
 }
@@ -50,6 +60,7 @@ impl Checker for HalfWay {
 fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     let heard = HalfWay(Arc::default());
     let calls = heard.0.clone();
+    recipes::deliveries().check(HalfWay(calls.clone())).seeds(0..60).run();
     recipes::half_way().check(heard).seeds(0..150).run();
     let waits = files("quorate/src/client/recipes").into_iter().flat_map(|file| {
         let waits = waits(&source(&format!("quorate/src/client/recipes/{file}.rs")));

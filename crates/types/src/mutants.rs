@@ -530,6 +530,16 @@ mutants! {
     M166,
     /// A record of the log says that the one before it was synced, whether it was or not.
     M169,
+    /// A difference leaves out keys that have only changed their lease.
+    M217,
+    /// A refused command counts for the usage of its prefix.
+    M218,
+    /// A compaction drops the revision before the position of a consumer.
+    M219,
+    /// A delivery resumes after the revision in which it has stopped.
+    M220,
+    /// A confirmation of a member's state never gets old.
+    M221,
 }
 
 #[cfg(test)]

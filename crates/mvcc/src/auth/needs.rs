@@ -118,10 +118,9 @@ impl Operation<'_> {
             Self::Manage(api) => check(Need::RootOf(api)),
             Self::Query(query) => of_query(query).map_or(Ok(()), check),
             Self::Native(command) => of_native(command, check),
-            Self::NativeQuery(query) => match query.span() {
-                Some(span) => Operation::Watch(&span).needs(check),
-                None => check(Need::AnyUser),
-            },
+            Self::NativeQuery(query) => {
+                query.span().as_ref().map_or(Operation::Inspect, Operation::Watch).needs(check)
+            }
         }
     }
 }

@@ -87,6 +87,7 @@ pub(crate) fn has_other_version(
     }
 }
 
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M217))]
 fn content(kv: &KeyValue) -> (&Bytes, i64) {
     (&kv.value, kv.lease)
 }

@@ -96,6 +96,7 @@ impl Holds {
 
 /// Returns the highest revision that may be compacted, and the key of the hold that decides it.
 /// A hold that a compaction has passed protects nothing any more, and is ignored.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M219))]
 pub(crate) fn strictest(
     holds: &HoldMap,
     source: &dyn Source,

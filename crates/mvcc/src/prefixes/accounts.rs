@@ -104,6 +104,7 @@ impl Accounts {
     }
 
     /// Ends the running command: keeps its counts if it was applied, and undoes them otherwise.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M218))]
     pub(crate) fn end_command(&mut self, is_applied: bool) {
         while let Some(place) = self.changing.pop() {
             let account = &mut self.accounts[place];

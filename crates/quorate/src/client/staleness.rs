@@ -31,6 +31,7 @@ impl Confirmed {
 impl Client {
     /// Sends a read to the member's own state if that was confirmed within `staleness_max`, and to
     /// a quorum otherwise.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M221))]
     pub(super) fn read_within<T: 'static>(
         &self,
         staleness_max: Duration,

@@ -38,13 +38,6 @@ impl<'a> Rates<'a> {
         rates
     }
 
-    /// Finds the rates of one key.
-    pub fn of_key(prefixes: &'a LimitedPrefixes, key: &[u8]) -> Self {
-        let mut rates = Self::default();
-        rates.add(prefixes, key);
-        rates
-    }
-
     /// Returns whether no rate applies.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -2,11 +2,15 @@
 
 mod backups;
 mod barriers;
+mod cached;
 mod data_model;
+mod dead_members;
+mod deliveries;
 mod early_losses;
 mod endings;
 mod foreign_code;
 mod giving_up;
+mod history;
 mod hostile;
 mod late;
 mod live_config;
@@ -18,6 +22,7 @@ mod namespace;
 #[path = "../../../raft-node/tests/core/peer_message.rs"]
 mod peer_message;
 mod permissions;
+mod prefix_limits;
 mod queues;
 mod registry;
 mod repairs;
@@ -55,6 +60,25 @@ fn open_three() -> (Hub, [Node; 3]) {
         Node::open(config).expect(OPENED)
     });
     (hub, nodes)
+}
+
+/// Waits until `look` finds something. It fails after two minutes.
+fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
+    for _ in 0..12_000 {
+        if let Some(found) = look() {
+            return found;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    panic!("the awaited condition does not hold");
+}
+
+/// Returns the cause of a refusal.
+fn refusal<T: std::fmt::Debug>(result: Result<T, quorate::Error>) -> quorate::error::KvError {
+    match result {
+        Err(quorate::Error::Refused(cause)) => cause,
+        other => panic!("found {other:?}, expected a refusal"),
+    }
 }
 
 /// The expectations of the tests' helpers.

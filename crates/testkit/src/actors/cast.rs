@@ -17,6 +17,7 @@ use super::stage::Stage;
 /// The actors of one run and the stage that they share.
 pub(crate) struct Cast {
     pub(crate) stage: Arc<Stage>,
+    pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
     notebook: Arc<Notebook>,
     /// Names of the parts; the setup is the first, the end the last.
     names: Vec<String>,
@@ -49,7 +50,17 @@ impl Cast {
         };
         let places = (0..parts.len()).map(|place| number_of(place) % nodes).collect();
         let threads = Vec::new();
-        let mut cast = Self { stage, notebook, names, nodes: places, ended, threads, stuck: false };
+        let kept_history = script.kept_history;
+        let mut cast = Self {
+            stage,
+            kept_history,
+            notebook,
+            names,
+            nodes: places,
+            ended,
+            threads,
+            stuck: false,
+        };
         for (place, part) in parts.into_iter().enumerate() {
             let number = number_of(place);
             let scene = SimulatedScene {

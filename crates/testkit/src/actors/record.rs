@@ -11,7 +11,8 @@ use quorate::seam::{
 };
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
-use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, Constraint};
+use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, Constraint, KeySpan, NativeCommand};
+use quorate_mvcc::{NativeQuery, NativeResponse};
 use quorate_types::Instant;
 
 /// Everything that the actors of a run did; passed to the checks at its end.
@@ -173,6 +174,18 @@ impl Seam for Recording {
 
     fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
         self.seam.query_auth(query)
+    }
+
+    fn submit_native(&self, command: &NativeCommand, timeout: Duration) -> Pending<Response> {
+        self.seam.submit_native(command, timeout)
+    }
+
+    fn query_native(&self, query: &NativeQuery) -> Pending<NativeResponse> {
+        self.seam.query_native(query)
+    }
+
+    fn begin_watch_of(&self, span: &KeySpan) -> Result<WatchPermit, KvError> {
+        self.seam.begin_watch_of(span)
     }
 
     fn begin_watch(&self) -> Result<WatchPermit, KvError> {

@@ -21,6 +21,8 @@ pub(crate) struct Script {
     pub(crate) setup: Option<Body>,
     pub(crate) actors: Vec<Body>,
     pub(crate) end: Option<EndBody>,
+    /// The history that the members keep; `None` if they note no times.
+    pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
 }
 
 /// A part of a script, and whether it restarts after it ended because of a fault.

@@ -12,8 +12,12 @@ use quorate::seam::{
     Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPermit,
 };
 use quorate::settings::Limits;
+use quorate::simulation::Rates;
 use quorate::{Error, Pending};
-use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, Constraint};
+use quorate_kv_api::{
+    AuthChange, AuthInfo, AuthQuery, Caller, Command, Constraint, KeySpan, NativeCommand,
+};
+use quorate_mvcc::{NativeQuery, NativeResponse};
 use quorate_raft_node::driver::{Abandoned, Completion, StopCause, completion};
 use quorate_types::Instant;
 
@@ -44,6 +48,13 @@ impl SimulatedMember {
 
 impl Seam for SimulatedMember {
     fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
+        if let Request::Write(Command { kind: Some(command), .. }) = &request
+            && let Some((prefixes, admission)) = self.stage.admission(self.place, self.life)
+            && let Err(refused) =
+                admission.admit_write(&Rates::of_command(&prefixes, command), self.now())
+        {
+            return Pending::ready(Err(refused.into()));
+        }
         self.call(Asked::Request(request), timeout)
     }
 
@@ -64,6 +75,27 @@ impl Seam for SimulatedMember {
         let Self { place, life, caller, .. } = self.clone();
         self.stage.ask(Ask::Users { place, life, caller, query: query.clone(), completer });
         Pending::waiting(Box::new(Turns(completion)))
+    }
+
+    fn submit_native(&self, command: &NativeCommand, timeout: Duration) -> Pending<Response> {
+        match command.validate() {
+            Ok(()) => self.call(Asked::Native(command.clone()), timeout),
+            Err(refused) => Pending::ready(Err(refused.into())),
+        }
+    }
+
+    fn query_native(&self, query: &NativeQuery) -> Pending<NativeResponse> {
+        let (completer, completion) = completion();
+        let Self { place, life, caller, .. } = self.clone();
+        self.stage.ask(Ask::Query { place, life, caller, query: query.clone(), completer });
+        Pending::waiting(Box::new(Turns(completion)))
+    }
+
+    fn begin_watch_of(&self, span: &KeySpan) -> Result<WatchPermit, KvError> {
+        match self.stage.admission(self.place, self.life) {
+            Some((prefixes, admission)) => admission.admit_watch(&prefixes, span),
+            None => self.begin_watch(),
+        }
     }
 
     fn begin_watch(&self) -> Result<WatchPermit, KvError> {

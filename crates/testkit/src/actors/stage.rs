@@ -5,6 +5,7 @@
 //! take the same steps in the same order every time.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -12,7 +13,9 @@ use std::time::Duration;
 use quorate::Error;
 use quorate::monitoring::Status;
 use quorate::seam::{Request, Response, Task};
-use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller};
+use quorate::simulation::PrefixAdmission;
+use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, NativeCommand};
+use quorate_mvcc::{LimitedPrefixes, NativeQuery, NativeResponse};
 use quorate_raft_node::driver::Completer;
 use quorate_types::Instant;
 
@@ -42,6 +45,14 @@ pub(crate) enum Ask {
     Status { place: usize, life: u64, completer: Completer<Result<Status, Error>> },
     /// Requests the health of all members, to be shown by the next status.
     HealthReport { place: usize, life: u64 },
+    /// Reads history or usage.
+    Query {
+        place: usize,
+        life: u64,
+        caller: Caller,
+        query: NativeQuery,
+        completer: Completer<Result<NativeResponse, Error>>,
+    },
     /// Reads users and roles.
     Users {
         place: usize,
@@ -56,6 +67,7 @@ pub(crate) enum Ask {
 pub(crate) enum Asked {
     Request(Request),
     Auth(AuthChange),
+    Native(NativeCommand),
 }
 
 /// The present wait of an actor.
@@ -74,6 +86,8 @@ pub(crate) struct Seen {
     pub(crate) now: Instant,
     /// Incarnation of each member, if it runs.
     pub(crate) lives: Vec<Option<u64>>,
+    /// The prefixes with limits at each member, if it has any.
+    pub(crate) limits: Vec<Option<Arc<LimitedPrefixes>>>,
     /// Whether faults are over.
     pub(crate) healed: bool,
 }
@@ -94,6 +108,8 @@ struct Turns {
     uniques: u64,
     /// Counts the tasks of members.
     tasks: u64,
+    /// The load of limited prefixes, by member and incarnation.
+    admissions: BTreeMap<(usize, u64), Arc<PrefixAdmission>>,
     seen: Seen,
     /// Whether the run is over: actors that wait then end.
     over: bool,
@@ -112,6 +128,7 @@ impl Stage {
             asks: Vec::new(),
             uniques: 0,
             tasks: 0,
+            admissions: BTreeMap::new(),
             seen: Seen::default(),
             over: false,
         };
@@ -126,6 +143,17 @@ impl Stage {
     /// elsewhere.
     fn lock(&self) -> MutexGuard<'_, Turns> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the limited prefixes of a running incarnation and their load, if it has any.
+    pub(crate) fn admission(
+        &self,
+        place: usize,
+        life: u64,
+    ) -> Option<(Arc<LimitedPrefixes>, Arc<PrefixAdmission>)> {
+        let mut shared = self.lock();
+        let prefixes = shared.seen.limits.get(place)?.clone()?;
+        Some((prefixes, shared.admissions.entry((place, life)).or_default().clone()))
     }
 
     // The simulator's side.

@@ -7,6 +7,7 @@ use super::Exempt;
 pub const PLAYED: &[&str] = &[
     "lease",
     "recipes/barrier",
+    "recipes/delivery",
     "recipes/double_barrier",
     "recipes/election",
     "recipes/guard",

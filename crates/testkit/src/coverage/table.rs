@@ -139,6 +139,7 @@ pub const SURFACE: &[Covered] = &[
 /// Public calls that runs do not make.
 pub const EXEMPT: &[Exempt] = &[
     exempt("client::new", "creates a client from a seam, as the simulator does for actors"),
+    exempt("request::max_staleness", "a local or a linearizable read; used in recipes::caches"),
     exempt("watch::next_revision", "position of a planned watcher; used by actors in watch_actors"),
     exempt("watch::next_timeout", "a wait for the same request; used by actors in watch_actors"),
     exempt("watch::events", "the same responses one by one; used by actors in watch_actors"),

@@ -35,6 +35,12 @@ pub enum Scenario {
     Transactions,
     /// Actors whose users and roles change.
     Permissions,
+    /// Actors that read histories and restore keys, under limits.
+    Undo,
+    /// Actors that read cached and stale keys.
+    Caches,
+    /// Actors that consume a delivery.
+    Deliveries,
 }
 
 /// A run that has not begun.
@@ -55,6 +61,9 @@ impl Scenario {
                 return Prepared { plan: Plan::from_seed(seed, &options), sim: None };
             }
             Self::Permissions => recipes::permissions(),
+            Self::Undo => recipes::undo(),
+            Self::Caches => recipes::caches(),
+            Self::Deliveries => recipes::deliveries(),
             Self::Locks => recipes::locks(),
             Self::Elections => recipes::elections(),
             Self::Queues => recipes::queues(),

@@ -2,8 +2,8 @@
 
 use super::Class::{L, M, S};
 use super::Scenario::{
-    Elections, GivingUp, Grants, HalfWay, Locks, Members, Permissions, Plan, Queues, ReadLocks,
-    Semaphores, Sessions, Transactions,
+    Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, Members, Permissions, Plan,
+    Queues, ReadLocks, Semaphores, Sessions, Transactions, Undo,
 };
 use super::{Class, Excluded, Mutant, Row, Scenario};
 
@@ -187,6 +187,11 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M214, M, "", "storage/src/buffer/engine.rs"),
     row(Mutant::M215, M, "", "storage/src/buffer/engine.rs"),
     row(Mutant::M216, M, "", "mvcc/src/store/changeset.rs"),
+    recipe(Mutant::M217, S, "", "mvcc/src/past/differences.rs", Undo),
+    recipe(Mutant::M218, S, "", "mvcc/src/prefixes/accounts.rs", Undo),
+    recipe(Mutant::M219, S, "", "mvcc/src/past/holds.rs", Deliveries),
+    recipe(Mutant::M220, S, "", "quorate/src/client/recipes/delivery/records.rs", Deliveries),
+    recipe(Mutant::M221, S, "", "quorate/src/client/staleness.rs", Caches),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use prost::Message;
 use quorate::seam::Read;
 use quorate_kv_api::{
-    AuthChange, Command, KvError, LeaseTimeToLiveRequest, Limits, OpRequest, Proposal, RequestOp,
-    TreeRead, TreeWait, TxnRequest,
+    AuthChange, Command, KvError, LeaseTimeToLiveRequest, Limits, NativeCommand, OpRequest,
+    Proposal, RequestOp, TreeRead, TreeWait, TxnRequest,
 };
 use quorate_mvcc::WatchQuery;
 use quorate_types::Instant;
@@ -92,6 +92,13 @@ impl Call {
     pub(crate) fn auth_change(&self) -> Option<AuthChange> {
         let Self::Write(payload) = self else { return None };
         Command::is_urgent(payload).then(|| Proposal::from_payload(payload).ok()?.auth).flatten()
+    }
+
+    /// Returns the native command, if the call is one.
+    pub(crate) fn native_command(&self) -> Option<NativeCommand> {
+        let Self::Write(payload) = self else { return None };
+        // The field number 2010 comes first, which saves decoding all other calls.
+        payload.starts_with(b"\xd2\x7d").then(|| Proposal::from_payload(payload).ok()?.native)?
     }
 
     /// Returns whether the response may come from stale state.

@@ -34,7 +34,8 @@ impl Progress {
         self.entries.get(place).copied()
     }
 
-    fn reached_at(&self, revision: i64) -> Option<Instant> {
+    /// Returns when a revision was first reached.
+    pub(crate) fn reached_at(&self, revision: i64) -> Option<Instant> {
         self.revisions.get(usize::try_from(revision).ok()?).copied()
     }
 }

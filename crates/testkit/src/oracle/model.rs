@@ -16,7 +16,9 @@ mod comparison;
 mod hash;
 mod leases;
 mod members;
+mod native;
 mod permissions;
+mod queries;
 mod shape;
 mod standing;
 mod times;
@@ -68,6 +70,7 @@ pub(crate) struct Model {
     members: Standing<Cluster>,
     tree: Tree,
     users: Standing<users::Users>,
+    native: native::Native,
     comparison: Comparison,
     /// Members that differ according to comparisons of hashes.
     suspects: Vec<u64>,
@@ -109,6 +112,7 @@ impl Model {
             members: Standing::new(Cluster::default()),
             tree: Tree::new(),
             users: Standing::new(users::Users::default()),
+            native: native::Native::new(),
             comparison: Comparison::default(),
             suspects: Vec::new(),
             index: 0,
@@ -147,6 +151,12 @@ impl Model {
     /// Returns all changes, in the order of the writes.
     pub(crate) fn history(&self) -> &[Change] {
         &self.history
+    }
+
+    /// Returns more bytes than members count for all changes.
+    pub(crate) fn history_size_max(&self) -> u64 {
+        let value = |change: &Change| change.now.as_ref().map_or(0, |now| now.value.len());
+        self.history.iter().map(|change| (change.key.len() + value(change)) as u64 + 64).sum()
     }
 
     /// Returns the present keys.
@@ -195,7 +205,10 @@ impl Model {
         self.changes = 0;
         let result = match (&proposal.command.kind, &proposal.auth) {
             (None, Some(change)) => self.change_users(&proposal.caller, change),
-            (None, None) => Err(KvError::MalformedCommand),
+            (None, None) => match &proposal.native {
+                Some(command) => self.native(&proposal.caller, command),
+                None => Err(KvError::MalformedCommand),
+            },
             (Some(kind), _) => self
                 .check_known(kind)
                 .and_then(|()| self.check_caller(&proposal.caller, kind))
@@ -204,6 +217,9 @@ impl Model {
         };
         let changed = self.changes > 0;
         self.revision = self.present();
+        if changed {
+            self.note_caller(&proposal.caller);
+        }
         self.leases.note(self.next_moment());
         Outcome { result, changed }
     }
@@ -217,6 +233,7 @@ impl Model {
             CommandKind::Put(put) => {
                 self.check_lease(put)?;
                 self.check_kept(put, false)?;
+                self.check_put_limits(put)?;
                 CommandResponse::Put(self.put(put))
             }
             CommandKind::DeleteRange(delete) => {
@@ -316,6 +333,7 @@ impl Model {
     fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, KvError> {
         self.check_puts(txn, &mut Vec::new())?;
         self.check_ranges(txn, self.revision, self.compact_revision())?;
+        self.check_txn_limits(txn)?;
         let mut response = self.branch(txn);
         response.header = header(self.present());
         Ok(response)

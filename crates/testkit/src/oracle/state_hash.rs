@@ -77,6 +77,9 @@ impl Superfluous {
 
     fn contains(&mut self, table: Table, key: &Bytes, value: &Bytes) -> bool {
         match table {
+            META if key.starts_with(b"@") => {
+                key.get(6..).and_then(number).is_some_and(|last| last < self.compacted)
+            }
             META => key == &b"swept"[..],
             _ if self.compacted < 0 => false,
             VERSIONS => is_ended(value, self.compacted),

@@ -25,7 +25,11 @@ pub fn half_way() -> Sim {
 }
 
 /// Waits for a call for a random time and drops it then.
-fn half<T>(me: &Actor, call: &str, mut pending: impl Call<T>) -> Option<Result<T, Error>> {
+pub(super) fn half<T>(
+    me: &Actor,
+    call: &str,
+    mut pending: impl Call<T>,
+) -> Option<Result<T, Error>> {
     me.note("half-way", call);
     // Mostly about as long as a request takes.
     let moment = match me.random(0..8) {
@@ -36,7 +40,7 @@ fn half<T>(me: &Actor, call: &str, mut pending: impl Call<T>) -> Option<Result<T
 }
 
 /// A call that can be awaited, and dropped.
-trait Call<T> {
+pub(super) trait Call<T> {
     fn wait_a_while(&mut self, timeout: Duration) -> Option<Result<T, Error>>;
 }
 

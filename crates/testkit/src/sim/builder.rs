@@ -202,6 +202,14 @@ impl Sim {
         self
     }
 
+    /// Makes simulated members note the times of revisions, and compact as with
+    /// [`Config::keep_history`](quorate::Config::keep_history). The time of day is 1970 plus
+    /// [`Actor::now`](crate::Actor::now). Without this call, changes have no time.
+    pub fn keep_history(mut self, duration: Duration, size: quorate::ByteSize) -> Self {
+        self.script.kept_history = Some(quorate::simulation::KeptHistory { duration, size });
+        self
+    }
+
     /// Sets a check at the end, on the healed cluster.
     pub fn check_end(
         mut self,

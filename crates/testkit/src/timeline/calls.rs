@@ -27,6 +27,9 @@ pub(crate) fn describe_call(call: &Call) -> String {
     if let Some(change) = call.auth_change() {
         return change.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     }
+    if let Some(command) = call.native_command() {
+        return format!("{command:?}");
+    }
     match call {
         Call::Write(payload) => match Command::decode(payload.clone()).map(|c| c.kind) {
             Ok(Some(CommandKind::Put(put))) => describe_put(&put),

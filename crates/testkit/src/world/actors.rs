@@ -97,7 +97,9 @@ impl World<'_> {
             return Ok(());
         }
         let lives = self.members.iter().map(|m| m.running.as_ref().map(|_| m.life)).collect();
-        let seen = Seen { now: self.now, lives, healed: self.healed() };
+        let running = self.members.iter().map(|member| member.running.as_ref());
+        let limits = running.map(|it| it?.machine.kv.store().reader().limited_prefixes()).collect();
+        let seen = Seen { now: self.now, lives, limits, healed: self.healed() };
         let stage = players.cast.stage.clone();
         if stage.give_turn(actor, seen) == Err(Stuck) {
             return Err(self.stuck(actor));
@@ -181,6 +183,10 @@ impl World<'_> {
                 completer.complete(self.query_auth(place, life, &caller, &query));
                 Ok(())
             }
+            Ask::Query { place, life, caller, query, completer } => {
+                completer.complete(self.query_native((place, life), &caller, &query)?);
+                Ok(())
+            }
             Ask::Request { place, life, caller, mut request, timeout, completer } => {
                 let member = &self.members[place];
                 if member.life != life || member.running.is_none() {
@@ -198,6 +204,7 @@ impl World<'_> {
                 self.callers.insert(ticket, completer);
                 let call = match &request {
                     Asked::Auth(change) => Call::Write(Proposal::of_auth(change, &caller)),
+                    Asked::Native(command) => Call::Write(Proposal::of_native(command, &caller)),
                     Asked::Request(Request::Write(command)) => {
                         Call::Write(Proposal::of_command(command, &caller))
                     }

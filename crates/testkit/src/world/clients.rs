@@ -302,7 +302,7 @@ fn is_served_locally(call: &Call) -> bool {
 /// anything.
 pub(super) fn refusal(call: &Call, limits: &Limits) -> Option<KvError> {
     let checked = match call {
-        call if call.auth_change().is_some() => Ok(()),
+        call if call.auth_change().is_some() || call.native_command().is_some() => Ok(()),
         Call::Write(payload) => match Command::decode(payload.clone()) {
             Ok(command) => command.validate(limits),
             // Real clients only send commands; here the state machine must reject other bytes.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use quorate::simulation::{GivenAddresses, Maintenance, MaintenanceConfig, MemberFacts};
+use quorate::simulation::{
+    GivenAddresses, HistoryMaintenance, Maintenance, MaintenanceConfig, MemberFacts,
+};
 use quorate_kv_api::{AlarmAction, AlarmRequest, Command, LeaseTimeToLiveResponse, Limits};
 use quorate_mvcc::Store;
 use quorate_raft_node::StateMachine;
@@ -26,29 +28,17 @@ use crate::world::queue::Event;
 /// The background maintenance of one incarnation of a member.
 pub(crate) struct MaintenanceThread {
     keeper: Maintenance,
+    pub(super) history: Option<HistoryMaintenance>,
     given: Arc<GivenAddresses>,
     /// Term of the last step, and the time and the applied index of the first step in it.
     term: Option<(Term, Instant, LogIndex)>,
     pub(super) looks: Looks,
 }
 
-impl MaintenanceThread {
-    pub(super) fn new(
-        store: &Store,
-        config: MaintenanceConfig,
-        facts: MemberFacts,
-        given: Arc<GivenAddresses>,
-    ) -> Self {
-        let keeper = Maintenance::new(store, config).keeping_members(facts);
-        let keeper = keeper.with_given_addresses(given.clone());
-        Self { keeper, given, term: None, looks: Looks::default() }
-    }
-}
-
 /// Times of the log's entries, and work of the recovery that depends on them.
 #[derive(Debug, Default)]
 pub(super) struct LeaseTimes {
-    progress: Progress,
+    pub(super) progress: Progress,
     /// Calls of the recovery that clear alarms.
     clearing: Vec<Ticket>,
     /// Counts the steps of the maintenance; selects the noise.
@@ -63,6 +53,22 @@ impl World<'_> {
             (plan.retention, plan.revisions_kept) = (Duration::ZERO, 0);
         }
         plan.config(self.members[place].id, self.plan.limits.election_timeout)
+    }
+
+    /// Creates the maintenance for a new incarnation of a member.
+    pub(super) fn maintenance(
+        &self,
+        store: &Store,
+        config: MaintenanceConfig,
+        facts: MemberFacts,
+        given: Arc<GivenAddresses>,
+    ) -> MaintenanceThread {
+        let keeper = Maintenance::new(store, config).keeping_members(facts);
+        let keeper = keeper.with_given_addresses(given.clone());
+        let keeper = keeper.replacing_dead_members(self.replace_dead_members());
+        let history =
+            self.kept_history().map(|it| HistoryMaintenance::new(store.reader(), Some(it)));
+        MaintenanceThread { keeper, history, given, term: None, looks: Looks::default() }
     }
 
     /// Begins the maintenance of a member.
@@ -123,10 +129,11 @@ impl World<'_> {
                 now: self.now,
             };
             command.kind.as_ref().map_or(Ok(()), |kind| rules.check(&proposer, kind))?;
+            self.check_replacement(&command, survey.as_deref())?;
             let call = Call::write(command);
             self.call(place, call, Limits::default(), CHORE_TIMEOUT)?;
         }
-        Ok(())
+        self.keep_history(place)
     }
 
     /// Records how far a member has compacted and collected garbage.
@@ -259,7 +266,7 @@ const STEP_MIN: Duration = Duration::from_micros(50);
 const LATE_MAX: Duration = Duration::from_millis(200);
 
 /// As in a real member: a proposal that is not applied by then is abandoned.
-const CHORE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const CHORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The recovery waits for the expiry of leases with at most this time to live, in seconds.
 const TTL_AWAITED: i64 = 5;

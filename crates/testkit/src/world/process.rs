@@ -12,7 +12,6 @@ use quorate_types::{ClusterId, Instant, MemberId};
 
 use super::World;
 use super::faults::{failed_operation, kind_of_failure};
-use super::maintenance::MaintenanceThread;
 use crate::counts::FaultKind;
 use crate::member::Running;
 use crate::member::machine::Machine;
@@ -141,7 +140,7 @@ impl World<'_> {
             logged: Logged::default(),
             flusher: machine.kv.flusher(),
             stager: machine.kv.stager(),
-            chores: MaintenanceThread::new(machine.kv.store(), housekeeping, facts, given),
+            chores: self.maintenance(machine.kv.store(), housekeeping, facts, given),
             machine,
             inbox: Vec::new(),
             wake_scheduled: true,

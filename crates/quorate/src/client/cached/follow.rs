@@ -57,8 +57,8 @@ enum Confirmation {
     Due(Instant),
     /// A quorum is asked for the revision.
     Asking { asked: Instant, answer: Pending<i64> },
-    /// The content has to reach that revision, by events or by the proof that there are none.
-    Reaching { asked: Instant, revision: i64, progress: Option<Pending<Option<i64>>> },
+    /// The content has to reach that revision, by events or by a progress notification.
+    Reaching { asked: Instant, revision: i64 },
 }
 
 impl<T> Follow<T> {
@@ -109,6 +109,7 @@ impl<T> Follow<T> {
                 None => {
                     content.publish();
                     let watch = Watch::prefix(prefix.clone()).fragmented(BATCH_SIZE);
+                    let watch = watch.progress_notify(PROGRESS_INTERVAL);
                     let next = content.draft.revision + 1;
                     *stage = Stage::Starting(client.watch(watch.from_revision(next)));
                 }
@@ -119,7 +120,7 @@ impl<T> Follow<T> {
                 *stage = Stage::Watching { watcher, confirmation };
             }
             Stage::Watching { watcher, confirmation } => {
-                confirmation.advance(client, watcher, content, context)?;
+                confirmation.advance(client, content, context)?;
                 let response = ready!(watcher.poll_next(context));
                 let response = response.expect("a watch goes on until an error")?;
                 for event in &response.events {
@@ -139,7 +140,6 @@ impl Confirmation {
     fn advance<T>(
         &mut self,
         client: &Client,
-        watcher: &Watcher,
         content: &mut Content<T>,
         context: &mut Context<'_>,
     ) -> Result<(), Error> {
@@ -151,22 +151,16 @@ impl Confirmation {
             && let Poll::Ready(answer) = answer.poll_result(context)
         {
             *self = match answer {
-                Ok(revision) => Self::Reaching { asked: *asked, revision, progress: None },
+                Ok(revision) => Self::Reaching { asked: *asked, revision },
                 Err(error) if error.is_retryable() => Self::Due(now + RETRY_INTERVAL),
                 Err(error) => return Err(error),
             };
         }
-        let Self::Reaching { asked, revision, progress } = self else { return Ok(()) };
-        let mut reached = content.draft.revision;
-        if reached < *revision {
-            let answer = progress.get_or_insert_with(|| watcher.progress()).poll_result(context);
-            let Poll::Ready(answer) = answer else { return Ok(()) };
-            *progress = None;
-            reached = reached.max(answer?.unwrap_or(0));
-        }
-        if reached >= *revision {
-            content.confirm(reached, *asked);
-            *self = Self::Due(*asked + CONFIRM_INTERVAL);
+        if let Self::Reaching { asked, revision } = *self
+            && content.draft.revision >= revision
+        {
+            content.confirm(asked);
+            *self = Self::Due(asked + CONFIRM_INTERVAL);
         }
         Ok(())
     }
@@ -186,12 +180,11 @@ impl<T> Content<T> {
         self.shared.view.store(Arc::new(self.draft.copy()));
     }
 
-    /// Advances the revision and the time of the published view. The draft may already contain a
-    /// part of a later revision.
-    fn confirm(&mut self, revision: i64, confirmed: Instant) {
-        self.draft.revision = revision;
+    /// Advances the time of the published view. The draft may already contain a part of a later
+    /// revision.
+    fn confirm(&mut self, confirmed: Instant) {
         self.draft.confirmed = confirmed;
-        let view = CachedView { revision, confirmed, ..self.shared.view.load().copy() };
+        let view = CachedView { confirmed, ..self.shared.view.load().copy() };
         self.shared.view.store(Arc::new(view));
     }
 }
@@ -222,6 +215,9 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a quorum confirms the content. Each time costs one linearizable read.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often the revision follows the changes of other keys.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Limits how long one step keeps other tasks waiting.
 const BATCH_SIZE: ByteSize = ByteSize::kib(256);

@@ -17,6 +17,7 @@ impl Model {
         if requested > self.revision {
             return Err(KvError::FutureRevision { requested, current: self.revision });
         }
+        self.pass_holds(requested)?;
         self.compacted.set(self.next_moment(), requested);
         Ok(CompactionResponse { header: header(self.revision) })
     }

@@ -51,6 +51,12 @@ impl Leases {
 }
 
 impl Model {
+    /// Returns whether a version has no lease, or one that exists at a moment.
+    pub(super) fn can_exist(&self, kv: &KeyValue, at: Moment) -> bool {
+        let mut standing = self.leases.standing.during(Moments { first: at, last: at });
+        kv.lease == 0 || standing.any(|(_, all)| all.iter().any(|(id, _)| *id == kv.lease))
+    }
+
     pub(super) fn lease_grant(
         &mut self,
         request: &LeaseGrantRequest,

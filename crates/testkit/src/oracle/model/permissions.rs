@@ -6,8 +6,9 @@ use quorate::seam::Request;
 use quorate_kv_api::Access::{Read, ReadWrite, Write};
 use quorate_kv_api::{
     Access, AuthChange, AuthError, Caller, CommandKind, CommandResponse, Constraint, KeySpan,
-    KeyValue, KvError, OpRequest, Permission,
+    KeyValue, KvError, NativeCommand, OpRequest, Permission, prefix_end,
 };
+use quorate_mvcc::NativeQuery;
 
 use super::users::Users;
 use super::{Model, Moment, Moments, header};
@@ -42,6 +43,28 @@ impl Model {
             return Ok(());
         }
         Ok(self.judge(caller, self.moments().last, |judge| judge.command(command))?)
+    }
+
+    pub(super) fn check_native_caller(&self, caller: &Caller, command: &NativeCommand) -> Verdict {
+        self.judge(caller, self.moments().last, |judge| match command {
+            NativeCommand::Restore(it) => [Write, Read]
+                .into_iter()
+                .try_for_each(|access| judge.range(access, &it.key, &it.range_end)),
+            NativeCommand::HoldHistory(hold) => judge.range(Write, &hold.key, b""),
+            _ => Err(AuthError::NotRoot),
+        })
+    }
+
+    /// Decides a native query by the state at a moment.
+    pub(super) fn allows_query(&self, caller: &Caller, query: &NativeQuery, at: Moment) -> Verdict {
+        self.judge(caller, at, |judge| match query {
+            NativeQuery::History(query) => judge.span(&query.span),
+            NativeQuery::Diff(query) => judge.span(&query.span),
+            NativeQuery::Usage { prefix, .. } => {
+                judge.range(Read, prefix.max(&Bytes::from("\0")), &prefix_end(prefix))
+            }
+            _ => Ok(()),
+        })
     }
 
     pub(super) fn change_users(
@@ -103,11 +126,7 @@ impl Judge<'_> {
             Request::Write(command) => command.kind.iter().try_for_each(|kind| self.command(kind)),
             Request::Range(read) => self.range(Read, &read.range.key, &read.range.range_end),
             Request::ReadTxn(txn) => self.op(&OpRequest::Txn(txn.clone())),
-            Request::Watch(query) | Request::WatchNow(query) => match &query.span {
-                KeySpan::Key(key) => self.range(Read, key, b""),
-                KeySpan::From(key) => self.range(Read, key, b"\0"),
-                KeySpan::Range { start, end } => self.range(Read, start, end),
-            },
+            Request::Watch(query) | Request::WatchNow(query) => self.span(&query.span),
             Request::LeaseTimeToLive(asked) if asked.keys => self.lease(Read, asked.id),
             Request::Leases => {
                 let all = self.keys.iter().all(|kv| kv.lease == 0 || self.may(Read, &kv.key));
@@ -115,6 +134,14 @@ impl Judge<'_> {
             }
             Request::LeaseTimeToLive(_) | Request::Alarms | Request::Members => Ok(()),
             _ => Err(AuthError::NotRoot),
+        }
+    }
+
+    fn span(&self, span: &KeySpan) -> Verdict {
+        match span {
+            KeySpan::Key(key) => self.range(Read, key, b""),
+            KeySpan::From(key) => self.range(Read, key, b"\0"),
+            KeySpan::Range { start, end } => self.range(Read, start, end),
         }
     }
 

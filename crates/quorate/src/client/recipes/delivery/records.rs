@@ -93,6 +93,7 @@ impl Position {
         *self
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M220))]
     pub(super) fn decode(stored: &KeyValue) -> Result<Self, Error> {
         let parse = || {
             let text = str::from_utf8(&stored.value).ok()?;

@@ -1,0 +1,234 @@
+//! Native commands in the model: restores, time marks, holds and limits by prefix. Usage is never
+//! kept, but counted from the keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_kv_api::{
+    Caller, CommandResponse, HoldRequest, KeyValue, KvError, LimitKind, NativeCommand, OpRequest,
+    PrefixLimits, PutRequest, RestoreRequest, Restored, TimeMark, TxnRequest, TxnResponse,
+};
+
+use super::standing::Standing;
+use super::{Model, Moment, header};
+
+#[derive(Debug)]
+pub(super) struct Native {
+    /// The users of revisions.
+    pub(super) users: BTreeMap<i64, String>,
+    /// The accepted marks, each with the first moment that has it.
+    pub(super) marks: Vec<(Moment, TimeMark)>,
+    pub(super) limits: Standing<BTreeMap<Bytes, PrefixLimits>>,
+    holds: BTreeMap<Bytes, u64>,
+}
+
+impl Native {
+    pub(super) fn new() -> Self {
+        let limits = Standing::new(BTreeMap::new());
+        Self { users: BTreeMap::new(), marks: Vec::new(), limits, holds: BTreeMap::new() }
+    }
+}
+
+/// The keys that a command changes, with the sizes of their new values; `None` for a deletion.
+type Writes = BTreeMap<Bytes, Option<usize>>;
+
+impl Model {
+    pub(super) fn native(
+        &mut self,
+        caller: &Caller,
+        command: &NativeCommand,
+    ) -> Result<CommandResponse, KvError> {
+        if self.cluster().version < SINCE {
+            return Err(KvError::NotKnownToAll);
+        }
+        self.check_native_caller(caller, command)?;
+        if matches!(command, NativeCommand::Restore(_) | NativeCommand::HoldHistory(_)) {
+            self.check_alarms(&quorate_kv_api::CommandKind::Put(PutRequest::default()))?;
+        }
+        match command {
+            NativeCommand::Restore(request) => {
+                return Ok(TxnResponse::from(self.restore(request)?).into());
+            }
+            NativeCommand::MarkTime(mark) => self.mark_time(mark),
+            NativeCommand::SetLimits(request) => {
+                let mut all = self.native.limits.last().clone();
+                all.remove(&request.prefix);
+                all.extend(request.limits.map(|limits| (request.prefix.clone(), limits)));
+                self.native.limits.set(self.next_moment(), all);
+            }
+            NativeCommand::HoldHistory(request) => self.hold(request)?,
+            _ => return Err(KvError::MalformedCommand),
+        }
+        Ok(header(self.present()).into())
+    }
+
+    /// Records the caller of the command that has made the current revision.
+    pub(super) fn note_caller(&mut self, caller: &Caller) {
+        if let Some(user) = caller.user().filter(|_| self.cluster().version >= SINCE) {
+            self.native.users.insert(self.revision, user.to_owned());
+        }
+    }
+
+    fn mark_time(&mut self, mark: &TimeMark) {
+        let is_new = self.native.marks.iter().all(|(_, known)| known.revision < mark.revision);
+        if is_new && (self.compact_revision().max(1)..=self.revision).contains(&mark.revision) {
+            self.native.marks.push((self.next_moment(), *mark));
+        }
+    }
+
+    fn restore(&mut self, request: &RestoreRequest) -> Result<Restored, KvError> {
+        let RestoreRequest { key, range_end, revision, unchanged_since } = request;
+        let now = self.revision;
+        check_readable(*revision, now, self.compact_revision())?;
+        if let Some(revision) = *unchanged_since {
+            check_readable(revision, now, self.compact_revision())?;
+            if self
+                .versions
+                .span(key, range_end, revision)
+                .ne(self.versions.span(key, range_end, now))
+            {
+                return Err(KvError::ChangedSince { revision });
+            }
+        }
+        let mut restored = Restored::default();
+        let mut wanted = self.differences(key, range_end, now, *revision);
+        let count = wanted.len();
+        let moment = self.moments().last;
+        wanted.retain(|(_, _, old)| old.as_ref().is_none_or(|old| self.can_exist(old, moment)));
+        restored.skipped = (count - wanted.len()) as i64;
+        let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
+        self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
+        for (key, _, old) in wanted {
+            if let Some(old) = old {
+                self.put(&PutRequest::new(key, old.value).lease(old.lease));
+                restored.put += 1;
+            } else {
+                self.record(&key, None);
+                restored.deleted += 1;
+            }
+        }
+        restored.revision = self.present();
+        Ok(restored)
+    }
+
+    /// Returns the keys whose value or lease differs, with their versions at both revisions.
+    pub(super) fn differences(
+        &self,
+        key: &[u8],
+        end: &[u8],
+        from: i64,
+        to: i64,
+    ) -> Vec<(Bytes, Option<KeyValue>, Option<KeyValue>)> {
+        let both = self.versions.span(key, end, from).chain(self.versions.span(key, end, to));
+        let keys: BTreeSet<&Bytes> = both.map(|kv| &kv.key).collect();
+        let at = |key: &Bytes, revision| self.versions.get(key, revision).cloned();
+        let content = |kv: &Option<KeyValue>| kv.as_ref().map(|kv| (kv.value.clone(), kv.lease));
+        let all = keys.into_iter().map(|key| (key.clone(), at(key, from), at(key, to)));
+        all.filter(|(_, before, after)| content(before) != content(after)).collect()
+    }
+
+    fn hold(&mut self, request: &HoldRequest) -> Result<(), KvError> {
+        if self.versions.get(&request.key, self.revision).is_none() {
+            let put = PutRequest::new(request.key.clone(), (self.revision + 1).to_string());
+            self.check_put_limits(&put)?;
+            self.put(&put);
+        }
+        self.native.holds.insert(request.key.clone(), request.revisions_max);
+        Ok(())
+    }
+
+    /// Rejects a compaction that passes a hold. Otherwise it forgets the holds without a key.
+    pub(super) fn pass_holds(&mut self, requested: i64) -> Result<(), KvError> {
+        let mut refusals = Vec::new();
+        for (key, revisions_max) in &self.native.holds {
+            let Some(kv) = self.versions.get(key, self.revision) else { continue };
+            let text = String::from_utf8_lossy(&kv.value);
+            let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
+            let Ok(needed) = digits.parse::<i64>() else { continue };
+            let allowed = (needed - 1).max(self.revision - *revisions_max as i64);
+            if needed > self.compact_revision() && requested > allowed {
+                refusals.push((allowed, key.clone()));
+            }
+        }
+        if let Some((revision, key)) = refusals.into_iter().min() {
+            return Err(KvError::HistoryHeld { key, revision });
+        }
+        self.native.holds.retain(|key, _| self.versions.get(key, self.revision).is_some());
+        Ok(())
+    }
+
+    pub(super) fn check_put_limits(&self, put: &PutRequest) -> Result<(), KvError> {
+        let mut writes = Writes::new();
+        self.add_put(put, &mut writes);
+        self.check_limits(&writes)
+    }
+
+    pub(super) fn check_txn_limits(&self, txn: &TxnRequest) -> Result<(), KvError> {
+        let mut writes = Writes::new();
+        if !self.native.limits.last().is_empty() {
+            self.add_txn(txn, &mut writes);
+        }
+        self.check_limits(&writes)
+    }
+
+    fn add_put(&self, put: &PutRequest, writes: &mut Writes) {
+        if !put.ignore_value {
+            writes.insert(put.key.clone(), Some(put.value.len()));
+        }
+    }
+
+    fn add_txn(&self, txn: &TxnRequest, writes: &mut Writes) {
+        for op in self.taken(txn, self.revision).1.iter().flat_map(|op| &op.request) {
+            match op {
+                OpRequest::Put(put) => self.add_put(put, writes),
+                OpRequest::DeleteRange(delete) => {
+                    let stored = self.versions.span(&delete.key, &delete.range_end, self.revision);
+                    writes.extend(stored.map(|kv| (kv.key.clone(), None)));
+                    let span = delete.span();
+                    writes.iter_mut().filter(|it| span.contains(it.0)).for_each(|it| *it.1 = None);
+                }
+                OpRequest::Txn(nested) => self.add_txn(nested, writes),
+                OpRequest::Range(_) => {}
+            }
+        }
+    }
+
+    fn check_limits(&self, writes: &Writes) -> Result<(), KvError> {
+        for (prefix, limits) in self.native.limits.last() {
+            let before = self.usage(prefix, self.revision, &Writes::new());
+            let after = self.usage(prefix, self.revision, writes);
+            let kinds = [(LimitKind::Keys, limits.keys_max), (LimitKind::Bytes, limits.bytes_max)];
+            for (place, (kind, max)) in kinds.into_iter().enumerate() {
+                if let Some(limit) = max.filter(|max| after[place] > before[place].max(*max)) {
+                    return Err(KvError::LimitExceeded { prefix: prefix.clone(), kind, limit });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the keys and the bytes of a prefix at a revision, after `writes`.
+    pub(super) fn usage(&self, prefix: &[u8], revision: i64, writes: &Writes) -> [u64; 2] {
+        let stored = self.versions.all(revision).filter(|kv| !writes.contains_key(&kv.key));
+        let written = writes.iter().filter_map(|(key, size)| Some((key, (*size)?)));
+        let all = stored.map(|kv| (&kv.key, kv.value.len())).chain(written);
+        let sizes = all.filter(|(key, _)| key.starts_with(prefix));
+        sizes.fold([0, 0], |[keys, bytes], (key, size)| {
+            [keys + 1, bytes + (key.len() + size) as u64]
+        })
+    }
+}
+
+/// Rejects a revision whose keys cannot be read in a store at `head` with this compact revision.
+pub(super) fn check_readable(requested: i64, head: i64, compacted: i64) -> Result<(), KvError> {
+    match requested {
+        _ if requested < compacted.max(1) => {
+            Err(KvError::Compacted { requested, compact_revision: compacted.max(1) })
+        }
+        _ if requested > head => Err(KvError::FutureRevision { requested, current: head }),
+        _ => Ok(()),
+    }
+}
+
+/// The cluster version from which native commands are applied.
+const SINCE: u32 = 5;
