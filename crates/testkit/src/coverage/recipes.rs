@@ -29,7 +29,6 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("recipes/election::stream", "implements a trait with poll_next"),
     exempt("recipes/transact::transact_up_to", "called by transact"),
     exempt("recipes/transact::put_with_lease", "called by put"),
-    exempt("recipes/transact::delete", "a write like any other"),
 ];
 
 const fn exempt(call: &'static str, reason: &'static str) -> Exempt {

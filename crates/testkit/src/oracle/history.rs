@@ -158,7 +158,7 @@ pub(crate) fn check(history: &[Record], applied: &AppliedLog) -> Result<(), Viol
 /// cause.
 fn check_shape(record: &Record) -> Result<(), Violation> {
     let expected = match &record.call {
-        call if call.auth_change().is_some() => Ok(()),
+        call if call.auth_change().is_some() || call.native_command().is_some() => Ok(()),
         Call::Write(payload) => match Command::decode(payload.clone()) {
             Ok(command) => check_command(&command, &record.limits),
             // Bytes that are no command are rejected by the state machine.

@@ -141,7 +141,10 @@ fn load(me: &Actor) -> Result<(), ActorError> {
     let db = me.db();
     // The member has applied the limits after this read.
     db.get(Range::key(BUSY)).wait()?;
-    let is_limited = |error: &Error, expected: LimitKind| matches!(error, Error::Refused(KvError::LimitExceeded { kind, .. }) if *kind == expected);
+    let is_limited = |error: &Error, expected: LimitKind| match error {
+        Error::Refused(KvError::LimitExceeded { kind, .. }) => *kind == expected,
+        _ => false,
+    };
     let watches = [(); 3].map(|()| db.watch(Watch::prefix(BUSY).from_revision(1)).wait());
     let refused = watches.map(|it| it.is_err_and(|it| is_limited(&it, LimitKind::Watches)));
     ensure!(refused == [false, false, true], "two watches are allowed: {refused:?}");

@@ -52,6 +52,10 @@ impl World<'_> {
         if self.players.is_some() {
             (plan.retention, plan.revisions_kept) = (Duration::ZERO, 0);
         }
+        if self.kept_history().is_some() {
+            // Actors may write more than steps of single records collect in the time of a recovery.
+            plan.sweep_records_max = plan.sweep_records_max.max(20);
+        }
         plan.config(self.members[place].id, self.plan.limits.election_timeout)
     }
 
