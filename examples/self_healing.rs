@@ -1,5 +1,5 @@
-//! A cluster of three voters keeps a learner in reserve. A voter dies, and the leader gives its vote
-//! to the learner.
+//! A cluster of three voters keeps a learner in reserve. A voter dies, and the leader gives its
+//! vote to the learner.
 //!
 //! ```sh
 //! cargo run --release --example self_healing

@@ -1,7 +1,7 @@
 //! Native commands: restores, time marks, holds on the history and limits by prefix.
 //!
-//! etcd has none of them. They are not part of [`CommandKind`](crate::CommandKind), because released
-//! programs match that enum exhaustively.
+//! etcd has none of them. They are not part of [`CommandKind`](crate::CommandKind), because
+//! released programs match that enum exhaustively.
 
 use bytes::Bytes;
 

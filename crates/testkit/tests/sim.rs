@@ -4,8 +4,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_testkit::plan::{CutMode, Fault, MemberStep, Target, TimedFault};
 use quorate_testkit::{
-    Counts, FaultClass, FaultKind, Faults, Level, Options, Plan, Sabotage, run_plan, run_seed,
+    Counts, FaultClass, FaultKind, Faults, Instant, Level, Options, Plan, Sabotage, run_plan,
+    run_seed, secs,
 };
 
 /// Runs seeds on two threads and returns the sum of their counters.
@@ -30,6 +32,36 @@ fn run(first: u64, count: u64, options: &Options) -> Counts {
     counts.into_inner().expect("the threads were joined")
 }
 
+/// Runs plans in which a learner is added, and then a voter is gone for long among other faults.
+fn run_with_dead_voters(count: u64) -> Counts {
+    let faults = Faults::none().with(FaultClass::Memberships, Level::Low);
+    let faults = faults.with(FaultClass::Crashes, Level::Low).with(FaultClass::Loss, Level::Low);
+    let options =
+        Options { faults, members: Some(3), duration: Some(secs(20)), ..Options::default() };
+    let mut counts = Counts::default();
+    for seed in 0..count {
+        let mut plan = Plan::from_seed(seed, &options);
+        let target = if seed % 3 == 0 { Target::Leader } else { Target::Member(1) };
+        let gone = match seed % 2 {
+            0 => Fault::Crash { target, down: secs(15) },
+            _ => Fault::Isolate { target, lasting: secs(15), mode: CutMode::Drop },
+        };
+        let add = Fault::ChangeMembers { asked: vec![0], steps: vec![MemberStep::AddListener] };
+        for (at, fault) in [(1, add), (3, gone)] {
+            plan.faults.push(TimedFault { at: Instant::ZERO + secs(at), fault });
+        }
+        plan.faults.sort_by_key(|fault| fault.at);
+        counts.add(&run_plan(&plan, &options).unwrap_or_else(|failure| panic!("{failure}")).counts);
+    }
+    counts
+}
+
+#[test]
+fn dead_voters_are_replaced_without_breaking_a_promise() {
+    let counts = run_with_dead_voters(100);
+    assert!(counts.dead_members_replaced >= 10, "{counts:?}");
+}
+
 #[test]
 fn no_promise_is_broken_in_four_hundred_seeds() {
     let mut counts = run(0, 400, &Options::default());
@@ -39,6 +71,7 @@ fn no_promise_is_broken_in_four_hundred_seeds() {
         .with(FaultClass::TinyLimits, Level::High)
         .with(FaultClass::Crashes, Level::Low);
     counts.add(&run(0, 45, &Options { faults, ..Options::default() }));
+    counts.add(&run_with_dead_voters(20));
     // A run without faults proves nothing: every kind of event must have occurred.
     for (name, count) in counts.fields() {
         assert!(count > 0, "nothing was counted as {name}");

@@ -33,7 +33,7 @@ pub enum AuditOutcome {
         /// The number of changes.
         count: u64,
     },
-    /// Users, roles, members, alarms, limits or the kept history were changed, as the text describes.
+    /// Users, roles, members, alarms, limits or the kept history were changed, as the text says.
     Administered(String),
     /// The caller has logged in.
     LoggedIn,

@@ -38,9 +38,9 @@ impl Changeset<'_> {
         let shared = self.shared;
         shared.conceal()?;
         shared.announcer().announce(self.history());
-        if let Some((last, _)) = self.history().last() {
-            self.set_parted(last.main);
-        }
+        // A part that only undoes changes has no revision. The end of the run must reveal it, too.
+        let last = self.history().last().map(|(last, _)| last.main);
+        self.set_parted(last.or(self.parted()).unwrap_or(0));
         let mut batch = WriteBatch::new();
         batch.put(META, UNFINISHED_KEY, UNFINISHED);
         self.drain(&mut batch);

@@ -9,6 +9,7 @@ mod generate;
 mod harness;
 mod leases;
 mod model;
+mod native;
 mod parts;
 mod properties;
 mod snapshots;

@@ -42,8 +42,8 @@ impl Client {
     /// - [`KvError::EmptyWatchRange`](crate::error::KvError::EmptyWatchRange) if the range cannot
     ///   contain any key.
     /// - [`KvError::TooManyWatches`](crate::error::KvError::TooManyWatches) if the member has as
-    ///   many watchers as it allows; [`KvError::LimitExceeded`](crate::error::KvError::LimitExceeded)
-    ///   if a prefix has.
+    ///   many watchers as it allows.
+    /// - [`KvError::LimitExceeded`](crate::error::KvError::LimitExceeded) if a prefix has as many.
     /// - [`KvError::Compacted`](crate::error::KvError::Compacted) for a negative start revision. If
     ///   a positive start revision was compacted, this call succeeds and the watcher returns the
     ///   error as its first item.

@@ -103,7 +103,6 @@ impl Node {
         let peers = given.first_peers(&identity);
         let own = own_address(&config, &identity, &members);
         let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
-        let limits = config.effective_limits();
         let birth = draw_number();
         let maintenance = config.maintenance(&store, identity.member_id);
         let machine = KvMachine::new(store)
@@ -133,6 +132,7 @@ impl Node {
             name: identity.name.clone(),
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,
+            limits: config.effective_limits(),
             client_urls: config.client_urls,
             is_published: AtomicBool::new(false),
             election_timeout: config.election_timeout,
@@ -143,7 +143,6 @@ impl Node {
             store: OpenStore::new(reader),
             audit,
             tokens,
-            limits,
             recent_size: Mutex::default(),
             space_quota: SpaceQuota::new(config.space_quota.or(quota_default)),
             is_disk_full,

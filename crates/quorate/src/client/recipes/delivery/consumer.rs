@@ -169,7 +169,7 @@ impl Turn<'_> {
             ))) => self.store(after, Some(record(true))).await?,
             other => other?,
         }
-        warn!(delivery = %self.delivery.folder, revision, "a change kept failing and was moved aside");
+        warn!(delivery = %self.delivery.folder, revision, "moved a failing change aside");
         Ok(())
     }
 
