@@ -50,7 +50,7 @@ pub(crate) async fn admit(
 }
 
 impl Browsers {
-    fn knows(&self, host: &str) -> bool {
+    pub(crate) fn knows(&self, host: &str) -> bool {
         self.hosts.is_empty() || self.hosts.iter().any(|known| known == host)
     }
 
@@ -64,7 +64,7 @@ impl Browsers {
 }
 
 /// Returns the host name in a request, without the port.
-fn host(request: &Request) -> &str {
+pub(crate) fn host(request: &Request) -> &str {
     let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
     let authority = request.uri().authority().map(|authority| authority.as_str());
     let host = header.or(authority).unwrap_or_default();

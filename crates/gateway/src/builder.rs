@@ -9,6 +9,8 @@ use quorate::{ByteSize, Node, Operator};
 
 use crate::browsers::{self, Browsers};
 use crate::calls::{Closing, Supervision};
+use crate::console;
+use crate::console::settings::ConsoleSettings;
 use crate::json::{self, Json};
 use crate::login::Authenticator;
 use crate::login::settings::AuthSettings;
@@ -38,6 +40,7 @@ pub struct Builder {
     ping_interval_min: Duration,
     learners_max: usize,
     auth: AuthSettings,
+    console: Option<ConsoleSettings>,
 }
 
 impl Builder {
@@ -53,6 +56,7 @@ impl Builder {
             ping_interval_min: Duration::ZERO,
             learners_max: usize::MAX,
             auth: AuthSettings::default(),
+            console: None,
         }
     }
 
@@ -117,6 +121,17 @@ impl Builder {
     /// other clusters. Default: disabled, as in etcd.
     pub fn with_v2(mut self) -> Self {
         self.has_v2 = true;
+        self
+    }
+
+    /// Serves a console for browsers at `/console`: members, keys and their history, watches,
+    /// leases, locks and charts. Default: disabled.
+    ///
+    /// The console refuses pages of other origins, whatever [`Self::origins`] allows. While
+    /// authentication is disabled, it accepts a domain name without encryption only if
+    /// [`Self::hosts`] lists it.
+    pub fn with_console(mut self, settings: ConsoleSettings) -> Self {
+        self.console = Some(settings);
         self
     }
 
@@ -192,12 +207,25 @@ impl Builder {
                 .with_state(Json::new(grpc.clone(), size_max, &of_member));
             http = http.merge(json);
         }
+        let console = self.console.map(|settings| {
+            let context = console::Context {
+                operator: operator.clone(),
+                authenticator: authenticator.clone(),
+                browsers: browsers.clone(),
+                closing: closing.clone(),
+                learners_max: self.learners_max,
+                size_max,
+            };
+            console::router(context, settings)
+        });
         if self.has_v2 {
             http = http.merge(v2::router(operator.clone(), authenticator, closing, size_max));
         }
         let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
         let metrics = pages::watched(operator, counters).layer(admission.clone());
-        Routers { grpc, http: http.layer(admission), metrics, ping_interval_min }
+        // The console has its own guard, which sets no CORS headers.
+        let http = console.unwrap_or_default().merge(http.layer(admission));
+        Routers { grpc, http, metrics, ping_interval_min }
     }
 }
 

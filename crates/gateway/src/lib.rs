@@ -20,6 +20,7 @@
 mod browsers;
 mod builder;
 mod calls;
+mod console;
 mod json;
 mod login;
 mod metrics;
@@ -35,6 +36,7 @@ mod v2;
 mod version;
 
 pub use builder::Builder;
+pub use console::settings::ConsoleSettings;
 pub use login::jwt::Jwt;
 pub use login::settings::{AuthSettings, AuthSettingsError};
 pub use server::Gateway;

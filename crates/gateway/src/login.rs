@@ -158,6 +158,18 @@ impl Authenticator {
         Ok(token)
     }
 
+    /// Verifies a password of the v3 API, and returns the credentials without issuing a token.
+    pub(crate) async fn credentials(
+        &self,
+        user: String,
+        password: String,
+        connection: &Extensions,
+    ) -> Result<Credentials, Status> {
+        let attempts = connection.get::<Attempts>().cloned().unwrap_or_default();
+        let verified = self.verify(Api::V3, &user, password, &mut *attempts.0.lock().await).await?;
+        Ok(Credentials::password(Api::V3, user, verified.revision))
+    }
+
     /// Refuses to enable authentication if root could not log in at this gateway.
     pub(crate) fn check_root_can_log_in(&self) -> Result<(), Status> {
         let state = self.operator.logins().state();

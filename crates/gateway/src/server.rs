@@ -10,6 +10,7 @@ pub(crate) mod tls;
 mod warnings;
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -30,7 +31,7 @@ use crate::server::connection::Offered;
 use crate::server::socket::{ListenError, Listener, Socket, SocketFile};
 use crate::server::tls::Credentials;
 use crate::server::warnings::Warnings;
-use crate::settings::{ClientLimits, ConnectionPermit};
+use crate::settings::{ClientLimits, ConnectionPermit, Loopback};
 
 /// A server for clients of etcd. Dropping it shuts it down like [`Self::close`].
 ///
@@ -172,17 +173,22 @@ impl Server {
     ) {
         let Accepted { io, address, permit } = accepted;
         let Self { limits, closing, warnings, .. } = self;
+        let is_loopback = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
+        let loopback = is_loopback.then_some(Loopback);
         let Some(credentials) = credentials else {
-            return connection::serve(io, None, permit, offered, limits, closing).await;
+            return connection::serve(io, None, loopback, permit, offered, limits, closing).await;
         };
         let handshake = credentials.acceptor().accept(io);
         let secured = tokio::time::timeout(limits.handshake_timeout, handshake).await;
         let secured = secured.map_err(io::Error::from).flatten();
         match secured.and_then(|io| credentials.check_names(io.get_ref().1).map(|tls| (io, tls))) {
             Ok((io, tls)) => {
-                connection::serve(io, Some(tls), permit, offered, limits, closing).await
+                connection::serve(io, Some(tls), loopback, permit, offered, limits, closing).await
             }
-            Err(error) => warnings.handshake_failed(&address, &error),
+            Err(error) => {
+                let address = address.map_or("unix socket".to_owned(), |it| it.to_string());
+                warnings.handshake_failed(&address, &error);
+            }
         }
     }
 
@@ -229,8 +235,8 @@ impl Server {
 /// A new connection.
 struct Accepted {
     io: Box<dyn Io>,
-    /// The address of the client.
-    address: String,
+    /// The address of the client; `None` for a unix socket.
+    address: Option<SocketAddr>,
     permit: ConnectionPermit,
 }
 
@@ -252,19 +258,19 @@ impl Entrance {
 }
 
 impl AsyncListener {
-    async fn accept(&self, share: &Share) -> io::Result<(Box<dyn Io>, String)> {
+    async fn accept(&self, share: &Share) -> io::Result<(Box<dyn Io>, Option<SocketAddr>)> {
         match self {
             Self::Tcp(listener) => {
                 let (stream, address) = listener.accept().await?;
                 check(share, &stream)?;
                 stream.set_nodelay(true)?;
                 keep_alive(&SockRef::from(&stream))?;
-                Ok((Box::new(stream), address.to_string()))
+                Ok((Box::new(stream), Some(address)))
             }
             Self::Unix { listener, .. } => {
                 let (stream, _) = listener.accept().await?;
                 check(share, &stream)?;
-                Ok((Box::new(stream), "unix socket".to_owned()))
+                Ok((Box::new(stream), None))
             }
         }
     }

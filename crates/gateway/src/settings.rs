@@ -76,6 +76,10 @@ impl Default for ClientLimits {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Encrypted;
 
+/// Marks a request as received from the same machine: over loopback or a unix socket.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Loopback;
+
 /// The remaining watches allowed on a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchPermits(pub(crate) Arc<Semaphore>);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::Node;
-use quorate_gateway::{AuthSettings, ClientLimits, Gateway, ServiceSet, Tls};
+use quorate_gateway::{AuthSettings, ClientLimits, ConsoleSettings, Gateway, ServiceSet, Tls};
 use tracing::{info, warn};
 
 use crate::failure::Failure;
@@ -26,6 +26,7 @@ pub(crate) struct Clients {
     ping_interval_min: Duration,
     learners_max: usize,
     auth: AuthSettings,
+    console: Option<ConsoleSettings>,
 }
 
 impl Clients {
@@ -48,6 +49,7 @@ impl Clients {
             has_json: given.parse("enable-grpc-gateway")?,
             self_signed,
             auth: crate::auth::settings(given)?,
+            console: console(given)?,
             ping_interval_min: given.duration("grpc-keepalive-min-time")?,
             learners_max: given.parse("max-learners")?,
         })
@@ -73,11 +75,22 @@ impl Clients {
         if self.has_v2 {
             gateway = gateway.with_v2();
         }
+        if let Some(console) = &self.console {
+            gateway = gateway.with_console(console.clone());
+        }
         if let Some(tls) = &self.tls {
             gateway = gateway.tls(tls.clone());
         }
         let gateway = gateway.serve()?;
         info!(urls = gateway.urls().join(","), "serving clients");
+        if self.console.is_some() {
+            let offers = self.addresses.iter().map(|(offer, _)| offer).zip(gateway.urls());
+            for (offer, url) in offers {
+                if matches!(offer, ServiceSet::Everything | ServiceSet::Http) {
+                    info!(url = format!("{url}/console"), "serving the console");
+                }
+            }
+        }
         Ok(gateway)
     }
 }
@@ -91,6 +104,23 @@ fn addresses(given: &Given) -> Result<Vec<(ServiceSet, String)>, Unusable> {
     let metrics =
         client_urls(given, "listen-metrics-urls")?.into_iter().map(|it| (ServiceSet::Metrics, it));
     Ok(clients.chain(http.into_iter().map(|url| (ServiceSet::Http, url))).chain(metrics).collect())
+}
+
+/// Returns the settings of the console, if it is enabled.
+fn console(given: &Given) -> Result<Option<ConsoleSettings>, Unusable> {
+    let is_enabled: bool = given.parse("enable-console")?;
+    let is_set = |name| match given.parse(name)? {
+        true if !is_enabled => Err(given.wrong(name, "--enable-console is missing")),
+        is_set => Ok(is_set),
+    };
+    let mut settings = ConsoleSettings::default();
+    if is_set("console-writable")? {
+        settings = settings.writable();
+    }
+    if is_set("console-remote-without-users")? {
+        settings = settings.remote_without_users();
+    }
+    Ok(is_enabled.then_some(settings))
 }
 
 /// Returns the items of a list; none if it contains a star, which stands for all.

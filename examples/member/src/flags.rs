@@ -290,6 +290,23 @@ pub(crate) const SECTIONS: &[Section] = &[
         ],
     },
     Section {
+        title: "Console",
+        flags: &[
+            flag(
+                "enable-console",
+                "false",
+                "Whether a console for browsers is served at /console of the client URLs.",
+            ),
+            flag("console-writable", "false", "Whether the console may change keys and members."),
+            flag(
+                "console-remote-without-users",
+                "false",
+                "Whether browsers on other machines may use the console while authentication is \
+                 disabled.",
+            ),
+        ],
+    },
+    Section {
         title: "Clients",
         flags: &[
             flag(

@@ -23,7 +23,7 @@ use crate::server::inline::{Calls, Executor};
 use crate::server::pings::PingLimit;
 use crate::server::tls::Secured;
 use crate::services::Services;
-use crate::settings::{ClientLimits, ConnectionPermit, Encrypted, WatchPermits};
+use crate::settings::{ClientLimits, ConnectionPermit, Encrypted, Loopback, WatchPermits};
 
 /// The services offered at an address.
 #[derive(Clone)]
@@ -44,6 +44,7 @@ pub(crate) struct Offered {
 pub(crate) async fn serve(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     tls: Option<Secured>,
+    loopback: Option<Loopback>,
     permit: ConnectionPermit,
     offered: Offered,
     limits: ClientLimits,
@@ -59,6 +60,7 @@ pub(crate) async fn serve(
         places: WatchPermits::new(&limits),
         permit,
         tls,
+        loopback,
         attempts: Attempts::default(),
     };
     let served = async {
@@ -86,6 +88,7 @@ struct Requests {
     places: WatchPermits,
     permit: ConnectionPermit,
     tls: Option<Secured>,
+    loopback: Option<Loopback>,
     attempts: Attempts,
 }
 
@@ -108,6 +111,9 @@ impl Service<Request<Incoming>> for Requests {
         request.extensions_mut().insert(self.permit.clone());
         if self.tls.is_some() {
             request.extensions_mut().insert(Encrypted);
+        }
+        if let Some(loopback) = self.loopback {
+            request.extensions_mut().insert(loopback);
         }
         Box::pin(self.offered.http.clone().call(request))
     }

@@ -3,7 +3,7 @@
 use quorate::api::ResponseHeader;
 use quorate::error::KvError;
 use quorate::members::{Member, MemberChange, MembersResponse, NewMember};
-use quorate::{Client, MemberId, Operator};
+use quorate::{Client, Error, MemberId, Operator};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
@@ -25,13 +25,11 @@ impl Cluster for Access {
         let (client, request) = self.admit_root(request).await?;
         check_urls(&request.peer_ur_ls)?;
         publication::over(&self.operator).await?;
-        if request.is_learner {
-            let all = client.members().await.map_err(refusal::status)?;
-            let learners = all.members.iter().filter(|it| it.is_learner && !it.is_joining);
-            if learners.count() >= self.learners_max {
-                let text = "etcdserver: too many learner members in cluster";
-                return Err(Status::failed_precondition(text));
-            }
+        if request.is_learner
+            && has_learners(&client, self.learners_max).await.map_err(refusal::status)?
+        {
+            let text = "etcdserver: too many learner members in cluster";
+            return Err(Status::failed_precondition(text));
         }
         // Several addresses of one member are separated by commas.
         let member = NewMember::at(request.peer_ur_ls.join(","));
@@ -93,6 +91,13 @@ impl Cluster for Access {
         let all = change(&self.operator, &client, request.id, MemberChange::Promote).await?;
         Ok(Response::new(MemberPromoteResponse { header: header(&all), members: list(all) }))
     }
+}
+
+/// Returns whether the cluster has at least `count` learners that will not become voters by
+/// themselves.
+pub(crate) async fn has_learners(client: &Client, count: usize) -> Result<bool, Error> {
+    let all = client.members().await?;
+    Ok(all.members.iter().filter(|it| it.is_learner && !it.is_joining).count() >= count)
 }
 
 fn check_urls(urls: &[String]) -> Result<(), Status> {
