@@ -1,5 +1,6 @@
 //! Tests of the gateway with independent clients and an in-memory member.
 
+mod console;
 mod etcdctl;
 mod founding;
 mod go;

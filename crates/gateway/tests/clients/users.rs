@@ -22,7 +22,7 @@ fn hash(password: &str) -> PasswordHash {
 }
 
 /// Adds root, and a user for the prefix `app`.
-fn enable(node: &Client) {
+pub(crate) fn enable(node: &Client) {
     let auth = node.auth();
     for name in ["root", "app"] {
         auth.add_user(name, Some(hash(name))).wait().expect(DONE);

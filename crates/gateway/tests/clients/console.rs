@@ -1,0 +1,217 @@
+//! The guards and the calls of the console. `tests/console` tests its pages in a browser.
+
+use std::io::Read as _;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate::auth::{Access, PasswordHash, Permission};
+use quorate_gateway::{ConsoleSettings, ServiceSet};
+use serde_json::{Value, json};
+
+use crate::Served;
+use crate::http::begin;
+use crate::users::enable;
+
+const DONE: &str = "the application may do everything";
+
+/// The headers of a call of the console's own page.
+const OWN: &str = "Host: localhost\r\nOrigin: http://localhost\r\nX-Quorate-Console: 1\r\n";
+
+struct Answer {
+    status: u16,
+    head: String,
+    body: Value,
+}
+
+fn served(settings: ConsoleSettings) -> Served {
+    Served::with(|gateway| gateway.listen("127.0.0.1:0").with_console(settings))
+}
+
+fn writable() -> Served {
+    served(ConsoleSettings::default().writable())
+}
+
+fn send(url: &str, request: &str, headers: &str, body: &str) -> Answer {
+    let (head, mut rest) = begin(url, request, headers, body);
+    let mut body = String::new();
+    rest.read_to_string(&mut body).expect("it is text");
+    let status = head[9..12].parse().expect("an answer has a status");
+    Answer { status, head, body: serde_json::from_str(&body).unwrap_or_default() }
+}
+
+fn call(served: &Served, headers: &str, name: &str, body: Value) -> Answer {
+    send(served.url(), &format!("POST /console/api/{name}"), headers, &body.to_string())
+}
+
+fn page(served: &Served, headers: &str) -> u16 {
+    send(served.url(), "GET /console", headers, "").status
+}
+
+fn binary(bytes: impl AsRef<[u8]>) -> String {
+    BASE64_STANDARD.encode(bytes)
+}
+
+/// Returns the headers for the calls of a user.
+fn log_in(served: &Served, user: &str) -> String {
+    let Answer { head, .. } = call(served, OWN, "login", json!({ "user": user, "password": user }));
+    let cookie = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect(&head);
+    assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Strict"), "{cookie}");
+    format!("{OWN}Cookie: other=1; {}\r\n", cookie.split(';').next().unwrap_or_default())
+}
+
+/// Returns the entries of all pages of a folder.
+fn children(served: &Served, headers: &str, prefix: &[u8], separator: &[u8]) -> Vec<Vec<u8>> {
+    let mut request = json!({ "prefix": binary(prefix), "separator": binary(separator) });
+    let mut keys = Vec::new();
+    loop {
+        let page = call(served, headers, "children", request.clone()).body;
+        for entry in page["entries"].as_array().unwrap_or_else(|| panic!("{page}")) {
+            let key = entry["key"].as_str().expect("it has a key");
+            keys.push(BASE64_STANDARD.decode(key).expect("it is Base64"));
+        }
+        if page["next"].is_null() {
+            return keys;
+        }
+        request["from"] = page["next"].clone();
+    }
+}
+
+#[test]
+fn the_console_is_served_only_if_enabled_and_not_for_monitoring() {
+    assert_eq!(page(&Served::new(), OWN), 404);
+    let monitored = Served::with(|gateway| {
+        gateway.listen_for(ServiceSet::Metrics, "127.0.0.1:0").with_console(Default::default())
+    });
+    assert_eq!(page(&monitored, OWN), 404);
+}
+
+#[test]
+fn the_console_is_read_only_by_default() {
+    let served = served(ConsoleSettings::default());
+    served.node.put("k", "v").wait().expect(DONE);
+    let edit = json!({ "key": binary("k"), "seen": 2, "at": 1, "isPrefix": false });
+    for name in ["put", "delete", "restore", "members"] {
+        let answer = call(&served, OWN, name, edit.clone());
+        assert_eq!(answer.body["message"], "this console is read-only", "{name}");
+    }
+    assert_eq!(call(&served, OWN, "get", edit).body["modified"], 2);
+}
+
+#[test]
+fn other_origins_cannot_call_the_console() {
+    let served = writable();
+    for headers in [
+        "Origin: http://localhost\r\n",
+        "X-Quorate-Console: 1\r\nOrigin: http://other.example\r\n",
+        "X-Quorate-Console: 1\r\nOrigin: http://localhost:8080\r\n",
+        "X-Quorate-Console: 1\r\nOrigin: null\r\n",
+        "X-Quorate-Console: 1\r\nSec-Fetch-Site: same-site\r\n",
+    ] {
+        let answer = call(&served, &format!("Host: localhost\r\n{headers}"), "session", json!({}));
+        assert_eq!(answer.status, 403, "{headers}");
+    }
+    for (request, status) in [("OPTIONS /console/api/put", 405), ("GET /console", 200)] {
+        let answer = send(served.url(), request, OWN, "");
+        assert_eq!(answer.status, status, "{request}");
+        assert!(!answer.head.contains("access-control"), "{}", answer.head);
+        assert!(answer.head.contains("content-security-policy: default-src 'none'; script-src"));
+    }
+}
+
+#[test]
+fn without_users_the_console_is_local_and_refuses_unknown_names() {
+    let proxied = "Host: localhost\r\nX-Forwarded-For: 192.0.2.1\r\n";
+    let named = "Host: rebound.example\r\n";
+    let local = writable();
+    assert_eq!([page(&local, proxied), page(&local, named)], [403, 421]);
+    assert_eq!(page(&local, "Host: [::1]:2379\r\n"), 200);
+    let remote = served(ConsoleSettings::default().remote_without_users());
+    assert_eq!([page(&remote, proxied), page(&remote, named)], [200, 421]);
+    enable(&local.node);
+    assert_eq!([page(&local, proxied), page(&local, named)], [200, 200]);
+    let listed = Served::with(|gateway| {
+        gateway.listen("127.0.0.1:0").hosts(["listed.example"]).with_console(Default::default())
+    });
+    assert_eq!([page(&listed, "Host: listed.example\r\n"), page(&listed, named)], [200, 421]);
+}
+
+#[test]
+fn a_session_has_the_rights_of_its_user() {
+    let served = writable();
+    enable(&served.node);
+    served.node.auth().grant("app", Permission::key("z/one", Access::Read)).wait().expect(DONE);
+    for key in ["app/a", "secret/a", "z/one", "z/two"] {
+        served.node.put(key, "v").wait().expect(DONE);
+    }
+    let app = log_in(&served, "app");
+    assert_eq!(children(&served, &app, b"", b""), [&b"app/a"[..], b"z/one"]);
+    assert_eq!(call(&served, &app, "count", json!({ "prefix": "" })).body, 2);
+    let key = binary("secret/a");
+    let secret = json!({ "key": key, "prefix": key, "name": key, "seen": 0, "from": 1 });
+    let lead = json!({ "action": "lead", "id": served.node.member_id().to_string() });
+    for name in ["get", "put", "delete", "watch", "queues"] {
+        assert_eq!(call(&served, &app, name, secret.clone()).status, 403, "{name}");
+    }
+    assert_eq!(call(&served, &app, "members", lead.clone()).status, 403);
+    assert_eq!(call(&served, &log_in(&served, "root"), "members", lead).status, 200);
+}
+
+#[test]
+fn a_session_needs_the_password_and_ends_with_it() {
+    let served = writable();
+    enable(&served.node);
+    let wrong = call(&served, OWN, "login", json!({ "user": "app", "password": "root" }));
+    assert!(wrong.status == 403 && !wrong.head.contains("set-cookie"), "{}", wrong.head);
+    assert_eq!(call(&served, OWN, "session", json!({})).body, Value::Null);
+    let status = |headers: &str| call(&served, headers, "samples", json!({})).status;
+    let first = log_in(&served, "app");
+    let second = log_in(&served, "app");
+    assert_eq!([status(OWN), status(&first), status(&second)], [401, 200, 200]);
+    call(&served, &first, "logout", json!({}));
+    assert_eq!([status(&first), status(&second)], [401, 200]);
+    let password = PasswordHash::with_cost("new", 4).expect("it is short");
+    served.node.auth().set_password("app", password).wait().expect(DONE);
+    assert_eq!(status(&second), 401);
+}
+
+#[test]
+fn the_tree_lists_each_entry_once_whatever_its_bytes() {
+    let served = writable();
+    let keys: Vec<Vec<u8>> = (0..=255).flat_map(|it| [vec![it], vec![it, 255, 255]]).collect();
+    let puts: Vec<_> = keys.iter().map(|key| served.node.put(key.clone(), "")).collect();
+    puts.into_iter().for_each(|put| drop(put.wait().expect(DONE)));
+    assert_eq!(children(&served, OWN, b"", b""), keys);
+    let mut folders: Vec<Vec<u8>> = (0..255).flat_map(|it| [vec![it], vec![it, 255]]).collect();
+    folders.push(vec![255]);
+    assert_eq!(children(&served, OWN, b"", &[255]), folders);
+    assert_eq!(children(&served, OWN, &[255], &[255, 255]), [vec![255], vec![255, 255, 255]]);
+}
+
+#[test]
+fn an_edit_needs_the_present_revision_and_keeps_the_lease() {
+    let served = writable();
+    let lease = served.node.lease_grant(600).wait().expect(DONE).id;
+    served.node.put_with(quorate::put("k", "old").lease(lease)).wait().expect(DONE);
+    let edit = |name, seen: i64| {
+        call(&served, OWN, name, json!({ "key": binary("k"), "value": "", "seen": seen })).status
+    };
+    assert_eq!([edit("put", 0), edit("put", 2), edit("put", 2)], [409, 200, 409]);
+    assert_eq!(served.node.get("k").wait().expect(DONE).map(|kv| kv.lease), Some(lease));
+    assert_eq!([edit("delete", 2), edit("delete", 3), edit("put", 3)], [409, 200, 409]);
+}
+
+#[test]
+fn malformed_calls_are_refused() {
+    let served = writable();
+    for (name, body) in [
+        ("get", json!({ "key": "not Base64" })),
+        ("get", json!({ "key": "" })),
+        ("put", json!({ "key": "aw==" })),
+        ("leases", json!({ "from": "xyz" })),
+        ("members", json!({ "action": "add", "peerUrls": ["no URL"], "isLearner": false })),
+        ("members", json!({ "action": "remove", "id": "0" })),
+        ("login", json!({ "user": "a", "password": "a".repeat(9000) })),
+        ("unknown", json!({})),
+    ] {
+        assert_eq!(call(&served, OWN, name, body).body["kind"], "invalid", "{name}");
+    }
+}

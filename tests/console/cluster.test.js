@@ -1,0 +1,172 @@
+// Changes of members, members that fail, and what users may do.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import test from "node:test";
+
+import {
+  WRITABLE, base64, cluster, initialCluster, open, prepare, press, sees, show,
+} from "./harness.js";
+
+const row = (page, member) => page.getByRole("row", { name: member.peerUrl });
+
+test("a member is added, promoted, made the leader and removed", async (t) => {
+  const [a] = await cluster(t);
+  const [b] = await prepare(t, ["b"]);
+  const page = await open(t, a);
+  await press(page, "Add member");
+  const dialog = page.getByRole("dialog");
+  await page.getByLabel("Peer URLs").fill("http://no-port");
+  await press(dialog, "Add member");
+  await sees(dialog, "does not have the form");
+  await page.getByLabel("Peer URLs").fill(b.peerUrl);
+  await page.getByLabel("Keep it a learner").check();
+  await press(dialog, "Add member");
+  await sees(page, "has not started yet");
+  await row(page, b).getByRole("button", { name: "Promote" }).click();
+  await press(dialog, "Promote");
+  await sees(dialog, "has not caught up");
+  await press(dialog, "Cancel");
+
+  b.start([initialCluster([a, b]), "--initial-cluster-state=existing", ...WRITABLE]);
+  await press(page, "Promote: b");
+  await sees(dialog, "The cluster will have 2 voters");
+  await press(dialog, "Promote");
+  await press(page, "Make leader: b");
+  await press(dialog, "Transfer leadership");
+  await sees(row(page, b), /^Leader$/);
+  await press(page, "Remove: b");
+  await sees(dialog, "It is the leader");
+  await press(dialog, "Remove member");
+  await row(page, b).waitFor({ state: "detached" });
+});
+
+test("the console moves on when its member dies, and works without a quorum", async (t) => {
+  const [a, b, c] = await cluster(t, ["a", "b", "c"]);
+  await a.put("app/mode", "survives");
+  const page = await open(t, a, "keys?key=app/mode");
+  await sees(page, "survives");
+  await a.kill();
+  await sees(page, "The connection to member a is lost");
+  await page.waitForURL((url) => url.origin !== a.url);
+  await sees(page, "survives");
+
+  await show(page, "cluster");
+  await sees(page, "Member a does not respond");
+  const other = page.url().startsWith(b.url) ? c : b;
+  await press(page, `Remove: ${other.name}`);
+  await press(page, "Remove member");
+  await sees(page, "would leave no quorum");
+  await press(page, "Cancel");
+
+  await other.kill();
+  await sees(page, "No leader is known");
+  await show(page, "keys?key=app/mode");
+  await page.reload();
+  await sees(page, "There is no quorum");
+  await sees(page, "survives");
+});
+
+test("a watch continues without a gap when its member is back", async (t) => {
+  const [member] = await cluster(t);
+  const page = await open(t, member, "watch");
+  await sees(page, "Waiting for changes");
+  await member.kill();
+  await sees(page, "The connection to member a is lost");
+  member.start();
+  await member.ready();
+  await member.put("after", "the restart");
+  await sees(page, "the restart");
+  await page.getByText("is lost").waitFor({ state: "detached" });
+});
+
+test("a read-only console offers no changes", async (t) => {
+  const [member] = await cluster(t, ["a"], ["--enable-console"]);
+  await member.put("k", "value");
+  const page = await open(t, member);
+  await sees(page, "Read-only");
+  const views = [["cluster", "Healthy"], ["keys?key=k", "Version"], ["history?from=1", "Created"]];
+  for (const [view, text] of views) {
+    await show(page, view);
+    await sees(page, text);
+    const changes = page.getByRole("button", { name: /Add|Remove|New|Edit|Delete|Undo/ });
+    assert.equal(await changes.count(), 0, view);
+  }
+});
+
+test("the flags of the console need --enable-console", async (t) => {
+  const [member] = await prepare(t, ["a"]);
+  member.start(["--console-writable"]);
+  assert.deepEqual(await member.exited, [2, null]);
+});
+
+test("a user logs in, and sees only its keys", async (t) => {
+  const member = await withUsers(t);
+  const page = await open(t, member, "keys");
+  await logIn(page, "app", "wrong");
+  await sees(page, "Wrong user or password");
+  await logIn(page, "app", "app");
+  await press(page, "mode");
+  assert.equal(await page.getByText("secret").count(), 0);
+  assert.equal(await page.evaluate(() => document.cookie), "");
+
+  await press(page, "Edit");
+  await page.getByLabel("Value").fill("kept through a login");
+  await page.context().clearCookies();
+  await logIn(page, "app", "app");
+  await press(page, "Save");
+  await sees(page, "Saved as revision");
+  await page.getByRole("main").getByRole("link", { name: "History" }).click();
+  await sees(page.locator("summary", { hasText: "kept through a login" }), /app$/);
+  for (const view of ["keys?key=secret", "history?key=secret", "history?from=1", "watch"]) {
+    await show(page, view);
+    await sees(page, "Permission denied");
+  }
+  await press(page, "Log out");
+  await sees(page, "Log in to Quorate");
+});
+
+test("a page of another origin cannot use the session", async (t) => {
+  const member = await withUsers(t);
+  const page = await open(t, member);
+  await logIn(page, "root", "root");
+  await sees(page, "The cluster is healthy");
+  // Another port is the same site, so the browser sends the cookie with its requests.
+  const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
+  await once(site, "listening");
+  t.after(() => site.close());
+  const other = await page.context().newPage();
+  await other.goto(`http://127.0.0.1:${site.address().port}/`);
+  const body = JSON.stringify({ key: base64("forged"), value: "", seen: 0 });
+  const outcomes = await other.evaluate(([url, body]) => {
+    const attempts = [{ mode: "no-cors" }, { headers: { "x-quorate-console": "1" } }];
+    return Promise.allSettled(attempts.map((options) =>
+      fetch(url, { method: "POST", credentials: "include", body, ...options })));
+  }, [`${member.url}/console/api/put`, body]);
+  assert.deepEqual(outcomes.map((it) => it.status), ["rejected", "rejected"]);
+  await other.close();
+  await show(page, "keys?key=forged");
+  await sees(page, "This key does not exist");
+});
+
+/** Starts a member with the users `root` and `app`, whose passwords are their names. */
+async function withUsers(t) {
+  const [member] = await cluster(t, ["a"], [...WRITABLE, "--bcrypt-cost=4"]);
+  await member.putAll([["app/mode", "on"], ["secret", "hidden"]]);
+  for (const name of ["root", "app"]) {
+    await member.call("auth/user/add", { name, password: name });
+    await member.call("auth/role/add", { name });
+    await member.call("auth/user/grant", { user: name, role: name });
+  }
+  const perm = { permType: "READWRITE", key: base64("app/"), range_end: base64("app0") };
+  await member.call("auth/role/grant", { name: "app", perm });
+  await member.call("auth/enable");
+  return member;
+}
+
+async function logIn(page, user, password) {
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await press(page, "Log in");
+}
