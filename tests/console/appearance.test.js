@@ -32,6 +32,7 @@ test("appearance: no page is wider than its screen", async (t) => {
     for (const [name, view, text] of VIEWS) {
       await show(page, view);
       await sees(page, text);
+      await page.locator(".loading").first().waitFor({ state: "detached" });
       if (name === "watch") await change(member, page);
       if (name === "history") await page.locator("summary").first().click();
       const width = await page.evaluate(() => document.documentElement.scrollWidth);
@@ -57,7 +58,8 @@ async function populate(member) {
     ["flags/dark-mode", "on"],
     ["registry/pods/shop/cart-7d9f", pod("shop", "cart-7d9f")],
   ]);
-  for (const [name, seconds] of [["cart/10.0.1.7", 600], ["cart/10.0.1.8", 900], ["search", 7200]]) {
+  const services = { "cart/10.0.1.7": 600, "cart/10.0.1.8": 900, search: 7200 };
+  for (const [name, seconds] of Object.entries(services)) {
     await member.put(`services/${name}`, `{"port":8080}`, await member.lease(seconds));
   }
   for (const value of ["", "", ""]) await member.enqueue("locks/nightly-report", value);

@@ -68,7 +68,8 @@ test("a million keys are browsed a page at a time", async (t) => {
   assert.equal(new Set(await page.locator(".change .key").allTextContents()).size, 100);
   await show(page, "history?prefix=big/&from=100");
   await sees(page, "More keys differ");
-  for (const [view, text] of [["cluster", "Database"], ["locks", "No locks"], ["charts", "Fsync"]]) {
+  const others = { cluster: "Database", watch: "Waiting", leases: "No leases", locks: "No locks" };
+  for (const [view, text] of Object.entries({ ...others, charts: "Fsync time" })) {
     await show(page, view);
     await sees(page, text);
   }

@@ -37,18 +37,44 @@ const HEIGHT = 100;
 
 /** @param {Page} page */
 export function showCharts({ root, params, session, signal }) {
-  const minutes = MINUTES.find((it) => String(it) === params.minutes) ?? 60;
+  const chosen = MINUTES.find((it) => String(it) === params.minutes);
   const choose = (/** @type {string} */ it) => go("charts", { minutes: String(parseInt(it)) });
-  const spans = choice("Time span", MINUTES.map((it) => `${it} min`), `${minutes} min`, choose);
+  const spans = h("div");
   root.append(heading("Charts", `The work of member ${session.member}.`, spans));
   poll(root, { signal, intervalMs: 5000 }, () => call("samples", {}, signal), (all) => {
-    const samples = all.filter((sample) => sample.age <= minutes * 60);
+    // By default, the shortest span that holds all samples.
+    const minutes = chosen ?? MINUTES.find((it) => it * 60 >= (all[0]?.age ?? 0)) ?? 60;
+    fill(spans, choice("Time span", MINUTES.map((it) => `${it} min`), `${minutes} min`, choose));
+    const recent = all.filter((sample) => sample.age <= minutes * 60);
+    const samples = condensed(recent, minutes / MINUTES[0]);
     if (samples.length === 0) {
       const text = "The member takes a sample every five seconds.";
       return [h("div", "card", empty("chart", "No samples yet", text))];
     }
     return [h("div", "charts", ...CHARTS.map((chart) => card(chart, samples, minutes)))];
   });
+}
+
+/**
+ * Joins each `count` samples, so that a line stays readable. It keeps the highest 99th percentile,
+ * and the mean of everything else.
+ * @param {Sample[]} samples
+ * @param {number} count
+ */
+function condensed(samples, count) {
+  const joined = [];
+  for (let end = samples.length; end > 0; end -= count) {
+    const group = samples.slice(Math.max(end - count, 0), end);
+    const sample = { ...samples[end - 1] };
+    for (const [, name] of CHARTS.flatMap((chart) => chart.lines)) {
+      const values = group.flatMap((it) => it[name] ?? []);
+      if (values.length === 0) continue;
+      const mean = values.reduce((sum, value) => sum + value) / values.length;
+      sample[name] = name.endsWith("P99") ? Math.max(...values) : mean;
+    }
+    joined.unshift(sample);
+  }
+  return joined;
 }
 
 /**
@@ -103,7 +129,7 @@ function card({ title, format, lines }, samples, minutes) {
   return h("section", "card padded stack",
     h("div", "bar", h("h2", {}, title), moment),
     h("div", "plot", labels("y-axis", [top, top / 2, 0].map(format)), plot,
-      labels("x-axis", [`${minutes} min ago`, `${minutes / 2} min ago`, "now"])),
+      labels("x-axis", [60, 30, 0].map((seconds) => time(taken - minutes * seconds * 1000)))),
     legend);
 }
 
@@ -129,5 +155,5 @@ function path(points, top) {
 function ceiling(value, isBinary) {
   if (isBinary) return 2 ** Math.ceil(Math.log2(Math.max(value, 2)));
   const power = 10 ** Math.floor(Math.log10(value));
-  return power * ([1, 2, 3, 4, 6, 8].find((step) => step * power >= value) ?? 10);
+  return power * ([1, 1.2, 1.6, 2, 3, 4, 6, 8].find((step) => step * power >= value) ?? 10);
 }

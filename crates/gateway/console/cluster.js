@@ -43,6 +43,7 @@ function verdicts({ problems, members }) {
  */
 function members(cluster, mayChange) {
   const hasLeader = cluster.members.some((it) => it.role === "leader");
+  const hasTrips = cluster.members.some((it) => it.roundTrip !== null);
   const sorted = [...cluster.members].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
   const known = (/** @type {number | null} */ value, format = number) =>
     value === null || !hasLeader ? h("span", "muted", "–") : format(value);
@@ -52,12 +53,14 @@ function members(cluster, mayChange) {
     health(member, hasLeader || member.id === cluster.memberId),
     known(member.position),
     known(member.behind),
-    known(member.roundTrip, latency),
+    ...(hasTrips ? [known(member.roundTrip, latency)] : []),
     member.version > 0 ? String(member.version) : h("span", "muted", "–"),
     ...(mayChange ? [memberActions(member, cluster)] : []),
   ]);
-  const titles = ["Member", "Role", "Health", ">Log position", ">Lag", ">Round trip", ">Version"];
-  const note = "Only the leader measures round trips. Open a member to see its disk and memory.";
+  const trips = hasTrips ? [">Round trip"] : [];
+  const titles = ["Member", "Role", "Health", ">Log position", ">Lag", ...trips, ">Version"];
+  const note = "Open a member to see its disk and memory."
+    + (hasTrips ? "" : " The leader also shows round-trip times.");
   return h("section", { class: "card", "aria-label": "Members" },
     table(mayChange ? [...titles, ">"] : titles, rows),
     rows.length > 1 && h("footer", "muted small", note));

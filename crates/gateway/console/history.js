@@ -97,10 +97,11 @@ function change({ params, page }, { key, kind, revision, time: at, user, before,
   const details = h("details", "change", summary);
   const from = String(revision - 1);
   const verb = page.session.isWritable ? "Undo" : "Compare";
+  const all = params.prefix ? "the prefix" : "all keys";
   const open = () => details.append(h("div", "stack", difference(before, after), h("div", "actions",
     linkButton("history", `${verb} this key from here`, link("history", { key: atob(key), from })),
     params.prefix !== undefined
-      && linkButton("folder", `${verb} the prefix from here`, link("history", { ...params, from })),
+      && linkButton("folder", `${verb} ${all} from here`, link("history", { ...params, from })),
     linkButton("key", "Open key", link("keys", { key: atob(key) })))));
   details.addEventListener("toggle", open, { once: true });
   return details;

@@ -21,7 +21,7 @@ export function loginForm(done = () => location.reload()) {
   user.autofocus = true;
   return h("main", "login", form("card padded stack", submit,
     h("img", { src: "/console/icon.svg", alt: "", width: 40, height: 40 }),
-    h("div", {}, h("h1", {}, "Log in to Quorate"), h("p", "muted", "Use a user of this cluster.")),
+    h("div", {}, h("h1", {}, "Log in to Quorate"), h("p", "muted", "This cluster needs a user.")),
     field("User", user),
     field("Password", password),
     problem,

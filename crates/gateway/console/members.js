@@ -34,7 +34,7 @@ export function memberActions(member, cluster) {
   };
   const isLast = isVoter(member) && voters === 1;
   return h("div", "actions",
-    member.role === "follower" && action("Make leader", () => lead(member)),
+    member.role === "follower" && member.isAlive && action("Make leader", () => lead(member)),
     member.role === "learner" && action("Promote", () => promote(member, voters)),
     !isLast && action("Remove", () => remove(member, voters, cluster.memberId), "danger"));
 }

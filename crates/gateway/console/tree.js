@@ -14,7 +14,7 @@ export class Tree {
   element = h("div", { class: "tree", onkeydown: (event) => this.#move(event) });
   /** @type {Set<Bytes>} */
   #open = new Set();
-  /** @type {Map<HTMLElement, Selection>} */
+  /** @type {Map<HTMLElement, Selection & {open?: () => void}>} */
   #rows = new Map();
   /** @type {Selection} */
   #selection = {};
@@ -36,10 +36,18 @@ export class Tree {
     this.#loadPage(list, this.options.prefix, "", 0);
   }
 
-  /** @param {Selection} selection */
+  /**
+   * Marks a key or folder, and opens the folders around it.
+   * @param {Selection} selection
+   */
   select({ key, folder }) {
     this.#selection = { key, folder };
-    for (const row of this.#rows.keys()) this.#mark(row);
+    for (const [row, entry] of this.#rows) {
+      if (!row.isConnected) this.#rows.delete(row);
+      this.#mark(row);
+      const isAround = entry.folder !== folder && (key ?? folder)?.startsWith(entry.folder ?? "");
+      if (isAround && row.ariaExpanded === "false") entry.open?.();
+    }
   }
 
   /** @param {HTMLElement} row */
@@ -119,6 +127,7 @@ export class Tree {
       this.#loadPage(item.appendChild(h("ul")), folder, "", depth + 1);
     };
     row.addEventListener("click", () => setOpen(row.ariaExpanded !== "true"));
+    this.#rows.set(row, { folder, open: () => setOpen(true) });
     const selected = this.#selection.key ?? this.#selection.folder;
     setOpen(isAlone || this.#open.has(folder) || (selected?.startsWith(folder) ?? false));
     return item;

@@ -193,11 +193,10 @@ export async function poll(parent, { signal, intervalMs }, load, render) {
   parent.append(problem, content);
   let shown = "";
   while (!signal.aborted) {
+    const begun = performance.now();
     try {
       const data = await load();
-      const selection = getSelection();
-      const isSelecting = selection?.type === "Range" && content.contains(selection.anchorNode);
-      if (JSON.stringify(data) !== shown && !isSelecting) {
+      if (JSON.stringify(data) !== shown && !(shown && isInUse(content))) {
         shown = JSON.stringify(data);
         fill(content, ...render(data));
       }
@@ -208,8 +207,20 @@ export async function poll(parent, { signal, intervalMs }, load, render) {
       // A screen reader would announce the same error again.
       if (report?.textContent !== problem.textContent) fill(problem, report);
     }
-    await pause(intervalMs);
+    // A busy member is asked less often.
+    await pause(Math.max(intervalMs, Math.min(2 * (performance.now() - begun), 5000)));
   }
+}
+
+/**
+ * Returns whether new content would swallow a click, end a selection of text, or remove the button
+ * to which a dialog returns.
+ * @param {HTMLElement} content
+ */
+function isInUse(content) {
+  const selection = getSelection();
+  const isSelecting = selection?.type === "Range" && content.contains(selection.anchorNode);
+  return isSelecting || content.matches(":active") || document.querySelector("dialog") !== null;
 }
 
 /**
