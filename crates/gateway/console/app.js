@@ -31,7 +31,7 @@ async function start() {
   for (;;) {
     try {
       const session = await call("session", {});
-      return session ? open(session) : fill(document.body, loginForm());
+      return session ? showFrame(session) : fill(document.body, loginForm());
     } catch (error) {
       fill(document.body, h("main", "login", errorNotice(error)));
       await pause(2000);
@@ -40,7 +40,7 @@ async function start() {
 }
 
 /** @param {Session} session */
-function open(session) {
+function showFrame(session) {
   const links = PAGES.map(({ title, symbol }) =>
     h("a", { href: link(title.toLowerCase()) }, icon(symbol), title));
   const banner = h("div", { class: "banner", role: "alert" });

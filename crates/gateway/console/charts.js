@@ -51,7 +51,7 @@ export function showCharts({ root, params, session, signal }) {
       const text = "The member takes a sample every five seconds.";
       return [h("div", "card", empty("chart", "No samples yet", text))];
     }
-    return [h("div", "charts", ...CHARTS.map((chart) => card(chart, samples, minutes)))];
+    return [h("div", "charts", ...CHARTS.map((chart) => chartCard(chart, samples, minutes)))];
   });
 }
 
@@ -82,7 +82,7 @@ function condensed(samples, count) {
  * @param {Sample[]} samples
  * @param {number} minutes
  */
-function card({ title, format, lines }, samples, minutes) {
+function chartCard({ title, format, lines }, samples, minutes) {
   const highest = Math.max(...lines.flatMap(([, name]) => samples.map((it) => it[name] ?? 0)));
   const top = ceiling(highest || (format === latency ? 0.01 : 1), format === size);
   const x = (/** @type {Sample} */ sample) => WIDTH * (1 - sample.age / (minutes * 60));

@@ -48,7 +48,7 @@ function members(cluster, mayChange) {
   const known = (/** @type {number | null} */ value, format = number) =>
     value === null || !hasLeader ? h("span", "muted", "–") : format(value);
   const rows = sorted.map((member) => [
-    identity(member, member.id === cluster.memberId),
+    memberName(member, member.id === cluster.memberId),
     role(member),
     health(member, hasLeader || member.id === cluster.memberId),
     known(member.position),
@@ -70,7 +70,7 @@ function members(cluster, mayChange) {
  * @param {Member} member
  * @param {boolean} isOwn
  */
-function identity(member, isOwn) {
+function memberName(member, isOwn) {
   const name = member.origin && !isOwn
     ? h("a", { href: `${member.origin}/console` }, nameOf(member))
     : nameOf(member);

@@ -6,7 +6,7 @@ import { loginForm } from "./login.js";
 import { errorNotice, notice } from "./widgets.js";
 
 const INTERVAL_MS = 2000;
-const TIMEOUT_MS = 4000;
+const CHECK_TIMEOUT_MS = 4000;
 
 /** A member that is only restarted is back within this time. */
 const MOVE_AFTER_MS = 5000;
@@ -23,7 +23,7 @@ export async function supervise(session, banner) {
   for (;;) {
     await pause(INTERVAL_MS);
     try {
-      const now = await call("session", {}, AbortSignal.timeout(TIMEOUT_MS));
+      const now = await call("session", {}, AbortSignal.timeout(CHECK_TIMEOUT_MS));
       lostSince = null;
       fill(banner);
       if (!now) await logInAgain();
@@ -86,7 +86,7 @@ function probe(origin) {
   return new Promise((resolve, reject) => {
     const src = `${origin}/console/icon.svg?${Date.now()}`;
     h("img", { onload: () => resolve(origin), onerror: reject, src });
-    setTimeout(reject, TIMEOUT_MS);
+    setTimeout(reject, CHECK_TIMEOUT_MS);
   });
 }
 

@@ -27,14 +27,14 @@ export function showHistory(page) {
   const view = { subject, params: subject.isPrefix ? { prefix } : { key }, page };
   const content = h("div", "stack", loading());
   const title = heading("History", "See what has changed, compare revisions, and undo.");
-  page.root.append(title, search(view), content);
+  page.root.append(title, historyForm(view), content);
   const shown = from ? showDifferences(view, content, Number(from), to ? Number(to) : null)
     : showChanges(view, content);
   shown.catch((error) => fill(content, errorNotice(error)));
 }
 
 /** @param {View} view */
-function search({ subject, page }) {
+function historyForm({ subject, page }) {
   const scope = h("select", {},
     h("option", { value: "prefix" }, "Prefix"),
     h("option", { value: "key", selected: !subject.isPrefix }, "One key"));

@@ -62,7 +62,7 @@ export function showKeys(page) {
   });
   const add = isWritable && button("New key", create, "primary");
   const title = heading("Keys", "Browse the store as a tree, or search by prefix.", add);
-  page.root.append(title, search(prefix, separator), panes);
+  page.root.append(title, searchForm(prefix, separator), panes);
   select(page.params);
   tree.load();
 }
@@ -71,7 +71,7 @@ export function showKeys(page) {
  * @param {Bytes} prefix
  * @param {Bytes} separator
  */
-function search(prefix, separator) {
+function searchForm(prefix, separator) {
   const prefixInput = input(escaped(prefix), { placeholder: "All keys", type: "search" });
   const separatorInput = input(escaped(separator), { placeholder: "none" });
   const submit = () => {

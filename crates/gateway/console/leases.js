@@ -13,7 +13,7 @@ export function showLeases({ root, params, signal }) {
   const load = () => call("leases", { from }, signal);
   poll(root, { signal, intervalMs: 1000 }, load, ({ leases, count, next }) => [
     h("div", "card", leases.length > 0
-      ? table(["Lease", "Remaining", ">Granted", "Keys"], leases.map(row))
+      ? table(["Lease", "Remaining", ">Granted", "Keys"], leases.map(leaseRow))
       : empty("lease", "No leases", "Sessions, locks and keys that expire have leases.")),
     count > 0 && h("div", "bar",
       h("span", "muted", `${number(leases.length)} of ${counted(count, "lease")}`),
@@ -24,7 +24,7 @@ export function showLeases({ root, params, signal }) {
 }
 
 /** @param {Lease} lease */
-function row({ id, remaining, granted, keys, keyCount }) {
+function leaseRow({ id, remaining, granted, keys, keyCount }) {
   const bar = h("progress", { max: granted, value: remaining, "aria-hidden": "true" });
   const others = keyCount - keys.length;
   return [

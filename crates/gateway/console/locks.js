@@ -22,13 +22,13 @@ export function showLocks({ root, params, signal }) {
   const none = "A lock or election appears here while a session holds it.";
   poll(root, { signal, intervalMs: 2000 }, load, ({ queues, isComplete }) => [
     !isComplete && notice("plain", "There may be more.", "Enter a name to see a certain one."),
-    ...queues.map(card),
+    ...queues.map(queueCard),
     queues.length === 0 && h("div", "card", empty("lock", "No locks or elections", none)),
   ]);
 }
 
 /** @param {Queue} queue */
-function card({ name, count, places }) {
+function queueCard({ name, count, places }) {
   const isElection = places.some((place) => place.value.size > 0);
   const first = isElection ? badge("accent", "star", "Leader") : badge("accent", "lock", "Holder");
   const rows = places.map(({ key, value, lease, created }, index) => [

@@ -38,7 +38,7 @@ export async function showWatch({ root, params, signal }) {
     draw();
   });
   const title = heading("Watch", "Follow the changes of a prefix as they happen.", toggle);
-  root.append(title, search(prefix), problem, state, list);
+  root.append(title, watchForm(prefix), problem, state, list);
 
   let from = 0;
   while (!signal.aborted) {
@@ -46,7 +46,7 @@ export async function showWatch({ root, params, signal }) {
       const { events, skipped, next } = await call("watch", { prefix: btoa(prefix), from }, signal);
       problem.querySelector("[role=alert]")?.remove();
       // Rows from before a gap would look as if they were the previous events.
-      rows = [...events.reverse().map(row), ...(skipped > 0 ? [] : rows)].slice(0, ROWS_MAX);
+      rows = [...events.reverse().map(eventRow), ...(skipped > 0 ? [] : rows)].slice(0, ROWS_MAX);
       total += events.length + skipped;
       if (from === 0 || events.length > 0) draw();
       from = next;
@@ -63,14 +63,14 @@ export async function showWatch({ root, params, signal }) {
 }
 
 /** @param {Bytes} prefix */
-function search(prefix) {
+function watchForm(prefix) {
   const name = input(escaped(prefix), { placeholder: "All keys", type: "search" });
   const submit = () => go("watch", { prefix: unescaped(name.value) });
   return form("toolbar", submit, field("Prefix", name, "wide"), h("button", "button", "Watch"));
 }
 
 /** @param {WatchEvent} event */
-function row({ kind, key, revision, value }) {
+function eventRow({ kind, key, revision, value }) {
   return [
     h("span", "muted", time(Date.now())),
     number(revision),

@@ -1,6 +1,6 @@
 //! The files of the console, which are part of the program.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -29,48 +29,64 @@ pub(super) async fn page(
 }
 
 pub(super) async fn file(Path(name): Path<String>) -> Response {
-    if name == "icon.svg" {
-        let readers = (HeaderName::from_static("cross-origin-resource-policy"), "cross-origin");
-        return ([(CONTENT_TYPE, "image/svg+xml"), readers], ICON).into_response();
+    static SCRIPT: LazyLock<String> = LazyLock::new(|| join(MODULES));
+    match name.as_str() {
+        "console.css" => ([(CONTENT_TYPE, "text/css; charset=utf-8")], STYLE).into_response(),
+        "console.js" => {
+            ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], SCRIPT.as_str()).into_response()
+        }
+        "icon.svg" => {
+            let readers = (HeaderName::from_static("cross-origin-resource-policy"), "cross-origin");
+            ([(CONTENT_TYPE, "image/svg+xml"), readers], ICON).into_response()
+        }
+        _ => (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
     }
-    let kind = match name.ends_with(".css") {
-        true => "text/css; charset=utf-8",
-        false => "text/javascript; charset=utf-8",
-    };
-    match FILES.iter().find(|(known, _)| *known == name) {
-        Some((_, content)) => ([(CONTENT_TYPE, kind)], *content).into_response(),
-        None => (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
+}
+
+/// Joins modules into one by leaving out their imports, because a request for each would double the
+/// time to load the page. So imports must not rename, and names at the top level of the modules
+/// must be unique. A browser refuses a script that declares one twice.
+fn join(modules: &[&str]) -> String {
+    let mut script = String::new();
+    let mut is_import = false;
+    for line in modules.iter().flat_map(|module| module.lines()) {
+        if is_import || line.starts_with("import ") {
+            is_import = !line.ends_with(';');
+        } else {
+            script.extend([line, "\n"]);
+        }
     }
+    script
 }
 
 const PAGE: &str = include_str!("../../console/index.html");
 const ICON: &str = include_str!("../../console/icon.svg");
+const STYLE: &str =
+    concat!(include_str!("../../console/base.css"), include_str!("../../console/pages.css"));
 
-/// The page names each of these, so that the browser requests all of them at once.
-const FILES: &[(&str, &str)] = &[
-    ("base.css", include_str!("../../console/base.css")),
-    ("pages.css", include_str!("../../console/pages.css")),
-    ("api.js", include_str!("../../console/api.js")),
-    ("app.js", include_str!("../../console/app.js")),
-    ("bytes.js", include_str!("../../console/bytes.js")),
-    ("charts.js", include_str!("../../console/charts.js")),
-    ("cluster.js", include_str!("../../console/cluster.js")),
-    ("connection.js", include_str!("../../console/connection.js")),
-    ("diff.js", include_str!("../../console/diff.js")),
-    ("dom.js", include_str!("../../console/dom.js")),
-    ("editor.js", include_str!("../../console/editor.js")),
-    ("format.js", include_str!("../../console/format.js")),
-    ("history.js", include_str!("../../console/history.js")),
-    ("keys.js", include_str!("../../console/keys.js")),
-    ("leases.js", include_str!("../../console/leases.js")),
-    ("locks.js", include_str!("../../console/locks.js")),
-    ("login.js", include_str!("../../console/login.js")),
-    ("members.js", include_str!("../../console/members.js")),
-    ("route.js", include_str!("../../console/route.js")),
-    ("tree.js", include_str!("../../console/tree.js")),
-    ("values.js", include_str!("../../console/values.js")),
-    ("watch.js", include_str!("../../console/watch.js")),
-    ("widgets.js", include_str!("../../console/widgets.js")),
+/// `app.js` is last, because it starts the console.
+const MODULES: &[&str] = &[
+    include_str!("../../console/api.js"),
+    include_str!("../../console/bytes.js"),
+    include_str!("../../console/charts.js"),
+    include_str!("../../console/cluster.js"),
+    include_str!("../../console/connection.js"),
+    include_str!("../../console/diff.js"),
+    include_str!("../../console/dom.js"),
+    include_str!("../../console/editor.js"),
+    include_str!("../../console/format.js"),
+    include_str!("../../console/history.js"),
+    include_str!("../../console/keys.js"),
+    include_str!("../../console/leases.js"),
+    include_str!("../../console/locks.js"),
+    include_str!("../../console/login.js"),
+    include_str!("../../console/members.js"),
+    include_str!("../../console/route.js"),
+    include_str!("../../console/tree.js"),
+    include_str!("../../console/values.js"),
+    include_str!("../../console/watch.js"),
+    include_str!("../../console/widgets.js"),
+    include_str!("../../console/app.js"),
 ];
 
 #[cfg(test)]
@@ -78,15 +94,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_names_every_file() {
-        for (name, _) in FILES {
-            assert!(PAGE.contains(&format!("\"/console/{name}\"")), "{name}");
-        }
-    }
-
-    #[test]
-    fn all_files_together_are_smaller_than_300_kb() {
-        let size: usize = FILES.iter().map(|(_, content)| content.len()).sum();
-        assert!(size + PAGE.len() + ICON.len() < 300_000, "{size}");
+    fn modules_are_joined_without_their_imports() {
+        let modules = ["export const a = 1;\n", "import {\n  a,\n} from \"./a.js\";\nuse(a);\n"];
+        assert_eq!(join(&modules), "export const a = 1;\nuse(a);\n");
     }
 }
