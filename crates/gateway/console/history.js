@@ -9,8 +9,8 @@ import { counted, number, time } from "./format.js";
 import { go, link } from "./route.js";
 import { preview } from "./values.js";
 import {
-  button, confirm, empty, errorNotice, field, form, heading, input, keyLink, kindBadge, linkButton,
-  loading,
+  badge, button, confirm, empty, errorNotice, field, form, heading, input, keyLink, kindBadge,
+  linkButton, loading,
 } from "./widgets.js";
 
 /**
@@ -75,7 +75,7 @@ async function showChanges(view, content) {
       fill(end, loading());
       load(next).catch((error) => fill(end, errorNotice(error)));
     };
-    const note = `Changes before revision ${number(compacted)} are compacted.`;
+    const note = `Changes up to revision ${number(compacted)} are compacted.`;
     fill(end, next ? h("div", "actions", button("Show older changes", older))
       : compacted > 0 && h("p", "muted", note));
   };
@@ -120,10 +120,7 @@ async function showDifferences(view, content, from, to) {
   const mayUndo = view.page.session.isWritable && to === null && differences.length > 0;
   const end = to === null ? "now" : `revision ${number(to)}`;
   const ask = () => undo(view, from, found.to, amount);
-  const cards = differences.map(({ key, before, after }) => h("section", "card padded stack",
-    h("div", "bar start",
-      kindBadge(!before ? "created" : after ? "updated" : "deleted"), keyLink(atob(key))),
-    difference(before, after)));
+  const cards = differences.map(differenceCard);
   fill(content,
     h("div", "bar",
       h("h2", {}, `From revision ${number(from)} to ${end}: ${amount} changed`),
@@ -134,6 +131,15 @@ async function showDifferences(view, content, from, to) {
     cards.length === 0 && h("div", "card",
       empty("check", "No difference", "These keys have the same values at both revisions.")),
     !isComplete && h("p", "muted", "More keys differ. Choose a longer prefix to see them."));
+}
+
+/** @param {Difference & {hasLeaseEnded: boolean}} changed */
+function differenceCard({ key, before, after, hasLeaseEnded }) {
+  const kind = !before ? "created" : after ? "updated" : "deleted";
+  const skipped = hasLeaseEnded && badge("warn", "lease", "No undo: its lease has ended");
+  return h("section", "card padded stack",
+    h("div", "bar start", kindBadge(kind), keyLink(atob(key)), skipped),
+    difference(before, after));
 }
 
 /**
@@ -148,18 +154,20 @@ function undo({ subject, params }, at, seen, amount) {
     : subject.isPrefix ? ["All keys with the prefix ", name, " return"]
     : ["The key ", name, " returns"];
   const body = [
-    h("p", {}, ...scope, ` to the state of revision ${number(at)}. This changes ${amount}. `
-      + "A key that was created later is deleted."),
+    h("p", {}, ...scope, ` to the state of revision ${number(at)}. This concerns ${amount}. `
+      + "A key that was created later is deleted. One whose lease has ended stays as it is."),
     h("p", {}, "The undo is one new revision, which watchers see and which you can undo, too. "
       + "It is refused if one of these keys has changed since this comparison."),
   ];
   const question = { title: `Return to revision ${number(at)}?`, label: "Undo", isDangerous: true };
   confirm(question, body, async () => {
-    const { revision } = await call("restore", { ...subject, at, seen }).catch((error) => {
+    const done = await call("restore", { ...subject, at, seen }).catch((error) => {
       if (!failedAs(error, "conflict")) throw error;
       throw new Error("these keys have changed meanwhile; compare them again");
     });
     go("history", params);
-    return `Undone as revision ${number(revision)}.`;
+    const skipped = done.skipped > 0 ? ` Skipped ${counted(done.skipped, "key")}.` : "";
+    if (done.changed === 0) return `Nothing was changed.${skipped}`;
+    return `Undone as revision ${number(done.revision)}.${skipped}`;
   });
 }

@@ -163,9 +163,12 @@ interface Calls {
   ];
   diff: [
     Subject & { from: number; to: number | null },
-    { differences: Difference[]; to: number; isComplete: boolean },
+    { differences: (Difference & { hasLeaseEnded: boolean })[]; to: number; isComplete: boolean },
   ];
-  restore: [Subject & { at: number; seen: number }, { revision: number }];
+  restore: [
+    Subject & { at: number; seen: number },
+    { revision: number; changed: number; skipped: number },
+  ];
 }
 
 /** What a page gets from `app.js`. */

@@ -10,6 +10,7 @@ mod failure;
 mod guard;
 mod keys;
 mod live;
+mod past;
 mod samples;
 mod sessions;
 pub(crate) mod settings;
@@ -100,6 +101,7 @@ async fn serve(
             tokio::select! {
                 answer = console.call(call, visitor, &body) => answer?,
                 () = console.gateway.closing.clone().begun() => return Err(Failure::closing()),
+                () = tokio::time::sleep(CALL_TIMEOUT) => return Err(Failure::too_long()),
             }
         }
     };
@@ -116,6 +118,8 @@ impl Console {
             "children" => keys::children(visitor, parse(body)?).await,
             "count" => keys::count(visitor, parse(body)?).await,
             "get" => keys::get(client, parse(body)?).await,
+            "history" => past::history(&self.gateway.operator, client, parse(body)?).await,
+            "diff" => past::diff(client, parse(body)?).await,
             "watch" => live::watch(client, parse(body)?).await,
             "leases" => live::leases(client, parse(body)?).await,
             "queues" => live::queues(client, parse(body)?).await,
@@ -123,6 +127,7 @@ impl Console {
             _ if !self.settings.is_writable => Err(Failure::read_only()),
             "put" => keys::put(client, parse(body)?).await,
             "delete" => keys::delete(client, parse(body)?).await,
+            "restore" => past::restore(client, parse(body)?).await,
             "members" => cluster::change(&self.gateway, client, parse(body)?).await,
             _ => Err(Failure::invalid("there is no such call")),
         }
@@ -142,3 +147,6 @@ const LOGIN_SIZE_MAX: usize = 8 << 10;
 
 /// A request is admitted before its body is read, so it must not stay open for long.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Ends a search through a long history before the page takes the member for lost.
+const CALL_TIMEOUT: Duration = Duration::from_secs(25);

@@ -50,6 +50,10 @@ impl Failure {
         Self::new(StatusCode::CONFLICT, "conflict", "another client has made a change meanwhile")
     }
 
+    pub(super) fn too_long() -> Self {
+        Self::unavailable("the request takes too long; if it changes something, it may still do so")
+    }
+
     pub(super) fn closing() -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "lost", "the member has stopped")
     }
@@ -79,6 +83,7 @@ impl From<Error> for Failure {
                 oldest: Some(compact_revision),
                 ..Self::new(StatusCode::GONE, "compacted", message)
             },
+            Error::Refused(KvError::ChangedSince { .. }) => Self::conflict(),
             Error::Stopped(_) => Self::new(StatusCode::SERVICE_UNAVAILABLE, "lost", message),
             _ if error.is_permission_denied() => Self::denied(message),
             _ if error.is_retryable() => Self::unavailable(message),

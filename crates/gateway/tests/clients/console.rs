@@ -151,6 +151,11 @@ fn a_session_has_the_rights_of_its_user() {
     for name in ["get", "put", "delete", "watch", "queues"] {
         assert_eq!(call(&served, &app, name, secret.clone()).status, 403, "{name}");
     }
+    let past = json!({ "key": key, "isPrefix": false, "at": 1, "seen": 5 });
+    assert_eq!(call(&served, &app, "history", past.clone()).status, 403);
+    assert_eq!(call(&served, &app, "restore", past).status, 403);
+    let compared = json!({ "key": "", "isPrefix": true, "from": 1 });
+    assert_eq!(call(&served, &app, "diff", compared).status, 403);
     assert_eq!(call(&served, &app, "members", lead.clone()).status, 403);
     assert_eq!(call(&served, &log_in(&served, "root"), "members", lead).status, 200);
 }
@@ -200,6 +205,27 @@ fn an_edit_needs_the_present_revision_and_keeps_the_lease() {
 }
 
 #[test]
+fn pages_of_the_history_continue_within_a_revision() {
+    let served = writable();
+    served.node.put("first", "").wait().expect(DONE);
+    let puts = (0..120).map(|number| quorate::put(format!("k{number}"), ""));
+    puts.fold(served.node.txn(), |txn, put| txn.then(put)).commit().wait().expect(DONE);
+    let mut request = json!({ "key": "", "isPrefix": true });
+    let mut keys = Vec::new();
+    for size in [50, 50, 21] {
+        let page = call(&served, OWN, "history", request.clone()).body;
+        let changes = page["changes"].as_array().unwrap_or_else(|| panic!("{page}"));
+        assert_eq!(changes.len(), size);
+        keys.extend(changes.iter().map(|change| change["key"].to_string()));
+        request["from"] = page["next"].clone();
+    }
+    assert_eq!(request["from"], Value::Null);
+    keys.sort();
+    keys.dedup();
+    assert_eq!(keys.len(), 121);
+}
+
+#[test]
 fn malformed_calls_are_refused() {
     let served = writable();
     for (name, body) in [
@@ -210,6 +236,7 @@ fn malformed_calls_are_refused() {
         ("members", json!({ "action": "add", "peerUrls": ["no URL"], "isLearner": false })),
         ("members", json!({ "action": "remove", "id": "0" })),
         ("login", json!({ "user": "a", "password": "a".repeat(9000) })),
+        ("diff", json!({ "key": "", "isPrefix": true, "from": i64::MAX })),
         ("unknown", json!({})),
     ] {
         assert_eq!(call(&served, OWN, name, body).body["kind"], "invalid", "{name}");
