@@ -97,7 +97,9 @@ function chartCard({ title, format, lines }, samples, minutes) {
   const plot = svg("svg", attributes, svg("path", { class: "grid", d: grid }), cursor,
     ...lines.map(([, name], index) => {
       const points = samples.map((sample) => ({ x: x(sample), value: sample[name] }));
-      return svg("path", { class: `series series-${index}`, d: path(points, top) });
+      const { line, dots } = paths(points, top);
+      return svg("g", { class: `series series-${index}` },
+        svg("path", { d: line }), svg("path", { class: "dots", d: dots }));
     }));
   const legend = h("div", "legend");
   const moment = h("span", "muted small");
@@ -134,17 +136,22 @@ function chartCard({ title, format, lines }, samples, minutes) {
 }
 
 /**
- * Returns a line through the points, with gaps where nothing was measured.
+ * Returns a line through the points, with gaps where nothing was measured, and dots for the points
+ * between two gaps.
  * @param {{x: number, value: number | null}[]} points
  * @param {number} top
  */
-function path(points, top) {
-  return points.map(({ x, value }, index) => {
-    if (value === null) return "";
+function paths(points, top) {
+  const isGap = (/** @type {number} */ index) => (points[index]?.value ?? null) === null;
+  let line = "";
+  let dots = "";
+  for (const [index, { x, value }] of points.entries()) {
+    if (value === null) continue;
     const place = `${x.toFixed(1)} ${(HEIGHT * (1 - value / top)).toFixed(1)}`;
-    // A line without length shows a single point as a dot.
-    return (points[index - 1]?.value ?? null) === null ? `M${place}h0` : `L${place}`;
-  }).join("");
+    if (isGap(index - 1) && isGap(index + 1)) dots += `M${place}h0.01`;
+    else line += `${isGap(index - 1) ? "M" : "L"}${place}`;
+  }
+  return { line, dots };
 }
 
 /**
