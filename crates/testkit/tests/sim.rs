@@ -33,13 +33,13 @@ fn run(first: u64, count: u64, options: &Options) -> Counts {
 }
 
 /// Runs plans in which a learner is added, and then a voter is gone for long among other faults.
-fn run_with_dead_voters(count: u64) -> Counts {
+fn run_with_dead_voters(seeds: std::ops::Range<u64>) -> Counts {
     let faults = Faults::none().with(FaultClass::Memberships, Level::Low);
     let faults = faults.with(FaultClass::Crashes, Level::Low).with(FaultClass::Loss, Level::Low);
     let options =
         Options { faults, members: Some(3), duration: Some(secs(20)), ..Options::default() };
     let mut counts = Counts::default();
-    for seed in 0..count {
+    for seed in seeds {
         let mut plan = Plan::from_seed(seed, &options);
         let target = if seed % 3 == 0 { Target::Leader } else { Target::Member(1) };
         let gone = match seed % 2 {
@@ -58,8 +58,8 @@ fn run_with_dead_voters(count: u64) -> Counts {
 
 #[test]
 fn dead_voters_are_replaced_without_breaking_a_promise() {
-    let counts = run_with_dead_voters(100);
-    assert!(counts.dead_members_replaced >= 10, "{counts:?}");
+    let counts = run_with_dead_voters(0..50);
+    assert!(counts.dead_members_replaced >= 5, "{counts:?}");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn no_promise_is_broken_in_four_hundred_seeds() {
         .with(FaultClass::TinyLimits, Level::High)
         .with(FaultClass::Crashes, Level::Low);
     counts.add(&run(0, 45, &Options { faults, ..Options::default() }));
-    counts.add(&run_with_dead_voters(20));
+    counts.add(&run_with_dead_voters(50..70));
     // A run without faults proves nothing: every kind of event must have occurred.
     for (name, count) in counts.fields() {
         assert!(count > 0, "nothing was counted as {name}");

@@ -213,6 +213,13 @@ pub(crate) const SECTIONS: &[Section] = &[
                 "0",
                 "Retained history: 10m, 1 (an hour), or a number of revisions. 0: all.",
             ),
+            flag("keep-history", "0", "Age of the kept changes, such as 168h. 0: no such limit."),
+            flag("keep-history-bytes", "1073741824", "Size of the kept changes, with that age."),
+            flag(
+                "replace-dead-members",
+                "0",
+                "Time after which a learner replaces a silent voter. 0: never.",
+            ),
             flag(
                 "enable-v2",
                 "false",

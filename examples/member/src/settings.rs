@@ -125,7 +125,15 @@ fn checked(config: Config) -> Result<Config, Unusable> {
     }
 }
 
-fn with_times(given: &Given, config: Config) -> Result<Config, Unusable> {
+fn with_times(given: &Given, mut config: Config) -> Result<Config, Unusable> {
+    let size = ByteSize::new(given.parse("keep-history-bytes")?);
+    match given.some_duration("keep-history")? {
+        Some(age) => config = config.keep_history(age, size),
+        None if given.has("keep-history-bytes") => {
+            return Err(given.wrong("keep-history-bytes", "--keep-history is missing"));
+        }
+        None => {}
+    }
     let slow = [
         given.some_duration("warning-apply-duration")?,
         given.some_duration("warning-unary-request-duration")?,
@@ -136,6 +144,7 @@ fn with_times(given: &Given, config: Config) -> Result<Config, Unusable> {
         .election_timeout(Duration::from_millis(given.parse("election-timeout")?))
         .slow_request(slow.max(Duration::from_millis(1)))
         .hash_check_interval(hash_check_interval(given)?)
+        .replace_dead_members(given.some_duration("replace-dead-members")?)
         .auto_compaction(auto_compaction(given)?))
 }
 

@@ -98,9 +98,11 @@ fn problem(problem: &Problem) -> Value {
         Problem::Damage(_) => "Check the disk. Replace this member by one with an empty folder.",
         Problem::DiskFull => "Reads still work. Other members accept writes if they have a quorum.",
         Problem::Behind { .. } => "Wait until it has caught up. If it does not, check its disk.",
+        Problem::MemberDown { .. } => "Once it is replaced, it cannot return with its data.",
         _ => "Read the log of the member.",
     };
-    finding(!matches!(problem, Problem::Behind { .. }), &problem.to_string(), advice)
+    let is_severe = !matches!(problem, Problem::Behind { .. } | Problem::MemberDown { .. });
+    finding(is_severe, &problem.to_string(), advice)
 }
 
 /// Returns the problem of a member that does not respond.
