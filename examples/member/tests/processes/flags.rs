@@ -49,3 +49,22 @@ fn a_configuration_file_overrides_everything_else() {
     assert!(said.contains("--name is ignored, because there is a configuration file"), "{said}");
     assert!(cluster.folder.path().join("data/IDENTITY").exists());
 }
+
+#[test]
+fn the_kept_history_and_the_replacement_of_members_are_checked() {
+    let flags = ["--keep-history=168h", "--keep-history-bytes=4096", "--replace-dead-members=10m"];
+    let mut cluster = Cluster::new(1, "http", &flags);
+    cluster.start(0);
+    cluster.until_served(0);
+    for (wrong, cause) in [
+        (&[flags[1]][..], "--keep-history is missing"),
+        (&[flags[0], "--auto-compaction-retention=1h"], "keep_history is set"),
+        (&["--replace-dead-members=5ms"], "replace_dead_members"),
+    ] {
+        let mut cluster = Cluster::new(1, "http", wrong);
+        cluster.start(0);
+        assert_ne!(cluster.wait(0), Some(0));
+        let said = text(&cluster.log(0));
+        assert!(said.contains(cause), "{said}");
+    }
+}
