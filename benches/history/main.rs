@@ -4,6 +4,9 @@
 //! ```sh
 //! cargo bench --bench history
 //! ```
+//!
+//! With the name of a case as its argument, it makes only the puts of that case, once. Run that
+//! under `valgrind --tool=cachegrind --cache-sim=no` to count their instructions.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -30,11 +33,14 @@ const CASES: [Case; 5] =
     [Case::Nothing, Case::KeptHistory, Case::Limits, Case::OneUser, Case::AlternatingUsers];
 
 fn main() -> Result<(), Failure> {
-    compare_puts()?;
-    for count in [100_000, 1_000_000] {
-        undo(count)?;
+    let is_named = |case: &Case| std::env::args().any(|name| name == format!("{case:?}"));
+    if let Some(case) = CASES.into_iter().find(is_named) {
+        println!("{case:?}: {:.0} puts per second", puts_per_second(case)?);
+        return Ok(());
     }
-    Ok(())
+    undo(100_000)?;
+    compare_puts()?;
+    undo(1_000_000)
 }
 
 /// Runs the cases in turn, so that a slow moment of the machine affects them alike.
@@ -66,7 +72,7 @@ fn puts_per_second(case: Case) -> Result<f64, Failure> {
     let mut pending = VecDeque::new();
     let begun = Instant::now();
     for number in 0..PUTS {
-        let key = format!("tenants/{:02}/{:04}", number % TENANTS, number * 7_919 % 997);
+        let key = format!("tenants/{:02}/{:04}", number % TENANTS, number * 7_919 % 199);
         pending.push_back(clients[number % 2].put(key, &[b'v'; 256][..]));
         if pending.len() == IN_FLIGHT {
             pending.drain(..IN_FLIGHT / 2).try_for_each(|put| put.wait().map(drop))?;
@@ -126,7 +132,7 @@ fn timed(what: &str, work: impl FnOnce() -> Result<(), Error>) -> Result<(), Err
     Ok(())
 }
 
-const ROUNDS: usize = 15;
-const PUTS: usize = 200_000;
+const ROUNDS: usize = 9;
+const PUTS: usize = 50_000;
 const IN_FLIGHT: usize = 1_024;
 const TENANTS: usize = 100;
