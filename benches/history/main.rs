@@ -25,7 +25,7 @@ enum Case {
     /// A hundred tenants, each with all four limits.
     Limits,
     OneUser,
-    /// Each put has another user than the one before, so each needs a record.
+    /// Each put has another user than the one before, which must be noted.
     AlternatingUsers,
 }
 

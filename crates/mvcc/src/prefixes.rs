@@ -17,6 +17,10 @@ pub struct LimitedPrefixes {
     entries: Vec<(Bytes, PrefixLimits)>,
     /// For each entry, the place of the longest other prefix that it starts with.
     parents: Vec<Option<usize>>,
+    /// The number of first bytes that all prefixes except the empty one share.
+    shared: usize,
+    /// For each entry, its next eight bytes. A search compares these numbers first.
+    heads: Vec<u64>,
 }
 
 impl LimitedPrefixes {
@@ -30,7 +34,13 @@ impl LimitedPrefixes {
             }
             parents.push(parent);
         }
-        Self { entries, parents }
+        let mut named = entries.iter().map(|(prefix, _)| prefix).filter(|it| !it.is_empty());
+        let shared = named.next().map_or(0, |first| {
+            let last = named.next_back().unwrap_or(first);
+            first.iter().zip(last).take_while(|(one, other)| one == other).count()
+        });
+        let heads = entries.iter().map(|(prefix, _)| head(prefix, shared)).collect();
+        Self { entries, parents, shared, heads }
     }
 
     /// Returns the number of prefixes.
@@ -38,25 +48,46 @@ impl LimitedPrefixes {
         self.entries.len()
     }
 
-    /// Returns whether exactly this prefix has limits.
-    pub fn contains(&self, prefix: &[u8]) -> bool {
-        self.place(prefix).is_ok()
-    }
-
-    /// Returns the prefixes of a key with their limits, the longest first.
-    pub fn covering<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a (Bytes, PrefixLimits)> {
-        self.places_covering(key).map(|place| &self.entries[place])
-    }
-
-    fn place(&self, prefix: &[u8]) -> Result<usize, usize> {
+    /// Returns the place of exactly this prefix, or the one at which it belongs.
+    ///
+    /// # Errors
+    ///
+    /// The prefix has no limits.
+    pub fn place(&self, prefix: &[u8]) -> Result<usize, usize> {
         self.entries.binary_search_by(|(other, _)| other[..].cmp(prefix))
     }
 
-    /// Every prefix of a key is also a prefix of the last entry that is not greater than the key.
-    fn places_covering(&self, key: &[u8]) -> impl Iterator<Item = usize> {
-        let last = self.entries.partition_point(|(prefix, _)| &prefix[..] <= key).checked_sub(1);
+    /// Returns the prefix at a place with its limits. Places count from 0, in the order of the
+    /// prefixes.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such place.
+    pub fn at(&self, place: usize) -> &(Bytes, PrefixLimits) {
+        &self.entries[place]
+    }
+
+    /// Returns the places of the prefixes of a key, the longest first.
+    pub fn covering(&self, key: &[u8]) -> impl Iterator<Item = usize> {
+        // Every prefix of a key is also a prefix of the last entry up to the key. If the key lacks
+        // the shared bytes, the search may end anywhere: only the empty prefix can cover it then,
+        // and that is a prefix of every entry.
+        let head = head(key, self.shared);
+        let first = self.heads.partition_point(|other| *other < head);
+        let equal = self.heads[first..].partition_point(|other| *other == head);
+        let within = self.entries[first..first + equal].partition_point(|it| &it.0[..] <= key);
+        let last = (first + within).checked_sub(1);
         let chain = std::iter::successors(last, |place| self.parents[*place]);
         chain.skip_while(move |place| !key.starts_with(&self.entries[*place].0))
+    }
+}
+
+/// Returns the eight bytes after the first `skipped` ones, filled up with zeros.
+fn head(key: &[u8], skipped: usize) -> u64 {
+    let rest = key.get(skipped..).unwrap_or_default();
+    match rest.first_chunk() {
+        Some(bytes) => u64::from_be_bytes(*bytes),
+        None => (1..).zip(rest).map(|(at, byte)| u64::from(*byte) << (64 - 8 * at)).sum(),
     }
 }
 
@@ -74,13 +105,32 @@ mod tests {
 
     #[test]
     fn exactly_the_prefixes_of_a_key_cover_it() {
-        let words = ["", "a", "aa", "aab", "ab", "abb", "b", "ba"];
+        let words =
+            ["", "a", "aa", "aab", "ab", "ab\0", "abb", "abbbbbbbbbb", "abbbbbbbbbbc", "b", "ba"];
         for chosen in 0..1_u32 << words.len() {
             let prefixes = (0..words.len()).filter(|it| chosen & 1 << it != 0).map(|it| words[it]);
             let entries = prefixes.clone().map(|it| (it.into(), PrefixLimits::default()));
             let index = LimitedPrefixes::new(entries.collect());
-            for key in ["a", "aa", "aaa", "aabz", "aac", "abb", "ac", "b", "bb", "c"] {
-                let found: Vec<&Bytes> = index.covering(key.as_bytes()).map(|it| &it.0).collect();
+            for key in [
+                "a",
+                "aa",
+                "aaa",
+                "aabz",
+                "aac",
+                "ab",
+                "ab\0\0",
+                "abb",
+                "abbbbbbbbbbb",
+                "abbbbbbbbbbcd",
+                "ac",
+                "\0",
+                "zb",
+                "b",
+                "bb",
+                "c",
+            ] {
+                let found: Vec<&Bytes> =
+                    index.covering(key.as_bytes()).map(|it| &index.at(it).0).collect();
                 let expected: Vec<&str> =
                     prefixes.clone().filter(|it| key.starts_with(it)).rev().collect();
                 assert_eq!(found, expected, "{key} in {index:?}");

@@ -1,7 +1,8 @@
 //! The time and the user of each revision, as records of the table `meta`.
 //!
 //! One record stands for a stretch of revisions, and has the last of them in its key. So the first
-//! record at or after a revision describes it, and a store with one user writes no record for it.
+//! record at or after a revision describes it. Users are noted only when they change, and several
+//! such changes share a record.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -24,12 +25,32 @@ const USERS: &[u8] = b"@user/";
 pub(crate) struct TimelineHead {
     #[prost(message, required, tag = "1")]
     last_mark: TimeMark,
-    /// The user of all revisions after the last stretch; empty for none.
+    /// The user of all revisions after the last turn; empty for none.
     #[prost(string, tag = "2")]
     user: String,
     /// Only in an export: the last revision of `user`. Another store may add further ones.
     #[prost(int64, tag = "3")]
     exported_at: i64,
+    /// The turns that have no record yet.
+    #[prost(message, required, tag = "4")]
+    recent: Turns,
+}
+
+/// The record of the users of a stretch, in order.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct Turns {
+    #[prost(message, repeated, tag = "1")]
+    turns: Vec<Turn>,
+}
+
+/// Successive revisions of one user.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct Turn {
+    #[prost(int64, tag = "1")]
+    last: i64,
+    /// Empty for none.
+    #[prost(string, tag = "2")]
+    user: String,
 }
 
 impl TimelineHead {
@@ -42,13 +63,13 @@ impl TimelineHead {
         Self { exported_at: revision, ..self }.encode_to_vec().into()
     }
 
-    /// Appends the records that an exported head stands for.
-    pub(crate) fn import(self, batch: &mut WriteBatch) {
+    /// Appends the record that an exported head stands for. The turn of its user has ended.
+    pub(crate) fn import(mut self, batch: &mut WriteBatch) {
+        let last = std::mem::take(&mut self.exported_at);
         if !self.user.is_empty() {
-            batch.put(META, row_key(USERS, self.exported_at), &self.user);
+            self.recent.turns.push(Turn { last, user: std::mem::take(&mut self.user) });
         }
-        let head = Self { last_mark: self.last_mark, ..Self::default() };
-        batch.put(META, TIMELINE_KEY, head.encode_to_vec());
+        batch.put(META, TIMELINE_KEY, self.encode_to_vec());
     }
 }
 
@@ -56,20 +77,30 @@ impl TimelineHead {
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     head: TimelineHead,
+    has_changed: bool,
     unwritten: Vec<(RowKey, Vec<u8>)>,
 }
 
 impl Timeline {
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
         let head = TimelineHead::load(view.get(META, TIMELINE_KEY)?)?;
-        Ok(Self { head, unwritten: Vec::new() })
+        Ok(Self { head, ..Self::default() })
     }
 
     /// Records the user of a new revision.
     pub(crate) fn note_user(&mut self, revision: i64, user: &str) {
-        if self.head.user != user {
-            let ended = std::mem::replace(&mut self.head.user, user.to_owned());
-            self.unwritten.push((row_key(USERS, revision - 1), ended.into_bytes()));
+        if self.head.user == user {
+            return;
+        }
+        self.has_changed = true;
+        let last = revision - 1;
+        let user = std::mem::replace(&mut self.head.user, user.to_owned());
+        let is_long = user.len() > SHARED_NAME_SIZE_MAX;
+        let recent = &mut self.head.recent;
+        recent.turns.push(Turn { last, user });
+        if is_long || recent.turns.len() >= TURNS_MAX {
+            self.unwritten.push((row_key(USERS, last), recent.encode_to_vec()));
+            recent.turns.clear();
         }
     }
 
@@ -78,6 +109,7 @@ impl Timeline {
         let last = self.head.last_mark;
         let first = (last.revision + 1).max(head.compact_revision);
         if (first..=head.revision).contains(&mark.revision) {
+            self.has_changed = true;
             let size = last.size.saturating_add(mark.size);
             self.head.last_mark = TimeMark { after: mark.after.max(last.revision), size, ..*mark };
             let record = self.head.last_mark.encode_to_vec();
@@ -87,7 +119,7 @@ impl Timeline {
 
     /// Appends the new records to `batch`.
     pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) {
-        if self.unwritten.is_empty() {
+        if !std::mem::take(&mut self.has_changed) {
             return;
         }
         for (key, record) in self.unwritten.drain(..) {
@@ -102,14 +134,14 @@ pub(crate) struct Lookup<'a> {
     view: &'a dyn View,
     /// The revisions for which the answer holds, and the answer.
     mark: Option<(Stretch, Option<TimeMark>)>,
-    user: Option<(Stretch, Option<String>)>,
+    users: Option<(Stretch, TimelineHead)>,
 }
 
 type Stretch = std::ops::RangeInclusive<i64>;
 
 impl<'a> Lookup<'a> {
     pub(crate) fn new(view: &'a dyn View) -> Self {
-        Self { view, mark: None, user: None }
+        Self { view, mark: None, users: None }
     }
 
     /// Returns the mark that gives the time of a revision.
@@ -127,15 +159,24 @@ impl<'a> Lookup<'a> {
 
     /// Returns the user of a revision.
     pub(crate) fn user(&mut self, revision: i64) -> Result<Option<String>, StoreError> {
-        if let Some((_, user)) = self.user.as_ref().filter(|(it, _)| it.contains(&revision)) {
-            return Ok(user.clone());
-        }
-        let (last, user) = match first_row(self.view, USERS, revision)? {
-            Some((last, name)) => (last, String::from_utf8_lossy(&name).into_owned()),
-            None => (i64::MAX, TimelineHead::load(self.view.get(META, TIMELINE_KEY)?)?.user),
+        let known = self.users.take().filter(|(stretch, _)| stretch.contains(&revision));
+        let known = known.map_or_else(|| self.read_users(revision), Ok)?;
+        let (_, users) = self.users.insert(known);
+        let turn = users.recent.turns.iter().find(|turn| turn.last >= revision);
+        let user = turn.map_or(&users.user, |turn| &turn.user);
+        Ok((!user.is_empty()).then(|| user.clone()))
+    }
+
+    /// Reads the record with the user of a revision, in the form of a head.
+    fn read_users(&self, revision: i64) -> Result<(Stretch, TimelineHead), StoreError> {
+        let (last, users) = match first_row(self.view, USERS, revision)? {
+            Some((last, record)) => {
+                (last, TimelineHead { recent: decode_turns(last, record)?, ..Default::default() })
+            }
+            None => (i64::MAX, TimelineHead::load(self.view.get(META, TIMELINE_KEY)?)?),
         };
-        let user = Some(user).filter(|user| !user.is_empty());
-        Ok(self.user.insert((revision..=last, user)).1.clone())
+        let first = users.recent.turns.first().map_or(revision, |turn| turn.last.min(revision));
+        Ok((first..=last, users))
     }
 }
 
@@ -232,7 +273,7 @@ impl Trimming {
 pub(crate) fn check_stretch(key: &[u8], record: Bytes) -> Result<(), StoreError> {
     let revision = revision_of(key)?;
     if key == row_key(USERS, revision) {
-        return Ok(());
+        return decode_turns(revision, record).map(|_| ());
     }
     decode_mark(revision, record)?;
     if key == row_key(TIMES, revision) { Ok(()) } else { Err(malformed(key)) }
@@ -241,6 +282,10 @@ pub(crate) fn check_stretch(key: &[u8], record: Bytes) -> Result<(), StoreError>
 fn first_mark(view: &dyn View, revision: i64) -> Result<Option<TimeMark>, StoreError> {
     let row = first_row(view, TIMES, revision)?;
     row.map(|(revision, record)| decode_mark(revision, record)).transpose()
+}
+
+fn decode_turns(revision: i64, record: Bytes) -> Result<Turns, StoreError> {
+    Turns::decode(record).map_err(|_| malformed(&row_key(USERS, revision)))
 }
 
 fn decode_mark(revision: i64, record: Bytes) -> Result<TimeMark, StoreError> {
@@ -276,6 +321,12 @@ fn revision_of(key: &[u8]) -> Result<i64, StoreError> {
 fn malformed(key: &[u8]) -> StoreError {
     StoreError::corrupt(META, key, "record of the timeline is malformed")
 }
+
+/// The number of turns in a record. The head is written with fewer in each run that adds one.
+const TURNS_MAX: usize = 32;
+
+/// A longer name ends its record, which keeps the head small.
+const SHARED_NAME_SIZE_MAX: usize = 128;
 
 /// The number of records of each kind that one step of garbage collection removes.
 const TRIMMED_MAX: usize = 200;

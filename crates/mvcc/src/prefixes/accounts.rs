@@ -71,7 +71,7 @@ impl Accounts {
     /// Counts the change of a key, given the size of its value before and after it.
     pub(crate) fn count(&mut self, key: &[u8], before: Option<u32>, after: Option<u32>) {
         let size = |value: Option<u32>| value.map_or(0, |it| key.len() as u64 + u64::from(it));
-        for place in self.prefixes.places_covering(key) {
+        for place in self.prefixes.covering(key) {
             let Account { used, before: earlier, .. } = &mut self.accounts[place];
             if earlier.is_none() {
                 *earlier = Some(*used);
@@ -125,8 +125,8 @@ impl Accounts {
         limits: Option<PrefixLimits>,
     ) -> Result<(), RequestError> {
         assert!(self.changing.is_empty(), "a command that sets limits changes no key");
-        while let Some((prefix, record)) = self.next_unwritten() {
-            self.staged.insert(prefix, Some(record));
+        while let Some((place, record)) = self.next_unwritten() {
+            self.staged.insert(self.prefixes.at(place).0.clone(), Some(record));
         }
         // Copied, so that the prefix does not keep its log entry in memory.
         let prefix = Bytes::copy_from_slice(prefix);
@@ -157,11 +157,11 @@ impl Accounts {
         Ok(())
     }
 
-    fn next_unwritten(&mut self) -> Option<(Bytes, Record)> {
+    fn next_unwritten(&mut self) -> Option<(usize, Record)> {
         let place = self.unwritten.pop()?;
-        let (prefix, limits) = self.prefixes.entries[place].clone();
+        let (_, limits) = *self.prefixes.at(place);
         self.accounts[place].is_unwritten = false;
-        Some((prefix, Record { limits, used: Some(self.accounts[place].used) }))
+        Some((place, Record { limits, used: Some(self.accounts[place].used) }))
     }
 
     /// Appends the changed records to `batch`; returns whether the prefixes may have changed.
@@ -173,8 +173,15 @@ impl Accounts {
                 None => batch.delete(META, row_key(&prefix)),
             }
         }
-        while let Some((prefix, record)) = self.next_unwritten() {
-            batch.put(META, row_key(&prefix), record.encode_to_vec());
+        // A run may touch as many prefixes as it has puts, so all rows share one buffer.
+        let mut row = Vec::new();
+        while let Some((place, record)) = self.next_unwritten() {
+            row.clear();
+            row.extend_from_slice(LIMIT_PREFIX);
+            row.extend_from_slice(&self.prefixes.at(place).0);
+            let key_size = row.len();
+            record.encode(&mut row).expect("a vector grows");
+            batch.put(META, &row[..key_size], &row[key_size..]);
         }
         has_changed
     }

@@ -1,8 +1,6 @@
 //! The limits of prefixes that each member enforces on its own: writes per second, and watches.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -14,25 +12,44 @@ use crate::client::seam::WatchPermit;
 
 /// The load of limited prefixes on one member.
 #[derive(Debug, Default)]
-pub struct PrefixAdmission {
-    /// For each prefix, the time at which its accepted writes would have ended at its rate.
-    busy_until: Mutex<BTreeMap<Bytes, Instant>>,
-    /// For each prefix, a counter that its watches share.
-    watches: Mutex<BTreeMap<Bytes, Arc<()>>>,
+pub struct PrefixAdmission(Mutex<Loads>);
+
+#[derive(Debug, Default)]
+struct Loads {
+    /// The prefixes of the last request.
+    prefixes: Arc<LimitedPrefixes>,
+    /// In the order of `prefixes`.
+    loads: Vec<Load>,
 }
 
-/// The prefixes of one request that have a rate, each with that rate.
-#[derive(Debug, Default)]
-pub struct Rates<'a>(BTreeMap<&'a Bytes, u64>);
+#[derive(Clone, Debug, Default)]
+struct Load {
+    /// The time at which the accepted writes would have ended at their rate.
+    busy_until: Instant,
+    /// A counter that the watches share.
+    watches: Arc<()>,
+}
+
+/// The prefixes of one request that have a rate.
+#[derive(Debug)]
+pub struct Rates<'a> {
+    prefixes: &'a Arc<LimitedPrefixes>,
+    /// The place of each with its rate.
+    rates: Vec<(usize, u64)>,
+}
 
 impl<'a> Rates<'a> {
     /// Finds the rates of the keys that a command may write.
-    pub fn of_command(prefixes: &'a LimitedPrefixes, command: &CommandKind) -> Self {
-        let mut rates = Self::default();
+    pub fn of_command(prefixes: &'a Arc<LimitedPrefixes>, command: &CommandKind) -> Self {
+        let mut rates = Self { prefixes, rates: Vec::new() };
         match command {
-            CommandKind::Put(put) => rates.add(prefixes, &put.key),
-            CommandKind::DeleteRange(delete) => rates.add(prefixes, &delete.key),
-            CommandKind::Txn(txn) => rates.add_txn(prefixes, txn),
+            CommandKind::Put(put) => rates.add(&put.key),
+            CommandKind::DeleteRange(delete) => rates.add(&delete.key),
+            CommandKind::Txn(txn) => {
+                rates.add_txn(txn);
+                rates.rates.sort_unstable();
+                rates.rates.dedup();
+            }
             _ => {}
         }
         rates
@@ -40,21 +57,23 @@ impl<'a> Rates<'a> {
 
     /// Returns whether no rate applies.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rates.is_empty()
     }
 
-    fn add(&mut self, prefixes: &'a LimitedPrefixes, key: &[u8]) {
-        for (prefix, limits) in prefixes.covering(key) {
-            self.0.extend(limits.writes_per_second_max.map(|rate| (prefix, rate)));
+    fn add(&mut self, key: &[u8]) {
+        for place in self.prefixes.covering(key) {
+            if let Some(rate) = self.prefixes.at(place).1.writes_per_second_max {
+                self.rates.push((place, rate));
+            }
         }
     }
 
-    fn add_txn(&mut self, prefixes: &'a LimitedPrefixes, txn: &TxnRequest) {
+    fn add_txn(&mut self, txn: &TxnRequest) {
         for op in txn.success.iter().chain(&txn.failure) {
             match &op.request {
-                Some(OpRequest::Put(put)) => self.add(prefixes, &put.key),
-                Some(OpRequest::DeleteRange(delete)) => self.add(prefixes, &delete.key),
-                Some(OpRequest::Txn(nested)) => self.add_txn(prefixes, nested),
+                Some(OpRequest::Put(put)) => self.add(&put.key),
+                Some(OpRequest::DeleteRange(delete)) => self.add(&delete.key),
+                Some(OpRequest::Txn(nested)) => self.add_txn(nested),
                 Some(OpRequest::Range(_)) | None => {}
             }
         }
@@ -68,25 +87,16 @@ impl PrefixAdmission {
     ///
     /// [`KvError::LimitExceeded`].
     pub fn admit_write(&self, rates: &Rates<'_>, now: Instant) -> Result<(), KvError> {
-        let mut busy_until = self.busy_until.lock();
-        let after = |busy: Option<&Instant>, rate: u64| {
-            let cost = (BURST.as_nanos() as u64).checked_div(rate)?;
-            let end = busy.map_or(now, |busy| now.max(*busy)) + Duration::from_nanos(cost);
-            (end <= now + BURST).then_some(end)
-        };
-        for (prefix, rate) in &rates.0 {
-            if after(busy_until.get(*prefix), *rate).is_none() {
+        let mut state = self.0.lock();
+        let loads = state.of(rates.prefixes);
+        for (place, rate) in &rates.rates {
+            if loads[*place].after_write(*rate, now).is_none() {
+                let (prefix, _) = rates.prefixes.at(*place);
                 return Err(exceeded(prefix, LimitKind::WritesPerSecond, *rate));
             }
         }
-        for (prefix, rate) in &rates.0 {
-            if let Some(busy) = busy_until.get_mut(*prefix) {
-                *busy = after(Some(busy), *rate).unwrap_or(now);
-                continue;
-            }
-            // An idle prefix needs no entry, so those of removed limits go, too.
-            busy_until.retain(|_, busy| *busy > now);
-            busy_until.insert((*prefix).clone(), after(None, *rate).unwrap_or(now));
+        for (place, rate) in &rates.rates {
+            loads[*place].busy_until = loads[*place].after_write(*rate, now).unwrap_or(now);
         }
         Ok(())
     }
@@ -98,25 +108,47 @@ impl PrefixAdmission {
     /// [`KvError::LimitExceeded`].
     pub fn admit_watch(
         &self,
-        prefixes: &LimitedPrefixes,
+        prefixes: &Arc<LimitedPrefixes>,
         span: &KeySpan,
     ) -> Result<WatchPermit, KvError> {
         let (KeySpan::Key(first) | KeySpan::From(first) | KeySpan::Range { start: first, .. }) =
             span;
-        let mut watches = self.watches.lock();
-        if watches.len() > prefixes.count() {
-            watches.retain(|prefix, _| prefixes.contains(prefix));
-        }
+        let mut state = self.0.lock();
+        let loads = state.of(prefixes);
         let mut held = Vec::new();
-        for (prefix, limits) in prefixes.covering(first) {
-            let counter = watches.entry(prefix.clone()).or_default();
-            let running = Arc::strong_count(counter) as u64 - 1;
+        for place in prefixes.covering(first) {
+            let (prefix, limits) = prefixes.at(place);
+            let running = Arc::strong_count(&loads[place].watches) as u64 - 1;
             if let Some(limit) = limits.watches_max.filter(|limit| running >= *limit) {
                 return Err(exceeded(prefix, LimitKind::Watches, limit));
             }
-            held.push(counter.clone());
+            held.push(loads[place].watches.clone());
         }
         Ok(WatchPermit::new(held))
+    }
+}
+
+impl Loads {
+    /// Returns the loads in the order of `prefixes`. A prefix keeps its load when others change.
+    fn of(&mut self, prefixes: &Arc<LimitedPrefixes>) -> &mut [Load] {
+        if !Arc::ptr_eq(&self.prefixes, prefixes) {
+            let load = |place| {
+                let earlier = self.prefixes.place(&prefixes.at(place).0);
+                earlier.map(|place| self.loads[place].clone()).unwrap_or_default()
+            };
+            self.loads = (0..prefixes.count()).map(load).collect();
+            self.prefixes = prefixes.clone();
+        }
+        &mut self.loads
+    }
+}
+
+impl Load {
+    /// Returns `busy_until` after one more write; `None` if that is too much.
+    fn after_write(&self, rate: u64, now: Instant) -> Option<Instant> {
+        let start = self.busy_until.max(now).as_nanos();
+        let end = start.saturating_add(BURST_NS.checked_div(rate)?);
+        (end - now.as_nanos() <= BURST_NS).then_some(Instant::from_nanos(end))
     }
 }
 
@@ -124,8 +156,8 @@ fn exceeded(prefix: &Bytes, kind: LimitKind, limit: u64) -> KvError {
     KvError::LimitExceeded { prefix: prefix.clone(), kind, limit }
 }
 
-/// The writes of this time may come at once.
-const BURST: Duration = Duration::from_secs(1);
+/// The writes of one second may come at once.
+const BURST_NS: u64 = 1_000_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -133,24 +165,14 @@ mod tests {
 
     #[test]
     fn a_burst_is_followed_by_the_rate() {
-        let prefix = Bytes::from("p");
-        let admission = PrefixAdmission::default();
-        let admitted = |rate, millis| {
-            let now = Instant::ZERO + Duration::from_millis(millis);
-            let rates = Rates([(&prefix, rate)].into());
-            (0..100).filter(|_| admission.admit_write(&rates, now).is_ok()).count()
+        let mut load = Load::default();
+        let mut admitted = |rate, millis: u64| {
+            let now = Instant::from_nanos(millis * 1_000_000);
+            let write =
+                |_: &u32| load.after_write(rate, now).map(|it| load.busy_until = it).is_some();
+            (0..100).filter(write).count()
         };
         assert_eq!([0, 99, 100, 350].map(|at| admitted(10, at)), [10, 0, 1, 2]);
         assert_eq!([admitted(10, 60_000), admitted(0, 70_000)], [10, 0]);
-    }
-
-    #[test]
-    fn a_refused_write_counts_for_no_prefix() {
-        let [wide, narrow] = ["a", "ab"].map(Bytes::from);
-        let admission = PrefixAdmission::default();
-        let both = Rates([(&wide, 2), (&narrow, 1)].into());
-        let results = [(); 3].map(|()| admission.admit_write(&both, Instant::ZERO).is_ok());
-        assert_eq!(results, [true, false, false]);
-        assert!(admission.admit_write(&Rates([(&wide, 2)].into()), Instant::ZERO).is_ok());
     }
 }

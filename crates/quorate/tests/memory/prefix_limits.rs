@@ -73,6 +73,10 @@ fn writes_beyond_the_rate_are_refused_and_others_go_on() {
     for _ in 0..3 {
         assert!(stranger.put("slow/k", "").wait().unwrap_err().is_permission_denied());
     }
+    node.set_limits("closed/", PrefixLimits::default().writes_per_second(0)).wait().unwrap();
+    let both = node.txn().then(put("slow/k", "")).then(put("closed/k", "")).commit().wait();
+    assert_eq!(refusal(both), exceeded("closed/", LimitKind::WritesPerSecond, 0));
+    // Neither kind of refusal has used up the first write.
     node.put("slow/k", "").wait().unwrap();
     let refused = eventually(|| node.put("slow/k", "").wait().err());
     assert!(refused.is_retryable());
@@ -88,6 +92,7 @@ fn a_watch_returns_its_place_when_it_ends() {
     let node = open();
     node.set_limits("w/", PrefixLimits::default().watches(1)).wait().unwrap();
     let first = node.namespaced("w/").watch(Watch::all()).wait().unwrap();
+    node.set_limits("a/", PrefixLimits::default()).wait().unwrap();
     let second = node.watch(Watch::key("w/k")).wait();
     assert_eq!(refusal(second), exceeded("w/", LimitKind::Watches, 1));
     node.watch(Watch::all()).wait().unwrap();
