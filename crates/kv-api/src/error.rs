@@ -2,7 +2,6 @@
 
 use std::time::SystemTime;
 
-use bytes::Bytes;
 use thiserror::Error;
 
 use crate::{AuthError, LimitKind, TreeError};
@@ -215,7 +214,7 @@ pub enum KvError {
     #[error("prefix \"{}\" is limited to {limit} {kind}", prefix.escape_ascii())]
     LimitExceeded {
         /// The whole prefix, including that of a namespace.
-        prefix: Bytes,
+        prefix: Vec<u8>,
         /// Which of its limits.
         kind: LimitKind,
         /// The value of that limit.
@@ -246,7 +245,7 @@ pub enum KvError {
     )]
     HistoryHeld {
         /// The key with the position of the consumer. Deleting it releases the history.
-        key: Bytes,
+        key: Vec<u8>,
         /// The highest revision that can be compacted now.
         revision: i64,
     },

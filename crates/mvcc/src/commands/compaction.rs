@@ -15,7 +15,7 @@ impl Execute for CompactionRequest {
         let holds = &mut execution.cluster.holds;
         let held = strictest(&holds.all, &*execution.changeset, execution.head)?;
         if let Some((revision, key)) = held.filter(|(allowed, _)| self.revision > *allowed) {
-            return Err(KvError::HistoryHeld { key, revision }.into());
+            return Err(KvError::HistoryHeld { key: key.to_vec(), revision }.into());
         }
         holds.remove_released(&*execution.changeset)?;
         *execution.head = head;

@@ -96,7 +96,7 @@ impl Accounts {
                 (LimitKind::Bytes, limits.bytes_max, before.bytes, used.bytes),
             ] {
                 if let Some(limit) = max.filter(|max| now > *max && now > before) {
-                    return Err(KvError::LimitExceeded { prefix: prefix.clone(), kind, limit });
+                    return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit });
                 }
             }
         }

@@ -153,7 +153,7 @@ impl Load {
 }
 
 fn exceeded(prefix: &Bytes, kind: LimitKind, limit: u64) -> KvError {
-    KvError::LimitExceeded { prefix: prefix.clone(), kind, limit }
+    KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit }
 }
 
 /// The writes of one second may come at once.

@@ -151,7 +151,7 @@ impl Model {
             }
         }
         if let Some((revision, key)) = refusals.into_iter().min() {
-            return Err(KvError::HistoryHeld { key, revision });
+            return Err(KvError::HistoryHeld { key: key.to_vec(), revision });
         }
         self.native.holds.retain(|key, _| self.versions.get(key, self.revision).is_some());
         Ok(())
@@ -200,7 +200,7 @@ impl Model {
             let kinds = [(LimitKind::Keys, limits.keys_max), (LimitKind::Bytes, limits.bytes_max)];
             for (place, (kind, max)) in kinds.into_iter().enumerate() {
                 if let Some(limit) = max.filter(|max| after[place] > before[place].max(*max)) {
-                    return Err(KvError::LimitExceeded { prefix: prefix.clone(), kind, limit });
+                    return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit });
                 }
             }
         }
