@@ -88,6 +88,8 @@ const BROKEN: &[(&str, &str)] = &[
     ("majorities-meet", "Two successive memberships have disjoint quorums."),
     ("one-change", "A membership change began before the previous one had ended."),
     ("living-quorum", "The voters changed although too few of the new ones were alive."),
+    ("replacement-early", "A leader replaced a member that was not silent for long enough."),
+    ("native-query", "A history, a difference or a usage does not match the writes."),
     ("leader-membership", "A leader lacks more than the last membership change."),
     ("tree-read", "A response of the v2 store is not right at any point of the log."),
     ("tree-wait", "A watch of the v2 store returned a wrong event, or none."),
