@@ -31,7 +31,11 @@ fn parse(mut words: Words) -> Result<Request, String> {
     let mut out = None;
     while let Some(word) = words.next() {
         match word.as_str() {
-            "--runs" => budget.runs_max = words.parse(&word, arguments::positive)?,
+            "--runs" => {
+                budget.runs_max = words.parse(&word, arguments::positive)?;
+                // The result must not depend on the speed of the machine then.
+                budget.time_max = std::time::Duration::MAX;
+            }
             "--out" => out = Some(words.value(&word)?.into()),
             "--sabotage" => options.sabotage = Some(words.parse(&word, arguments::sabotage)?),
             _ => only_file(&mut plan, word)?,
