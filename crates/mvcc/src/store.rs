@@ -136,7 +136,8 @@ impl Store {
     /// exceeded, the changes are written in parts, which readers see only once the run is complete.
     /// It never changes a result.
     ///
-    /// Default 32 MiB. Any size is allowed; with 0 each change is written separately.
+    /// Default 32 MiB. Any size is allowed; with 0 each change is written separately. The parts
+    /// after the first have at most 8 MiB.
     #[must_use]
     pub fn with_part_size(mut self, size: ByteSize) -> Self {
         self.part_size = size;

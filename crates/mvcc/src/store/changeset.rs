@@ -16,6 +16,7 @@ use crate::keys::record::{
 use crate::keys::rows::{Attached, Ended, Row, Rows};
 use crate::keys::source::Source;
 use crate::lease::{Leases, attached_key};
+use crate::store::large_run::LATER_PART_SIZE;
 use crate::store::shared::SharedState;
 use crate::{HISTORY, LEASE_KEYS, LIVE, StoreError, VERSIONS};
 
@@ -193,6 +194,7 @@ impl<'a> Changeset<'a> {
 
     pub(crate) fn set_parted(&mut self, revision: i64) {
         self.parted = Some(revision);
+        self.size_max = self.size_max.min(LATER_PART_SIZE.bytes());
     }
 
     /// Moves all changes except those of leases to `batch`, and updates the cached headers to the

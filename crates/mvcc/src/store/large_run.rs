@@ -27,6 +27,10 @@ use crate::{HISTORY, META, StoreError};
 /// below it.
 pub(crate) const PART_SIZE: ByteSize = ByteSize::mib(32);
 
+/// The limit once a run has a part. The earlier parts fill the engine's write buffer by then, and
+/// larger ones would save nothing.
+pub(crate) const LATER_PART_SIZE: ByteSize = ByteSize::mib(8);
+
 impl Changeset<'_> {
     /// Writes the changes so far as a part if they have reached the limit. Must be called between
     /// two changes, never within one.
