@@ -1,7 +1,7 @@
 //! Delivery of changes to a handler.
 
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::auth::Access;
 use quorate::error::KvError;
@@ -9,7 +9,7 @@ use quorate::history::At;
 use quorate::recipes::{Delivery, RecipeError};
 use quorate::{Client, Error, Event, put};
 
-use crate::{ANSWERED, open, open_three, refusal};
+use crate::{ANSWERED, eventually, open, open_three, refusal};
 
 /// Runs a delivery until it has handled `count` changes, and returns their keys.
 fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {
@@ -47,6 +47,60 @@ fn another_member_resumes_within_a_revision() {
     assert_eq!(take(delivery(&b), 2).unwrap(), ["3", "1"]);
     delivery(&a).seek(1).wait().unwrap();
     assert_eq!(take(delivery(&b), 1).unwrap(), ["before"]);
+}
+
+#[test]
+fn keys_of_the_application_below_the_name_are_delivered_and_not_removed() {
+    let node = open();
+    let delivery = || Delivery::new(&node, "orders", "orders/");
+    delivery().create().wait().unwrap();
+    let keys = ["orders/17", "orders/failed", "orders/positions"];
+    for key in keys {
+        node.put(key, "").wait().unwrap();
+    }
+    assert_eq!(delivery().lag().wait().unwrap().changes, 3);
+    assert_eq!(take(delivery(), 3).unwrap(), keys);
+    delivery().remove().wait().unwrap();
+    let left = node.list(quorate::Range::all()).wait().unwrap();
+    assert_eq!(left.into_iter().map(|kv| kv.key).collect::<Vec<_>>(), keys);
+}
+
+#[test]
+fn lag_has_the_time_of_the_oldest_waiting_change() {
+    let node = open();
+    let delivery = Delivery::new(&node, "d", "p/");
+    delivery.create().wait().unwrap();
+    let [first, second] = ["p/first", "p/second"].map(|key| {
+        node.put(key, "").wait().unwrap();
+        eventually(|| node.history(key).next()?.unwrap().time)
+    });
+    assert_ne!(first, second);
+    assert_eq!(delivery.lag().wait().unwrap().oldest, Some(first));
+}
+
+#[test]
+fn the_pause_after_a_failed_call_doubles() {
+    let node = open();
+    let pause = Duration::from_millis(20);
+    let delivery = Delivery::new(&node, "d", "p/").backoff(pause, pause * 100);
+    delivery.create().wait().unwrap();
+    node.put("p/k", "").wait().unwrap();
+    let (sender, calls) = mpsc::channel();
+    let control = delivery.clone();
+    let mut count = 0;
+    let handler = move |_: &Event| {
+        sender.send(Instant::now()).expect("the test listens");
+        count += 1;
+        if count == 5 {
+            control.stop();
+        }
+        Err("the receiver is down")
+    };
+    delivery.run(handler).wait().unwrap();
+    let calls: Vec<Instant> = calls.iter().collect();
+    for (place, factor) in [1, 2, 4, 8].into_iter().enumerate() {
+        assert!(calls[place + 1] - calls[place] >= pause * factor, "{calls:?}");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use super::RecipeError;
 use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
-use crate::client::request::Range;
+use crate::client::request::{Range, delete, delete_prefix};
 use crate::error::Error;
 
 /// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
@@ -33,8 +33,8 @@ use crate::error::Error;
 /// A consumer that is suspended for longer than its [session](Self::session_seconds) may finish one
 /// call of the handler after another has taken over. It cannot move the position.
 ///
-/// A delivery does not receive the changes of its own keys, which start with its name and a slash.
-/// Keep the names of other deliveries outside its prefix, too.
+/// A delivery does not receive the changes of its own keys: `NAME/position`, and those below
+/// `NAME/consumer/` and `NAME/failed/`. Keep the names of other deliveries outside its prefix.
 ///
 /// ```
 /// use quorate::recipes::Delivery;
@@ -240,7 +240,9 @@ impl Delivery {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn remove(&self) -> Pending<()> {
-        self.client.delete_prefix(self.folder.clone()).then(|_| Ok(()))
+        let txn = self.client.txn().then(delete(self.position_key()));
+        let below = |name| delete_prefix(format!("{}{name}/", self.folder));
+        txn.then(below(FAILED)).then(below(CONSUMER)).commit().then(|_| Ok(()))
     }
 
     /// Returns the stored position, and the revision that stored it.
@@ -253,15 +255,19 @@ impl Delivery {
     }
 
     fn position_key(&self) -> String {
-        format!("{}position", self.folder)
+        format!("{}{POSITION}", self.folder)
     }
 
     fn failed_prefix(&self) -> String {
-        format!("{}failed/", self.folder)
+        format!("{}{FAILED}/", self.folder)
     }
 
     fn is_own(&self, key: &[u8]) -> bool {
-        key.starts_with(self.folder.as_bytes())
+        let Some(rest) = key.strip_prefix(self.folder.as_bytes()) else { return false };
+        let is_below = |name: &str| {
+            rest.strip_prefix(name.as_bytes()).is_some_and(|rest| rest.starts_with(b"/"))
+        };
+        rest == POSITION.as_bytes() || is_below(FAILED) || is_below(CONSUMER)
     }
 }
 
@@ -274,6 +280,11 @@ fn is_temporary(error: &Error) -> bool {
     );
     is_lost || error.is_retryable()
 }
+
+/// The keys of a delivery below its name. Other keys there belong to the application.
+const POSITION: &str = "position";
+const FAILED: &str = "failed";
+const CONSUMER: &str = "consumer";
 
 /// Each record may be as large as a request.
 const FAILED_LISTED: i64 = 100;

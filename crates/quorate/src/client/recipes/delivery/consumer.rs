@@ -10,7 +10,7 @@ use quorate_types::{ByteSize, Instant};
 use tracing::warn;
 
 use super::records::{FailedChange, Position};
-use super::{Delivery, is_temporary};
+use super::{CONSUMER, Delivery, is_temporary};
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::recipes::limit::Limit;
 use crate::client::recipes::{Guard, Mutex, Session};
@@ -78,7 +78,7 @@ where
             *is_created = true;
         }
         let session = Session::open(&delivery.client, delivery.session_seconds).await?;
-        let lock = Mutex::new(&session, format!("{}consumer", delivery.folder)).lock();
+        let lock = Mutex::new(&session, format!("{}{CONSUMER}", delivery.folder)).lock();
         let guard = unless_ended(delivery, &session, lock).await?;
         let (position, revision) = delivery.position().await?;
         let stored_at = (revision, delivery.client.now());
