@@ -74,7 +74,10 @@ impl LimitedPrefixes {
         // and that is a prefix of every entry.
         let head = head(key, self.shared);
         let first = self.heads.partition_point(|other| *other < head);
-        let equal = self.heads[first..].partition_point(|other| *other == head);
+        let equal = match self.heads.get(first) == Some(&head) {
+            true => self.heads[first..].partition_point(|other| *other == head),
+            false => 0,
+        };
         let within = self.entries[first..first + equal].partition_point(|it| &it.0[..] <= key);
         let last = (first + within).checked_sub(1);
         let chain = std::iter::successors(last, |place| self.parents[*place]);

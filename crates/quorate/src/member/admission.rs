@@ -1,5 +1,6 @@
 //! The limits of prefixes that each member enforces on its own: writes per second, and watches.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,35 +21,37 @@ struct Loads {
     prefixes: Arc<LimitedPrefixes>,
     /// In the order of `prefixes`.
     loads: Vec<Load>,
+    /// For each prefix, a counter that its watches share. It does not depend on `prefixes`, because
+    /// a request with an outdated list may overtake one with the current list.
+    watches: BTreeMap<Bytes, Arc<()>>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Load {
     /// The time at which the accepted writes would have ended at their rate.
     busy_until: Instant,
-    /// A counter that the watches share.
-    watches: Arc<()>,
 }
 
 /// The prefixes of one request that have a rate.
 #[derive(Debug)]
 pub struct Rates<'a> {
     prefixes: &'a Arc<LimitedPrefixes>,
-    /// The place of each with its rate.
-    rates: Vec<(usize, u64)>,
+    /// The place of one with its rate. Most requests have no other, and allocate nothing.
+    first: Option<(usize, u64)>,
+    others: Vec<(usize, u64)>,
 }
 
 impl<'a> Rates<'a> {
     /// Finds the rates of the keys that a command may write.
     pub fn of_command(prefixes: &'a Arc<LimitedPrefixes>, command: &CommandKind) -> Self {
-        let mut rates = Self { prefixes, rates: Vec::new() };
+        let mut rates = Self { prefixes, first: None, others: Vec::new() };
         match command {
             CommandKind::Put(put) => rates.add(&put.key),
             CommandKind::DeleteRange(delete) => rates.add(&delete.key),
             CommandKind::Txn(txn) => {
                 rates.add_txn(txn);
-                rates.rates.sort_unstable();
-                rates.rates.dedup();
+                rates.others.sort_unstable();
+                rates.others.dedup();
             }
             _ => {}
         }
@@ -57,13 +60,15 @@ impl<'a> Rates<'a> {
 
     /// Returns whether no rate applies.
     pub fn is_empty(&self) -> bool {
-        self.rates.is_empty()
+        self.first.is_none()
     }
 
     fn add(&mut self, key: &[u8]) {
         for place in self.prefixes.covering(key) {
-            if let Some(rate) = self.prefixes.at(place).1.writes_per_second_max {
-                self.rates.push((place, rate));
+            if let Some(rate) = self.prefixes.at(place).1.writes_per_second_max
+                && *self.first.get_or_insert((place, rate)) != (place, rate)
+            {
+                self.others.push((place, rate));
             }
         }
     }
@@ -89,13 +94,13 @@ impl PrefixAdmission {
     pub fn admit_write(&self, rates: &Rates<'_>, now: Instant) -> Result<(), KvError> {
         let mut state = self.0.lock();
         let loads = state.of(rates.prefixes);
-        for (place, rate) in &rates.rates {
+        for (place, rate) in rates.first.iter().chain(&rates.others) {
             if loads[*place].after_write(*rate, now).is_none() {
                 let (prefix, _) = rates.prefixes.at(*place);
                 return Err(exceeded(prefix, LimitKind::WritesPerSecond, *rate));
             }
         }
-        for (place, rate) in &rates.rates {
+        for (place, rate) in rates.first.iter().chain(&rates.others) {
             loads[*place].busy_until = loads[*place].after_write(*rate, now).unwrap_or(now);
         }
         Ok(())
@@ -114,15 +119,16 @@ impl PrefixAdmission {
         let (KeySpan::Key(first) | KeySpan::From(first) | KeySpan::Range { start: first, .. }) =
             span;
         let mut state = self.0.lock();
-        let loads = state.of(prefixes);
+        state.of(prefixes);
         let mut held = Vec::new();
         for place in prefixes.covering(first) {
             let (prefix, limits) = prefixes.at(place);
-            let running = Arc::strong_count(&loads[place].watches) as u64 - 1;
+            let counter = state.watches.entry(prefix.clone()).or_default();
+            let running = Arc::strong_count(counter) as u64 - 1;
             if let Some(limit) = limits.watches_max.filter(|limit| running >= *limit) {
                 return Err(exceeded(prefix, LimitKind::Watches, limit));
             }
-            held.push(loads[place].watches.clone());
+            held.push(counter.clone());
         }
         Ok(WatchPermit::new(held))
     }
@@ -134,10 +140,11 @@ impl Loads {
         if !Arc::ptr_eq(&self.prefixes, prefixes) {
             let load = |place| {
                 let earlier = self.prefixes.place(&prefixes.at(place).0);
-                earlier.map(|place| self.loads[place].clone()).unwrap_or_default()
+                earlier.map(|place| self.loads[place]).unwrap_or_default()
             };
             self.loads = (0..prefixes.count()).map(load).collect();
             self.prefixes = prefixes.clone();
+            self.watches.retain(|_, counter| Arc::strong_count(counter) > 1);
         }
         &mut self.loads
     }
@@ -161,7 +168,24 @@ const BURST_NS: u64 = 1_000_000_000;
 
 #[cfg(test)]
 mod tests {
+    use quorate_kv_api::PrefixLimits;
+
     use super::*;
+    use crate::{Config, MemoryData, Node};
+
+    #[test]
+    fn a_request_with_outdated_prefixes_leaves_the_watches_counted() {
+        let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
+        let [outdated, current] = ["old/", "new/"].map(|prefix| {
+            node.set_limits(prefix, PrefixLimits::default().watches(1)).wait().unwrap();
+            node.member().reader().unwrap().limited_prefixes().unwrap()
+        });
+        let admission = PrefixAdmission::default();
+        let watch = |prefixes| admission.admit_watch(prefixes, &KeySpan::Key("new/k".into()));
+        let _running = watch(&current).unwrap();
+        assert!(watch(&outdated).is_ok());
+        assert!(watch(&current).is_err());
+    }
 
     #[test]
     fn a_burst_is_followed_by_the_rate() {

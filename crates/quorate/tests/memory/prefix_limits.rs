@@ -88,6 +88,20 @@ fn writes_beyond_the_rate_are_refused_and_others_go_on() {
 }
 
 #[test]
+fn a_transaction_is_one_write_for_each_of_its_prefixes() {
+    let node = open();
+    for prefix in ["a/", "a/b/", "c/"] {
+        node.set_limits(prefix, PrefixLimits::default().writes_per_second(2)).wait().unwrap();
+    }
+    let puts = ["a/b/1", "a/b/2", "a/b/3", "c/1", "c/2", "c/3"].map(|key| put(key, ""));
+    for _ in 0..2 {
+        puts.iter().fold(node.txn(), |txn, put| txn.then(put.clone())).commit().wait().unwrap();
+    }
+    let refused = eventually(|| node.put("c/1", "").wait().err());
+    assert_eq!(refusal::<()>(Err(refused)), exceeded("c/", LimitKind::WritesPerSecond, 2));
+}
+
+#[test]
 fn a_watch_returns_its_place_when_it_ends() {
     let node = open();
     node.set_limits("w/", PrefixLimits::default().watches(1)).wait().unwrap();
