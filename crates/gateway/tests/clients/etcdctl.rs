@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use quorate::backup;
+use quorate::limits::PrefixLimits;
 
 use crate::Served;
 
@@ -66,6 +67,20 @@ impl Etcdctl {
         let printed = self.run(arguments);
         assert!(printed.contains(expected), "{:?} {arguments:?}: {printed}", self.program);
     }
+}
+
+#[test]
+fn limits_of_prefixes_are_refused_with_the_errors_of_etcd() {
+    with_each(|served, etcdctl| {
+        let none = PrefixLimits::default();
+        for (prefix, limits) in [("one/", none.keys(1)), ("closed/", none.writes_per_second(0))] {
+            served.node.set_limits(prefix, limits).wait().expect("the application may set them");
+        }
+        etcdctl.check(&["put", "one/a", ""], "OK\n");
+        etcdctl.check(&["put", "one/b", ""], "Error: etcdserver: mvcc: database space exceeded");
+        etcdctl.check(&["put", "closed/a", ""], "Error: etcdserver: too many requests");
+        etcdctl.check(&["put", "other", ""], "OK\n");
+    });
 }
 
 #[test]

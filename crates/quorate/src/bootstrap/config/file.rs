@@ -337,6 +337,18 @@ mod tests {
     }
 
     #[test]
+    fn history_and_replacement_are_set() {
+        let config = read(
+            r#"{"data": "d", "keep_history": {"duration": "7days", "size": "1 GiB"},
+                "replace_dead_members": "10min"}"#,
+        );
+        let config = config.expect("all of it is known");
+        let kept = config.kept_history.map(|kept| (kept.duration.as_secs(), kept.size));
+        assert_eq!(kept, Some((604_800, ByteSize::gib(1))));
+        assert_eq!(config.replace_dead_members, Some(Duration::from_secs(600)));
+    }
+
+    #[test]
     fn what_cannot_be_used_is_named() {
         for (text, named) in [
             (r#"{"name": "a"}"#, "missing field `data`"),
