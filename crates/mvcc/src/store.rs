@@ -285,6 +285,8 @@ impl Store {
         }
         head.check_after(&self.head);
         let mut batch = WriteBatch::new();
+        // First, because more rows than the changeset has reserved would copy the whole batch.
+        let has_cluster_changed = self.cluster.write_changed(&mut batch);
         let changes = changeset.drain(&mut batch);
         let parted = changeset.parted();
         let moments = changeset.moments(changes);
@@ -293,7 +295,6 @@ impl Store {
         }
         let leases = self.leases.write_touched(&mut batch);
         self.sessions.write_touched(&mut batch);
-        let has_cluster_changed = self.cluster.write_changed(&mut batch);
         let tree = self.tree.write_changed(&mut batch);
         if let Some(membership) = membership {
             batch.put(META, MEMBERSHIP_KEY, Bytes::copy_from_slice(membership));

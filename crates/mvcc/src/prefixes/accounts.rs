@@ -70,6 +70,9 @@ impl Accounts {
 
     /// Counts the change of a key, given the size of its value before and after it.
     pub(crate) fn count(&mut self, key: &[u8], before: Option<u32>, after: Option<u32>) {
+        if self.accounts.is_empty() {
+            return;
+        }
         let size = |value: Option<u32>| value.map_or(0, |it| key.len() as u64 + u64::from(it));
         for place in self.prefixes.covering(key) {
             let Account { used, before: earlier, .. } = &mut self.accounts[place];
