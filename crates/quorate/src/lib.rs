@@ -187,7 +187,9 @@ pub mod security {
 /// Status, metrics, leadership and problems of a member and its cluster.
 pub mod monitoring {
     pub use quorate_mvcc::{StoreHash, StoreMetrics, TreeCounts};
-    pub use quorate_raft_node::core::{Counters, HealthReport, MemberReport, Role};
+    pub use quorate_raft_node::core::{
+        Counters, HealthReport, MemberReport, MemberResources, Role,
+    };
     #[doc(hidden)]
     pub use quorate_raft_node::driver::Histogram;
     pub use quorate_raft_node::driver::{

@@ -13,3 +13,4 @@ pub(crate) mod operator;
 pub(crate) mod problems;
 pub(crate) mod readiness;
 pub mod repair;
+pub(crate) mod resources;

@@ -18,7 +18,7 @@ use self::scan::Fields;
 /// Every message between two members on the message channel.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(crate) kind: Option<PeerBody>,
     /// The sender. Members of the first release do not set it.
     #[prost(message, optional, tag = "15")]
@@ -80,6 +80,9 @@ pub(crate) enum PeerBody {
     /// Asks the leader to contact all members now and to return a health report.
     #[prost(message, tag = "11")]
     HealthReportRequest(HealthReportRequest),
+    /// What the sender uses; its response to a health report that has resources.
+    #[prost(message, tag = "12")]
+    Resources(WireResources),
 }
 
 /// A message of the Raft algorithm. Unlike the `raft` crate's own encoding, it is decoded by prost
@@ -310,6 +313,26 @@ pub(crate) struct WireHealthReport {
     /// The last membership change that a quorum has applied.
     #[prost(uint64, optional, tag = "3")]
     pub(crate) known_change: Option<u64>,
+    /// What the leader and the members that have responded use.
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) resources: Vec<WireResources>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct WireResources {
+    /// Only set by the leader.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) member: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) applied: u64,
+    /// In bytes.
+    #[prost(uint64, tag = "3")]
+    pub(crate) disk: u64,
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) memory: Option<u64>,
+    /// In microseconds; only set by the leader.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) round_trip: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -31,6 +31,7 @@ use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
 use crate::member::maintenance::replacement::Replacement;
 use crate::operation::problems::LoggedAlarms;
+use crate::operation::resources::ResourceMeter;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
 /// [`Self::step`] is called by a thread of the member, or by a simulator.
@@ -229,6 +230,7 @@ pub(crate) fn run(
     let mut told_alarms = LoggedAlarms::default();
     let mut yielding = yielding::Yielding::default();
     let mut certificate = ExpiryWatch::default();
+    let mut resources = ResourceMeter::default();
     while driver.stop_cause().is_none() {
         let now = driver.now();
         let known = maintenance.reader.life();
@@ -238,6 +240,7 @@ pub(crate) fn run(
         }
         told_alarms.look(member);
         certificate.look(member, now);
+        resources.look(member, now);
         member.given.remember(place);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
         let work = maintenance

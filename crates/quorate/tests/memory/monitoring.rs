@@ -228,3 +228,26 @@ fn long_running_work_reports_its_progress() {
     }
     panic!("sweeping was told: {sweeps}, hashing: {hashes}");
 }
+
+#[test]
+fn every_member_learns_the_resources_of_all_also_from_a_new_leader() {
+    let (_hub, nodes) = crate::open_three();
+    let knows_all = |node: &Node, count: usize, size: ByteSize| {
+        let applied = node.status().wait().unwrap().consensus.unwrap().applied.index;
+        let all = crate::eventually(|| {
+            let mut all = node.operator().resources();
+            all.retain(|used| used.disk > size && used.applied >= applied);
+            let measured = all.iter().filter(|used| used.round_trip.is_some()).count();
+            (all.len() == count && measured == count - 1).then_some(all)
+        });
+        assert!(all.iter().all(|used| used.memory.is_some() == cfg!(target_os = "linux")));
+    };
+    crate::eventually(|| nodes[0].put("large", vec![1; 100_000]).wait().ok());
+    nodes.iter().for_each(|node| knows_all(node, 3, ByteSize::new(100_000)));
+
+    let mut nodes = Vec::from(nodes);
+    let leads = |node: &Node| node.status().wait().unwrap().is_leader();
+    nodes.remove(crate::eventually(|| nodes.iter().position(leads))).kill();
+    crate::eventually(|| nodes[0].put("larger", vec![1; 1_000_000]).wait().ok());
+    nodes.iter().for_each(|node| knows_all(node, 2, ByteSize::new(1_000_000)));
+}

@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorate_types::{Instant, LogIndex, MemberId};
 
 use super::Core;
-use crate::wire::{HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport};
+use crate::wire::{
+    HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport, WireResources,
+};
 
 /// The leader's health report about all members.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +70,7 @@ impl<T, R> Core<T, R> {
         });
         let known_change = Some(self.known_change.known());
         let survey = HealthReport { taken: now, last, known_change, members: reported.collect() };
-        let told = survey.to_wire();
+        let told = survey.to_wire(self.report_resources());
         for MemberReport { member, version, .. } in &survey.members {
             if *member != self.member && *version > 0 {
                 self.send(*member, PeerBody::HealthReport(told.clone()));
@@ -107,6 +109,7 @@ impl<T, R> Core<T, R> {
         if self.leader() == Some(from) && !self.leads() {
             let survey = HealthReport::from_wire(told, now);
             survey.known_change.into_iter().for_each(|known| self.known_change.told(known));
+            self.on_reported_resources(from, &told.resources);
             self.survey = Some(Arc::new(survey));
         } else {
             self.refuse("health report from a member that is not the leader");
@@ -115,7 +118,7 @@ impl<T, R> Core<T, R> {
 }
 
 impl HealthReport {
-    fn to_wire(&self) -> WireHealthReport {
+    fn to_wire(&self, resources: Vec<WireResources>) -> WireHealthReport {
         let members = self.members.iter().map(|reported| WireMemberReport {
             member: reported.member.get(),
             matched: reported.matched.get(),
@@ -126,6 +129,7 @@ impl HealthReport {
             last: self.last.get(),
             known_change: self.known_change.map(LogIndex::get),
             members: members.collect(),
+            resources,
         }
     }
 
@@ -154,4 +158,4 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 const REQUESTED_INTERVAL: Duration = Duration::from_millis(5);
 
 /// More than any cluster has.
-const MEMBERS_MAX: usize = 64;
+pub(super) const MEMBERS_MAX: usize = 64;

@@ -90,6 +90,7 @@ impl<T, R> Core<T, R> {
             PeerBody::Dismissal(_) => unreachable!("it is handled before"),
             PeerBody::HealthReport(survey) => self.on_health_report(from, &survey, now),
             PeerBody::HealthReportRequest(HealthReportRequest {}) => self.report_health_soon(now),
+            PeerBody::Resources(told) => self.on_resources(from, told),
         }
         Ok(())
     }

@@ -41,6 +41,7 @@ mod ready;
 mod received_snapshots;
 mod reconfiguration;
 mod requests;
+mod resources;
 mod retention;
 mod role_change;
 mod round_trips;
@@ -61,6 +62,7 @@ pub use self::outputs::{
     Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
 pub use self::proposals::IsUrgent;
+pub use self::resources::MemberResources;
 pub use self::role_change::{RoleCause, RoleChange};
 
 use self::appends::Appends;
@@ -80,6 +82,7 @@ use self::proposals::Proposals;
 use self::quorum_check::QuorumCheck;
 use self::reads::Reads;
 use self::reconfiguration::{Reconfiguration, surely_committed};
+use self::resources::Resources;
 use self::retention::Retention;
 use self::role_change::{Hints, Standing};
 use self::round_trips::RoundTrips;
@@ -143,6 +146,7 @@ pub struct Core<T, R> {
     standing: Standing,
     hints: Hints,
     round_trips: RoundTrips,
+    resources: Resources,
     peers: Peers,
     refused_leader: Option<RefusedLeader>,
     introductions: Introductions,
@@ -213,6 +217,7 @@ impl<T, R> Core<T, R> {
             standing: Standing::NONE,
             hints: Hints::default(),
             round_trips: RoundTrips::default(),
+            resources: Resources::default(),
             peers: Peers::new(member, sender, roster, contacts, is_new),
             refused_leader: None,
             introductions: Introductions::new(cluster, via, now + tuning.election_timeout * 2),
@@ -541,6 +546,7 @@ impl<T, R> Core<T, R> {
         self.counters.elections_won += u64::from(is_elected);
         self.outputs.role_changes.extend(change);
         self.round_trips.clear();
+        self.resources.forget_told();
         self.known_change.forget_entry();
         self.quorum_check = QuorumCheck::default();
         self.reads.restart();

@@ -5,14 +5,19 @@ use std::time::Duration;
 
 use quorate_types::{Instant, MemberId};
 
-/// For each peer, when the oldest unanswered heartbeat was sent.
+/// The heartbeats of a leader.
 #[derive(Default)]
-pub(super) struct RoundTrips(BTreeMap<MemberId, Instant>);
+pub(super) struct RoundTrips {
+    /// For each peer, when the oldest unanswered heartbeat was sent.
+    sent: BTreeMap<MemberId, Instant>,
+    /// For each peer, the time of the last answered one.
+    last: BTreeMap<MemberId, Duration>,
+}
 
 impl RoundTrips {
     /// Notes a heartbeat sent to `peer`. One that is unanswered after `timeout` counts as lost.
     pub(super) fn begin(&mut self, peer: MemberId, now: Instant, timeout: Duration) {
-        let sent = self.0.entry(peer).or_insert(now);
+        let sent = self.sent.entry(peer).or_insert(now);
         if now.saturating_since(*sent) >= timeout {
             *sent = now;
         }
@@ -20,11 +25,18 @@ impl RoundTrips {
 
     /// Notes a response from `peer` and returns the round-trip time.
     pub(super) fn end(&mut self, peer: MemberId, now: Instant) -> Option<Duration> {
-        self.0.remove(&peer).map(|sent| now.saturating_since(sent))
+        let took = now.saturating_since(self.sent.remove(&peer)?);
+        self.last.insert(peer, took);
+        Some(took)
+    }
+
+    /// Returns the last round-trip time to `peer`.
+    pub(super) fn last(&self, peer: MemberId) -> Option<Duration> {
+        self.last.get(&peer).copied()
     }
 
     /// Forgets all heartbeats. Those of an earlier leadership get no response.
     pub(super) fn clear(&mut self) {
-        self.0.clear();
+        *self = Self::default();
     }
 }

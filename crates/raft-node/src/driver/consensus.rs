@@ -115,6 +115,7 @@ impl<R: Send + 'static> Consensus<R> {
             return Ok(None);
         }
         if has_cluster_changed {
+            *self.monitor.resources.lock() = self.core.resources();
             self.monitor.cluster_waiters.fire();
         }
         if refused {
@@ -136,6 +137,10 @@ impl<R: Send + 'static> Consensus<R> {
             Event::Input(input) => input,
             Event::RequestHealthReport => {
                 self.core.request_health_report(self.monitor.clock.now());
+                return Ok(());
+            }
+            Event::Resources(state, memory) => {
+                self.core.set_resources(state, memory);
                 return Ok(());
             }
             Event::Flush(done) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_types::{Instant, MemberId};
+use quorate_types::{ByteSize, Instant, MemberId};
 
 use super::actor::Actor;
 use super::admission::{Admission, Backlog};
@@ -28,6 +28,8 @@ pub(super) enum Event<R> {
     Input(Input<Ticket<R>, R>),
     /// Asks the leader for a new health report.
     RequestHealthReport,
+    /// The size of the state and the memory of the process.
+    Resources(ByteSize, Option<ByteSize>),
     /// A caller wants the state to be durable now.
     Flush(Completer<()>),
     Stop,

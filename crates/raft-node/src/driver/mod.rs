@@ -29,6 +29,7 @@ mod metered;
 mod metrics;
 mod monitor;
 mod pacer;
+mod resources;
 mod signal;
 mod snapshot;
 mod stop;

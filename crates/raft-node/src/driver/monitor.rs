@@ -12,7 +12,7 @@ use super::logger::{Logger, Spent};
 use super::metrics::{Metrics, Transit};
 use super::signal::Signal;
 use super::sync::Mutex;
-use crate::core::RoleChange;
+use crate::core::{MemberResources, RoleChange};
 
 /// The monitor of a member; clones share everything.
 #[derive(Clone)]
@@ -28,6 +28,8 @@ pub(super) struct Monitor {
     pub(super) role_waiters: Arc<Waiters>,
     /// Signals that wait for a change of the leader, the membership or the health report.
     pub(super) cluster_waiters: Arc<Waiters>,
+    /// The resources in the last health report.
+    pub(super) resources: Arc<Mutex<Vec<MemberResources>>>,
     /// Samples in order of time.
     samples: Arc<Mutex<VecDeque<Effort>>>,
     /// The time of the next sample in nanoseconds.
@@ -78,6 +80,7 @@ impl Monitor {
             logger,
             role_waiters: Arc::default(),
             cluster_waiters: Arc::default(),
+            resources: Arc::default(),
             samples: Arc::default(),
             next_sample: Arc::default(),
             leaderless_since: Arc::new(AtomicU64::new(clock.now().as_nanos())),

@@ -1,0 +1,54 @@
+//! The disk and memory that the members use.
+
+use std::time::Duration;
+
+use quorate_raft_node::core::MemberResources;
+use quorate_types::{ByteSize, Instant};
+
+use crate::Operator;
+use crate::member::Member;
+
+impl Operator {
+    /// Returns applied position, disk, memory and round-trip time of the members, from the leader's
+    /// last report. They are up to two seconds old while the members respond; see
+    /// [`Client::health`](crate::Client::health) for that. Never blocks.
+    ///
+    /// A member is missing until it has responded to the present leader, and if one of the two runs
+    /// version 0.1.0.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// for used in node.operator().resources() {
+    ///     println!("{} has applied {} and stores {}", used.member, used.applied, used.disk);
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn resources(&self) -> Vec<MemberResources> {
+        self.member.driver.resources()
+    }
+}
+
+/// Measures what this member uses, for the reports of the leader.
+#[derive(Default)]
+pub(crate) struct ResourceMeter {
+    next: Instant,
+}
+
+impl ResourceMeter {
+    /// Measures if that is due.
+    pub(crate) fn look(&mut self, member: &Member, now: Instant) {
+        if now >= self.next {
+            self.next = now + INTERVAL;
+            member.driver.set_resources(ByteSize::new(member.size()), resident_memory());
+        }
+    }
+}
+
+/// Returns the resident memory of the process, on Linux.
+fn resident_memory() -> Option<ByteSize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    line.split_whitespace().next()?.parse().ok().map(ByteSize::kib)
+}
+
+const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,114 @@
+//! What each member uses. Members tell the leader, and its health report tells all. It is for
+//! people to read: no decision depends on it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_types::{ByteSize, LogIndex, MemberId};
+
+use super::Core;
+use super::health_report::MEMBERS_MAX;
+use crate::wire::{PeerBody, WireResources};
+
+/// What a member uses, as it has last told the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MemberResources {
+    /// The member.
+    pub member: MemberId,
+    /// The last log entry that it has applied.
+    pub applied: LogIndex,
+    /// The size of its state and its log.
+    pub disk: ByteSize,
+    /// The resident memory of its whole process; `None` if its system does not report that.
+    pub memory: Option<ByteSize>,
+    /// The leader's last round trip to it; `None` for the leader, and before the first one.
+    pub round_trip: Option<Duration>,
+}
+
+/// What this member knows about the resources of all.
+#[derive(Default)]
+pub(super) struct Resources {
+    /// The size of its state and its memory. Until they are set, it neither tells nor asks.
+    own: Option<(ByteSize, Option<ByteSize>)>,
+    /// What the members, itself included, have told this member since it became the leader.
+    told: BTreeMap<MemberId, WireResources>,
+    /// The content of the last health report.
+    reported: Vec<WireResources>,
+}
+
+impl<T, R> Core<T, R> {
+    /// Sets the size of this member's state and the memory of its process, which later health
+    /// reports pass on to all members.
+    pub fn set_resources(&mut self, state: ByteSize, memory: Option<ByteSize>) {
+        self.resources.own = Some((state, memory));
+    }
+
+    /// Returns the resources in the last health report. It lacks the members that have told the
+    /// present leader nothing.
+    pub fn resources(&self) -> Vec<MemberResources> {
+        let decode = |told: &WireResources| {
+            Some(MemberResources {
+                member: MemberId::from_u64(told.member)?,
+                applied: LogIndex::new(told.applied),
+                disk: ByteSize::new(told.disk),
+                memory: told.memory.map(ByteSize::new),
+                round_trip: told.round_trip.map(Duration::from_micros),
+            })
+        };
+        self.resources.reported.iter().filter_map(decode).collect()
+    }
+
+    /// Returns the resources for a health report of this leader.
+    pub(super) fn report_resources(&mut self) -> Vec<WireResources> {
+        let Some(own) = self.own_resources() else { return Vec::new() };
+        let members = self.membership().members();
+        self.resources.told.retain(|member, _| members.contains(member));
+        self.resources.told.entry(self.member).or_insert(own);
+        let told = self.resources.told.iter().map(|(member, told)| WireResources {
+            member: member.get(),
+            round_trip: self
+                .round_trips
+                .last(*member)
+                .and_then(|it| it.as_micros().try_into().ok()),
+            ..*told
+        });
+        self.resources.reported = told.collect();
+        // The leader responds like the others, so that all figures of a report are of one moment.
+        self.resources.told.insert(self.member, own);
+        self.resources.reported.clone()
+    }
+
+    /// Handles the resources in the leader's health report. A leader of an earlier version sends
+    /// none, and would refuse the response.
+    pub(super) fn on_reported_resources(&mut self, leader: MemberId, all: &[WireResources]) {
+        self.resources.reported = all.iter().take(MEMBERS_MAX).copied().collect();
+        if let Some(own) = self.own_resources().filter(|_| !all.is_empty()) {
+            self.send(leader, PeerBody::Resources(own));
+        }
+    }
+
+    /// Handles a member's response to a health report.
+    pub(super) fn on_resources(&mut self, from: MemberId, told: WireResources) {
+        if self.leads() {
+            self.resources.told.insert(from, told);
+        }
+    }
+
+    fn own_resources(&self) -> Option<WireResources> {
+        let (state, memory) = self.resources.own?;
+        Some(WireResources {
+            applied: self.applied.index.get(),
+            disk: state.bytes().saturating_add(self.raw.store().kept().size()),
+            memory: memory.map(ByteSize::bytes),
+            ..WireResources::default()
+        })
+    }
+}
+
+impl Resources {
+    /// Forgets what was told to this member as the leader of an earlier term.
+    pub(super) fn forget_told(&mut self) {
+        self.told.clear();
+    }
+}
