@@ -37,6 +37,10 @@ test("appearance: no page is wider than its screen", async (t) => {
       if (name === "history") await page.locator("summary").first().click();
       const width = await page.evaluate(() => document.documentElement.scrollWidth);
       assert.equal(width, page.viewportSize().width, `${name} on ${screen}`);
+      const isCut = (card) => card.scrollWidth > card.clientWidth;
+      for (const card of await page.locator(".card:has(> table)").all()) {
+        assert.ok(!(await card.evaluate(isCut)), `a table of ${name} on ${screen}`);
+      }
       const folder = process.env.SCREENSHOTS;
       if (folder) await page.screenshot({ path: `${folder}/${name}-${screen}.png` });
     }

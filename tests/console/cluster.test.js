@@ -42,6 +42,19 @@ test("a member is added, promoted, made the leader and removed", async (t) => {
   await row(page, b).waitFor({ state: "detached" });
 });
 
+test("each member shows the disk, memory and round trip of all", async (t) => {
+  const members = await cluster(t, ["a", "b", "c"]);
+  for (const member of members) {
+    const page = await open(t, member);
+    for (const other of members) {
+      const cells = row(page, other).getByRole("cell");
+      await cells.filter({ hasText: /^[\d.]+ \w*B$/ }).nth(1).waitFor();
+    }
+    await page.getByRole("cell").filter({ hasText: /^[\d.]+ .?s$/ }).nth(1).waitFor();
+    await page.close();
+  }
+});
+
 test("the console moves on when its member dies, and works without a quorum", async (t) => {
   const [a, b, c] = await cluster(t, ["a", "b", "c"]);
   await a.put("app/mode", "survives");

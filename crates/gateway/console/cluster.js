@@ -1,8 +1,8 @@
-// The page about the cluster: its problems, its members, and this member in detail.
+// The page about the cluster: its problems, its members, and the store.
 
 import { call } from "./api.js";
 import { h } from "./dom.js";
-import { counted, duration, latency, number, sentence, size } from "./format.js";
+import { duration, latency, number, sentence, size } from "./format.js";
 import { addMember, isVoter, memberActions, nameOf, quorumOf } from "./members.js";
 import { badge, button, heading, notice, poll, table } from "./widgets.js";
 
@@ -17,7 +17,7 @@ export function showCluster({ root, session, signal }) {
   poll(root, { signal, intervalMs: 1000 }, () => call("cluster", {}, signal), (cluster) => [
     ...verdicts(cluster),
     members(cluster, mayChange),
-    h("h2", {}, `Member ${session.member}`),
+    h("h2", {}, `Store at member ${session.member}`),
     figures(cluster),
     h("p", "muted small",
       `Quorate ${session.version} · cluster ${cluster.clusterId} · term ${number(cluster.term)}`),
@@ -43,7 +43,6 @@ function verdicts({ problems, members }) {
  */
 function members(cluster, mayChange) {
   const hasLeader = cluster.members.some((it) => it.role === "leader");
-  const hasTrips = cluster.members.some((it) => it.roundTrip !== null);
   const sorted = [...cluster.members].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
   const known = (/** @type {number | null} */ value, format = number) =>
     value === null || !hasLeader ? h("span", "muted", "–") : format(value);
@@ -51,19 +50,21 @@ function members(cluster, mayChange) {
     memberName(member, member.id === cluster.memberId),
     role(member),
     health(member, hasLeader || member.id === cluster.memberId),
-    known(member.position),
+    known(member.applied),
     known(member.behind),
-    ...(hasTrips ? [known(member.roundTrip, latency)] : []),
+    known(member.disk, size),
+    known(member.memory, size),
+    known(member.roundTrip, latency),
     member.version > 0 ? String(member.version) : h("span", "muted", "–"),
     ...(mayChange ? [memberActions(member, cluster)] : []),
   ]);
-  const trips = hasTrips ? [">Round trip"] : [];
-  const titles = ["Member", "Role", "Health", ">Log position", ">Lag", ...trips, ">Version"];
-  const note = "Open a member to see its disk and memory."
-    + (hasTrips ? "" : " The leader also shows round-trip times.");
+  const numbers = [">Applied", ">Lag", ">Disk", ">Memory", ">Round trip", ">Version"];
+  const titles = ["Member", "Role", "Health", ...numbers];
+  const note = "Lag is the number of log entries that a member lacks. Memory is that of its whole "
+    + "process. Round trips start at the leader.";
   return h("section", { class: "card", "aria-label": "Members" },
     table(mayChange ? [...titles, ">"] : titles, rows),
-    rows.length > 1 && h("footer", "muted small", note));
+    h("footer", "muted small", note));
 }
 
 /**
@@ -100,15 +101,15 @@ function health({ isAlive, silent, behind, name }, isKnown) {
 
 /** @param {Cluster} cluster */
 function figures(cluster) {
-  const { quota, compacted, memory } = cluster;
+  const { quota, compacted } = cluster;
   const quotaText = quota > 0 ? `of a quota of ${size(quota)}` : "no quota";
   const history = compacted > 0 ? `history from ${number(compacted)}` : "with the whole history";
   const all = [
     ["Revision", number(cluster.revision), history],
-    ["Applied position", number(cluster.applied), `log of ${size(cluster.logSize)}`],
     ["Database", size(cluster.size), quotaText],
-    ["Memory", memory === null ? "–" : size(memory), "of the whole process"],
-    ["Watches", number(cluster.watches), `and ${counted(cluster.leases, "lease")}`],
+    ["Log", size(cluster.logSize), "at this member"],
+    ["Leases", number(cluster.leases), "in the cluster"],
+    ["Watches", number(cluster.watches), "at this member"],
   ];
   return h("dl", "figures", ...all.map(([name, value, note]) =>
     h("div", "card", h("dt", {}, name), h("dd", "figure", value), h("dd", "muted small", note))));

@@ -28,7 +28,9 @@ interface Member {
   isAlive: boolean;
   silent: number | null;
   behind: number | null;
-  position: number | null;
+  applied: number | null;
+  disk: number | null;
+  memory: number | null;
   version: number;
   roundTrip: number | null;
   peerUrls: string[];
@@ -41,11 +43,9 @@ interface Cluster {
   term: number;
   revision: number;
   compacted: number;
-  applied: number;
   size: number;
   logSize: number;
   quota: number;
-  memory: number | null;
   leases: number;
   watches: number;
   members: Member[];

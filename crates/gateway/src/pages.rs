@@ -1,6 +1,6 @@
 //! etcd's HTTP pages: version, health and metrics.
 
-pub(crate) mod process;
+mod process;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

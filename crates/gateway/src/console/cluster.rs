@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use quorate::api::AlarmType;
 use quorate::members::{Member, MemberChange, MemberHealth, NewMember};
-use quorate::monitoring::{Consensus, Metrics, Problem};
-use quorate::{Client, Error, MemberId, Operator};
+use quorate::monitoring::{Consensus, MemberResources, Problem};
+use quorate::{ByteSize, Client, Error, MemberId, Operator};
 use quorate_kv_api::AuthQuery;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,11 +15,10 @@ use super::Context;
 use super::failure::Failure;
 use super::wire::{self, Id};
 use crate::login::require;
-use crate::pages::process;
 use crate::services::cluster::has_learners;
 use crate::{publication, urls};
 
-/// Describes all members as the leader sees them, and this member in detail.
+/// Describes all members as the leader sees them, and the store of this member.
 pub(super) async fn describe(operator: &Operator, client: &Client) -> Result<Value, Failure> {
     let members = client.health().await?;
     let metrics = operator.metrics();
@@ -34,25 +33,24 @@ pub(super) async fn describe(operator: &Operator, client: &Client) -> Result<Val
     if metrics.space_quota > 0 && store.size.bytes() > metrics.space_quota / 10 * 8 {
         problems.push(finding(false, "the database uses over 80 % of its quota", FREE_SPACE));
     }
+    let resources = operator.resources();
     Ok(json!({
         "clusterId": status.cluster_id.to_string(),
         "memberId": wire::id(status.member_id.get()),
         "term": consensus.term.get(),
         "revision": store.revision,
         "compacted": store.compact_revision.max(0),
-        "applied": consensus.applied.index.get(),
         "size": store.size.bytes(),
         "logSize": consensus.log_size.bytes(),
         "quota": metrics.space_quota,
-        "memory": process::resident_size(),
         "leases": store.leases,
         "watches": metrics.watches,
-        "members": members.iter().map(|it| member(it, &consensus, &metrics)).collect::<Value>(),
+        "members": members.iter().map(|it| member(it, &consensus, &resources)).collect::<Value>(),
         "problems": problems,
     }))
 }
 
-fn member(health: &MemberHealth, consensus: &Consensus, metrics: &Metrics) -> Value {
+fn member(health: &MemberHealth, consensus: &Consensus, resources: &[MemberResources]) -> Value {
     let member = &health.member;
     let id = MemberId::from_u64(member.id);
     let role = match member {
@@ -61,11 +59,8 @@ fn member(health: &MemberHealth, consensus: &Consensus, metrics: &Metrics) -> Va
         Member { is_learner: true, .. } => "learner",
         _ => "follower",
     };
-    let report = consensus.survey.as_ref().zip(id).and_then(|(survey, id)| survey.get(id));
-    // Only the leader measures round trips. Those of an earlier term are outdated.
-    let is_measured = metrics.status.is_leader() && health.is_alive;
-    let peer = metrics.work.peers.iter().find(|peer| is_measured && Some(peer.peer) == id);
-    let trips = peer.map(|peer| &peer.round_trips).filter(|trips| trips.count > 0);
+    // What a silent member has last told is outdated.
+    let used = resources.iter().find(|used| health.is_alive && Some(used.member) == id);
     json!({
         "id": wire::id(member.id),
         "name": member.name,
@@ -73,9 +68,11 @@ fn member(health: &MemberHealth, consensus: &Consensus, metrics: &Metrics) -> Va
         "isAlive": health.is_alive,
         "silent": health.silent.map(|silent| silent.as_secs()),
         "behind": health.behind,
-        "position": report.map(|report| report.matched.get()),
+        "applied": used.map(|used| used.applied.get()),
+        "disk": used.map(|used| used.disk.bytes()),
+        "memory": used.and_then(|used| used.memory).map(ByteSize::bytes),
         "version": member.version,
-        "roundTrip": trips.map(|trips| trips.last.as_secs_f64()),
+        "roundTrip": used.and_then(|used| used.round_trip).map(|time| time.as_secs_f64()),
         "peerUrls": member.peer_urls,
         "origin": origin(member),
     })

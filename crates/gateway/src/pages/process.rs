@@ -33,12 +33,6 @@ pub(crate) fn metrics() -> String {
     page
 }
 
-/// Returns the resident memory of the process in bytes.
-pub(crate) fn resident_size() -> Option<f64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    number_after(&status, "VmRSS:").map(|kib| kib * 1024.0)
-}
-
 /// Returns the first number of the line that starts with `name`.
 fn number_after(text: &str, name: &str) -> Option<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
