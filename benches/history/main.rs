@@ -39,8 +39,8 @@ fn main() -> Result<(), Failure> {
         return Ok(());
     }
     undo(100_000)?;
-    compare_puts()?;
-    undo(1_000_000)
+    undo(1_000_000)?;
+    compare_puts()
 }
 
 /// Runs the cases in turn, so that a slow moment of the machine affects them alike.
@@ -112,6 +112,10 @@ fn undo(count: usize) -> Result<(), Failure> {
     }
     let good = node.revision_at(At::Now).wait()?;
     println!("{count} keys:");
+    timed("100,000 scattered gets", || {
+        let key = |number: usize| format!("p/{:08}", number * 7_919 % count);
+        (0..100_000).try_for_each(|number| node.get(key(number)).wait().map(drop))
+    })?;
     timed("delete", || node.delete_prefix("p/").wait().map(drop))?;
     timed("history of another key", || {
         node.history(Keys::key("config")).try_for_each(|it| it.map(drop))
@@ -133,6 +137,7 @@ fn timed(what: &str, work: impl FnOnce() -> Result<(), Error>) -> Result<(), Err
 }
 
 const ROUNDS: usize = 9;
-const PUTS: usize = 50_000;
+/// Enough for many spills and compactions, so that a single one does not decide a comparison.
+const PUTS: usize = 500_000;
 const IN_FLIGHT: usize = 1_024;
 const TENANTS: usize = 100;

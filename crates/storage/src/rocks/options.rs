@@ -1,7 +1,9 @@
 //! Options of the engine, and the options of RocksDB derived from them.
 
 use quorate_types::{ByteSize, DataId};
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options,
+};
 
 use crate::StorageError;
 
@@ -146,6 +148,11 @@ fn block_options(cache: &Cache) -> BlockBasedOptions {
     // Indexes and filters are kept in the cache, or else memory use would grow with the data.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // They are read in pieces. As a whole, those of a large file exceed a shard of the cache, and
+    // each lookup would read them again.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_bloom_filter(10.0, false);
     blocks.set_whole_key_filtering(true);
     blocks

@@ -51,6 +51,30 @@ fn generations(path: &Path) -> Vec<String> {
     names
 }
 
+/// RocksDB keeps no block that is larger than one shard of its cache.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_lookup_reads_little_of_a_file_whose_index_and_filter_exceed_the_cache() {
+    let bytes_read = || {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|it| it.strip_prefix("rchar: ")?.parse::<u64>().ok()).unwrap()
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let options = RocksOptions { block_cache_size: ByteSize::mib(1), ..RocksOptions::default() };
+    let engine = RocksEngine::open(folder.path(), &TABLES, options).unwrap();
+    let mut restore = engine.restore().unwrap();
+    for number in 0..1_000_000_u64 {
+        restore.put(TABLES[0], &number.to_be_bytes(), &[7; 20]).unwrap();
+    }
+    restore.commit().unwrap();
+    let before = bytes_read();
+    for number in (0..1_000_000_u64).step_by(1_000) {
+        assert!(engine.get(TABLES[0], &number.to_be_bytes()).unwrap().is_some());
+    }
+    let each = (bytes_read() - before) / 1_000;
+    assert!(each < 16 << 10, "{each} bytes for each lookup");
+}
+
 #[test]
 fn a_folder_in_use_is_locked_and_invalid_options_are_refused() {
     let folder = tempfile::tempdir().unwrap();
