@@ -140,6 +140,20 @@ test("a user logs in, and sees only its keys", async (t) => {
   await sees(page, "Log in to Quorate");
 });
 
+test("a login over TLS gets a secure cookie", async (t) => {
+  const [spare] = await prepare(t, ["spare"]);
+  const url = spare.url.replace("http:", "https:");
+  const member = await withUsers(t);
+  await member.kill();
+  member.start([...member.flags, "--auto-tls", `--listen-client-urls=${member.url},${url}`]);
+  await member.ready();
+  const page = await open(t, { url }, "keys?key=app/mode", { ignoreHTTPSErrors: true });
+  await logIn(page, "app", "app");
+  await sees(page, "Version");
+  const cookies = await page.context().cookies();
+  assert.deepEqual(cookies.map((it) => [it.secure, it.httpOnly]), [[true, true]]);
+});
+
 test("a page of another origin cannot use the session", async (t) => {
   const member = await withUsers(t);
   const page = await open(t, member);
