@@ -285,7 +285,7 @@ impl Store {
         }
         head.check_after(&self.head);
         let mut batch = WriteBatch::new();
-        // First, because more rows than the changeset has reserved would copy the whole batch.
+        // These rows come first. After the changes, they would make the batch grow and be copied.
         let has_cluster_changed = self.cluster.write_changed(&mut batch);
         let changes = changeset.drain(&mut batch);
         let parted = changeset.parted();

@@ -27,8 +27,8 @@ use crate::{HISTORY, META, StoreError};
 /// below it.
 pub(crate) const PART_SIZE: ByteSize = ByteSize::mib(32);
 
-/// The limit once a run has a part. The earlier parts fill the engine's write buffer by then, and
-/// larger ones would save nothing.
+/// The limit for the parts after the first. It is lower, because the earlier parts take memory in
+/// the engine's write buffer.
 pub(crate) const LATER_PART_SIZE: ByteSize = ByteSize::mib(8);
 
 impl Changeset<'_> {

@@ -119,6 +119,7 @@ impl PrefixAdmission {
         let (KeySpan::Key(first) | KeySpan::From(first) | KeySpan::Range { start: first, .. }) =
             span;
         let mut state = self.0.lock();
+        // This drops unused counters if the prefixes have changed.
         state.of(prefixes);
         let mut held = Vec::new();
         for place in prefixes.covering(first) {

@@ -10,11 +10,13 @@ use crate::member::Member;
 
 impl Operator {
     /// Returns applied position, disk, memory and round-trip time of the members, from the leader's
-    /// last report. They are up to two seconds old while the members respond; see
-    /// [`Client::health`](crate::Client::health) for that. Never blocks.
+    /// last report. Never blocks.
     ///
-    /// A member is missing until it has responded to the present leader, and if one of the two runs
-    /// version 0.1.0.
+    /// The figures are up to two seconds old. A silent member keeps its last ones;
+    /// [`Client::health`](crate::Client::health) says which members are silent.
+    ///
+    /// A member is missing until it has responded to the present leader. Members of version 0.1.0
+    /// are always missing, and the list is empty while one of them leads.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;

@@ -29,7 +29,7 @@ pub struct MemberResources {
 /// What this member knows about the resources of all.
 #[derive(Default)]
 pub(super) struct Resources {
-    /// The size of its state and its memory. Until they are set, it neither tells nor asks.
+    /// The size of its state and its memory. Until they are set, it sends no resources.
     own: Option<(ByteSize, Option<ByteSize>)>,
     /// What the members, itself included, have told this member since it became the leader.
     told: BTreeMap<MemberId, WireResources>,
