@@ -32,16 +32,20 @@ fn members_that_are_killed_keep_every_acknowledged_put() {
     let folder = TempDir::new().expect("a temporary folder");
     let mut random = SplitMix64::new(SEED);
     let mut acknowledged = Acknowledged::default();
-    for _ in 0..KILLS {
+    let mut kills = 0;
+    while kills < KILLS || !acknowledged.is_enough() {
         let plan = [("FOLDER", folder.path().display().to_string()), ("WRITES", "yes".to_owned())];
         let mut child = Child::start(NAME, &plan, &Conditions::default());
         read_report(&mut child, &mut acknowledged);
         let target = acknowledged.puts + random.below(PUTS_BEFORE_KILL_MAX) as usize;
-        while acknowledged.puts < target {
+        // A further run lasts until it has compacted, however slow the machine is.
+        let compactions = if kills < KILLS { 0 } else { acknowledged.compactions + 1 };
+        while acknowledged.puts < target || acknowledged.compactions < compactions {
             acknowledged.note(&child.line().expect("the child runs until it is killed"));
         }
         thread::sleep(Duration::from_micros(random.below(KILL_US_MAX)));
         child.kill();
+        kills += 1;
         while let Some(line) = child.line() {
             acknowledged.note(&line);
         }
@@ -49,11 +53,15 @@ fn members_that_are_killed_keep_every_acknowledged_put() {
     let plan = [("FOLDER", folder.path().display().to_string()), ("WRITES", "no".to_owned())];
     read_report(&mut Child::start(NAME, &plan, &Conditions::default()), &mut acknowledged);
     let Acknowledged { puts, compactions, .. } = acknowledged;
-    println!("{KILLS} kills of three members, {puts} acknowledged puts, {compactions} compactions");
-    assert!(puts > KILLS * 10 && compactions >= KILLS, "{puts} puts, {compactions} compactions");
+    println!("{kills} kills of three members, {puts} acknowledged puts, {compactions} compactions");
 }
 
 impl Acknowledged {
+    /// Returns whether the clients have done enough for the kills to prove something.
+    fn is_enough(&self) -> bool {
+        self.puts > KILLS * 10 && self.compactions >= KILLS
+    }
+
     /// Reads one line of a writer: its name, the number, the revision.
     fn note(&mut self, line: &str) {
         if let Some(revision) = line.strip_prefix("compacted ") {
