@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_storage::StorageError;
 use quorate_storage::raft_engine_log::DiskHook;
@@ -32,6 +32,7 @@ fn the_state_after_a_kill_is_permitted_by_the_memory_stores() {
             scope.spawn(move || kill_again_and_again(worker, summary));
         }
     });
+    kill_at_rare_points(&summary);
     let summary = summary.into_inner().expect("no worker panicked");
     println!("{}", summary.text());
     assert!(summary.kills >= KILLS_MIN, "{} kills", summary.kills);
@@ -68,28 +69,50 @@ impl Summary {
 fn kill_again_and_again(worker: u64, summary: &Mutex<Summary>) {
     let mut random = SplitMix64::new(SEED + worker);
     for folder_number in 0..FOLDERS {
-        let folder = TempDir::new().expect("a temporary folder");
-        let mut held = Held::default();
-        for life in 0..LIVES {
-            // Three of five runs end at a named point, the next one in turn.
-            let turn = worker * FOLDERS * LIVES + folder_number * LIVES + life;
-            let point = match turn % 5 {
-                0 | 2 => Point::Random,
-                _ => Point::NAMED[usize::try_from(turn).expect("small") % Point::NAMED.len()],
-            };
-            let plan = Plan {
-                folder: folder.path().to_owned(),
-                seed: random.draw(),
-                point,
-                times: 1 + random.below(point.times_max()),
-            };
-            let end = plan.kill_one(&mut random, summary);
-            let found = plan.check(&held, end.done);
-            let mut summary = summary.lock().expect("no worker panicked");
-            summary.log.count(found.log);
-            summary.engine.count(found.engine);
-            held = found.held;
+        let first = (worker * FOLDERS + folder_number) * LIVES;
+        // Three of five runs end at a named point, the next one in turn.
+        let points = (first..first + LIVES).map(|turn| match turn % 5 {
+            0 | 2 => Point::Random,
+            _ => Point::NAMED[usize::try_from(turn).expect("small") % Point::NAMED.len()],
+        });
+        kill_in_new_folder(points, &mut random, summary);
+    }
+}
+
+/// Kills at each point until it was reached often enough. Whether a run reaches its point depends
+/// on what the earlier kills left, and so on the machine.
+fn kill_at_rare_points(summary: &Mutex<Summary>) {
+    let mut random = SplitMix64::new(SEED + WORKERS);
+    for point in Point::NAMED {
+        let count = || summary.lock().expect("no worker panicked").by_point.get(&point).copied();
+        let begun = Instant::now();
+        while count() < Some(POINT_KILLS_MIN) && begun.elapsed() < PATIENCE {
+            kill_in_new_folder([point; POINT_KILLS_MIN], &mut random, summary);
         }
+    }
+}
+
+/// Kills one child at each of the points, and checks their common folder after each kill.
+fn kill_in_new_folder(
+    points: impl IntoIterator<Item = Point>,
+    random: &mut SplitMix64,
+    summary: &Mutex<Summary>,
+) {
+    let folder = TempDir::new().expect("a temporary folder");
+    let mut held = Held::default();
+    for point in points {
+        let plan = Plan {
+            folder: folder.path().to_owned(),
+            seed: random.draw(),
+            point,
+            times: 1 + random.below(point.times_max()),
+        };
+        let end = plan.kill_one(random, summary);
+        let found = plan.check(&held, end.done);
+        let mut summary = summary.lock().expect("no worker panicked");
+        summary.log.count(found.log);
+        summary.engine.count(found.engine);
+        held = found.held;
     }
 }
 
@@ -278,6 +301,8 @@ const FOLDERS: u64 = 8;
 const LIVES: u64 = 13;
 const KILLS_MIN: usize = 200;
 const POINT_KILLS_MIN: usize = 2;
+/// Time for further kills at a point that was reached too rarely.
+const PATIENCE: Duration = Duration::from_secs(120);
 /// A child that does not reach its point within this number of calls ends there.
 const CALLS_MAX: usize = 600;
 const CHILD_LIFE_MAX: Duration = Duration::from_secs(60);
