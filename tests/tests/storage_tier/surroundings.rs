@@ -1,8 +1,9 @@
 //! Tests of an application that changes its working folder and starts other processes.
 
 use std::fs;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use quorate::{ByteSize, Config, Node};
 use tempfile::TempDir;
@@ -44,7 +45,11 @@ fn child_processes_inherit_no_files_of_a_member() {
     node.put("k", "v").wait().expect("written");
     let path = folder.path().canonicalize().expect("it is there");
     assert!(!files_below(&path, "/proc/self/fd").is_empty(), "a member has open files");
-    let mut sleeper = Command::new("sleep").arg("60").spawn().expect("starts");
+    let mut command = Command::new("sh");
+    command.args(["-c", "echo; exec sleep 600"]).stdout(Stdio::piped());
+    let mut sleeper = command.spawn().expect("starts");
+    // `spawn` may return before the system has closed the files that are not inherited.
+    sleeper.stdout.as_mut().expect("it is a pipe").read_exact(&mut [0]).expect("it runs");
     let inherited = files_below(&path, &format!("/proc/{}/fd", sleeper.id()));
     sleeper.kill().expect("it runs");
     sleeper.wait().expect("it was started here");
