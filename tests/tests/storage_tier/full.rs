@@ -4,6 +4,7 @@ use std::env;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorate::{Config, Node, OpenError};
 use quorate_storage::StorageError;
@@ -44,7 +45,7 @@ fn a_full_disk_stops_writers_and_loses_nothing_acknowledged() {
 
 /// Runs the child that sees the disk.
 fn fill_again_and_again(disk: &Path) {
-    end_after(solo::LIFE_MAX);
+    end_after(ALL_RUNS_MAX);
     say("");
     let mut random = SplitMix64::new(SEED);
     for free in [0, 1, 2, 4, 8, 16, 32, 64, 128, 256] {
@@ -186,6 +187,8 @@ const NAME: &str = "storage_tier::full::a_full_disk_stops_writers_and_loses_noth
 const SEED: u64 = 0xf011;
 const DISK_SIZE: &str = "48m";
 const ROUNDS: usize = 4;
+/// Time limit of the child that makes all runs.
+const ALL_RUNS_MAX: Duration = Duration::from_secs(600);
 const CALLS_MAX: usize = 600;
 const FREE_KIB_MAX: u64 = 64;
 const TOLD_BEFORE_FULL: u64 = 50;

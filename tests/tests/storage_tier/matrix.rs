@@ -55,7 +55,8 @@ fn open(folder: &Path) -> Result<Node, OpenError> {
         // A member that was open before waits this long until it leads again.
         config = config
             .heartbeat_interval(Duration::from_millis(10))
-            .election_timeout(Duration::from_millis(100));
+            .election_timeout(Duration::from_millis(100))
+            .request_timeout(PATIENCE);
         match Node::open(config) {
             // A child that another test is starting has copies of locks for a moment.
             Err(error) if error.is_retryable() => thread::yield_now(),

@@ -41,7 +41,8 @@ impl Known {
         if self.is_founded && !member.join("IDENTITY").exists() {
             return Err(format!("{self:?}: the member is gone"));
         }
-        let node = Node::open(config(folder)).map_err(|error| format!("{self:?}: {error:?}"))?;
+        let patient = config(folder).request_timeout(LIFE_MAX);
+        let node = Node::open(patient).map_err(|error| format!("{self:?}: {error:?}"))?;
         let failed = |error: Error| format!("{self:?}: {error:?}");
         let found = node.range(Range::prefix(NUMBERS)).wait().map_err(failed)?;
         let last = node.get(LAST).wait().map_err(failed)?;

@@ -250,7 +250,7 @@ impl Drop for Cluster {
 pub(crate) fn page(url: &str, path: &str) -> Option<String> {
     let address = url.strip_prefix("http://")?;
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).expect("the timeout is valid");
+    stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is valid");
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").ok()?;
     let mut page = String::new();
     stream.read_to_string(&mut page).ok()?;

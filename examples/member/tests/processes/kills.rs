@@ -1,8 +1,8 @@
 //! Tests with members that are killed or paused.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use crate::cluster::{Cluster, get, put};
+use crate::cluster::{Cluster, PATIENCE, get, put};
 use crate::load::{rounds, under_load};
 
 /// Kills some members of a cluster, round by round, and starts them again.
@@ -47,7 +47,7 @@ fn a_leader_that_was_paused_serves_no_stale_value() {
         let other = (place + 1) % 3;
         assert!(put(&mut cluster.client(own), "key", "before"));
         cluster.signal(own, "-STOP");
-        let until = Instant::now() + Duration::from_secs(30);
+        let until = Instant::now() + PATIENCE;
         while !put(&mut cluster.client(other), "key", &format!("after {place}")) {
             assert!(Instant::now() < until, "the others accept no writes without member {place}");
         }
