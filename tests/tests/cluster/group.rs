@@ -69,6 +69,13 @@ pub(crate) fn status(node: &Node) -> Status {
     node.status().wait().expect("a member always has a status")
 }
 
+/// Waits until a member has purged the start of its log, which follows a flush in the background.
+pub(crate) fn until_purged(node: &Node) {
+    wait_for("the log to be purged", || {
+        (status(node).consensus.expect("runs").log_start.index.get() > 0).then_some(())
+    });
+}
+
 /// Shortens timeouts, so that elections do not make tests slow.
 pub(crate) fn quicken(config: Config) -> Config {
     config

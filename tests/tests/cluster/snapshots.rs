@@ -11,7 +11,7 @@ use quorate::transport::{BulkSink, Inbox, PeerAddress};
 use quorate::{ByteSize, Cluster, Config, MemberId, Node};
 use tempfile::TempDir;
 
-use super::group::{NAMES, leads, quicken, wait_for};
+use super::group::{NAMES, leads, quicken, until_purged, wait_for};
 
 /// The stage of a member's snapshot at which it is closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -128,6 +128,7 @@ fn a_close_in_the_middle_of_a_snapshot_frees_the_folder() {
     for number in 0..300 {
         leader.put(format!("k{number}"), vec![7; 2_000]).wait().expect("written");
     }
+    until_purged(&leader);
     let _behind = open(name);
     progress.wait(Stage::Sending);
     let name = NAMES.into_iter().find(|name| leader.member_id() == id(name)).expect("one of them");

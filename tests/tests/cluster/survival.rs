@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use quorate::{ByteSize, Range, put};
 
-use super::group::{Group, status, wait_for};
+use super::group::{Group, status, until_purged, wait_for};
 
 #[test]
 fn nothing_acknowledged_is_lost_with_the_leader() {
@@ -91,13 +91,14 @@ fn a_member_far_behind_catches_up_by_a_snapshot_and_keeps_its_data() {
             txn.then(put(format!("k{i}"), vec![b'x'; size])).then(put("last", format!("{i}")));
         txn.commit().wait().expect("written");
     }
-    let leading = status(group.node(leader)).consensus.expect("runs");
-    assert!(leading.log_start.index.get() > 0, "the log was purged: {leading:?}");
+    until_purged(group.node(leader));
     group.open(behind);
     let expected = group.node(leader).hash(0).wait().expect("hash");
     assert_eq!(group.node(behind).hash(expected.revision).wait().expect("hash"), expected);
-    let counters = status(group.node(behind)).consensus.expect("runs").counters;
-    assert!(counters.snapshots_installed > 0, "{counters:?}");
+    wait_for("a snapshot to be counted", || {
+        let counters = status(group.node(behind)).consensus.expect("runs").counters;
+        (counters.snapshots_installed > 0).then_some(())
+    });
     group.take(behind).kill();
     group.open(behind);
     let local = group.node(behind).range(Range::key("last").local()).wait().expect("read");
