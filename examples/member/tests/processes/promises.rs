@@ -13,14 +13,15 @@ use quorate_kv_api::{
     OpRequest, PutRequest, RequestOp, TargetUnion, TxnRequest,
 };
 
-use crate::cluster::{Cluster, get};
+use crate::cluster::{Cluster, PATIENCE, get};
+use crate::load::End;
 
 /// Work of a client until its end is signalled.
 type Work<'a> = dyn Fn(Members, &AtomicBool) + Sync + 'a;
 
 /// Kills one member after the other, and then all at once, while clients run that switch between
-/// members.
-fn while_members_are_killed(work: &[&Work<'_>]) -> Cluster {
+/// members. It goes on as long as `missing` returns that the clients have more work to do.
+fn while_members_are_killed(work: &[&Work<'_>], missing: impl Fn() -> i64) -> Cluster {
     let flags = ["--heartbeat-interval=50", "--election-timeout=500"];
     let mut cluster = Cluster::new(3, "http", &flags);
     cluster.start_all();
@@ -33,16 +34,29 @@ fn while_members_are_killed(work: &[&Work<'_>]) -> Cluster {
             let ends = &ends;
             scope.spawn(move || work(members, ends));
         }
-        for round in 0..ROUNDS {
+        let _end = End(&ends);
+        for round in (0..).take_while(|round| *round < ROUNDS || missing() > 0) {
+            if round >= ROUNDS {
+                until_less(&missing);
+            }
             let killed = if round % 4 == 3 { 0..3 } else { round % 3..round % 3 + 1 };
             thread::sleep(LIFE);
             killed.clone().for_each(|place| cluster.kill(place));
             killed.clone().for_each(|place| cluster.start(place));
             killed.for_each(|place| cluster.until_served(place));
         }
-        ends.store(true, Ordering::Relaxed);
     });
     cluster
+}
+
+/// Waits until the clients have done some of the missing work.
+fn until_less(missing: impl Fn() -> i64) {
+    let before = missing().max(1);
+    let until = Instant::now() + PATIENCE;
+    while missing() >= before {
+        assert!(Instant::now() < until, "the clients make no progress, {before} are missing");
+        thread::sleep(PAUSE);
+    }
 }
 
 /// A client that switches to the next member when one does not respond.
@@ -137,7 +151,7 @@ fn watches_continued_at_another_member_miss_no_event() {
             assert!(stored.expect("a number") >= value.expect("a number"), "{key} went back");
         }
     };
-    while_members_are_killed(&[&write, &watch, &watch]);
+    while_members_are_killed(&[&write, &watch, &watch], || 100 - newest.load(Ordering::Relaxed));
 }
 
 #[test]
@@ -173,7 +187,7 @@ fn renewed_leases_live_and_others_expire() {
             members.ask(&Operation::Put(request));
         }
     };
-    let cluster = while_members_are_killed(&[&renew, &abandon]);
+    let cluster = while_members_are_killed(&[&renew, &abandon], || 0);
     let until = Instant::now() + Duration::from_secs(60);
     while get(&mut cluster.client(0), "abandoned").is_none_or(|value| !value.is_empty()) {
         assert!(Instant::now() < until, "a lease without renewals did not expire");
@@ -216,7 +230,8 @@ fn a_lock_has_one_holder() {
             members.ask(&Operation::LeaseRevoke(LeaseRevokeRequest { id: lease }));
         }
     };
-    let cluster = while_members_are_killed(&[&add, &add, &add, &add]);
+    let missing = || 11 - certain.load(Ordering::Relaxed);
+    let cluster = while_members_are_killed(&[&add, &add, &add, &add], missing);
     let sum = get(&mut cluster.client(0), "sum").expect("all members live");
     let sum = sum.parse::<i64>().expect("a number");
     let certain = certain.into_inner();
