@@ -13,6 +13,8 @@ struct Three {
 }
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
+/// Longer than any step takes, even on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Three {
     fn new() -> Self {
@@ -60,7 +62,9 @@ fn three_members_agree_and_survive_the_leader() {
     for node in nodes.iter().flatten() {
         assert_eq!(node.range(Range::all().count_only()).wait().expect("read").count, 300);
     }
-    let leader = (0..3).find(|i| leads(nodes[*i].as_ref().expect("open")));
+    let begun = Instant::now();
+    let mut places = (0..3).cycle().take_while(|_| begun.elapsed() < PATIENCE);
+    let leader = places.find(|i| leads(nodes[*i].as_ref().expect("open")));
     let leader = leader.expect("there is a leader");
     nodes[leader].take().expect("open").kill();
     let other = nodes[(leader + 1) % 3].as_ref().expect("open");
@@ -89,7 +93,8 @@ fn lease_reads_see_every_write_and_need_no_quorum() {
         nodes.iter().map(count).sum::<u64>()
     };
     let mut written = 0;
-    while written < 60 || (by_clock() == 0 && written < 10_000) {
+    let begun = Instant::now();
+    while written < 60 || (by_clock() == 0 && begun.elapsed() < PATIENCE) {
         let writer = &nodes[written % 3];
         writer.put("k", format!("{written}")).wait().expect("written");
         for node in &nodes {

@@ -11,7 +11,7 @@ use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, 
 use quorate::settings::Limits;
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
 
-use crate::{open, open_three};
+use crate::{attempts, open, open_three};
 
 #[test]
 fn timers_end_with_their_member() {
@@ -74,8 +74,7 @@ fn shutdown_continues_when_its_handle_is_dropped() {
     let watcher = client.watch(Watch::all()).wait().unwrap();
     drop(node.close());
     assert!(watcher.into_iter().all(|response| matches!(response, Err(Error::Stopped(_)))));
-    let reopened = std::iter::repeat_with(|| Node::open(Config::in_memory(&data)));
-    assert!(reopened.take(1_000_000).any(|opened| opened.is_ok()));
+    assert!(attempts().any(|()| Node::open(Config::in_memory(&data)).is_ok()));
 }
 
 fn leader(nodes: &[Node; 3]) -> usize {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate::seam::Task;
 use quorate::{Client, Config, Instant, MemoryData, Node, Watch};
 
-use crate::{ANSWERED, open};
+use crate::{ANSWERED, attempts, open};
 
 /// A waker that runs an action once.
 struct Once(Mutex<Option<Box<dyn FnOnce() + Send>>>);
@@ -83,10 +83,16 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
             runs.recv().expect(TOLD);
         }
         At::Timers => {
-            let mut after = client.after(Duration::from_millis(20));
-            let polled = Pin::new(&mut after).poll(&mut Context::from_waker(&waker(action)));
-            assert!(polled.is_pending());
-            runs.recv().expect(TOLD);
+            let waker = waker(action);
+            let context = &mut Context::from_waker(&waker);
+            for () in attempts() {
+                // Repeated if the timer fires before it is polled.
+                let mut after = client.after(Duration::from_millis(20));
+                if Pin::new(&mut after).poll(context).is_pending() {
+                    return runs.recv().expect(TOLD);
+                }
+            }
+            panic!("no timer was pending");
         }
         At::Task => {
             client.seam().spawn(Box::new(Act(Some(Box::new(action))))).detach();
@@ -121,12 +127,10 @@ fn member_can_be_dropped_on_its_own_threads() {
         let node = Node::open(Config::in_memory(&data)).unwrap();
         let client = node.client();
         run_at(&client, at, move || drop(node));
-        let opened = std::iter::repeat_with(|| {
+        let mut opened = attempts().map(|()| {
             std::thread::yield_now();
             Node::open(Config::in_memory(&data))
         });
-        let begun = std::time::Instant::now();
-        let mut opened = opened.take_while(|_| begun.elapsed() < Duration::from_secs(20));
         assert!(opened.any(|opened| opened.is_ok()), "{at:?}: the data is still in use");
     }
 }

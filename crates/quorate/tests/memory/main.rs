@@ -35,7 +35,7 @@ mod transactions;
 mod without_quorum;
 mod work_of_threads;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::hub::Hub;
 use quorate::{Cluster, Config, MemoryData, Node};
@@ -71,6 +71,12 @@ fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
         std::thread::sleep(Duration::from_millis(10));
     }
     panic!("the awaited condition does not hold");
+}
+
+/// Returns attempts for two minutes, without a pause between them.
+fn attempts() -> impl Iterator<Item = ()> {
+    let begun = Instant::now();
+    std::iter::from_fn(move || (begun.elapsed() < Duration::from_secs(120)).then_some(()))
 }
 
 /// Returns the cause of a refusal.

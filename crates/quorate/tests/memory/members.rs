@@ -8,7 +8,7 @@ use quorate::hub::Hub;
 use quorate::members::{MemberChange, NewMember};
 use quorate::{Client, Cluster, Config, Error, MemberId, MemoryData, Node, OpenError};
 
-use crate::OPENED;
+use crate::{OPENED, attempts, eventually};
 
 /// The hub of one cluster.
 struct Place {
@@ -46,13 +46,22 @@ impl Place {
 
 /// Waits until the members satisfy `wanted`.
 fn until(client: &Client, wanted: impl Fn(&[quorate::members::Member]) -> bool) {
-    for _ in 0..500 {
+    for () in attempts() {
         if client.members().wait().is_ok_and(|found| wanted(&found.members)) {
             return;
         }
         client.after(Duration::from_millis(20)).wait().expect("the member is open");
     }
     panic!("the members are {:?}", client.members().wait());
+}
+
+/// Removes a member. On a busy machine, other members may seem to be offline for a while.
+fn remove(client: &Client, member: MemberId) {
+    let removed = eventually(|| match client.remove_member(member).wait() {
+        Err(Error::UnsafeChange { .. }) => None,
+        other => Some(other),
+    });
+    removed.expect("the member is removed");
 }
 
 fn voters(members: &[quorate::members::Member]) -> usize {
@@ -100,7 +109,7 @@ fn removed_member_stops_with_a_cause() {
     let place_of = |id: MemberId| nodes.iter().position(|node| node.member_id() == id).unwrap();
     let gone = place_of(leader);
     let staying = (place_of(leader) + 1) % 3;
-    nodes[staying].remove_member(leader).wait().unwrap();
+    remove(&nodes[staying], leader);
     let cause = nodes[gone].on_stop().wait().unwrap();
     assert!(cause.to_string().contains("consensus"), "{cause}");
     let StopCause::Core(cause) = cause else { panic!("{cause}") };
@@ -261,7 +270,7 @@ fn removed_member_cannot_return_with_its_id() {
     let third = Node::open(place.config("c", &data).join("a")).unwrap();
     until(&nodes[0], |members| voters(members) == 3);
     let id = third.member_id();
-    nodes[0].remove_member(id).wait().unwrap();
+    remove(&nodes[0], id);
     third.on_stop().wait().unwrap();
     drop(third);
     let again = Node::open(place.config("c", &data)).unwrap();

@@ -2,13 +2,15 @@
 
 use std::io;
 use std::sync::{Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::api::AlarmType;
 use quorate::error::StopCause;
 use quorate::hub::Hub;
 use quorate::monitoring::{Problem, Progress, SnapshotProgress};
 use quorate::{ByteSize, Cluster, Config, MemoryData, Node};
+
+use crate::{attempts, eventually};
 
 /// Everything that was logged in this process.
 static EVENTS: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -126,13 +128,13 @@ fn metrics_count_the_work_and_are_rendered_for_prometheus() {
     assert_eq!(metrics.work.commands.count(), 20 + own);
     assert!(metrics.work.log_written.bytes() > 20_000 && metrics.work.log_syncs.count() > 0);
     assert!(metrics.status.consensus.as_ref().is_ok_and(|it| it.log_size.bytes() > 20_000));
-    let leader = nodes.iter().find(|node| node.metrics().status.is_leader()).expect("one leads");
+    let leader = eventually(|| nodes.iter().find(|node| node.metrics().status.is_leader()));
     // Heartbeats are acknowledged with a delay.
     let is_known = || {
         let peers = leader.metrics().work.peers;
         peers.iter().filter(|it| it.sent.bytes() > 20_000 && it.round_trips.count > 0).count() == 2
     };
-    let mut soon = std::iter::repeat_with(|| leader.sleep(Duration::from_millis(20))).take(500);
+    let mut soon = attempts().map(|()| leader.sleep(Duration::from_millis(20)));
     assert!(soon.any(|()| is_known()), "{:?}", leader.metrics().work);
     let text = metrics.render_prometheus();
     for line in [
@@ -160,16 +162,26 @@ fn slow_requests_are_logged_with_their_phases() {
     listen();
     let config = Config::in_memory(&MemoryData::new())
         .cluster(Cluster::of_names("slow", ["default"]))
+        .request_timeout(Duration::from_secs(120))
         .slow_request(Duration::from_millis(1));
+    let begun = Instant::now();
     let node = Node::open(config).expect("it opens");
     let secret = "nobody may see this value";
-    for number in 0..5_000 {
-        drop(node.put(format!("k{number}"), vec![b'x'; 10_000]));
+    let is_put = |line: &String| line.contains("what=\"Put\"") && line.contains("applying=");
+    for () in attempts() {
+        for number in 0..5_000 {
+            drop(node.put(format!("k{number}"), vec![b'x'; 10_000]));
+        }
+        node.put("k", secret).wait().expect("it is answered");
+        if told(&node, "slow request").iter().any(is_put) {
+            break;
+        }
+        // A request of the member itself was slow first, and only one a second is logged.
+        node.sleep(Duration::from_secs(1));
     }
-    node.put("k", secret).wait().expect("it is answered");
     let slow = told(&node, "slow request");
-    assert!((1..=5).contains(&slow.len()), "{slow:#?}");
-    assert!(slow[0].contains("what=\"Put\"") && slow[0].contains("applying="), "{slow:#?}");
+    assert!(slow.iter().any(is_put), "{slow:#?}");
+    assert!(slow.len() as u64 <= 5.max(begun.elapsed().as_secs() + 1), "{slow:#?}");
     assert!(told(&node, secret).is_empty());
 }
 
@@ -202,29 +214,36 @@ fn prometheus_page_has_no_duplicate_lines() {
 #[test]
 fn long_running_work_reports_its_progress() {
     let config = Config::in_memory(&MemoryData::new()).hash_check_interval(Duration::from_secs(1));
-    let node = Node::open(config).expect("it opens");
-    let puts: Vec<_> =
-        (0..40_000).map(|number| node.put(format!("k{}", number % 100), "v")).collect();
-    puts.into_iter().for_each(|put| drop(put.wait().expect("it runs")));
-    let newest = node.status().wait().expect("it runs").revision;
-    node.compact(newest).wait().expect("it runs");
+    let node = Node::open(config.request_timeout(Duration::from_secs(120))).expect("it opens");
     let mut sweeps = false;
     let mut hashes = false;
-    for _ in 0..20_000 {
-        for progress in node.status().wait().expect("it runs").progress {
-            let (done, target) = match progress {
-                Progress::Sweeping { swept, target } => (swept, target),
-                Progress::Hashing { hashed, target } => (hashed, target),
-                _ => continue,
-            };
-            assert!(done <= target && target == newest, "{progress:?}");
-            sweeps |= matches!(progress, Progress::Sweeping { .. });
-            hashes |= matches!(progress, Progress::Hashing { .. });
+    // The work may begin and end while this thread does not run. Then there is new work.
+    for () in attempts() {
+        let puts: Vec<_> =
+            (0..40_000).map(|number| node.put(format!("k{}", number % 100), "v")).collect();
+        puts.into_iter().for_each(|put| drop(put.wait().expect("it runs")));
+        let newest = node.status().wait().expect("it runs").revision;
+        node.compact(newest).wait().expect("it runs");
+        for _ in 0..5_000 {
+            for progress in node.status().wait().expect("it runs").progress {
+                let (done, target) = match progress {
+                    Progress::Sweeping { swept, target } => (swept, target),
+                    // This check began during the puts.
+                    Progress::Hashing { hashed, target } if hashed <= target && target < newest => {
+                        continue;
+                    }
+                    Progress::Hashing { hashed, target } => (hashed, target),
+                    _ => continue,
+                };
+                assert!(done <= target && target == newest, "{progress:?}");
+                sweeps |= matches!(progress, Progress::Sweeping { .. });
+                hashes |= matches!(progress, Progress::Hashing { .. });
+            }
+            if sweeps && hashes {
+                return;
+            }
+            node.sleep(Duration::from_millis(1));
         }
-        if sweeps && hashes {
-            return;
-        }
-        node.sleep(Duration::from_millis(1));
     }
     panic!("sweeping was told: {sweeps}, hashing: {hashes}");
 }
@@ -234,7 +253,7 @@ fn every_member_learns_the_resources_of_all_also_from_a_new_leader() {
     let (_hub, nodes) = crate::open_three();
     let knows_all = |node: &Node, count: usize, size: ByteSize| {
         let applied = node.status().wait().unwrap().consensus.unwrap().applied.index;
-        let all = crate::eventually(|| {
+        let all = eventually(|| {
             let mut all = node.operator().resources();
             all.retain(|used| used.disk > size && used.applied >= applied);
             let measured = all.iter().filter(|used| used.round_trip.is_some()).count();
@@ -242,12 +261,12 @@ fn every_member_learns_the_resources_of_all_also_from_a_new_leader() {
         });
         assert!(all.iter().all(|used| used.memory.is_some() == cfg!(target_os = "linux")));
     };
-    crate::eventually(|| nodes[0].put("large", vec![1; 100_000]).wait().ok());
+    eventually(|| nodes[0].put("large", vec![1; 100_000]).wait().ok());
     nodes.iter().for_each(|node| knows_all(node, 3, ByteSize::new(100_000)));
 
     let mut nodes = Vec::from(nodes);
     let leads = |node: &Node| node.status().wait().unwrap().is_leader();
-    nodes.remove(crate::eventually(|| nodes.iter().position(leads))).kill();
-    crate::eventually(|| nodes[0].put("larger", vec![1; 1_000_000]).wait().ok());
+    nodes.remove(eventually(|| nodes.iter().position(leads))).kill();
+    eventually(|| nodes[0].put("larger", vec![1; 1_000_000]).wait().ok());
     nodes.iter().for_each(|node| knows_all(node, 2, ByteSize::new(1_000_000)));
 }

@@ -6,7 +6,7 @@ use std::task::{Context, Wake, Waker};
 
 use quorate::{Client, Watch, put};
 
-use crate::{ANSWERED, open};
+use crate::{ANSWERED, attempts, open};
 
 /// Reports the name of the thread that wakes it.
 struct Witness(Sender<String>);
@@ -31,7 +31,7 @@ fn applying_thread(node: &Client, change: impl FnOnce()) -> String {
 fn log_thread_applies_single_puts_and_nothing_that_may_take_long() {
     let node = open();
     let single = || drop(node.put("k0", "").wait().unwrap());
-    assert!((0..1_000).any(|_| applying_thread(&node, single) == "quorate-log"));
+    assert!(attempts().any(|()| applying_thread(&node, single) == "quorate-log"));
     for _ in 0..20 {
         let many = (0..100).fold(node.txn(), |txn, key| txn.then(put(format!("k{key}"), "")));
         assert_eq!(applying_thread(&node, || drop(many.commit().wait().unwrap())), "quorate-apply");
