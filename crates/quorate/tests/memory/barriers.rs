@@ -1,11 +1,13 @@
 //! Barriers and double barriers.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate::recipes::{Barrier, DoubleBarrier, RecipeError, Session};
 use quorate::{Error, Range};
 
-use crate::{open, open_three};
+use crate::{eventually, open, open_three};
 
 const SHORT: Duration = Duration::from_millis(30);
 
@@ -35,7 +37,11 @@ fn reclosed_barrier_releases_earlier_waiters() {
     let barrier = Barrier::new(&node, "gate");
     barrier.hold().wait().unwrap();
     let mut waiting = barrier.wait();
-    assert!(waiting.wait_timeout(SHORT).is_none());
+    // It waits once it has seen the closed barrier and watches it.
+    eventually(|| {
+        assert!(waiting.wait_timeout(SHORT).is_none());
+        (node.metrics().watches > 0).then_some(())
+    });
     barrier.release().wait().unwrap();
     barrier.hold().wait().unwrap();
     waiting.wait().unwrap();
@@ -142,15 +148,18 @@ fn participants_must_agree() {
 #[test]
 fn participants_of_several_members_share_rounds() {
     let (_hub, nodes) = open_three();
+    // The turns are shared: with five for each thread, a slow one could be left without partners.
+    let turns = Arc::new(AtomicU32::new(0));
     // There are more participants than a round has: each round consists of those that arrived
     // first.
     let threads: Vec<_> = (0..6)
         .map(|i| {
             let session = Session::open(&nodes[i % 3], 10).wait().unwrap();
             let barrier = DoubleBarrier::new(&session, "round", 3);
+            let turns = Arc::clone(&turns);
             std::thread::spawn(move || {
                 let mut rounds = Vec::new();
-                for _ in 0..5 {
+                while turns.fetch_add(1, Ordering::Relaxed) < 30 {
                     let participation = barrier.enter().wait().unwrap();
                     rounds.push(participation.round());
                     participation.leave().wait().unwrap();

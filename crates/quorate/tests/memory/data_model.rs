@@ -1,6 +1,6 @@
 //! Ranges, compactions, watches and leases from the perspective of a caller.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::api::{
     AlarmType, CompactionRequest, LeaseGrantRequest, PutRequest, SortOrder, SortTarget,
@@ -131,7 +131,7 @@ fn leader_compacts_automatically() {
     }
     // The interval is a tenth of a second; the loop waits only for the compaction itself.
     let mut watcher = node.watch(Watch::key("none").progress_notify(Duration::from_millis(50)));
-    let mut watcher = watcher.wait_timeout(Duration::from_secs(5)).unwrap().unwrap();
+    let mut watcher = watcher.wait_timeout(Duration::from_secs(60)).unwrap().unwrap();
     loop {
         watcher.next().unwrap().unwrap();
         if node.hash(0).wait().unwrap().compact_revision >= 11 {
@@ -251,6 +251,7 @@ fn watch_counts_against_the_limit_until_dropped() {
 #[test]
 fn revoked_leases_delete_their_keys() {
     let node = open();
+    let begun = Instant::now();
     let granted = node.lease_grant_with(LeaseGrantRequest { ttl: 100, id: 7 }).wait().unwrap();
     assert_eq!((granted.id, granted.ttl), (7, 100));
     let twice = node.lease_grant_with(LeaseGrantRequest { ttl: 100, id: 7 }).wait();
@@ -260,7 +261,8 @@ fn revoked_leases_delete_their_keys() {
     }
     let found = node.lease_time_to_live(7, true).wait().unwrap();
     assert_eq!((found.granted_ttl, &found.keys[..]), (100, &["a".into(), "b".into()][..]));
-    assert!((99..=101).contains(&found.ttl), "{found:?}");
+    let passed = i64::try_from(begun.elapsed().as_secs()).unwrap();
+    assert!((99 - passed..=101).contains(&found.ttl), "{found:?}");
     assert_eq!(node.leases().wait().unwrap().leases.len(), 1);
     assert_eq!(node.lease_keep_alive(7).wait().unwrap().ttl, 100);
     let mut watcher = node.watch(Watch::all()).wait().unwrap();

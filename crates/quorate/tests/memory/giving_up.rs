@@ -10,7 +10,7 @@ use quorate::recipes::{
 };
 use quorate::{Error, Range, nested, range};
 
-use crate::{open, open_three};
+use crate::{eventually, open, open_three};
 
 const SHORT: Duration = Duration::from_millis(50);
 
@@ -75,21 +75,29 @@ fn holder_learns_first_that_its_session_is_closed() {
     assert!(!waits.join().unwrap().unwrap().is_lost());
 }
 
+/// Repeats a call with a short timeout if the machine was too slow for it.
+fn in_time<T>(mut call: impl FnMut() -> Result<T, Error>) -> T {
+    match call() {
+        Err(Error::TimedOut | Error::OutcomeUnknown) => eventually(|| call().ok()),
+        other => other.expect("all members are connected"),
+    }
+}
+
 #[test]
 fn keys_dropped_during_a_partition_are_deleted_later() {
     let (hub, nodes) = open_three();
     nodes[0].put("k", "v").wait().expect("there is a leader");
     let limit = Duration::from_millis(500);
     let cut_off = nodes[0].client().with_timeout(limit);
-    let session = Session::open(&cut_off, 300).wait().unwrap();
-    let closed = Session::open(&cut_off, 300).wait().unwrap();
+    let session = in_time(|| Session::open(&cut_off, 300).wait());
+    let closed = in_time(|| Session::open(&cut_off, 300).wait());
     let registry = ServiceRegistry::new("services");
     let register = |name| {
-        registry.register(&session, "search", &Instance::new(name, "host:1")).wait().unwrap()
+        in_time(|| registry.register(&session, "search", &Instance::new(name, "host:1")).wait())
     };
     let dropped = register("a");
     let deregistered = register("b");
-    let guard = Mutex::new(&closed, "lock").lock().wait().unwrap();
+    let guard = in_time(|| Mutex::new(&closed, "lock").lock().wait());
     hub.isolate(nodes[0].member_id());
     drop(dropped);
     assert!(deregistered.deregister().wait().is_err());

@@ -14,7 +14,7 @@ use quorate::{Client, put};
 use quorate::{Error, Instant, Node, Pending, Range};
 use quorate_kv_api::{CommandKind, KvError};
 
-use crate::open;
+use crate::{eventually, open};
 
 const SHORT: Duration = Duration::from_millis(30);
 
@@ -285,7 +285,12 @@ fn item_is_taken_once_after_a_lost_response() {
     assert_eq!(queue.count().wait().unwrap(), 1, "the late attempt takes nothing");
     // The call is given up while the item is being taken.
     unreliable.next([Fate::Hold]);
-    assert!(queue.take().wait_timeout(SHORT).is_none());
+    let mut taking = queue.take();
+    eventually(|| {
+        assert!(taking.wait_timeout(SHORT).is_none());
+        (unreliable.kept() > 0).then_some(())
+    });
+    drop(taking);
     unreliable.deliver();
     assert_eq!(Queue::new(&node, "queue").take().wait().unwrap(), "three");
     assert_eq!(queue.count().wait().unwrap(), 0);

@@ -34,13 +34,12 @@ fn partitioned_member_does_not_confirm_a_lost_lock() {
     let [first, second] = [0, 1].map(|place| Session::open(&nodes[place], 300).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let cut_off = nodes[0].client().with_timeout(Duration::from_millis(300));
-    let is_held = || cut_off.txn().when(guard.held()).commit().wait();
-    assert!(is_held().unwrap().succeeded);
+    assert!(nodes[0].txn().when(guard.held()).commit().wait().unwrap().succeeded);
     hub.isolate(nodes[0].member_id());
     nodes[1].lease_revoke(first.lease()).wait().unwrap();
     let next = Mutex::new(&second, "lock").lock().wait().unwrap();
     assert!(next.token() > guard.token());
-    let answer = is_held();
+    let answer = cut_off.txn().when(guard.held()).commit().wait();
     assert!(matches!(answer, Err(Error::TimedOut)), "{answer:?}");
     let local = cut_off.txn().when(guard.held()).then(Range::key(guard.key().to_owned()).local());
     assert!(local.commit().wait().unwrap().succeeded, "reads that may be stale still are");

@@ -7,7 +7,7 @@ use quorate::members::Member;
 use quorate::repair::{self, Forcing, RepairError, force_new_cluster_once};
 use quorate::{Cluster, ClusterId, Config, MemoryData, Node, OpenError};
 
-use crate::{ANSWERED, OPENED};
+use crate::{ANSWERED, OPENED, eventually};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -52,6 +52,10 @@ fn forced_cluster_keeps_the_whole_log() {
     let survivor = survivor.unwrap();
     let unanswered = survivor.with_timeout(Duration::from_millis(50)).put("unanswered", "v");
     assert!(unanswered.wait().unwrap_err().is_outcome_unknown());
+    eventually(|| {
+        let seen = survivor.status().wait().unwrap().consensus.unwrap();
+        (seen.log_last > seen.commit && seen.writing_for.is_none()).then_some(())
+    });
     survivor.kill();
 
     let found = repair::compare(&place.data);
