@@ -12,7 +12,7 @@ use crate::source::frugal;
 
 /// Members, backups, inspection, and migration from and to etcd.
 #[derive(Parser)]
-#[command(name = "quorate", version, after_help = EXIT_STATUS)]
+#[command(name = "quorate", version = &*quorate_member::version().leak(), after_help = EXIT_STATUS)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Command,

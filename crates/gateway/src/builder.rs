@@ -111,7 +111,7 @@ impl Builder {
     }
 
     /// Does the same as [`Self::limits`], its present name.
-    #[deprecated(since = "0.2.0", note = "use `limits`")]
+    #[deprecated(since = "0.1.1", note = "use `limits`")]
     pub fn bounds(self, limits: ClientLimits) -> Self {
         self.limits(limits)
     }

@@ -49,5 +49,5 @@ pub use settings::{ClientLimits, ServiceSet};
 pub use settings::ServiceSet as Offer;
 
 /// The former name of [`ClientLimits`].
-#[deprecated(since = "0.2.0", note = "use `ClientLimits`")]
+#[deprecated(since = "0.1.1", note = "use `ClientLimits`")]
 pub type Bounds = ClientLimits;

@@ -122,12 +122,16 @@ pub use v2::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
 pub use watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
 
 /// The former name of [`GarbageCollector`].
-#[deprecated(since = "0.2.0", note = "use `GarbageCollector`")]
+#[deprecated(since = "0.1.1", note = "use `GarbageCollector`")]
 pub type Sweeper = GarbageCollector;
 
 /// The former name of [`RangeReading`].
-#[deprecated(since = "0.2.0", note = "use `RangeReading`")]
+#[deprecated(since = "0.1.1", note = "use `RangeReading`")]
 pub type Ranging = RangeReading;
+
+/// The newest format of the tables that this version reads and writes. Not for applications.
+#[doc(hidden)]
+pub const STATE_FORMAT: u32 = store::meta::FORMAT;
 
 /// The tables that an engine must provide for a [`Store`], in the order of a snapshot:
 ///

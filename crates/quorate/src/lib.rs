@@ -112,8 +112,12 @@ pub use quorate_transport::tcp::Security;
 pub use quorate_transport::{self as transport, hub};
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 
+// For the programs of this workspace; applications must not use them.
+#[doc(hidden)]
+pub use {quorate_kv_api::COMMANDS_VERSION, quorate_mvcc::STATE_FORMAT};
+
 /// The former name of [`LazyRequest`].
-#[deprecated(since = "0.2.0", note = "use `LazyRequest`")]
+#[deprecated(since = "0.1.1", note = "use `LazyRequest`")]
 pub type Steps<T> = LazyRequest<T>;
 
 /// Complete requests and responses: etcd's messages with etcd's field numbers, and their builders.
@@ -206,14 +210,14 @@ pub mod monitoring {
     pub use crate::status::{Consensus, Progress, Status};
 
     /// The former name of [`ChangeStream`].
-    #[deprecated(since = "0.2.0", note = "use `ChangeStream`")]
+    #[deprecated(since = "0.1.1", note = "use `ChangeStream`")]
     pub type Notices<T> = ChangeStream<T>;
 
     /// The former name of [`HealthReport`].
-    #[deprecated(since = "0.2.0", note = "use `HealthReport`")]
+    #[deprecated(since = "0.1.1", note = "use `HealthReport`")]
     pub type Survey = HealthReport;
 
     /// The former name of [`MemberReport`].
-    #[deprecated(since = "0.2.0", note = "use `MemberReport`")]
+    #[deprecated(since = "0.1.1", note = "use `MemberReport`")]
     pub type Surveyed = MemberReport;
 }

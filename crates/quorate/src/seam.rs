@@ -15,17 +15,17 @@ pub use crate::simulation::{KvMachine, LessorTiming, MemberFacts, SpaceQuota};
 use crate::simulation::{Maintenance, MaintenanceConfig, MaintenanceWork};
 
 /// The former name of [`Maintenance`].
-#[deprecated(since = "0.2.0", note = "use `simulation::Maintenance`")]
+#[deprecated(since = "0.1.1", note = "use `simulation::Maintenance`")]
 pub type Housekeeper = Maintenance;
 
 /// The former name of [`MaintenanceConfig`].
-#[deprecated(since = "0.2.0", note = "use `simulation::MaintenanceConfig`")]
+#[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceConfig`")]
 pub type HousekeeperConfig = MaintenanceConfig;
 
 /// The former name of [`MaintenanceWork`].
-#[deprecated(since = "0.2.0", note = "use `simulation::MaintenanceWork`")]
+#[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceWork`")]
 pub type Chores = MaintenanceWork;
 
 /// The former name of [`WatchPermit`].
-#[deprecated(since = "0.2.0", note = "use `WatchPermit`")]
+#[deprecated(since = "0.1.1", note = "use `WatchPermit`")]
 pub type WatchPlace = WatchPermit;

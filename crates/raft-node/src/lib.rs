@@ -29,9 +29,9 @@ pub use rate_limit::RateLimit;
 pub use recovery::{RecoveryError, begin, committed_entry, recover};
 
 /// The former name of [`TargetMembership`].
-#[deprecated(since = "0.2.0", note = "use `TargetMembership`")]
+#[deprecated(since = "0.1.1", note = "use `TargetMembership`")]
 pub type Roster = TargetMembership;
 
 /// The former name of [`TargetMember`].
-#[deprecated(since = "0.2.0", note = "use `TargetMember`")]
+#[deprecated(since = "0.1.1", note = "use `TargetMember`")]
 pub type RosterMember = TargetMember;

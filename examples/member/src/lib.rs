@@ -25,6 +25,8 @@ mod urls;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use quorate::{COMMANDS_VERSION, STATE_FORMAT};
+
 use failure::Failure;
 use given::{Given, Request};
 
@@ -34,7 +36,7 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
     match Given::read(arguments.map(text), variables) {
         Ok(Request::Help) => print!("{}", help::text()),
-        Ok(Request::Version) => println!("member {}", env!("CARGO_PKG_VERSION")),
+        Ok(Request::Version) => println!("member {}", version()),
         Ok(Request::Run(given)) => {
             return run::run(&given).map_or_else(|f| fail(&f), |()| ExitCode::SUCCESS);
         }
@@ -47,6 +49,13 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 pub fn flag_names() -> impl Iterator<Item = &'static str> {
     let flags = flags::SECTIONS.iter().flat_map(|section| section.flags);
     flags.map(|flag| flag.name).chain(["config-file"])
+}
+
+/// Returns what `--version` prints after the name of a program. Not for applications.
+#[doc(hidden)]
+pub fn version() -> String {
+    let release = env!("CARGO_PKG_VERSION");
+    format!("{release}\ncluster version: {COMMANDS_VERSION}\nstate format: {STATE_FORMAT}")
 }
 
 fn fail(failure: &Failure) -> ExitCode {

@@ -71,5 +71,5 @@ pub use session::Session;
 pub use transact::{Transacted, Transaction, transact, transact_up_to};
 
 /// The former name of [`Leadership`].
-#[deprecated(since = "0.2.0", note = "use `Leadership`")]
+#[deprecated(since = "0.1.1", note = "use `Leadership`")]
 pub type Candidacy = Leadership;

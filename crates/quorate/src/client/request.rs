@@ -320,7 +320,7 @@ impl Range {
     }
 
     /// Does the same as [`Self::lease_read`], its present name.
-    #[deprecated(since = "0.2.0", note = "use `lease_read`")]
+    #[deprecated(since = "0.1.1", note = "use `lease_read`")]
     #[must_use]
     pub fn by_clock(self) -> Self {
         self.lease_read()

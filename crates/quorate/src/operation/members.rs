@@ -97,7 +97,7 @@ impl NewMember {
     }
 
     /// Does the same as [`Self::learner`], its present name.
-    #[deprecated(since = "0.2.0", note = "use `learner`")]
+    #[deprecated(since = "0.1.1", note = "use `learner`")]
     #[must_use]
     pub fn only_listening(self) -> Self {
         self.learner()

@@ -92,11 +92,11 @@ use crate::membership::Membership;
 use crate::wire::PeerBody;
 
 /// The former name of [`HealthReport`].
-#[deprecated(since = "0.2.0", note = "use `HealthReport`")]
+#[deprecated(since = "0.1.1", note = "use `HealthReport`")]
 pub type Survey = HealthReport;
 
 /// The former name of [`MemberReport`].
-#[deprecated(since = "0.2.0", note = "use `MemberReport`")]
+#[deprecated(since = "0.1.1", note = "use `MemberReport`")]
 pub type Surveyed = MemberReport;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].

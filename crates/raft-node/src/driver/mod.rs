@@ -77,7 +77,7 @@ use crate::membership::Membership;
 use crate::recovery::{RecoveryError, begin, recover};
 
 /// The former name of [`JoinHandler`].
-#[deprecated(since = "0.2.0", note = "use `JoinHandler`")]
+#[deprecated(since = "0.1.1", note = "use `JoinHandler`")]
 pub type Receptionist = JoinHandler;
 
 /// Why a member could not be started.

@@ -127,7 +127,7 @@ impl<T> Comparand<T> {
     }
 
     /// Does the same as [`Self::prefix`], its present name.
-    #[deprecated(since = "0.2.0", note = "use `prefix`")]
+    #[deprecated(since = "0.1.1", note = "use `prefix`")]
     #[must_use]
     pub fn all_below(self) -> Self {
         self.prefix()

@@ -225,7 +225,7 @@ impl Watch {
     }
 
     /// The former name of [`Self::progress_notify`].
-    #[deprecated(since = "0.2.0", note = "use `progress_notify`")]
+    #[deprecated(since = "0.1.1", note = "use `progress_notify`")]
     pub fn progress_every(self, interval: Duration) -> Self {
         self.progress_notify(interval)
     }
