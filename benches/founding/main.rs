@@ -9,6 +9,8 @@
 
 #[path = "../../crates/discovery/tests/discovery/peers.rs"]
 mod peers;
+#[path = "../../tests/common/ports.rs"]
+mod ports;
 
 use std::error::Error;
 use std::thread;
@@ -18,7 +20,8 @@ use quorate::discovery::Discovery;
 use quorate::{Cluster, Config, Node, Security};
 use tempfile::TempDir;
 
-use peers::{Etcd, NameServer, free_port};
+use peers::{Etcd, NameServer};
+use ports::free_port;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 

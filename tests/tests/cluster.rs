@@ -1,5 +1,8 @@
 //! Tests of members on real disks, using only the public API.
 
+#[path = "../common/ports.rs"]
+mod ports;
+
 mod cluster {
     mod closing;
     mod failure;

@@ -1,6 +1,5 @@
 //! Tests of other kinds of clusters: over TCP, with five members, with a bad network.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use quorate::hub::{Hub, LinkRules};
@@ -11,8 +10,7 @@ use super::group::{NAMES, leads, quicken, wait_for};
 
 /// Returns free addresses of this machine.
 pub(crate) fn free_addresses<const N: usize>() -> [String; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    listeners.map(|listener| format!("http://{}", listener.local_addr().expect("bound")))
+    [(); N].map(|()| format!("http://127.0.0.1:{}", crate::ports::free_port()))
 }
 
 fn open_over_tcp(folder: &TempDir, addresses: &[String; 3]) -> Result<Vec<Node>, OpenError> {

@@ -169,7 +169,7 @@ fn a_source_with_client_certificates_is_reached_only_with_one() {
         }
         let line = "--data-dir=etcd --cert-file=own.pem --key-file=own.key \
             --trusted-ca-file=own.pem --client-cert-auth --listen-peer-urls=http://127.0.0.1:0";
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = crate::ports::free_port();
         let mut command = site.command(tools.program(), line);
         for flag in ["listen", "advertise"] {
             command.arg(format!("--{flag}-client-urls=https://127.0.0.1:{port}"));

@@ -4,6 +4,8 @@ mod backups;
 mod following;
 mod importing;
 mod inspecting;
+#[path = "../../../../tests/common/ports.rs"]
+mod ports;
 mod program;
 mod round_trips;
 mod servers;

@@ -4,6 +4,8 @@ mod dns;
 mod hostile;
 mod member;
 mod peers;
+#[path = "../../../../tests/common/ports.rs"]
+mod ports;
 mod recorder;
 mod token;
 mod url;

@@ -3,12 +3,14 @@
 use std::env;
 use std::fs::File;
 use std::io::{Read as _, Write as _, stderr};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+
+use crate::ports::free_port;
 
 /// Returns the path of a program. If it is missing, the test is skipped or, with
 /// `QUORATE_REQUIRE_PEERS=1`, fails.
@@ -168,11 +170,6 @@ impl NameServer {
 pub(crate) fn wait_for(process: &mut Process, url: &str) {
     let place = url.trim_start_matches("http://").to_owned();
     assert!(process.wait_until(|| TcpStream::connect(&place).is_ok()), "{}", process.log());
-}
-
-pub(crate) fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
-    listener.local_addr().expect("it is bound").port()
 }
 
 /// Sends a request over a plain socket; returns `None` if there is no answer.

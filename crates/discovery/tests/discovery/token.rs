@@ -5,7 +5,8 @@ use std::thread;
 use quorate_discovery::{Discovery, DiscoveryError};
 
 use crate::member::{Disk, find, url_of, wait_until_found};
-use crate::peers::{Etcd, free_port, http};
+use crate::peers::{Etcd, http};
+use crate::ports::free_port;
 
 #[test]
 fn members_find_each_other_under_a_token() {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use quorate_discovery::{Discovery, DiscoveryError};
 
 use crate::member::{Disk, find, url_of, wait_until_found};
-use crate::peers::{Etcd, Process, free_port, http, program, wait_for};
+use crate::peers::{Etcd, Process, http, program, wait_for};
+use crate::ports::free_port;
 use crate::recorder::Recorder;
 
 /// Starts the discovery of several members, one after the other; returns the result of each.

@@ -5,10 +5,11 @@ mod discovered;
 #[cfg(feature = "discovery")]
 #[path = "../../../discovery/tests/discovery/peers.rs"]
 mod peers;
+#[path = "../../../../tests/common/ports.rs"]
+mod ports;
 mod refused;
 mod several_addresses;
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use quorate::{Config, MemoryData, Node, Security};
@@ -23,8 +24,7 @@ fn config(name: &str, data: &MemoryData) -> Config {
 
 /// Returns different unused ports of the loopback interface.
 fn free_ports<const N: usize>() -> [u16; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("there are ports"));
-    listeners.map(|listener| listener.local_addr().expect("it is bound").port())
+    [(); N].map(|()| ports::free_port())
 }
 
 /// Checks that all nodes form one cluster.

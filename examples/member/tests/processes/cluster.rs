@@ -15,7 +15,7 @@ use quorate_etcd_tests::wire::Wire;
 use tempfile::TempDir;
 
 use crate::lines::Lines;
-use crate::ports::free_address;
+use crate::ports::free_port;
 
 /// A cluster of members that keep their data in one folder. Dropping it kills them.
 pub(crate) struct Cluster {
@@ -293,3 +293,8 @@ pub(crate) fn skip(why: &str) {
 
 /// Longer than any step takes, even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Returns an address that no other test gets.
+pub(crate) fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
+}

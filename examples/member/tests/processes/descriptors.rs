@@ -4,8 +4,7 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::cluster::{Cluster, page, put, text};
-use crate::ports::free_address;
+use crate::cluster::{Cluster, free_address, page, put, text};
 
 #[test]
 fn a_member_works_while_clients_use_all_connections() {

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorate_etcd_tests::etcd::{Version, binaries};
 
-use crate::cluster::{Cluster, PATIENCE, skip};
-use crate::ports::free_address;
+use crate::cluster::{Cluster, PATIENCE, free_address, skip};
 
 /// Three members of etcd and three of Quorate, which only get a URL: one of a member itself, or one
 /// of Debian's discovery service, which stores its tokens at the member.

@@ -18,6 +18,7 @@ mod lines;
 mod links;
 mod load;
 mod moves;
+#[path = "../../../../tests/common/ports.rs"]
 mod ports;
 mod promises;
 mod readiness;

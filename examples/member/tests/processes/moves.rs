@@ -3,8 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, PATIENCE, get, put, text};
-use crate::ports::free_address;
+use crate::cluster::{Cluster, PATIENCE, free_address, get, put, text};
 
 /// Waits until a member lists the present addresses of all members.
 fn until_listed(cluster: &Cluster, place: usize) {
