@@ -100,7 +100,7 @@ fn a_member_under_limits_loses_nothing_acknowledged() {
     for (limit, conditions) in limits.chain(threads) {
         let mut plan = vec![("FOLDER", folder.path().display().to_string())];
         plan.extend(solo::plan(known));
-        let mut child = Child::start(MEMBER, &plan, &conditions);
+        let mut child = Child::start(MEMBER, &plan, &conditions.quiet());
         let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
         let accepted = lines.iter().find(|line| line.starts_with("accepted"));
         assert_eq!(accepted, None, "{limit}");

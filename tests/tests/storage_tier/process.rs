@@ -20,12 +20,13 @@ pub(crate) struct Conditions {
     /// Shell commands that run first: `ulimit` and the like.
     limits: Option<String>,
     variables: Vec<(&'static str, String)>,
+    is_quiet: bool,
 }
 
 impl Conditions {
     /// Runs `commands` in a shell that is then replaced by the child.
     pub(crate) fn limited(commands: impl Into<String>) -> Self {
-        Self { limits: Some(commands.into()), variables: Vec::new() }
+        Self { limits: Some(commands.into()), ..Self::default() }
     }
 
     /// Returns conditions under which writes beyond this size of a file fail, in units of 512
@@ -33,6 +34,11 @@ impl Conditions {
     pub(crate) fn file_size_max(size: u64) -> Self {
         // The signal of this limit is ignored, so that the write fails instead.
         Self::limited(format!("trap '' XFSZ; ulimit -f {size}"))
+    }
+
+    /// Discards the error output, for a child that is expected to abort.
+    pub(crate) fn quiet(self) -> Self {
+        Self { is_quiet: true, ..self }
     }
 
     /// Adds a variable of the environment.
@@ -60,6 +66,9 @@ impl Child {
             command.env(variable(key), value);
         }
         command.env(variable(ROLE), name);
+        if conditions.is_quiet {
+            command.stderr(Stdio::null());
+        }
         let mut process = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

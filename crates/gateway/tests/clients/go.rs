@@ -1,9 +1,9 @@
 //! Tests that the recipes of Go's `clientv3` and of `quorate::recipes` exclude each other.
 
+use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -17,7 +17,6 @@ use crate::Served;
 const SOURCES: &str = "/usr/share/gocode";
 const PATIENCE: Duration = Duration::from_secs(60);
 const ROUNDS: u32 = 50;
-static BUILDING: Mutex<()> = Mutex::new(());
 
 /// The compiled program in `tests/clients/go`.
 struct Go {
@@ -26,7 +25,8 @@ struct Go {
 
 impl Go {
     fn build() -> Option<Self> {
-        if !Path::new(SOURCES).join("src/go.etcd.io/etcd/clientv3").exists() {
+        let has_go = Command::new("go").arg("version").output().is_ok();
+        if !has_go || !Path::new(SOURCES).join("src/go.etcd.io/etcd/clientv3").exists() {
             let missing = "Go's client of etcd is missing; get it: \
                            `apt-get install golang-go golang-etcd-server-dev`";
             let required = env::var("QUORATE_REQUIRE_PEERS").is_ok_and(|value| value == "1");
@@ -36,7 +36,9 @@ impl Go {
         }
         let folder = TempDir::new().expect("a temporary folder");
         // The first build takes a while; `nice` gives other tests precedence.
-        let _one_at_a_time = BUILDING.lock();
+        let one_at_a_time = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("go.lock"));
+        let one_at_a_time = one_at_a_time.expect("the folder of the build can be written");
+        one_at_a_time.lock().expect("a file can be locked");
         let built = Command::new("nice")
             .args(["go", "build", "-o"])
             .arg(folder.path().join("clients"))
