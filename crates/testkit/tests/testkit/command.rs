@@ -100,8 +100,13 @@ fn read_plan(file: &Path) -> Plan {
 }
 
 #[test]
-fn a_violation_is_saved_shown_and_replayed() {
+fn a_violation_is_saved_shown_replayed_and_shrunk_from_its_file() {
     let (folder, told) = find_bug();
+    check_report_and_replay(&folder, &told);
+    check_shrinking(&folder);
+}
+
+fn check_report_and_replay(folder: &TempDir, told: &str) {
     let file = |name: &str| folder.path().join(name);
     // What went wrong, the details, the place, and how to reproduce it.
     let report: Vec<&str> =
@@ -171,9 +176,7 @@ fn check_page(file: &PathBuf, members: usize) {
     assert!(!page.contains("{{") && !page.contains("://"));
 }
 
-#[test]
-fn a_plan_is_shrunk_from_its_file() {
-    let (folder, _) = find_bug();
+fn check_shrinking(folder: &TempDir) {
     let full = folder.path().join("plan-full.json").display().to_string();
     let small = folder.path().join("small.json").display().to_string();
     let bug = ["--sabotage", "ReadAsLeader"];

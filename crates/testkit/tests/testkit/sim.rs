@@ -221,13 +221,13 @@ fn check_plan(text: &str) {
 /// panic.
 #[test]
 fn a_leader_whose_callers_gave_up() {
-    check_plan(include_str!("plans/a_leader_whose_callers_gave_up.json"));
+    check_plan(include_str!("../plans/a_leader_whose_callers_gave_up.json"));
 }
 
 /// A member reached its election timeout while a snapshot replaced its log: a panic.
 #[test]
 fn an_election_during_the_installation_of_a_snapshot() {
-    check_plan(include_str!("plans/an_election_during_the_installation_of_a_snapshot.json"));
+    check_plan(include_str!("../plans/an_election_during_the_installation_of_a_snapshot.json"));
 }
 
 /// Seeds that once reported a violation although no promise was broken: a snapshot stream with a
@@ -243,21 +243,21 @@ fn seeds_that_once_raised_false_alarms() {
             panic!("{failure}");
         }
     }
-    check_plan(include_str!("plans/late_heartbeats_of_an_earlier_life.json"));
+    check_plan(include_str!("../plans/late_heartbeats_of_an_earlier_life.json"));
 }
 
 /// A call waited at a member for a revision, and the member's clock stood still before the call's
 /// deadline: the call never ended.
 #[test]
 fn a_deadline_by_a_clock_that_stood_still() {
-    check_plan(include_str!("plans/a_deadline_by_a_clock_that_stood_still.json"));
+    check_plan(include_str!("../plans/a_deadline_by_a_clock_that_stood_still.json"));
 }
 
 /// Seed 15236: a transaction put a key and deleted it, that revision was compacted, and a watch
 /// from there returned fragments. The checker missed the put although it is not guaranteed.
 #[test]
 fn a_watch_in_pieces_from_the_compact_revision() {
-    check_plan(include_str!("plans/a_watch_in_pieces_from_the_compact_revision.json"));
+    check_plan(include_str!("../plans/a_watch_in_pieces_from_the_compact_revision.json"));
 }
 
 /// Seeds 49, 126 and 293 with `memberships=high,lost-disks=low`: a member restarted without its
@@ -265,7 +265,7 @@ fn a_watch_in_pieces_from_the_compact_revision() {
 /// been removed, so it waited for ever.
 #[test]
 fn a_lost_disk_when_all_founders_have_gone() {
-    check_plan(include_str!("plans/a_lost_disk_when_all_founders_have_gone.json"));
+    check_plan(include_str!("../plans/a_lost_disk_when_all_founders_have_gone.json"));
 }
 
 /// Seed 332 with `memberships=high,lost-disks=high`: a disk was set back to a time when its member
@@ -273,20 +273,20 @@ fn a_lost_disk_when_all_founders_have_gone() {
 /// later term.
 #[test]
 fn a_disk_set_back_to_when_its_member_decided_alone() {
-    check_plan(include_str!("plans/a_disk_set_back_to_when_its_member_decided_alone.json"));
+    check_plan(include_str!("../plans/a_disk_set_back_to_when_its_member_decided_alone.json"));
 }
 
 /// Members got new addresses while one of them was down, which responded to the old addresses.
 #[test]
 fn an_address_that_others_missed() {
-    check_plan(include_str!("plans/an_address_that_others_missed.json"));
+    check_plan(include_str!("../plans/an_address_that_others_missed.json"));
 }
 
 /// Seed 7046659: a member got a new address, and the leader, the only member that knew it, was
 /// isolated. The others used the old address, and elected no leader.
 #[test]
 fn a_member_that_moved_and_a_leader_cut_off() {
-    check_plan(include_str!("plans/a_member_that_moved_and_a_leader_cut_off.json"));
+    check_plan(include_str!("../plans/a_member_that_moved_and_a_leader_cut_off.json"));
 }
 
 /// Seed 7266533: one step changed the address of a member and gave its vote to its replacement. The
@@ -294,7 +294,7 @@ fn a_member_that_moved_and_a_leader_cut_off() {
 /// reach it.
 #[test]
 fn a_member_that_is_moved_as_it_is_replaced() {
-    check_plan(include_str!("plans/a_member_that_is_moved_as_it_is_replaced.json"));
+    check_plan(include_str!("../plans/a_member_that_is_moved_as_it_is_replaced.json"));
 }
 
 /// A hash up to a negative revision was requested when some key had many versions: the search for

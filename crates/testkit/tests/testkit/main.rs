@@ -1,0 +1,18 @@
+//! Tests of the simulator, of what runs in it, and of the command `simulate`.
+
+#[cfg(feature = "cli")]
+mod check_command;
+#[cfg(feature = "cli")]
+mod command;
+mod coverage;
+mod plans;
+mod recipes;
+mod shrink;
+mod sim;
+mod user_api;
+mod watch_actors;
+
+/// The allocator of the command `simulate`, with which runs are faster.
+#[cfg(feature = "cli")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
