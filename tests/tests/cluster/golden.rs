@@ -1,15 +1,22 @@
-//! Tests that data folders of earlier versions can still be opened.
+//! Tests that data folders and backups of earlier versions can still be opened.
 //!
-//! Version 0.1.0 wrote one set of folders for each format of the state, with a text that describes
-//! their whole content, as it read them itself. Their members put, deleted and compacted keys, some
-//! of them on leases, were closed and opened, wrote more and were killed, so the newest changes are
-//! only in the log. RocksDB's log and option files are not included, nor is the preallocated space
-//! of the log.
+//! Each format of the state has sets of folders, with a text that describes their whole content, as
+//! the version that wrote them read it. Their members put, deleted and compacted keys, some of them
+//! on leases, were closed and opened, wrote more and were killed, so the newest changes are only in
+//! the log. RocksDB's log and option files are not included, nor is the preallocated space of the
+//! log. Version 0.1.0 wrote these:
 //!
 //! - `format-3`: two of three bootstrap members, which keep no list of members before the third one
 //!   has started.
 //! - `format-4`: three members restored from a backup, of which the third was never opened.
 //! - `format-5`: three members that use the v2 store, and `format-5-lone`, one member.
+//!
+//! `golden/write.rs` wrote the later ones, without the features that a format lacks: one member of
+//! each engine, and three members of which `b` has the checkpoint engine.
+//!
+//! - `format-6`, by commit `0e08058e`: users and roles.
+//! - `format-7`, by commit `c51fdf8d`: also values that are stored once.
+//! - `format-8` and its backup, by version 0.1.1: also limits, a hold and time marks.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with
@@ -17,30 +24,21 @@
 //! complete garbage collection, an alarm raised, closed, opened, two keys deleted, killed.
 
 mod contents;
+mod folders;
+mod past;
+mod users;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate::error::KvError;
-use quorate::hub::Hub;
-use quorate::{Cluster, Config, Error, Node, Range};
+use quorate::settings::Engine;
+use quorate::{Config, Error, Node, STATE_FORMAT, backup};
+#[cfg(feature = "rocksdb")]
+use quorate::{Range, error::KvError};
 use tempfile::TempDir;
 
 use super::group::quicken;
-use contents::contents;
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a new folder");
-    for entry in fs::read_dir(from).expect("a readable folder") {
-        let entry = entry.expect("a readable entry");
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("a readable file");
-        }
-    }
-}
+use folders::{copy, one_member};
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(name)
@@ -52,40 +50,83 @@ fn copy_of(format: &str) -> TempDir {
     folder
 }
 
-/// Opens members on copies of their folders, twice, and compares the whole content of each with
-/// what version 0.1.0 read there.
-fn check(format: &str, configure: impl Fn(&Path) -> Vec<Config>) {
-    let folder = copy_of(format);
-    let expected = fs::read_to_string(golden(&format!("{format}.txt"))).expect("it is kept");
+/// Describes everything that a format can contain.
+fn describe(node: &Node, format: u32) -> Result<String, Error> {
+    let mut text = contents::contents(node)?;
+    if format >= 6 {
+        text += &users::users(node)?;
+    }
+    if format >= 8 {
+        text += &past::past(node)?;
+    }
+    Ok(text)
+}
+
+/// Opens members twice, and compares the whole content of each with the text `name`.
+fn compare(name: &str, format: u32, configs: impl Fn() -> Vec<Config>) {
+    let expected = fs::read_to_string(golden(&format!("{name}.txt"))).expect("it is kept");
     for _ in 0..2 {
         let open = |config| Node::open(quicken(config)).expect("opens");
-        let nodes: Vec<Node> = configure(folder.path()).into_iter().map(open).collect();
+        let nodes: Vec<Node> = configs().into_iter().map(open).collect();
         for node in &nodes {
-            let found = contents(node).expect("everything can be read");
-            assert_eq!(found, expected, "{format}, member {}:\n{found}", node.member_id());
+            let found = describe(node, format).expect("everything can be read");
+            assert_eq!(found, expected, "{name}, member {}:\n{found}", node.member_id());
         }
         nodes.into_iter().for_each(|node| node.close().wait().expect("closes"));
     }
 }
 
-fn three_members(folder: &Path) -> Vec<Config> {
-    let hub = Hub::new();
-    let config = |name: &str| {
-        let cluster = Cluster::of_names("golden", ["a", "b", "c"]);
-        let config = Config::new(folder.join(name)).named(name).cluster(cluster).in_process(&hub);
-        config.client_urls([format!("http://{name}.example:2379")])
-    };
-    ["a", "b", "c"].map(config).into()
+/// Compares a copy of the folder `format-{format}{ending}` with its text.
+fn check(format: u32, ending: &str, configure: fn(&Path) -> Vec<Config>) {
+    let name = format!("format-{format}{ending}");
+    let folder = copy_of(&name);
+    compare(&name, format, || configure(folder.path()));
+}
+
+fn check_backup(format: u32, engine: Engine) {
+    let name = format!("format-{format}.backup");
+    let folder = TempDir::new().expect("a temporary folder");
+    let config = one_member(folder.path()).remove(0).engine(engine);
+    let file = fs::File::open(golden(&name)).expect("it is kept");
+    backup::restore(file, &config, &backup::Restore::default()).expect("it is restored");
+    compare(&name, format, || one_member(folder.path()));
 }
 
 #[test]
-fn folders_of_version_0_1_0_open_with_their_whole_content() {
-    for format in ["format-3", "format-4", "format-5"] {
-        check(format, three_members);
+fn folders_of_the_checkpoint_engine_open_with_their_whole_content() {
+    for format in 6..=STATE_FORMAT {
+        check(format, "-checkpoint", one_member);
     }
-    check("format-5-lone", |folder| vec![Config::new(folder).named("golden")]);
 }
 
+#[test]
+fn backups_are_restored_with_their_whole_content() {
+    for format in 8..=STATE_FORMAT {
+        check_backup(format, Engine::Checkpoint);
+        if cfg!(feature = "rocksdb") {
+            check_backup(format, Engine::RocksDb);
+        }
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn folders_of_three_members_open_with_their_whole_content() {
+    for format in 3..=STATE_FORMAT {
+        check(format, "", folders::three_members);
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn folders_of_rocksdb_open_with_their_whole_content() {
+    check(5, "-lone", one_member);
+    for format in 6..=STATE_FORMAT {
+        check(format, "-rocksdb", one_member);
+    }
+}
+
+#[cfg(feature = "rocksdb")]
 #[test]
 fn a_folder_of_format_2_opens_with_its_whole_content() {
     let folder = copy_of("format-2");
@@ -103,6 +144,7 @@ fn a_folder_of_format_2_opens_with_its_whole_content() {
     assert!(matches!(below, Err(Error::Refused(KvError::Compacted { .. }))), "{below:?}");
 }
 
+#[cfg(feature = "rocksdb")]
 #[test]
 fn a_folder_of_format_1_opens_with_its_whole_content() {
     let folder = copy_of("format-1");

@@ -160,6 +160,7 @@ fn a_flipped_bit_in_the_log_is_reported_with_file_and_position() {
     assert!(said.starts_with(&begin), "{said}");
 }
 
+#[cfg(feature = "rocksdb")]
 #[test]
 fn a_flipped_bit_in_the_state_is_reported_with_its_file() {
     let folder = folder();

@@ -1,7 +1,7 @@
 //! Runs one test of application code on simulated and on durable live members.
 
 use quorate::{Range, create_revision, mod_revision, put};
-use quorate_testkit::{Actor, ActorError, Faults, Live, Sim, check, ensure, millis, secs};
+use quorate_testkit::{Actor, ActorError, Faults, Sim, check, ensure, millis, secs};
 
 const ACCOUNTS: u64 = 4;
 const MONEY: u64 = 100;
@@ -74,10 +74,12 @@ fn no_money_is_lost_in_simulated_runs() {
     bank().run_for(secs(5)).seeds(0..30).run();
 }
 
+#[cfg(feature = "rocksdb")]
 #[test]
 fn no_money_is_lost_on_durable_live_members() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    bank().run_for(secs(3)).seeds(0..2).real(Live::in_folder(folder.path())).run();
+    let live = quorate_testkit::Live::in_folder(folder.path());
+    bank().run_for(secs(3)).seeds(0..2).real(live).run();
     let left = std::fs::read_dir(folder.path()).expect("the folder").count();
     assert_eq!(left, 0, "folders of runs that went well are removed");
 }

@@ -6,12 +6,12 @@ use quorate::settings::Engine;
 use quorate::{Config, Node};
 use serde_json::{Value, json};
 
-use crate::program::{Site, assert_contains, succeeded};
+use crate::program::{ENGINES, Site, assert_contains, succeeded};
 use crate::servers::with_each_etcd;
 
 #[test]
 fn both_kinds_of_files_are_verified_and_restored_from_paths_and_streams() {
-    let site = Site::with_member(Engine::RocksDb);
+    let site = Site::with_member(ENGINES[0]);
     let cluster = site.json("backup data backup")["cluster"].clone();
     assert_contains(
         &site.text("export data snapshot"),
@@ -69,8 +69,12 @@ fn folders_are_compared_forced_and_converted() {
     assert_ne!(cluster(), old);
     site.refuses("force-new-cluster absent", 1, &["IDENTITY"]);
 
-    assert_eq!(site.text("convert-engine data rocksdb"), "data has the engine rocksdb\n");
-    assert_eq!(site.json("inspect data")["engine"], "rocksdb");
+    if cfg!(feature = "rocksdb") {
+        assert_eq!(site.text("convert-engine data rocksdb"), "data has the engine rocksdb\n");
+        assert_eq!(site.json("inspect data")["engine"], "rocksdb");
+    } else {
+        site.refuses("convert-engine data rocksdb", 2, &["the feature `rocksdb` is disabled"]);
+    }
     site.refuses("convert-engine data sqlite", 2, &["checkpoint or rocksdb"]);
 }
 
@@ -95,6 +99,14 @@ fn member_has_the_flags_of_etcd_also_in_the_completions() {
         assert_contains(&script, &["force-new-cluster", "listen-client-urls", "switch"]);
     }
     site.refuses("completions dos", 2, &["bash"]);
+}
+
+#[test]
+fn the_version_is_that_of_member() {
+    let site = Site::new();
+    let version = site.text("--version");
+    assert_contains(&version, &[env!("CARGO_PKG_VERSION"), "cluster version: ", "state format: "]);
+    assert_eq!(version, site.text("member --version").replace("member", "quorate"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorate::settings::Engine;
 use quorate::{Config, Node};
 use serde_json::json;
 
-use crate::program::{Site, WORKS, assert_contains};
+use crate::program::{ENGINES, Site, WORKS, assert_contains};
 
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(folder).expect(WORKS).map(|entry| entry.expect(WORKS).path());
@@ -24,7 +24,7 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn the_summary_explains_every_file_and_changes_none() {
-    for engine in [Engine::RocksDb, Engine::Checkpoint] {
+    for &engine in ENGINES {
         let site = Site::with_member(engine);
         let before = files(&site.path("data"));
         let summary = site.json("inspect data");
@@ -47,7 +47,7 @@ fn the_summary_explains_every_file_and_changes_none() {
 
 #[test]
 fn keys_values_and_history_are_the_same_in_a_folder_and_in_both_kinds_of_files() {
-    let site = Site::with_member(Engine::RocksDb);
+    let site = Site::with_member(ENGINES[0]);
     site.text("backup data backup");
     site.text("export backup snapshot");
     let hash = site.json("inspect data hash");

@@ -13,6 +13,13 @@ pub(crate) const WORKS: &str = "the test's own step works";
 
 pub(crate) struct Site(TempDir);
 
+/// The engines of this build, the default first.
+pub(crate) const ENGINES: &[Engine] = &[
+    #[cfg(feature = "rocksdb")]
+    Engine::RocksDb,
+    Engine::Checkpoint,
+];
+
 impl Site {
     pub(crate) fn new() -> Self {
         let site = Self(TempDir::new().expect(WORKS));

@@ -34,7 +34,10 @@ fn a_file_with_the_defaults_of_templates_is_served() {
         assert!(text(&log).contains("(unheard-of) is unknown"), "{}", text(&log));
     }
     std::os::unix::net::UnixStream::connect(format!("{folder}/socket")).unwrap();
-    assert!(!cluster.page(0, "/metrics").unwrap().contains("etcd_server_quota_backend_bytes"));
+    // The checkpoint engine always has a quota.
+    let has_quota =
+        cluster.page(0, "/metrics").unwrap().contains("etcd_server_quota_backend_bytes");
+    assert_eq!(has_quota, !cfg!(feature = "rocksdb"));
 }
 
 #[test]

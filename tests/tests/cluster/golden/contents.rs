@@ -123,7 +123,7 @@ fn pair(kv: &KeyValue) -> String {
     format!("{key} = {value} [{create_revision} {mod_revision} {version} lease {lease}]")
 }
 
-fn line(text: &mut String, line: String) {
+pub(crate) fn line(text: &mut String, line: String) {
     // Writing to memory does not fail.
     let _written = writeln!(text, "{line}");
 }
