@@ -68,7 +68,7 @@ fn public_calls_say_how_they_fail() {
 }
 
 /// Prints all messages, to be read on one page:
-/// `cargo test --release -p quorate-tests --test tidy messages -- --nocapture`.
+/// `tests/run --test tidy messages -- --nocapture`.
 #[test]
 fn messages_have_one_form() {
     check(tidy::message_forms);

@@ -2,18 +2,21 @@
 //! `proto`. The result is committed, so that building the gateway needs no further compilers.
 //!
 //! ```sh
-//! cargo run --release --manifest-path tests/generate/Cargo.toml
+//! cargo run --manifest-path tests/generate/Cargo.toml
 //! ```
+//!
+//! An argument names another folder for the result.
 
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let gateway = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/gateway");
     let mut descriptors = protox::compile(FILES, [gateway.join("proto")])?;
-    let out = gateway.join("src/generated");
+    let out = std::env::args_os().nth(1).map_or(gateway.join("src/generated"), PathBuf::from);
+    std::fs::create_dir_all(&out)?;
     std::fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
     // Comments stay in the proto files.
     descriptors.file.iter_mut().for_each(|file| file.source_code_info = None);

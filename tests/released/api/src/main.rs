@@ -1,51 +1,60 @@
-//! Compares the public API of a crate with that of its released version.
+//! Compares the public API of crates with that of their released version.
 //!
 //! Signatures are compared here, without the modules in their paths, so that code can move. The
 //! compiler checks the paths: this program writes a file that imports each of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::path::Path;
 use std::process::ExitCode;
 use std::{env, fs};
 
-const USAGE: &str = "usage: quorate-released-api IMPORTS.rs RELEASED.json PRESENT.json...";
+const USAGE: &str = "usage: quorate-released-api PRESENT_FOLDER (RELEASED.json IMPORTS.rs)...";
 
 const ACCEPTED: &str = include_str!("../../accepted.txt");
 const RENAMED: &str = include_str!("../../renamed.txt");
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [imports_path, released, present @ ..] = &arguments[..] else {
+    let (present, crates) = arguments.split_first().ok_or(USAGE)?;
+    let (crates @ [_, ..], []) = crates.as_chunks::<2>() else {
         return Err(USAGE.into());
     };
-    let released = public_items(released)?;
-    let imports: BTreeSet<&str> = released.iter().filter_map(|it| importable_path(it)).collect();
-    let imports: String = imports.iter().map(|path| format!("use {path} as _;\n")).collect();
-    let head = "//! The public paths of the release.\n#![allow(deprecated, unused_imports)]\n";
-    fs::write(imports_path, format!("{head}{imports}"))?;
-
     let renamed = RENAMED.lines().filter(|line| !line.starts_with('#'));
     let renamed: BTreeMap<&str, &str> = renamed.filter_map(|line| line.split_once(' ')).collect();
     let mut signatures = BTreeSet::new();
-    for path in present {
-        signatures.extend(public_items(path)?.iter().map(|item| signature(item, &renamed)));
+    for file in fs::read_dir(present)? {
+        let items = public_items(&file?.path())?;
+        signatures.extend(items.iter().map(|item| signature(item, &renamed)));
     }
     let mut status = ExitCode::SUCCESS;
-    for item in &released {
-        let is_only_path = item.starts_with("pub mod ") || item.starts_with("pub use ");
-        let is_accepted = ACCEPTED.lines().any(|line| line.trim() == item);
-        if !is_only_path && !is_accepted && !signatures.contains(&signature(item, &renamed)) {
-            println!("missing or changed: {item}");
-            status = ExitCode::FAILURE;
+    for [released, imports] in crates {
+        let released = public_items(Path::new(released))?;
+        fs::write(imports, imports_of(&released))?;
+        for item in &released {
+            let is_only_path = item.starts_with("pub mod ") || item.starts_with("pub use ");
+            let is_accepted = ACCEPTED.lines().any(|line| line.trim() == item);
+            if !is_only_path && !is_accepted && !signatures.contains(&signature(item, &renamed)) {
+                println!("missing or changed: {item}");
+                status = ExitCode::FAILURE;
+            }
         }
     }
     Ok(status)
 }
 
+/// Returns a file that imports each of the items that has a path.
+fn imports_of(items: &BTreeSet<String>) -> String {
+    let paths: BTreeSet<&str> = items.iter().filter_map(|item| importable_path(item)).collect();
+    let imports: String = paths.iter().map(|path| format!("use {path} as _;\n")).collect();
+    let head = "//! The public paths of the release.\n#![allow(deprecated, unused_imports)]\n";
+    format!("{head}{imports}")
+}
+
 /// Returns everything that a program can name or rely on, one line each. Names of arguments are
 /// omitted, and so is whether a type is unwind safe: that follows from its private fields, and is
 /// not guaranteed.
-fn public_items(path: &str) -> Result<BTreeSet<String>, Box<dyn Error>> {
+fn public_items(path: &Path) -> Result<BTreeSet<String>, Box<dyn Error>> {
     let api = public_api::Builder::from_rustdoc_json(path).omit_blanket_impls(true).build()?;
     let items = api.items().map(ToString::to_string);
     Ok(items.filter(|item| !item.contains("core::panic::unwind_safe::")).collect())
@@ -82,9 +91,7 @@ fn short_path(path: &str, renamed: &BTreeMap<&str, &str>) -> String {
     }
     let first = segments.iter().position(|segment| segment.starts_with(char::is_uppercase));
     let first = first.unwrap_or(segments.len() - 1);
-    // The test kit re-exports this crate, whose items it defined in the release.
-    let package = segments[0].replace("quorate_linear", "quorate_testkit");
-    let name = format!("{package}::{}", segments[first]);
+    let name = format!("{}::{}", segments[0], segments[first]);
     let name = renamed.get(&name[..]).copied().unwrap_or(&name);
     [&[name], &segments[first + 1..]].concat().join("::")
 }

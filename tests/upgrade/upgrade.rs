@@ -2,13 +2,17 @@
 //! downgrades and upgrades one of them, and checks that no acknowledged write is lost:
 //! `tests/upgrade/run`.
 
+#[path = "../common/ports.rs"]
+mod ports;
+
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+use quorate::error::KvError;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -20,13 +24,16 @@ enum Start {
     /// An early version without membership changes.
     Earlier,
     /// 0.1.0.
-    Released,
+    First,
+    /// 0.1.1.
+    Second,
 }
 
 /// A member that runs one of the versions.
 enum Node {
-    Earlier(earlier::Node),
-    Released(released::Node),
+    Earlier(v0_0_8::Node),
+    First(v0_1_0::Node),
+    Second(v0_1_1::Node),
     Present(quorate::Node),
 }
 
@@ -42,51 +49,57 @@ struct Cluster {
     ends: AtomicBool,
 }
 
+/// Opens a member with one of the crates, whose types differ although their API is the same.
+macro_rules! open {
+    ($version:ident, $cluster:expr, $place:expr) => {{
+        let members = NAMES.into_iter().zip(&$cluster.addresses);
+        let cluster =
+            members.fold($version::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
+        let (folder, name) = $cluster.config($place);
+        let config = $version::Config::new(folder).named(name).cluster(cluster);
+        $version::Node::open(config.over_tcp($version::Security::Insecure))
+    }};
+}
+
 impl Cluster {
     fn config(&self, place: usize) -> (PathBuf, &'static str) {
         (self.folder.join(NAMES[place]), NAMES[place])
     }
 
-    fn open_earlier(&self, place: usize) -> Result<Node, earlier::OpenError> {
+    fn open_earlier(&self, place: usize) -> Result<Node, v0_0_8::OpenError> {
         let members = NAMES.into_iter().zip(&self.addresses);
         let cluster =
-            members.fold(earlier::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
+            members.fold(v0_0_8::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
         let (folder, name) = self.config(place);
-        let config = earlier::Config::new(folder).named(name).cluster(cluster).over_tcp();
-        Ok(Node::Earlier(earlier::Node::open(config)?))
-    }
-
-    fn open_released(&self, place: usize) -> Outcome<Node> {
-        let members = NAMES.into_iter().zip(&self.addresses);
-        let cluster =
-            members.fold(released::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
-        let (folder, name) = self.config(place);
-        let config = released::Config::new(folder).named(name).cluster(cluster);
-        let config = config.over_tcp(released::Security::Insecure);
-        Ok(Node::Released(released::Node::open(config)?))
+        let config = v0_0_8::Config::new(folder).named(name).cluster(cluster).over_tcp();
+        Ok(Node::Earlier(v0_0_8::Node::open(config)?))
     }
 
     fn open_start(&self, place: usize) -> Outcome<Node> {
         match self.start {
             Start::Earlier => Ok(self.open_earlier(place)?),
-            Start::Released => self.open_released(place),
+            Start::First => self.open_first(place),
+            Start::Second => self.open_second(place),
         }
     }
 
+    fn open_first(&self, place: usize) -> Outcome<Node> {
+        Ok(Node::First(open!(v0_1_0, self, place)?))
+    }
+
+    fn open_second(&self, place: usize) -> Outcome<Node> {
+        Ok(Node::Second(open!(v0_1_1, self, place)?))
+    }
+
     fn open_present(&self, place: usize) -> Outcome<Node> {
-        let members = NAMES.into_iter().zip(&self.addresses);
-        let cluster =
-            members.fold(quorate::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
-        let (folder, name) = self.config(place);
-        let config = quorate::Config::new(folder).named(name).cluster(cluster);
-        let config = config.over_tcp(quorate::Security::Insecure);
-        Ok(Node::Present(quorate::Node::open(config)?))
+        Ok(Node::Present(open!(quorate, self, place)?))
     }
 
     fn close(&self, place: usize) -> Outcome {
         match self.nodes[place].lock().unwrap().take() {
             Some(Node::Earlier(node)) => node.close().wait()?,
-            Some(Node::Released(node)) => node.close().wait()?,
+            Some(Node::First(node)) => node.close().wait()?,
+            Some(Node::Second(node)) => node.close().wait()?,
             Some(Node::Present(node)) => node.close().wait()?,
             None => {}
         }
@@ -111,7 +124,8 @@ impl Cluster {
             let node = self.nodes[number as usize % 3].lock().unwrap();
             let written = match &*node {
                 Some(Node::Earlier(node)) => node.put(key, value).wait().is_ok(),
-                Some(Node::Released(node)) => node.put(key, value).wait().is_ok(),
+                Some(Node::First(node)) => node.put(key, value).wait().is_ok(),
+                Some(Node::Second(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::Present(node)) => node.put(key, value).wait().is_ok(),
                 None => false,
             };
@@ -129,6 +143,17 @@ impl Cluster {
         }
     }
 
+    fn second<T>(
+        &self,
+        place: usize,
+        look: impl FnOnce(&v0_1_1::Node) -> Outcome<T>,
+    ) -> Outcome<T> {
+        match &*self.nodes[place].lock().unwrap() {
+            Some(Node::Second(node)) => look(node),
+            _ => Err("the member does not run 0.1.1".into()),
+        }
+    }
+
     fn present<T>(
         &self,
         place: usize,
@@ -143,13 +168,14 @@ impl Cluster {
 
 fn main() -> Outcome {
     roll(Start::Earlier)?;
-    roll(Start::Released)
+    roll(Start::First)?;
+    roll(Start::Second)
 }
 
 fn roll(start: Start) -> Outcome {
     println!("a cluster of the version {start:?}");
     let folder = tempfile::tempdir()?;
-    let addresses: Vec<String> = NAMES.iter().map(|_| free_address()).collect::<Outcome<_>>()?;
+    let addresses: Vec<String> = NAMES.map(|_| format!("127.0.0.1:{}", ports::free_port())).into();
     let cluster = Cluster {
         start,
         folder: folder.path().to_owned(),
@@ -166,7 +192,8 @@ fn roll(start: Start) -> Outcome {
         scope.spawn(|| cluster.write());
         let updated = match start {
             Start::Earlier => update_earlier(&cluster),
-            Start::Released => update_released(&cluster),
+            Start::First => update_first(&cluster),
+            Start::Second => update_second(&cluster),
         };
         cluster.ends.store(true, Ordering::Relaxed);
         updated
@@ -175,15 +202,15 @@ fn roll(start: Start) -> Outcome {
 }
 
 /// Version 0.1.0 stores its members, so they are known all the time.
-fn update_released(cluster: &Cluster) -> Outcome {
+fn update_first(cluster: &Cluster) -> Outcome {
     cluster.wait_until_written(200);
     cluster.replace(0, || cluster.open_present(0), "the present version")?;
     cluster.replace(1, || cluster.open_present(1), "the present version")?;
-    cluster.replace(0, || cluster.open_start(0), "the released version again")?;
+    cluster.replace(0, || cluster.open_start(0), "0.1.0 again")?;
     cluster.replace(0, || cluster.open_present(0), "the present version")?;
     let known = cluster.present(0, |node| Ok(node.members().wait()?.members.len()))?;
     if known != 3 {
-        return Err(format!("{known} members are known together with the released version").into());
+        return Err(format!("{known} members are known together with 0.1.0").into());
     }
     cluster.present(0, |node| {
         let restricted = node.restricted_to("a", quorate::auth::Access::Write);
@@ -197,7 +224,46 @@ fn update_released(cluster: &Cluster) -> Outcome {
     // New features may begin to be used now, and must work after a restart.
     cluster.replace(1, || cluster.open_present(1), "the present version again")?;
     cluster.present(1, |node| Ok(node.auth().grant_role("root", "root").wait()?))?;
-    cluster.present(2, |node| Ok(node.auth().enable().wait()?))
+    cluster.present(2, |node| Ok(node.auth().enable().wait()?))?;
+    cluster.close(1)?;
+    match cluster.open_first(1) {
+        Ok(_) => return Err("0.1.0 opens an unknown format".into()),
+        Err(error) => println!("0.1.0 is refused: {error}"),
+    }
+    cluster.replace(1, || cluster.open_present(1), "the present version")
+}
+
+/// Version 0.1.1 has the present cluster version. So each version applies the commands of the
+/// other one, and the way back stays open after all members were updated.
+fn update_second(cluster: &Cluster) -> Outcome {
+    cluster.wait_until_written(200);
+    let good = cluster.second(2, |node| {
+        node.auth().add_user("root", None).wait()?;
+        node.auth().grant_role("root", "root").wait()?;
+        node.auth().enable().wait()?;
+        node.set_limits("tenant/", v0_1_1::limits::PrefixLimits::default().keys(1)).wait()?;
+        v0_1_1::recipes::Delivery::new(node, "delivery", "tenant/").create().wait()?;
+        Ok(node.put("tenant/first", "good").wait()?.header.revision)
+    })?;
+    for place in 0..3 {
+        cluster.replace(place, || cluster.open_present(place), "the present version")?;
+        cluster.present(place, |node| {
+            assert!(node.auth().is_enabled().wait()?);
+            let refused = node.put("tenant/second", "").wait().unwrap_err().to_string();
+            assert!(refused.contains("limit"), "{refused}");
+            let held = node.compact(node.delete("tenant/first").wait()?.header.revision).wait();
+            let held = held.unwrap_err();
+            assert!(matches!(held, quorate::Error::Refused(KvError::HistoryHeld { .. })), "{held}");
+            Ok(node.restore("tenant/", good).wait()?)
+        })?;
+    }
+    cluster.replace(1, || cluster.open_second(1), "0.1.1 again")?;
+    let lag = cluster.second(1, |node| {
+        assert_eq!(node.get("tenant/first").wait()?.ok_or("it was not restored")?.value, "good");
+        Ok(v0_1_1::recipes::Delivery::new(node, "delivery", "tenant/").lag().wait()?)
+    })?;
+    assert_eq!(lag.changes, 7, "one put, and three deletions and restores");
+    cluster.replace(1, || cluster.open_present(1), "the present version")
 }
 
 fn update_earlier(cluster: &Cluster) -> Outcome {
@@ -248,8 +314,4 @@ fn check(cluster: &Cluster) -> Outcome {
     }
     println!("{} puts were acknowledged, and all members have them", answered.len());
     if hashes.len() == 1 { Ok(()) } else { Err("the members differ".into()) }
-}
-
-fn free_address() -> Outcome<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
 }
