@@ -1,6 +1,7 @@
 //! Tests of the start and the end of a single process.
 
 use std::fs;
+use std::process::Command;
 
 use crate::cluster::{Cluster, get, put, text};
 
@@ -15,6 +16,18 @@ fn a_signal_closes_a_member_and_its_data_remain() {
     cluster.start(0);
     cluster.until_served(0);
     assert_eq!(get(&mut cluster.client(0), "key").as_deref(), Some("value"));
+}
+
+#[test]
+fn the_version_names_the_cluster_version_and_the_state_format() {
+    let output = Command::new(env!("CARGO_BIN_EXE_member")).arg("--version").output();
+    let printed = String::from_utf8(output.expect("it was built").stdout).expect("it is text");
+    let release = env!("CARGO_PKG_VERSION");
+    let page = include_str!("../../../../docs/upgrading.md");
+    let row = page.lines().find(|line| line.starts_with(&format!("| {release} |")));
+    let row: Vec<&str> = row.expect("the page lists this release").split_whitespace().collect();
+    let expected = format!("{release}\ncluster version: {}\nstate format: {}\n", row[3], row[5]);
+    assert_eq!(printed, format!("member {expected}"));
 }
 
 #[test]
