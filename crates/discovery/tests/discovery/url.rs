@@ -180,6 +180,7 @@ fn record<R>(
 }
 
 fn hide_id(part: &str) -> String {
-    let is_id = part.len() >= 15 && part.chars().all(|it| it.is_ascii_hexdigit());
+    // etcd prints an id without its leading zeros.
+    let is_id = part.len() >= 8 && part.chars().all(|it| it.is_ascii_hexdigit());
     if is_id { "ID".to_owned() } else { part.to_owned() }
 }
