@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, Error, InconsistentKeys};
 use tracing::warn;
-use webpki::EndEntityCert;
+use x509_parser::asn1_rs::Any;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+
+use crate::names;
 
 /// A certificate of any version of X.509: parsed, but not verified.
 #[derive(Debug)]
 pub struct Certificate<'a> {
-    der: &'a CertificateDer<'a>,
+    pub(crate) der: &'a CertificateDer<'a>,
     pub(crate) fields: X509Certificate<'a>,
 }
 
@@ -38,9 +40,7 @@ impl<'a> Certificate<'a> {
 
     /// Returns whether the certificate is for a host name or an IP address.
     pub fn names_host(&self, host: &str) -> bool {
-        let Ok(certificate) = EndEntityCert::try_from(self.der) else { return false };
-        let name = ServerName::try_from(host);
-        name.is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+        self.names().any(|name| names::is_for_host(name, host))
     }
 
     /// Returns whether the certificate names any host.
@@ -62,21 +62,18 @@ impl<'a> Certificate<'a> {
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
     }
 
-    /// Returns whether the certificate may issue others if it is trusted. Old roots are self-signed
-    /// without saying what they are.
-    pub(crate) fn may_be_root(&self) -> bool {
-        match self.fields.basic_constraints() {
-            Ok(Some(constraints)) => constraints.value.ca,
-            Ok(None) => self.fields.subject() == self.fields.issuer(),
-            Err(_) => false,
-        }
+    /// Returns the encoded identifier of the algorithm that the issuer has signed with.
+    pub(crate) fn signature_algorithm(&self) -> Option<&'a [u8]> {
+        let (_, whole) = Any::from_der(self.der).ok()?;
+        let (rest, _signed) = Any::from_der(whole.data).ok()?;
+        Some(Any::from_der(rest).ok()?.1.data)
     }
 
     pub(crate) fn public_key(&self) -> SubjectPublicKeyInfoDer<'_> {
         self.fields.public_key().raw.into()
     }
 
-    fn names(&self) -> impl Iterator<Item = &GeneralName<'a>> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &GeneralName<'a>> {
         let names = self.fields.subject_alternative_name().ok().flatten();
         names.into_iter().flat_map(|names| &names.value.general_names)
     }

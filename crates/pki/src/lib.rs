@@ -1,7 +1,7 @@
 //! Verification of the certificates that etcd accepts, for `rustls`.
 //!
-//! `rustls` follows the rules of the public web. Private authorities often do not, and Go accepts
-//! their certificates. [`Trust`] leaves ordinary certificates to `rustls`, and also accepts:
+//! `rustls` follows the rules of the public web, and [`Trust`] those of Go. It checks the dates,
+//! usages and constraints of trusted authorities, too, and also accepts:
 //!
 //! - a certificate that is itself trusted, or that is marked as an authority (`CA:TRUE`);
 //! - certificates of X.509 version 1;
@@ -14,6 +14,7 @@
 
 mod certificate;
 mod chain;
+mod names;
 mod token_key;
 mod trust;
 

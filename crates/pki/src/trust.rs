@@ -1,35 +1,27 @@
 //! The verifier of certificates.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use tracing::warn;
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Name, X509Version};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Name};
 
 use crate::certificate::{Certificate, SUPPORTED_KEYS};
-use crate::chain::{Chain, Usage, has_signed};
+use crate::chain::{Search, Usage, has_signed};
 
 /// Trusted authorities and revoked certificates. It verifies servers and clients, and logs each
 /// refusal with the certificate, the cause and the remedy, at most once a second.
 #[derive(Debug)]
 pub struct Trust {
     authorities: Vec<CertificateDer<'static>>,
-    roots: Arc<RootCertStore>,
-    /// `None` without roots.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// The subject of each authority.
     subjects: Vec<DistinguishedName>,
     /// Issuers, as in [`decoded`], and serial numbers.
     revoked: BTreeSet<(String, Vec<u8>)>,
@@ -45,29 +37,19 @@ impl Trust {
     ///
     /// Fails if none is left.
     pub fn new(mut authorities: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
-        let mut readable = RootCertStore::empty();
+        let mut subjects = Vec::new();
         authorities.retain(|authority| {
-            let added = readable.add(authority.clone());
-            added.inspect_err(|error| warn!(%error, "skipped an unreadable authority")).is_ok()
+            let subject = Certificate::parse(authority)
+                .map(|it| subjects.push(it.fields.subject().as_raw().to_vec().into()));
+            subject.inspect_err(|error| warn!(%error, "skipped an unreadable authority")).is_ok()
         });
         if authorities.is_empty() {
             return Err(Error::General("no readable authority".to_owned()));
         }
-        // `webpki` lets every root issue certificates.
-        let may_issue =
-            |der: &&CertificateDer<'_>| Certificate::parse(der).is_ok_and(|it| it.may_be_root());
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(authorities.iter().filter(may_issue).cloned());
-        let roots = Arc::new(roots);
-        let provider = crate::provider();
-        let algorithms = provider.signature_verification_algorithms;
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build().ok();
+        let algorithms = crate::provider().signature_verification_algorithms;
         Ok(Self {
             authorities,
-            roots,
-            clients,
-            subjects: readable.subjects(),
+            subjects,
             revoked: BTreeSet::new(),
             algorithms,
             checks_server_names: true,
@@ -108,39 +90,24 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let certificate = Certificate::parse(der)?;
-        let fields = &certificate.fields;
-        let algorithms = self.algorithms.all;
-        let authorities = &self.authorities;
-        let is_unusual =
-            fields.version() == X509Version::V1 || fields.is_ca() || authorities.contains(der);
-        let verified = match usage {
-            _ if is_unusual => Chain { authorities, intermediates, algorithms, usage, now }
-                .verify(der)
-                .map_err(Error::from),
-            Usage::Client => match &self.clients {
-                Some(clients) => clients.verify_client_cert(der, intermediates, now).map(drop),
-                None => Err(CertificateError::UnknownIssuer.into()),
-            },
-            Usage::Server => ParsedCertificate::try_from(der).and_then(|parsed| {
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    &self.roots,
-                    intermediates,
-                    now,
-                    algorithms,
-                )
-            }),
+        let verify = || {
+            let intermediates: Result<Vec<_>, _> =
+                intermediates.iter().map(Certificate::parse).collect();
+            let intermediates = &intermediates?;
+            let Self { authorities, subjects, .. } = self;
+            let algorithms = self.algorithms.all;
+            Search { authorities, subjects, intermediates, algorithms, usage, now }
+                .verify(&certificate)?;
+            let mut presented = std::iter::once(&certificate).chain(intermediates);
+            presented.try_for_each(|it| self.check_not_revoked(it))
         };
-        let mut presented = std::iter::once(der).chain(intermediates);
-        let verified =
-            verified.and_then(|()| presented.try_for_each(|it| self.check_not_revoked(it)));
-        verified.map_err(explain).inspect_err(|error| self.warn(&certificate, error))
+        verify().map_err(Error::from).inspect_err(|error| self.warn(&certificate, error))
     }
 
-    fn check_not_revoked(&self, der: &CertificateDer<'_>) -> Result<(), Error> {
-        let fields = Certificate::parse(der)?.fields;
+    fn check_not_revoked(&self, certificate: &Certificate<'_>) -> Result<(), CertificateError> {
+        let fields = &certificate.fields;
         let name = (decoded(fields.issuer()), fields.serial.to_bytes_be());
-        if self.revoked.contains(&name) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
+        if self.revoked.contains(&name) { Err(CertificateError::Revoked) } else { Ok(()) }
     }
 
     fn warn(&self, certificate: &Certificate<'_>, error: &Error) {
@@ -180,18 +147,6 @@ impl Trust {
     }
 }
 
-/// Reports a wrong signature as an unknown issuer. It usually means that another authority with the
-/// same name has signed the certificate: operators give a new authority the name of the old one.
-fn explain(error: Error) -> Error {
-    match error {
-        Error::InvalidCertificate(
-            CertificateError::BadSignature
-            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-        ) => CertificateError::UnknownIssuer.into(),
-        other => other,
-    }
-}
-
 /// Returns the common name of an issuer. Tools that write revocation lists may encode the whole
 /// name differently than the certificates do.
 fn decoded(name: &X509Name<'_>) -> String {
@@ -201,17 +156,22 @@ fn decoded(name: &X509Name<'_>) -> String {
 fn remedy(error: &Error) -> &'static str {
     match error {
         Error::InvalidCertificate(error) => match error {
-            CertificateError::UnknownIssuer => "add its issuer to the trusted authorities",
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => "renew it",
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                "check the clocks"
+            CertificateError::UnknownIssuer => {
+                "add its issuer to the trusted authorities; each issuer needs CA:TRUE, keyCertSign \
+                 and a sufficient path length"
             }
+            CertificateError::Expired => "renew it, or its authority if that has expired",
+            CertificateError::NotValidYet => "check the clocks",
             CertificateError::Revoked => "replace it, because it was revoked",
-            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-                "add serverAuth and clientAuth to its extended key usage"
+            CertificateError::InvalidPurpose => {
+                "add serverAuth and clientAuth to its extended key usage, and to its issuers'"
             }
             CertificateError::UnsupportedSignatureAlgorithmContext { .. } => SUPPORTED_KEYS,
-            _ => "issue it as X.509 version 3, with CA:FALSE and without unknown extensions",
+            CertificateError::UnhandledCriticalExtension => {
+                "issue it without unknown critical extensions, and within the name constraints of \
+                 its issuers"
+            }
+            _ => "issue it again, because it or an issuer is malformed",
         },
         _ => "replace it",
     }
@@ -229,8 +189,11 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.verify(certificate, intermediates, Usage::Server, now)?;
-        if self.checks_server_names {
-            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+        let certificate = Certificate::parse(certificate)?;
+        if self.checks_server_names && !certificate.names_host(&name.to_str()) {
+            let expected = name.to_owned();
+            let presented = certificate.names().map(ToString::to_string).collect();
+            return Err(CertificateError::NotValidForNameContext { expected, presented }.into());
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -30,6 +30,8 @@ issue middle root 'basicConstraints=CA:TRUE,pathlen:0'
 issue below-middle middle
 issue deep middle 'basicConstraints=CA:TRUE'
 issue below-deep deep
+issue client client 'extendedKeyUsage=clientAuth'
+issue below-client client 'extendedKeyUsage=clientAuth'
 issue for-servers root 'basicConstraints=CA:TRUE\nextendedKeyUsage=serverAuth'
 issue constrained root 'basicConstraints=CA:TRUE\nnameConstraints=permitted;DNS:example.org'
 issue below-constrained constrained 'basicConstraints=CA:TRUE\nsubjectAltName=DNS:example.com'

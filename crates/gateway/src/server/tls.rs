@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quorate_pki::{Certificate, Trust, certified_key, provider, read_bundle};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, ServerConnection};
 use tokio_rustls::TlsAcceptor;
@@ -100,6 +101,11 @@ impl Tls {
         };
         let own = certified_key(chain, key).map_err(|error| wrong(&self.certificate, error))?;
         let mut config = config.with_cert_resolver(own);
+        if self.client_authority.is_some() {
+            // A resumed session would outlive the certificate of its client, and its authority.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config).into())
     }

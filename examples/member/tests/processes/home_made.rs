@@ -79,6 +79,7 @@ fn clients_are_accepted_and_refused_as_etcd_does() {
 #[test]
 fn members_accept_self_signed_and_separate_client_certificates() {
     let Some(files) = Files::new() else { return };
+    assert!(files.run("cat root.pem client.pem >both.pem"));
     for own in [
         "--peer-cert-file=@root.pem --peer-key-file=@root.key",
         "--peer-cert-file=@server.pem --peer-key-file=@server.key \
@@ -86,12 +87,14 @@ fn members_accept_self_signed_and_separate_client_certificates() {
     ] {
         let mut cluster = Cluster::new(2, "https", &[]);
         for member in &mut cluster.members {
-            member.flags = files.flags(&format!("{own} --peer-trusted-ca-file=@root.pem"));
+            member.flags = files.flags(&format!("{own} --peer-trusted-ca-file=@both.pem"));
         }
         cluster.start_all();
         cluster.until_served(0);
         let url = format!("{}/members", cluster.members[0].peer_url);
         assert!(files.run(&format!("curl -f {} {url}", of("old"))));
+        assert!(files.run(&format!("curl -f {} {url}", of("client"))));
+        assert!(!files.run(&format!("curl -f {} {url}", of("below-client"))));
         assert!(!files.run(&format!("curl -f --cacert root.pem {url}")));
     }
 }

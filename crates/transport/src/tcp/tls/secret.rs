@@ -142,6 +142,7 @@ fn certify(
     // The name distinguishes authorities of different secrets, and reveals nothing of the secret.
     let name: String = key.public_key_raw().iter().map(|byte| format!("{byte:02x}")).collect();
     authority.distinguished_name.push(DnType::CommonName, name);
+    authority.not_before = date_time_ymd(1970, 1, 1);
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let authorities = vec![authority.self_signed(&key)?.der().clone()];
