@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 pub(crate) const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
 use prost_reflect::DescriptorPool;
+use quorate_kv_api::{KeyValue, ResponseHeader};
 
 /// The services of etcd's v3 API.
 #[expect(
@@ -40,6 +41,26 @@ pub(crate) mod v3electionpb {
 #[expect(clippy::allow_attributes, unreachable_pub, reason = "it is generated")]
 pub(crate) mod health {
     include!("generated/grpc.health.v1.rs");
+}
+
+/// etcd's `RangeStreamResponse`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct RangePart {
+    #[prost(message, required, tag = "1")]
+    pub(crate) range_response: PartialRange,
+}
+
+/// A `RangeResponse` whose header can be absent. Clients take an empty one for revision 0.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartialRange {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) header: Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) kvs: Vec<KeyValue>,
+    #[prost(bool, tag = "3")]
+    pub(crate) more: bool,
+    #[prost(int64, tag = "4")]
+    pub(crate) count: i64,
 }
 
 /// The decoded [`DESCRIPTORS`].

@@ -27,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         builder = builder.extern_path(path, format!("::quorate_kv_api::{own}"));
     }
     builder = builder.extern_path(".authpb.Permission", "::quorate_kv_api::Permission");
+    builder = builder.extern_path(".etcdserverpb.RangeStreamResponse", "crate::proto::RangePart");
     builder.extern_path(".mvccpb", "::quorate_kv_api").compile_fds(descriptors)?;
     Ok(())
 }

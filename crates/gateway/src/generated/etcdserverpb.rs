@@ -492,11 +492,6 @@ pub struct AuthRoleRevokePermissionResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<::quorate_kv_api::ResponseHeader>,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RangeStreamResponse {
-    #[prost(message, optional, tag = "1")]
-    pub range_response: ::core::option::Option<::quorate_kv_api::RangeResponse>,
-}
 /// Generated server implementations.
 pub mod kv_server {
     #![allow(
@@ -519,7 +514,7 @@ pub mod kv_server {
         >;
         /// Server streaming response type for the RangeStream method.
         type RangeStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::RangeStreamResponse, tonic::Status>,
+                Item = std::result::Result<crate::proto::RangePart, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
@@ -688,7 +683,7 @@ pub mod kv_server {
                     > tonic::server::ServerStreamingService<
                         ::quorate_kv_api::RangeRequest,
                     > for RangeStreamSvc<T> {
-                        type Response = super::RangeStreamResponse;
+                        type Response = crate::proto::RangePart;
                         type ResponseStream = T::RangeStreamStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,

@@ -9,8 +9,8 @@ use quorate::api::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::proto::etcdserverpb::RangeStreamResponse;
 use crate::proto::etcdserverpb::kv_server::Kv;
+use crate::proto::{PartialRange, RangePart};
 use crate::refusal;
 use crate::services::access::Access;
 
@@ -24,22 +24,27 @@ impl Kv for Access {
         answer(client.range(request)).await
     }
 
-    type RangeStreamStream = BoxStream<'static, Result<RangeStreamResponse, Status>>;
+    type RangeStreamStream = BoxStream<'static, Result<RangePart, Status>>;
 
     async fn range_stream(
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let (client, request) = self.admit(request).await?;
-        let parts = client.range_parts(request).stream().map(|part| {
-            let mut part = part.map_err(refusal::status)?;
+        let mut first_header = None;
+        let parts = client.range_parts(request).stream().map(move |part| {
+            let RangeResponse { header, kvs, more, count } = part.map_err(refusal::status)?;
+            // All parts are read at the revision of the first. A client that watched from a later
+            // one would miss the changes in between.
+            let header = *first_header.get_or_insert(header);
             // Only the last part has fields other than keys, so that the joined parts equal the
             // response to the same request in one piece. It is the only one with a count, unless
             // the count is 0.
-            if part.count == 0 && !part.kvs.is_empty() {
-                part = RangeResponse { kvs: part.kvs, ..RangeResponse::default() };
-            }
-            Ok(RangeStreamResponse { range_response: Some(part) })
+            let is_last = count != 0 || kvs.is_empty();
+            let header = is_last.then_some(header);
+            Ok(RangePart {
+                range_response: PartialRange { header, kvs, more: more && is_last, count },
+            })
         });
         Ok(Response::new(parts.boxed()))
     }

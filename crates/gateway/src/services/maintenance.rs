@@ -87,9 +87,8 @@ impl Maintenance for Access {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (client, _) = self.admit_root(request).await?;
-        let header = header(&client).await?;
         // The member may have enabled authentication before it took its view.
-        let parts = snapshot::stream(self.operator.backup_source(), header).then(move |part| {
+        let parts = snapshot::stream(self.operator.backup_source()).then(move |part| {
             let permitted = client.seam().query_auth(&AuthQuery::MayAdminister);
             async move { permitted.await.map_err(refusal::status).and(part) }
         });

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
-use quorate::api::ResponseHeader;
 use quorate::backup::{BackupError, Format, Options, Source};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, Sender};
@@ -21,10 +20,10 @@ type Part = Result<SnapshotResponse, Status>;
 
 /// Streams a backup of the current state: a bbolt database and its SHA-256. Both etcd and
 /// `quorate::backup` can restore the resulting file.
-pub(crate) fn stream(source: Source, header: ResponseHeader) -> BoxStream<'static, Part> {
+pub(crate) fn stream(source: Source) -> BoxStream<'static, Part> {
     let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
     let runtime = Handle::current();
-    tokio::task::spawn_blocking(move || write(&source, Parts::new(header, sender, runtime)));
+    tokio::task::spawn_blocking(move || write(&source, Parts::new(sender, runtime)));
     let parts = stream::unfold(receiver, |mut receiver| async move {
         receiver.recv().await.map(|part| (part, receiver))
     });
@@ -50,7 +49,6 @@ fn write(source: &Source, mut parts: Parts) {
 
 /// Splits the written data into messages.
 struct Parts {
-    header: ResponseHeader,
     sender: Sender<Part>,
     runtime: Handle,
     /// The data of the next message.
@@ -61,10 +59,10 @@ struct Parts {
 }
 
 impl Parts {
-    fn new(header: ResponseHeader, sender: Sender<Part>, runtime: Handle) -> Self {
+    fn new(sender: Sender<Part>, runtime: Handle) -> Self {
         let begun = Vec::with_capacity(PART_SIZE);
         let expected = Arc::default();
-        Self { header, sender, runtime, begun, sent: 0, expected }
+        Self { sender, runtime, begun, sent: 0, expected }
     }
 
     fn finish(&mut self) -> Result<(), Status> {
@@ -81,9 +79,8 @@ impl Parts {
     fn send_begun(&mut self, remaining_bytes: u64) -> io::Result<()> {
         let blob = Bytes::from(std::mem::replace(&mut self.begun, Vec::with_capacity(PART_SIZE)));
         self.sent += blob.len() as u64;
-        let header = Some(self.header);
         let version = version::CLUSTER.to_owned();
-        self.send(Ok(SnapshotResponse { header, remaining_bytes, blob, version }))
+        self.send(Ok(SnapshotResponse { header: None, remaining_bytes, blob, version }))
     }
 
     /// Waits for a slow reader and fails if it reads nothing for too long, because the member keeps
