@@ -234,7 +234,7 @@ fn check_version(version: &[u8]) -> Result<(), FileError> {
     }
 }
 
-const STORAGE_VERSION_MAX: (u32, u32) = (3, 6);
+const STORAGE_VERSION_MAX: (u32, u32) = (3, 7);
 
 /// The size of a SHA-256.
 const SUM_SIZE: usize = 32;
@@ -250,9 +250,9 @@ mod tests {
 
     #[test]
     fn newer_storage_versions_are_refused() {
-        assert!(check_version(b"3.6.0").is_ok());
+        assert!(check_version(b"3.7.0").is_ok());
         let refusal = check_version(b"3.10.0").unwrap_err().to_string();
-        assert!(refusal.contains("version 3.10, but only versions up to 3.6"), "{refusal}");
+        assert!(refusal.contains("version 3.10, but only versions up to 3.7"), "{refusal}");
         assert!(matches!(check_version(b"next"), Err(FileError::Record { .. })));
     }
 }

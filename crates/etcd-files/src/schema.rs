@@ -81,6 +81,9 @@ pub(crate) fn decode_revision(bytes: &[u8]) -> Option<(i64, i64, &[u8])> {
 pub(crate) fn encode_change(change: &StoredChange) -> (Vec<u8>, Vec<u8>) {
     let kv = &change.event.kv;
     let mut key = encode_revision(kv.mod_revision, change.sub);
+    if change.is_bump() {
+        return (key, Vec::new());
+    }
     if !change.event.is_delete() {
         return (key, kv.encode_to_vec());
     }
@@ -91,6 +94,9 @@ pub(crate) fn encode_change(change: &StoredChange) -> (Vec<u8>, Vec<u8>) {
 pub(crate) fn decode_change(key: &[u8], value: Bytes) -> Result<StoredChange, FileError> {
     let malformed = |detail| FileError::record(KEYS, key, detail);
     let (main, sub, mark) = decode_revision(key).ok_or_else(|| malformed("not a revision"))?;
+    if value.is_empty() && sub == 0 && mark.is_empty() {
+        return Ok(StoredChange::bump(main));
+    }
     let mut kv: KeyValue = decode(KEYS, key, value)?;
     let kind = match mark {
         TOMBSTONE => {

@@ -4,12 +4,13 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::{Event, Permission};
+use crate::{Event, KeyValue, Permission};
 
 /// One record of a store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Stored {
-    /// A put or deletion in the history.
+    /// A put or deletion in the history. A put without a key marks a restore that has bumped the
+    /// revision of an etcd.
     Change(StoredChange),
     /// A lease.
     Lease(StoredLease),
@@ -24,6 +25,21 @@ pub struct StoredChange {
     pub sub: i64,
     /// The change, without the previous value.
     pub event: Event,
+}
+
+impl StoredChange {
+    /// Creates the change without a key that etcd records when a restore bumps its revision.
+    #[doc(hidden)]
+    pub fn bump(revision: i64) -> Self {
+        let kv = KeyValue { mod_revision: revision, ..KeyValue::default() };
+        Self { sub: 0, event: Event { kv, ..Event::default() } }
+    }
+
+    /// Returns whether this is a [`Self::bump`]. Applications must use neither function.
+    #[doc(hidden)]
+    pub fn is_bump(&self) -> bool {
+        self.event.kv.key.is_empty() && *self == Self::bump(self.event.revision())
+    }
 }
 
 /// A lease; etcd's `leasepb.Lease`.

@@ -1,5 +1,6 @@
 //! Multi-version storage of keys: records, ranges, transactions, hashes and garbage collection.
 
+pub(crate) mod bump;
 pub(crate) mod counts;
 pub(crate) mod garbage;
 pub(crate) mod hash;

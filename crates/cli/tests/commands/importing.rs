@@ -3,6 +3,7 @@
 use std::fs;
 
 use quorate_kv_api::{KeyValue, PutRequest};
+use serde_json::json;
 
 use crate::program::{Site, assert_contains};
 use crate::servers::{Client, Served, with_each_etcd};
@@ -158,4 +159,57 @@ fn bad_sources_are_refused_with_advice_and_leave_no_data() {
     site.refuses("import https://127.0.0.1:1 data", 2, &["needs --cacert"]);
     assert!(!site.path("data").exists());
     site.refuses("import snapshot source", 1, &["never replaced"]);
+}
+
+/// The files are snapshots of etcd 3.7.1, and of an etcd 3.6.14 that was restored with
+/// `--bump-revision 1000000 --mark-compacted`. The hashes are theirs.
+#[test]
+fn snapshots_of_a_newer_and_of_a_bumped_etcd_keep_their_hashes() {
+    let newer = &include_bytes!("../snapshots/etcd-3.7.db")[..];
+    let bumped = &include_bytes!("../snapshots/etcd-3.6-bumped.db")[..];
+    for (file, revision, compacted, hash, keys) in [
+        (newer, 6, -1, 3_703_909_417_u32, "shop/k1 5 shop/k3 4"),
+        (bumped, 1_000_007, 1_000_006, 184_000_519, "shop/k1 5 shop/k3 4 shop/k4 1000007"),
+    ] {
+        let site = Site::new();
+        fs::write(site.path("file"), file).unwrap();
+        assert_eq!(site.json("verify file")["revision"], revision);
+        for line in [
+            "import file imported --engine checkpoint",
+            "restore file restored",
+            "backup imported backup",
+            "restore backup again",
+            "force-new-cluster again --yes",
+            "export again exported",
+        ] {
+            site.text(line);
+        }
+        let expected = json!({"hash": hash, "revision": revision, "compact_revision": compacted});
+        for source in ["file", "imported", "restored", "again", "exported"] {
+            assert_eq!(site.json(&format!("inspect {source} hash")), expected, "{source}");
+        }
+        let served = Served::open(&site, "imported");
+        let mut client = Client::new(served.url());
+        let show = |kv: &KeyValue| format!("{} {}", kv.key.escape_ascii(), kv.mod_revision);
+        assert_eq!(client.keys(0).iter().map(show).collect::<Vec<_>>().join(" "), keys);
+        assert_eq!(client.content().hash, hash);
+    }
+}
+
+#[test]
+fn a_bumped_etcd_is_followed_and_has_the_same_hash_after_a_compaction() {
+    with_each_etcd(|tools, site| {
+        fs::write(site.path("file"), include_bytes!("../snapshots/etcd-3.6-bumped.db")).unwrap();
+        site.text("export file exported");
+        tools.etcdutl(site, "snapshot restore exported --data-dir etcd");
+        let etcd = tools.start(site, "etcd", &[]);
+        let mut client = Client::new(etcd.url());
+        assert_eq!(client.content().hash, 184_000_519);
+        // The record of the bump is all that the compaction keeps.
+        tools.etcdctl(site, etcd.url(), "del shop/ --prefix");
+        let revision = client.put(PutRequest::new("k", "v"));
+        client.compact(revision - 1);
+        site.text(&format!("import {} data --follow --switch", etcd.url()));
+        assert_eq!(Client::new(Served::open(site, "data").url()).content(), client.content());
+    });
 }

@@ -11,6 +11,7 @@ use quorate_types::{LogIndex, LogPosition, Term};
 
 use crate::auth::rows::AUTH_PREFIX;
 use crate::cluster::membership::{MEMBERS_KEY, Members};
+use crate::keys::bump::BUMP_KEY;
 use crate::lease::{Lease, decode_lease};
 use crate::past::timeline::STRETCH_PREFIX;
 use crate::store::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
@@ -55,7 +56,10 @@ impl NewCluster {
         let members = members.succeeded_by(&self.members, head.applied.index.get());
         let mut rows = before.clone();
         rows.retain(|key, _| {
-            key == SWEPT_KEY || key.starts_with(AUTH_PREFIX) || meta::is_native_record(key)
+            key == SWEPT_KEY
+                || key == BUMP_KEY
+                || key.starts_with(AUTH_PREFIX)
+                || meta::is_native_record(key)
         });
         let mut put = |key, row| rows.insert(Bytes::from_static(key), row);
         if let Some(tree) = before.get(TREE_KEY) {

@@ -7,6 +7,7 @@ use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
 use crate::codec::put_varint;
+use crate::keys::bump;
 use crate::keys::range::Walk;
 use crate::keys::record::{
     Change, HistoryRecord, OldVersion, REVISION_LEN, Revision, encode_version_key, key_value,
@@ -44,6 +45,8 @@ pub struct Hashing {
     at: i64,
     /// The next record of `history` to read.
     next: Revision,
+    /// The record of a [`bump`], until it is included.
+    bump: Option<Revision>,
     hash: u32,
 }
 
@@ -62,11 +65,13 @@ impl Hashing {
         if revision > head.revision {
             return Err(KvError::FutureRevision { requested, current: head.revision }.into());
         }
-        let search = Some(Walk::to_first_key(head, revision));
+        let bump = bump::read(&*source.view)?.filter(|bump| bump.main <= revision);
+        // For etcd, that record is a key that exists.
+        let search = bump.is_none().then(|| Walk::to_first_key(head, revision));
         let at = revision;
         let next = Revision::default();
         let hash = crc32c::crc32c(b"key");
-        Ok(Self { source, revision, compact_revision, search, at, next, hash })
+        Ok(Self { source, revision, compact_revision, search, at, next, bump, hash })
     }
 
     /// Returns the revision reached so far and the one to reach.
@@ -105,12 +110,20 @@ impl Hashing {
             let record = HistoryRecord::decode(record).map_err(corrupt)?;
             let in_live = record.value().err().map_or(0, |digest| digest.size as usize);
             budget.spend(record.encoded().len() + in_live);
+            self.add_bump_before(revision);
             if self.counts(revision, &record)? {
                 self.add(revision, &record, &mut value);
             }
         }
+        self.add_bump_before(Revision::new(i64::MAX, 0));
         let Self { hash, revision, compact_revision, .. } = *self;
         Ok(Some(StoreHash { hash, revision, compact_revision }))
+    }
+
+    fn add_bump_before(&mut self, next: Revision) {
+        if let Some(bump) = self.bump.take_if(|bump| *bump < next) {
+            self.hash = crc32c::crc32c_append(self.hash, &etcd_key(bump)[..ETCD_KEY_LEN]);
+        }
     }
 
     /// Adds a change to the hash; `value` is a reusable buffer.

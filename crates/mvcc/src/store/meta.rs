@@ -11,6 +11,7 @@ use crate::cluster::alarm::{ALARMS_KEY, Alarms};
 use crate::cluster::comparison::{COMPARISON_KEY, Comparison};
 use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::codec::{Decoder, Malformed};
+use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::single_copy::SINGLE_COPY_VERSION;
 use crate::past::holds::{HOLD_PREFIX, decode_hold};
 use crate::past::timeline::{STRETCH_PREFIX, TIMELINE_KEY, TimelineHead, check_stretch};
@@ -179,6 +180,7 @@ pub(crate) fn check_record(
     match (key, head) {
         (FORMAT_KEY, _) => check_format(Some(record)).map(|_| ()),
         (ALARMS_KEY, _) => Alarms::load(Some(record)).map(|_| ()),
+        (BUMP_KEY, _) => bump::decode(&record).map(|_| ()),
         (COMPARISON_KEY, _) => Comparison::load(Some(record)).map(|_| ()),
         (SWEPT_KEY, Some(head)) => read_swept(Some(record), head).map(|_| ()),
         (MEMBERS_KEY, _) => Members::load(Some(record)).map(|_| ()),

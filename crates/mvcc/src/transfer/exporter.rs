@@ -12,6 +12,7 @@ use super::is_plain_row;
 use crate::auth::rows::AuthRows;
 use crate::budget::Budget;
 use crate::cluster::alarm::{ALARMS_KEY, Alarms};
+use crate::keys::bump;
 use crate::keys::record::{
     Change, HistoryRecord, OldVersion, Revision, encode_version_key, key_value,
 };
@@ -34,6 +35,9 @@ pub struct Exporter {
     tables: &'static [Table],
     /// The next key of the first of them.
     next: Bytes,
+    /// The record of a [`bump`], and whether it was returned.
+    bump: Option<Revision>,
+    is_bump_returned: bool,
 }
 
 impl Reader {
@@ -46,8 +50,17 @@ impl Reader {
         let (source, head) = self.picture()?;
         let swept = meta::read_swept(source.view.get(META, SWEPT_KEY)?, &head)?;
         let has_garbage = swept < head.compact_revision;
-        let next = Bytes::new();
-        Ok(Exporter { source, head, has_garbage, reads_values: true, tables: EXPORTED, next })
+        let bump = bump::read(&*source.view)?;
+        Ok(Exporter {
+            source,
+            head,
+            has_garbage,
+            reads_values: true,
+            tables: EXPORTED,
+            next: Bytes::new(),
+            bump,
+            is_bump_returned: false,
+        })
     }
 }
 
@@ -99,6 +112,7 @@ impl Exporter {
     pub fn restart(&mut self, reads_values: bool) {
         self.reads_values = reads_values;
         self.tables = EXPORTED;
+        self.is_bump_returned = false;
         self.next = Bytes::new();
     }
 
@@ -119,6 +133,7 @@ impl Exporter {
                 self.next = key;
                 return Ok(Some(records));
             }
+            records.extend(self.bump_if(|bump| bump.to_key()[..] < key[..]));
             let size = value.len();
             let record = self.record(table, key, value)?;
             budget.spend(match &record {
@@ -127,9 +142,17 @@ impl Exporter {
             });
             records.extend(record);
         }
+        records.extend(self.bump_if(|_| true));
         self.tables = rest;
         self.next = Bytes::new();
         Ok(Some(records))
+    }
+
+    /// Returns the record of a bump once, among the rows of `history`, which is the first table.
+    fn bump_if(&mut self, is_due: impl FnOnce(&Revision) -> bool) -> Option<Stored> {
+        let bump = self.bump.filter(|bump| !self.is_bump_returned && is_due(bump))?;
+        self.is_bump_returned = true;
+        Some(Stored::Change(StoredChange::bump(bump.main)))
     }
 
     fn record(&self, table: Table, key: Bytes, value: Bytes) -> Result<Option<Stored>, StoreError> {

@@ -13,6 +13,7 @@ use super::is_plain_row;
 use crate::auth::stored::replace_stored;
 use crate::cluster::alarm::replace_alarms;
 use crate::cluster::membership::{MEMBERS_KEY, Members};
+use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::record::{
     Attributes, Change, HistoryRecord, LiveRecord, Revision, decode_live, encode_version_key,
 };
@@ -113,6 +114,11 @@ impl Loader {
         Self::check(record)?;
         let mut batch = WriteBatch::new();
         match record {
+            Stored::Change(change) if change.is_bump() => {
+                let revision = change.event.revision();
+                self.last = self.last.max(Revision::new(revision, 0));
+                batch.put(META, BUMP_KEY, bump::encode(revision));
+            }
             Stored::Change(change) => self.add_change(&mut batch, change)?,
             Stored::Lease(lease) => add_lease(&mut batch, lease),
             Stored::Row(row) => add_row(&mut batch, row)?,
@@ -300,6 +306,9 @@ impl Loader {
 
 fn check_change(change: &StoredChange) -> Result<(), StoreError> {
     let kv = &change.event.kv;
+    if change.is_bump() && (1..REVISION_MAX).contains(&kv.mod_revision) {
+        return Ok(());
+    }
     let is_put_possible = (1..=kv.mod_revision).contains(&kv.create_revision)
         && (1..REVISION_MAX).contains(&kv.version);
     let detail = if kv.key.is_empty() {
