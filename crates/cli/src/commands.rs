@@ -17,6 +17,8 @@ use crate::source::Scratch;
 
 pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Failure> {
     let scratch = &Scratch(arguments.scratch.unwrap_or_else(std::env::temp_dir));
+    // The library makes temporary copies, too. Only a second call would fail.
+    let _ = tempfile::env::override_temp_dir(&scratch.0);
     match arguments.command {
         Command::Member { flags } => {
             return Ok(quorate_member::main(std::iter::once("member".into()).chain(flags)));

@@ -49,13 +49,6 @@ impl Failure {
         Self { advice: Some(advice), ..self }
     }
 
-    /// Names the folder `original` where the message names its temporary copy.
-    #[must_use]
-    pub(crate) fn about_original(self, copy: &Path, original: &Path) -> Self {
-        let message = self.message.replace(&*copy.to_string_lossy(), &original.to_string_lossy());
-        Self { message, ..self }
-    }
-
     /// Joins the messages of an error and its causes.
     pub(crate) fn of(error: &dyn Error) -> Self {
         let mut message = error.to_string();
@@ -113,6 +106,12 @@ impl From<OpenError> for Failure {
             OpenError::DataExists { .. } => Some("Choose a new folder. Data are never replaced."),
             OpenError::NoData { .. } => Some("Give the folder that contains the file IDENTITY."),
             OpenError::Storage(StorageError::Locked { .. }) => Some(STOP_IT),
+            OpenError::Storage(StorageError::Io { action, .. })
+                if action.ends_with("folder in") =>
+            {
+                Some("--scratch moves temporary copies.")
+            }
+            OpenError::Storage(StorageError::Io { cause, .. }) => advice_for_io(cause),
             _ => None,
         };
         Self { advice, ..Self::of(&error) }

@@ -1,7 +1,5 @@
 //! The things that commands read: folders and files of Quorate and of etcd.
 
-mod shadow;
-
 use std::fs::{File, Permissions, TryLockError};
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,9 +9,10 @@ use bytes::Bytes;
 use indicatif::ProgressBar;
 use quorate::backup::BackupInfo;
 use quorate::migration::{EtcdFile, Import, ImportOptions};
-use quorate::repair::Inspection;
-use quorate::{ByteSize, Config};
+use quorate::repair::{Inspection, RepairError};
+use quorate::{ByteSize, Config, OpenError};
 use quorate_etcd_files::{START_SIZE, is_database};
+use quorate_storage::StorageError;
 use tempfile::TempDir;
 
 use crate::failure::{Failure, STOP_IT};
@@ -40,7 +39,7 @@ pub(crate) struct Opened {
     /// The members that etcd has recorded, in JSON.
     pub(crate) etcd_members: Vec<Bytes>,
     /// It is removed after the content is closed.
-    _folder: TempDir,
+    _folder: Option<TempDir>,
 }
 
 impl Kind {
@@ -93,17 +92,18 @@ impl Opened {
         if let Kind::EtcdFile | Kind::EtcdFolder = kind {
             return Self::of_etcd(&mut open_etcd(path, None)?.0, &ImportOptions::new(), scratch);
         }
-        let folder = scratch.folder()?;
-        let config = frugal(folder.path());
-        let (content, backup) = if kind == Kind::Backup {
+        let (content, backup, folder) = if kind == Kind::Backup {
+            let folder = scratch.folder()?;
             let file = ShownFile::new(progress::open(path)?, 1);
-            let (content, info) = Inspection::of_backup(file, &config)?;
-            (content, Some(info))
+            let (content, info) = Inspection::of_backup(file, &frugal(folder.path()))?;
+            (content, Some(info), Some(folder))
         } else {
             let _spinner = progress::spinner("opening a copy");
-            shadow::create(path, folder.path())?;
-            let failure = |error| Failure::from(error).about_original(folder.path(), path);
-            (Inspection::of_member(&config).map_err(failure)?, None)
+            let content = Inspection::of_member(&frugal(path)).map_err(|error| match error {
+                RepairError::Open(OpenError::Storage(StorageError::Locked { .. })) => in_use(path),
+                other => other.into(),
+            });
+            (content?, None, None)
         };
         Ok(Self { content, backup, etcd_members: Vec::new(), _folder: folder })
     }
@@ -115,7 +115,12 @@ impl Opened {
     ) -> Result<Self, Failure> {
         let folder = scratch.folder()?;
         let content = Inspection::of_import(Import::begin(file, &frugal(folder.path()), options)?)?;
-        Ok(Self { content, backup: None, etcd_members: file.members().to_vec(), _folder: folder })
+        Ok(Self {
+            content,
+            backup: None,
+            etcd_members: file.members().to_vec(),
+            _folder: Some(folder),
+        })
     }
 }
 

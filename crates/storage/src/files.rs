@@ -97,8 +97,31 @@ pub(crate) fn options() -> OpenOptions {
 pub fn lock_file(path: &Path) -> Result<File, StorageError> {
     let file = options().create(true).append(true).open(path);
     let file = file.map_err(|error| StorageError::io("open", path, error))?;
+    lock(file, path, File::try_lock)
+}
+
+/// Locks the file `path` against [`lock_file`] without writing to it; `None` if it is missing.
+/// Applications must not use it.
+///
+/// # Errors
+///
+/// As [`lock_file`].
+#[doc(hidden)]
+pub fn lock_file_shared(path: &Path) -> Result<Option<File>, StorageError> {
+    match options().read(true).open(path) {
+        Ok(file) => lock(file, path, File::try_lock_shared).map(Some),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StorageError::io("open", path, error)),
+    }
+}
+
+fn lock(
+    file: File,
+    path: &Path,
+    try_lock: fn(&File) -> Result<(), TryLockError>,
+) -> Result<File, StorageError> {
     for _ in 0..LOCK_ATTEMPTS {
-        match file.try_lock() {
+        match try_lock(&file) {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY_INTERVAL),
             Err(TryLockError::Error(error)) => return Err(StorageError::io("lock", path, error)),

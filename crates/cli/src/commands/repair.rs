@@ -47,7 +47,10 @@ pub(super) fn force_new_cluster(
     consent: &Consent,
     out: &mut Output,
 ) -> Result<(), Failure> {
-    let plan = repair::force_new_cluster(data)?;
+    let plan = match consent.is_given {
+        true => repair::force_new_cluster_in_place(data)?,
+        false => repair::force_new_cluster(data)?,
+    };
     if consent.asks_others {
         // A member with TLS does not identify its cluster to this program, but shows that it runs.
         let running = plan.running_members(&Config::new(data).over_tcp(Security::Insecure))?;

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::program::{ENGINES, Site, WORKS, assert_contains};
 
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(folder).expect(WORKS).map(|entry| entry.expect(WORKS).path());
     let read = |path: PathBuf| match path.is_dir() {
         true => files(&path),

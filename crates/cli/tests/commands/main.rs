@@ -4,6 +4,7 @@ mod backups;
 mod following;
 mod importing;
 mod inspecting;
+mod ownership;
 #[path = "../../../../tests/common/ports.rs"]
 mod ports;
 mod program;

@@ -61,6 +61,9 @@ pub struct Config {
     pub(crate) limits: Limits,
     pub(crate) requests_pending_max: usize,
     pub(crate) engine: Option<Engine>,
+    /// Whether the folder is a temporary copy, with links to the table files of the original.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) is_shadow: bool,
     pub(crate) cache_size: ByteSize,
     pub(crate) write_buffer_size: ByteSize,
     pub(crate) flush_after_size: ByteSize,
@@ -182,6 +185,8 @@ impl Config {
             limits: Limits::default(),
             requests_pending_max: 65_536,
             engine: None,
+            #[cfg(feature = "rocksdb")]
+            is_shadow: false,
             cache_size: ByteSize::mib(64),
             write_buffer_size: ByteSize::mib(64),
             flush_after_size: ByteSize::mib(32),

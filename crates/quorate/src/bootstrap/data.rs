@@ -7,6 +7,8 @@ pub(crate) mod folder;
 #[cfg(feature = "durable")]
 pub(crate) mod identity_file;
 pub(crate) mod memory;
+#[cfg(feature = "durable")]
+mod ownership;
 pub(crate) mod seal;
 
 use std::fs::File;
@@ -44,7 +46,12 @@ pub(crate) struct OpenData {
 pub(crate) enum HeldData {
     /// A locked folder. Closing the file releases the lock.
     #[cfg_attr(not(feature = "durable"), expect(dead_code, reason = "no stores for folders"))]
-    Folder { path: PathBuf, _lock: File },
+    Folder {
+        path: PathBuf,
+        #[cfg(feature = "durable")]
+        _handover: Option<ownership::Handover>,
+        _lock: File,
+    },
     /// Memory that is in use.
     Memory(MemoryData),
 }

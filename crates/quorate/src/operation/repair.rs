@@ -4,6 +4,10 @@
 //! permanently, continue with the data of one member: [`compare`] finds the member with the most
 //! recent data, and [`force_new_cluster`] turns it into a cluster of one member, which others can
 //! join. `docs/operations.md` describes the procedure.
+//!
+//! Calls that only read a folder never write to it. They copy it, except for RocksDB's table files,
+//! to the temporary folder of the system. Calls that write keep the owner of the data if root makes
+//! them.
 
 mod comparing;
 #[cfg(feature = "durable")]
@@ -11,6 +15,8 @@ mod converting;
 mod forcing;
 mod inspecting;
 mod running;
+#[cfg(feature = "durable")]
+mod shadow;
 mod survivor;
 
 use quorate_mvcc::StoreError;
@@ -21,6 +27,8 @@ use thiserror::Error;
 pub use comparing::{Comparison, Found, Holding, compare};
 #[cfg(feature = "durable")]
 pub use converting::convert_engine;
+#[doc(hidden)]
+pub use forcing::force_new_cluster_in_place;
 pub use forcing::{ForcedCluster, Forcing, force_new_cluster, force_new_cluster_once};
 #[doc(hidden)]
 pub use inspecting::Inspection;

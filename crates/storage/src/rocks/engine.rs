@@ -87,13 +87,36 @@ impl RocksEngine {
         tables: &[Table],
         options: RocksOptions,
     ) -> Result<Self, StorageError> {
+        Self::open_folder(path.as_ref(), tables, options, false)
+    }
+
+    /// Opens a private, temporary copy whose table files are symbolic links to those of a closed
+    /// engine. They are only read. Applications must not use it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    #[doc(hidden)]
+    pub fn open_shadow(
+        path: &Path,
+        tables: &[Table],
+        options: RocksOptions,
+    ) -> Result<Self, StorageError> {
+        Self::open_folder(path, tables, options, true)
+    }
+
+    fn open_folder(
+        path: &Path,
+        tables: &[Table],
+        options: RocksOptions,
+        has_links: bool,
+    ) -> Result<Self, StorageError> {
         options.validate()?;
-        let path = path.as_ref();
         create_folder(path)?;
         let pointer = read_pointer(path, options.data_id)?;
         let data_id = options.data_id.or(pointer.and_then(|pointer| pointer.data_id));
         try_threads(path, options.background_jobs_max + OTHER_THREADS)?;
-        let options = DbOptions::new(&options);
+        let options = DbOptions { has_links, ..DbOptions::new(&options) };
         let number = pointer.map_or(FIRST_GENERATION, |pointer| pointer.generation);
         let folder = generation_path(path, number);
         let generation = match pointer {

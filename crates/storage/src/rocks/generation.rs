@@ -47,7 +47,9 @@ impl Generation {
             // refer to it soon.
             create_folder(path)?;
         } else {
-            refuse_links(path)?;
+            if !options.has_links {
+                refuse_links(path)?;
+            }
             cut_torn_end(path)?;
             // RocksDB refuses to open only some of the column families.
             let present = DB::list_cf(&options.database, path);

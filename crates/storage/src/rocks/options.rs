@@ -80,6 +80,8 @@ pub(super) struct DbOptions {
     pub(super) table: Options,
     /// Sorted changes of this size in bytes are worth files of their own.
     pub(super) ingested_size_min: usize,
+    /// Whether the folder is a temporary copy with symbolic links to the original table files.
+    pub(super) has_links: bool,
 }
 
 impl DbOptions {
@@ -127,7 +129,8 @@ impl DbOptions {
         table.add_compact_on_deletion_collector_factory(0, 0, REMOVALS_RATIO);
         table.set_compression_type(DBCompressionType::Lz4);
         table.set_block_based_table_factory(&block_options(&cache));
-        Self { database, table, ingested_size_min: size(write_buffer_size) / INGESTED_SHARE }
+        let ingested_size_min = size(write_buffer_size) / INGESTED_SHARE;
+        Self { database, table, ingested_size_min, has_links: false }
     }
 }
 

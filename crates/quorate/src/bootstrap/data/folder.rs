@@ -12,6 +12,7 @@ use quorate_types::{ByteSize, DataId};
 
 use crate::bootstrap::config::Config;
 use crate::bootstrap::data::identity_file::IdentityFile;
+use crate::bootstrap::data::ownership::{Handover, Owner};
 use crate::bootstrap::data::seal::{Seal, check_seal, check_seal_for_repair};
 use crate::bootstrap::data::{HeldData, OpenData, draw_data_id};
 use crate::bootstrap::engine::Engine;
@@ -20,7 +21,7 @@ use crate::error::OpenError;
 
 /// Opens the data of a member in the folder `path`, or creates them there.
 pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> {
-    let (path, place) = hold(path)?;
+    let (path, place) = hold(path, None)?;
     check_seal(read_seal(&path)?, &path)?;
     let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
     let (identity, owner) = identify(config, &place)?;
@@ -32,7 +33,7 @@ pub(crate) fn open_for_repair(config: &Config, path: &Path) -> Result<OpenData, 
     if IdentityFile::load(path)?.is_none() {
         return Err(OpenError::NoData { path: path.to_owned() });
     }
-    let (path, place) = hold(path)?;
+    let (path, place) = hold_for_owner(path)?;
     check_seal_for_repair(read_seal(&path)?, &path)?;
     let found = IdentityFile::load(&path)?;
     let found = found.ok_or_else(|| OpenError::NoData { path: path.clone() })?;
@@ -57,7 +58,7 @@ pub(crate) fn begin_restore(
     path: &Path,
     identity: Identity,
 ) -> Result<OpenData, OpenError> {
-    let (path, place) = hold(path)?;
+    let (path, place) = hold_for_owner(path)?;
     if read_seal(&path)? == Some(Seal::Restore) {
         remove_data(&path)?;
     }
@@ -78,7 +79,7 @@ pub(crate) fn resume_restore(config: &Config, path: &Path) -> Result<Option<Open
     if IdentityFile::load(path)?.is_none() {
         return Ok(None);
     }
-    let (path, place) = hold(path)?;
+    let (path, place) = hold_for_owner(path)?;
     if read_seal(&path)? != Some(Seal::Restore) {
         return Err(OpenError::DataExists { path });
     }
@@ -103,7 +104,7 @@ pub(crate) fn hold_for_conversion(
     if IdentityFile::load(path)?.is_none() {
         return Err(no_data());
     }
-    let (path, place) = hold(path)?;
+    let (path, place) = hold_for_owner(path)?;
     let seal = read_seal(&path)?;
     check_seal(seal.filter(|seal| *seal != Seal::Conversion), &path)?;
     let found = IdentityFile::load(&path)?.ok_or_else(no_data)?;
@@ -112,13 +113,19 @@ pub(crate) fn hold_for_conversion(
     Ok((path, data_id, seal, place))
 }
 
+/// Locks a folder for a tool. If root runs it, new files are given to the owner of the data.
+fn hold_for_owner(path: &Path) -> Result<(PathBuf, HeldData), OpenError> {
+    hold(path, Owner::of(path))
+}
+
 /// Locks a folder, which is created if it does not exist. Returns its absolute path, which stays
 /// valid when the process changes its working directory.
-fn hold(path: &Path) -> Result<(PathBuf, HeldData), OpenError> {
+fn hold(path: &Path, owner: Option<Owner>) -> Result<(PathBuf, HeldData), OpenError> {
     let path = absolute(path).map_err(|error| StorageError::io("find", path, error))?;
     create_folder(&path)?;
     let lock = lock_file(&path.join("LOCK"))?;
-    Ok((path.clone(), HeldData::Folder { path, _lock: lock }))
+    let handover = owner.map(|owner| Handover::begin(&path, owner));
+    Ok((path.clone(), HeldData::Folder { path, _handover: handover, _lock: lock }))
 }
 
 fn open_stores(
@@ -220,6 +227,14 @@ fn refuse_orphans(folder: &Path) -> Result<(), OpenError> {
         }
     }
     Ok(())
+}
+
+/// Returns whether an entry of a data folder is the member's: a store, or a file with a name in
+/// capitals or its draft. Others are those of the operator or the file system.
+pub(crate) fn is_of_member(name: &str) -> bool {
+    let stem = name.strip_suffix(".new").unwrap_or(name);
+    ["log", "state", "state-new", "state-old"].contains(&name)
+        || stem.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'-')
 }
 
 /// The entries that make a folder the data of a member.

@@ -89,7 +89,10 @@ fn open_rocksdb(
         is_disk_full,
         ..RocksOptions::default()
     };
-    let rocksdb = Arc::new(RocksEngine::open(state, TABLES, options)?);
+    let rocksdb = Arc::new(match config.is_shadow {
+        true => RocksEngine::open_shadow(state, TABLES, options)?,
+        false => RocksEngine::open(state, TABLES, options)?,
+    });
     if is_disk_full {
         // The buffer would write files.
         return Ok(rocksdb);

@@ -231,7 +231,8 @@ impl Exported for Stopped<'_, '_> {
 /// Writes a backup of a member that is not running, with everything that it knows to be committed.
 ///
 /// Use [`Node::backup`] for a running member. If the member was killed, other members of its
-/// cluster may have committed more than it knows.
+/// cluster may have committed more than it knows. The folder is not written to; see
+/// [`repair`](crate::repair).
 ///
 /// ```
 /// use quorate::backup::{self, Options};
@@ -255,11 +256,11 @@ pub fn save(
     writer: impl Write,
     options: Options<'_>,
 ) -> Result<BackupInfo, RepairError> {
-    let mut survivor = Survivor::open(&Config::with_data(data.into()))?;
+    let mut survivor = Survivor::look(&Config::with_data(data.into()))?;
     survivor.apply_through(survivor.commit)?;
     let cluster_id = survivor.data.identity.cluster_id;
     write_stopped(&survivor.store.reader(), cluster_id, writer, options).map_err(|it| match it {
-        BackupError::Store(cause) => RepairError::Store(cause),
+        BackupError::Store(cause) => survivor.explain(RepairError::Store(cause)),
         other => RepairError::Backup(other),
     })
 }

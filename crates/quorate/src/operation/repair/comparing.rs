@@ -28,7 +28,7 @@ use crate::bootstrap::config::{Config, Data};
 pub fn compare(data: impl IntoIterator<Item = impl Into<Data>>) -> Comparison {
     let look = |data: Data| {
         let place = data.path();
-        let survivor = Survivor::open(&Config::with_data(data));
+        let survivor = Survivor::look(&Config::with_data(data));
         Found { place, holding: survivor.map(|survivor| Holding::of(&survivor)) }
     };
     Comparison { found: data.into_iter().map(Into::into).map(look).collect() }

@@ -41,7 +41,21 @@ use crate::error::OpenError;
 /// [`RepairError`] if the data do not exist, are in use or cannot be read. After an interruption,
 /// repeat the same call.
 pub fn force_new_cluster(data: impl Into<Data>) -> Result<ForcedCluster, RepairError> {
-    let survivor = Survivor::open(&Config::with_data(data.into()))?;
+    Ok(plan(Survivor::look(&Config::with_data(data.into()))?))
+}
+
+/// Plans as [`force_new_cluster`] does, but opens the folder itself, so that a repair needs no room
+/// for a copy. Applications must not use it.
+///
+/// # Errors
+///
+/// As [`force_new_cluster`].
+#[doc(hidden)]
+pub fn force_new_cluster_in_place(data: impl Into<Data>) -> Result<ForcedCluster, RepairError> {
+    Ok(plan(Survivor::open(&Config::with_data(data.into()))?))
+}
+
+fn plan(survivor: Survivor) -> ForcedCluster {
     let identity = &survivor.data.identity;
     let members = survivor.store.reader().members();
     let mut others: Vec<(MemberId, String)> = members
@@ -53,7 +67,7 @@ pub fn force_new_cluster(data: impl Into<Data>) -> Result<ForcedCluster, RepairE
             identity.membership().members().into_iter().map(|id| (id, String::new())).collect();
     }
     others.retain(|(id, _)| *id != identity.member_id);
-    Ok(ForcedCluster { survivor, others })
+    ForcedCluster { survivor, others }
 }
 
 /// Forces a new cluster as [`force_new_cluster`] does, for programs that are started with a flag or
@@ -111,7 +125,7 @@ pub fn force_new_cluster_once(
     if !is_due && seal != Some(Seal::NewCluster) {
         return Ok(Forcing::Done { cluster: identity.cluster_id });
     }
-    let plan = force_new_cluster(config)?;
+    let plan = force_new_cluster_in_place(config)?;
     let running = plan.running_members(config)?;
     if !running.is_empty() {
         return Err(RepairError::OthersRun { running });
@@ -231,7 +245,7 @@ impl ForcedCluster {
     /// [`RepairError`] if the data cannot be read or written. They cannot be opened until this has
     /// succeeded: start again with [`force_new_cluster`].
     pub fn carry_out(self) -> Result<ClusterId, RepairError> {
-        let Self { mut survivor, .. } = self;
+        let mut survivor = self.survivor.into_original()?;
         let address = survivor.address();
         // From here on, the data cannot be opened as a member of the old cluster, in which some
         // entries may turn out not to be committed.

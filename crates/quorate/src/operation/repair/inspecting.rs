@@ -19,23 +19,26 @@ use crate::operation::migration::Import;
 
 /// The content of a data folder, a backup or a file of etcd.
 pub struct Inspection {
-    store: Store,
-    data: OpenData,
+    content: Content,
     cluster_id: ClusterId,
 }
 
+enum Content {
+    Member(Survivor),
+    Unpacked { store: Store, data: OpenData },
+}
+
 impl Inspection {
-    /// Opens the data of a member, and applies what it knows to be committed. This writes to the
-    /// data, as opening the member would.
+    /// Opens a copy of the data of a member, and applies what it knows to be committed.
     ///
     /// # Errors
     ///
     /// As [`backup::save`](crate::backup::save).
     pub fn of_member(config: &Config) -> Result<Self, RepairError> {
-        let mut survivor = Survivor::open(config)?;
+        let mut survivor = Survivor::look(config)?;
         survivor.apply_through(survivor.commit)?;
-        let Survivor { data, store, .. } = survivor;
-        Ok(Self { cluster_id: data.identity.cluster_id, data, store })
+        let cluster_id = survivor.data.identity.cluster_id;
+        Ok(Self { content: Content::Member(survivor), cluster_id })
     }
 
     /// Unpacks a backup in Quorate's format unchanged. No member can open the data of `scratch`.
@@ -56,7 +59,7 @@ impl Inspection {
         let info = file.read_into(&mut staged)?;
         let mut store = data.open_store()?;
         store.install(staged).map_err(BackupError::Store)?;
-        Ok((Self { store, data, cluster_id: info.cluster_id }, info))
+        Ok((Self { content: Content::Unpacked { store, data }, cluster_id: info.cluster_id }, info))
     }
 
     /// Opens what an import has copied, instead of finishing it.
@@ -66,7 +69,8 @@ impl Inspection {
     /// [`BackupError::Open`].
     pub fn of_import(import: Import) -> Result<Self, BackupError> {
         let cluster_id = import.source();
-        Ok(Self { store: import.data.open_store()?, data: import.data, cluster_id })
+        let content = Content::Unpacked { store: import.data.open_store()?, data: import.data };
+        Ok(Self { content, cluster_id })
     }
 
     /// Returns the cluster that the content comes from.
@@ -76,12 +80,12 @@ impl Inspection {
 
     /// Returns the name and id of the member that the data belong to.
     pub fn member(&self) -> (&str, MemberId) {
-        (&self.data.identity.name, self.data.identity.member_id)
+        (&self.data().identity.name, self.data().identity.member_id)
     }
 
     /// Returns a reader of the state.
     pub fn reader(&self) -> Reader {
-        self.store.reader()
+        self.store().reader()
     }
 
     /// Returns a view of the tables.
@@ -90,12 +94,12 @@ impl Inspection {
     ///
     /// [`RepairError::Store`].
     pub fn view(&self) -> Result<Arc<dyn View>, RepairError> {
-        self.store.engine().view().map_err(|cause| RepairError::Store(cause.into()))
+        self.store().engine().view().map_err(|cause| RepairError::Store(cause.into()))
     }
 
     /// Returns the bounds of the log.
     pub fn log_state(&self) -> LogState {
-        self.data.log.state()
+        self.data().log.state()
     }
 
     /// Returns about a megabyte of log entries from `first` on; none beyond the end of the log.
@@ -108,7 +112,7 @@ impl Inspection {
         if first >= end {
             return Ok(Vec::new());
         }
-        Ok(self.data.log.reader().entries(first, end, 1 << 20)?)
+        Ok(self.data().log.reader().entries(first, end, 1 << 20)?)
     }
 
     /// Writes a backup of the state.
@@ -122,6 +126,18 @@ impl Inspection {
         options: Options<'_>,
     ) -> Result<BackupInfo, BackupError> {
         write_stopped(&self.reader(), self.cluster_id, writer, options)
+    }
+
+    fn store(&self) -> &Store {
+        let (Content::Member(Survivor { store, .. }) | Content::Unpacked { store, .. }) =
+            &self.content;
+        store
+    }
+
+    fn data(&self) -> &OpenData {
+        let (Content::Member(Survivor { data, .. }) | Content::Unpacked { data, .. }) =
+            &self.content;
+        data
     }
 }
 
