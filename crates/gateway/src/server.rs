@@ -186,6 +186,7 @@ impl Server {
                 connection::serve(io, Some(tls), loopback, permit, offered, limits, closing).await
             }
             Err(error) => {
+                let address = address.map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
                 let address = address.map_or("unix socket".to_owned(), |it| it.to_string());
                 warnings.handshake_failed(&address, &error);
             }

@@ -11,7 +11,7 @@ use crate::given::{Given, Unusable};
 use crate::security::warn_of_useless;
 use crate::self_signed::SelfSigned;
 use crate::settings::Settings;
-use crate::urls::client_urls;
+use crate::urls::{client_urls, listened_at};
 
 /// The flags about clients.
 pub(crate) struct Clients {
@@ -103,7 +103,13 @@ fn addresses(given: &Given) -> Result<Vec<(ServiceSet, String)>, Unusable> {
     let clients = client_urls(given, "listen-client-urls")?.into_iter().map(|url| (offer, url));
     let metrics =
         client_urls(given, "listen-metrics-urls")?.into_iter().map(|it| (ServiceSet::Metrics, it));
-    Ok(clients.chain(http.into_iter().map(|url| (ServiceSet::Http, url))).chain(metrics).collect())
+    let http = http.into_iter().map(|url| (ServiceSet::Http, url));
+    let (offers, urls): (Vec<_>, Vec<_>) = clients.chain(http).chain(metrics).unzip();
+    let mut addresses = Vec::new();
+    for (offer, url) in offers.into_iter().zip(&urls) {
+        addresses.extend(listened_at(url, &urls).into_iter().map(|url| (offer, url)));
+    }
+    Ok(addresses)
 }
 
 /// Returns the settings of the console, if it is enabled.

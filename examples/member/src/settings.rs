@@ -13,7 +13,7 @@ use crate::discovery::members_in_dns;
 use crate::forcing::Force;
 use crate::given::{Given, Unusable, switch};
 use crate::security;
-use crate::urls::{advertised_to_clients, host_and_port, urls};
+use crate::urls::{advertised_to_clients, host_and_port, listened_at, urls};
 
 /// Everything that is needed to open the member.
 pub(crate) struct Settings {
@@ -43,6 +43,7 @@ impl Settings {
         let client_urls = advertised_to_clients(given)?;
         let security = security::between_members(given, is_new)?;
         let listen = urls(given, "listen-peer-urls")?;
+        let listen: Vec<String> = listen.iter().flat_map(|url| listened_at(url, &listen)).collect();
         let listen: Vec<&str> = listen.iter().filter_map(|url| host_and_port(url).ok()).collect();
         let config =
             config.client_urls(client_urls.clone()).over_tcp(security).listen(listen.join(","));

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use socket2::{Domain, Socket, Type};
 use tracing::warn;
 
 use crate::given::{Given, Unusable};
@@ -43,6 +44,27 @@ pub(crate) fn advertised_to_clients(given: &Given) -> Result<Vec<String>, Unusab
     }
     warn!("--advertise-client-urls is missing, using {}", urls.join(","));
     Ok(urls)
+}
+
+/// Returns the URLs to listen at for `url`, which is one of `all`. As in etcd, `0.0.0.0` and `[::]`
+/// both stand for all addresses of IPv4 and IPv6, unless another URL names one at that port.
+pub(crate) fn listened_at(url: &str, all: &[String]) -> Vec<String> {
+    let Some(own) = socket_address(url).filter(|it| it.ip().is_unspecified()) else {
+        return vec![url.to_owned()];
+    };
+    let is_rival = |other: SocketAddr| {
+        own.port() != 0 && other.port() == own.port() && other.is_ipv4() != own.is_ipv4()
+    };
+    let has_rival = all.iter().filter_map(|url| socket_address(url)).any(is_rival);
+    let hosts: &[&str] =
+        match Socket::new(Domain::IPV6, Type::STREAM, None).and_then(|it| it.only_v6()) {
+            Ok(false) if !has_rival => &["[::]"],
+            Ok(true) if !has_rival => &["0.0.0.0", "[::]"],
+            // Or the system has no IPv6.
+            _ => return vec![url.to_owned()],
+        };
+    let scheme = url.split(':').next().unwrap_or_default();
+    hosts.iter().map(|host| format!("{scheme}://{host}:{}", own.port())).collect()
 }
 
 /// Returns the name by which other machines know this one.

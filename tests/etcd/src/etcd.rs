@@ -123,6 +123,7 @@ pub struct Etcd {
     child: Child,
     folder: TempDir,
     client_url: String,
+    tls_url: Option<String>,
 }
 
 impl Etcd {
@@ -155,12 +156,16 @@ impl Etcd {
 
     fn spawn(binary: &Binary, flags: &[&str]) -> Result<Self, String> {
         let folder = TempDir::new().map_err(|error| format!("no temporary folder: {error}"))?;
-        let [client_url, peer_url] = free_urls().map_err(|error| format!("no port: {error}"))?;
+        let [client_url, peer_url, other_url] =
+            free_urls().map_err(|error| format!("no port: {error}"))?;
         let log = File::create(folder.path().join(LOG));
         let log = log.map_err(|error| format!("no log file: {error}"))?;
         let mut command = Command::new(&binary.path);
         command.args(["--name", "peer", "--data-dir"]).arg(folder.path().join("data"));
-        command.args(["--listen-client-urls", &client_url]);
+        let has_tls = flags.iter().any(|flag| flag.starts_with("--cert-file"));
+        let tls_url = has_tls.then(|| other_url.replace("http:", "https:"));
+        let listened: Vec<&str> = std::iter::once(&*client_url).chain(tls_url.as_deref()).collect();
+        command.args(["--listen-client-urls", &listened.join(",")]);
         command.args(["--advertise-client-urls", &client_url]);
         command.args(["--listen-peer-urls", &peer_url]);
         command.args(["--initial-advertise-peer-urls", &peer_url]);
@@ -177,7 +182,7 @@ impl Etcd {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let child = command.spawn();
         let child = child.map_err(|error| format!("{}: {error}", binary.path.display()))?;
-        Ok(Self { child, folder, client_url })
+        Ok(Self { child, folder, client_url, tls_url })
     }
 
     fn wait_until_it_answers(&mut self) -> Result<(), String> {
@@ -200,6 +205,11 @@ impl Etcd {
     /// Returns the URL for clients.
     pub fn url(&self) -> &str {
         &self.client_url
+    }
+
+    /// Returns a second URL for clients, with TLS, if it was started with `--cert-file`.
+    pub fn tls_url(&self) -> Option<&str> {
+        self.tls_url.as_deref()
     }
 
     /// Returns whether it has crashed because an operation failed in the middle of a transaction.
@@ -235,11 +245,11 @@ fn is_setting_of_etcd(name: &OsString) -> bool {
     name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH"
 }
 
-fn free_urls() -> std::io::Result<[String; 2]> {
-    // Both ports are held until both are known, so that they differ.
-    let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-    let [client, peer] = &listeners;
-    Ok([url(client)?, url(peer)?])
+fn free_urls() -> std::io::Result<[String; 3]> {
+    // The ports are held until all are known, so that they differ.
+    let bind = || TcpListener::bind("127.0.0.1:0");
+    let [client, peer, other] = &[bind()?, bind()?, bind()?];
+    Ok([url(client)?, url(peer)?, url(other)?])
 }
 
 fn url(listener: &TcpListener) -> std::io::Result<String> {

@@ -56,7 +56,10 @@ impl Registry {
     /// Registers `stream`; refuses it after [`Registry::close_all`].
     pub(super) fn add(self: &Arc<Self>, stream: TcpStream) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
-        let address = stream.peer_addr()?.to_string();
+        let mut address = stream.peer_addr()?;
+        // A listener at `[::]` reports callers over IPv4 in the form of IPv6.
+        address.set_ip(address.ip().to_canonical());
+        let address = address.to_string();
         let stream = Arc::new(stream);
         let mut open = self.open.lock();
         if open.closed {

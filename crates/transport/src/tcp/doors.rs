@@ -63,16 +63,17 @@ impl Accepting {
     /// Wakes the thread with a connection, since nothing else ends a blocking `accept`, and waits
     /// until it has ended. It must have been told to stop before.
     pub(super) fn end(&self) {
-        let mut address = self.address;
-        if address.ip().is_unspecified() {
-            address.set_ip(match address {
-                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-            });
+        let mut addresses = vec![self.address];
+        if self.address.ip().is_unspecified() {
+            addresses = vec![(Ipv4Addr::LOCALHOST, self.address.port()).into()];
+            // `[::]` can be bound on a machine without `::1`, and then serves IPv4.
+            if self.address.is_ipv6() {
+                addresses.insert(0, (Ipv6Addr::LOCALHOST, self.address.port()).into());
+            }
         }
         for _ in 0..WAKE_COUNT_MAX {
             // A failed connection is retried, unless the thread ended for another reason.
-            drop(TcpStream::connect_timeout(&address, WAKE_TIMEOUT));
+            drop(addresses.iter().find_map(|it| TcpStream::connect_timeout(it, WAKE_TIMEOUT).ok()));
             if self.ended.recv_timeout(WAKE_PAUSE) == Err(RecvTimeoutError::Disconnected) {
                 return;
             }

@@ -24,3 +24,4 @@ mod promises;
 mod readiness;
 mod rolling;
 mod security;
+mod wildcards;

@@ -1,14 +1,17 @@
 //! Tests of gateway calls that `etcdctl` does not make, by gRPC.
 
 mod cancelled;
+mod certificates;
 mod range_stream;
 mod reflection;
+mod schema;
 
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use prost::Message;
 use quorate::{Config, MemoryData, Node};
+use quorate_etcd_tests::etcd::{Binary, HOW_TO_GET, binaries};
 use quorate_gateway::Gateway;
 use tokio::runtime::{Builder, Runtime};
 use tonic::client::Grpc;
@@ -66,6 +69,16 @@ async fn stream<Answer: Message + Default + 'static>(
     let answers = client.server_streaming(Request::new(request), path, codec).await;
     answers.map(tonic::Response::into_inner)
 }
+
+/// Returns every etcd of this machine.
+fn peers() -> Vec<Binary> {
+    let found = binaries().expect(WORKS);
+    let is_required = std::env::var_os("QUORATE_REQUIRE_PEERS").is_some();
+    assert!(!found.is_empty() || !is_required, "there is no etcd; {HOW_TO_GET}");
+    found
+}
+
+const WORKS: &str = "the test's own step works";
 
 /// Longer than any step takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use quorate::KeyValue;
 use quorate::api::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use tonic::{Code, Status};
 
-use crate::{Served, call, stream};
+use crate::{Served, call, schema, stream};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Part {
@@ -67,4 +67,28 @@ fn all_parts_together_equal_the_response_in_one_piece() {
     refused(RangeRequest { min_mod_revision: 3, ..rows.clone() }, Code::Unimplemented);
     refused(RangeRequest { revision: 999, ..rows }, Code::OutOfRange);
     refused(RangeRequest::default(), Code::InvalidArgument);
+}
+
+#[test]
+fn only_the_last_part_has_a_header_and_it_names_the_revision_of_the_keys() {
+    let served = Served::new();
+    let mut revision = 0;
+    // More than the buffers of a connection hold, so the last part is read after the put below.
+    for number in 0..80 {
+        let put = served.node.put(format!("row/{number:02}"), vec![7; 400_000]);
+        revision = put.wait().unwrap().header.revision;
+    }
+    let channel = served.connect();
+    served.runtime.block_on(async {
+        let rows = r#"{"key":"AA==","range_end":"AA=="}"#;
+        let mut parts = schema::open(channel, "RangeStream", rows, None).await.unwrap();
+        let mut last = parts.message().await.unwrap().unwrap();
+        served.node.put("row/99", "later").await.unwrap();
+        while let Some(part) = parts.message().await.unwrap() {
+            assert_eq!(schema::shape(&last), "range_response(kvs(KV value))");
+            last = part;
+        }
+        let last = last.transcode_to::<Part>().unwrap().range_response.unwrap();
+        assert_eq!((last.header.revision, last.count), (revision, 80));
+    });
 }
