@@ -145,9 +145,11 @@ pub enum FaultKind {
     DiskLost,
     /// A member restarted with an old copy of its disk.
     DiskSetBack,
+    /// An actor stood still while it held a lock.
+    ActorStalled,
 }
 
-const NAMES: [(FaultKind, &str); 69] = [
+const NAMES: [(FaultKind, &str); 70] = [
     (FaultKind::MessageLost, "messages lost"),
     (FaultKind::MessageDoubled, "messages duplicated"),
     (FaultKind::CopyLate, "late copies"),
@@ -217,6 +219,7 @@ const NAMES: [(FaultKind, &str); 69] = [
     (FaultKind::Outsider, "members down during the recovery"),
     (FaultKind::DiskLost, "lost disks"),
     (FaultKind::DiskSetBack, "disks set back"),
+    (FaultKind::ActorStalled, "stalled actors"),
 ];
 
 impl FaultKind {
@@ -335,6 +338,10 @@ pub struct Counts {
     pub moves_published: u64,
     /// Responses to join requests.
     pub introductions_answered: u64,
+    /// Locks that actors held. Every key of an actor's lease counts, such as a leadership.
+    pub locks_held: u64,
+    /// Locks whose lease expired while their holder relied on them.
+    pub locks_lost: u64,
     /// Longest time, in milliseconds, that a quorum took to elect a leader after its faults had
     /// ended.
     pub elect_ms_max: u64,
@@ -365,7 +372,7 @@ enum Merge {
     Max,
 }
 
-const FIELDS: [Field; 52] = [
+const FIELDS: [Field; 54] = [
     ("operations", Merge::Sum, |counts| &mut counts.operations),
     ("operations done", Merge::Sum, |counts| &mut counts.operations_done),
     ("operations failed", Merge::Sum, |counts| &mut counts.operations_failed),
@@ -415,6 +422,8 @@ const FIELDS: [Field; 52] = [
     ("moves of all members", Merge::Sum, |counts| &mut counts.moves_of_all),
     ("moves published", Merge::Sum, |counts| &mut counts.moves_published),
     ("join requests served", Merge::Sum, |counts| &mut counts.introductions_answered),
+    ("locks held", Merge::Sum, |counts| &mut counts.locks_held),
+    ("locks lost", Merge::Sum, |counts| &mut counts.locks_lost),
     ("ms to elect, at most", Merge::Max, |counts| &mut counts.elect_ms_max),
     ("ms to serve, at most", Merge::Max, |counts| &mut counts.serve_ms_max),
     ("ms to converge, at most", Merge::Max, |counts| &mut counts.converge_ms_max),

@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 pub use self::classes::{FaultClass, Faults, Level};
 pub(crate) use self::fault::CutLinks;
 pub use self::fault::{CutMode, DiskOperation, Fault, MemberStep, Step, Target, TimedFault};
+pub(crate) use self::faults::actor_stalls;
 pub use self::housekeeping::Housekeeping;
 pub use self::json::PlanError;
 pub use self::limits::Limits;

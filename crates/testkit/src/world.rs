@@ -7,6 +7,7 @@ mod clients;
 mod consensus;
 mod faults;
 mod finish;
+mod holders;
 mod introductions;
 mod lost_disks;
 mod maintenance;
@@ -19,6 +20,7 @@ mod permissions;
 mod process;
 pub(crate) mod queue;
 mod space;
+mod stalls;
 mod steps;
 mod storage;
 mod tree_waits;
@@ -98,6 +100,8 @@ pub(crate) struct World<'a> {
     callers: BTreeMap<Ticket, Caller>,
     /// The open calls of callers other than the application.
     restricted: BTreeMap<Ticket, permissions::Restricted>,
+    holders: holders::Holders,
+    stalls: stalls::Stalls,
     administration: Administration,
     /// The last membership change that the world has processed.
     members_changed: u64,
@@ -144,6 +148,8 @@ impl<'a> World<'a> {
             stage: (plan.newcomers > 0).then(|| Arc::new(Stage::new(0))),
             callers: BTreeMap::new(),
             restricted: BTreeMap::new(),
+            holders: holders::Holders::default(),
+            stalls: stalls::Stalls::default(),
             administration: Administration::default(),
             members_changed: 0,
             introductions: 0,
@@ -327,6 +333,7 @@ impl<'a> World<'a> {
             Event::Watcher { watcher, step } => self.watcher_step(watcher, step),
             Event::Chores { member, .. } => self.chores(member),
             Event::Turn { actor, number, .. } => self.turn(actor, number),
+            Event::StallEnd { actor, fault, .. } => self.end_stall(actor, fault),
             Event::Administrators => self.advance_changes(),
         }
     }

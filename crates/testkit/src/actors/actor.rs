@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate::error::KvError;
+use quorate::recipes::RecipeError;
 use quorate::{Client, Error};
 use quorate_types::Instant;
 
@@ -122,6 +124,24 @@ impl Actor {
     pub fn faults_over(&self) -> bool {
         self.scene.faults_over()
     }
+
+    /// Returns whether an error reports the end of a lease that a fault can explain. It cannot if
+    /// the lease never existed, or if the actor has revoked it since it `begun` to run.
+    pub(crate) fn is_loss(&self, error: &ActorError, begun: Instant) -> bool {
+        match error {
+            ActorError::Request(Error::Recipe(RecipeError::NotLeader { .. })) => true,
+            ActorError::Request(
+                Error::Refused(KvError::LeaseNotFound { lease })
+                | Error::Recipe(
+                    RecipeError::SessionLost { lease } | RecipeError::TakenOver { lease, .. },
+                ),
+            ) => {
+                self.notebook.was_granted(*lease)
+                    && !self.notebook.has_revoked(self.number, *lease, begun)
+            }
+            _ => false,
+        }
+    }
 }
 
 impl fmt::Debug for Actor {
@@ -134,8 +154,8 @@ impl fmt::Debug for Actor {
 #[derive(Clone, Debug)]
 pub enum ActorError {
     /// A request failed, as requests do under faults. An actor that ends with an error caused by
-    /// faults only (retryable, unknown outcome, stopped) is restarted, as a supervised process
-    /// would be.
+    /// faults only (retryable, unknown outcome, stopped, a lost session or lease) is restarted, as
+    /// a supervised process would be.
     Request(Error),
     /// A condition does not hold; created by [`ensure!`](crate::ensure).
     Broken {

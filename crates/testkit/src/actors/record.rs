@@ -11,7 +11,10 @@ use quorate::seam::{
 };
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
-use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, Constraint, KeySpan, NativeCommand};
+use quorate_kv_api::{
+    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind, CommandResponse, Constraint,
+    KeySpan, NativeCommand,
+};
 use quorate_mvcc::{NativeQuery, NativeResponse};
 use quorate_types::Instant;
 
@@ -119,6 +122,30 @@ impl Notebook {
     /// Returns the history until now.
     pub(crate) fn history(&self) -> RunHistory {
         self.lock().clone()
+    }
+
+    /// Returns whether an actor has requested or received a lease with this id.
+    pub(crate) fn was_granted(&self, lease: i64) -> bool {
+        self.lock().calls.iter().any(|call| match (&call.request, &call.ended) {
+            (_, Some((_, Ok(Response::Command(CommandResponse::LeaseGrant(it)))))) => {
+                it.id == lease
+            }
+            (Request::Write(Command { kind: Some(CommandKind::LeaseGrant(it)), .. }), _) => {
+                it.id == lease
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns whether an actor has revoked a lease by a call that began at `since` or later.
+    pub(crate) fn has_revoked(&self, actor: usize, lease: i64, since: Instant) -> bool {
+        self.lock().calls.iter().any(|call| match (&call.request, &call.ended) {
+            (
+                Request::Write(Command { kind: Some(CommandKind::LeaseRevoke(it)), .. }),
+                Some((_, Ok(_))),
+            ) => it.id == lease && call.actor == actor && call.called >= since,
+            _ => false,
+        })
     }
 
     fn begin(&self, call: CallRecord) -> usize {

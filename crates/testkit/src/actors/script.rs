@@ -68,10 +68,17 @@ pub(crate) enum Ended {
 
 /// Runs a part to its end.
 pub(crate) fn play(part: &Part, actor: &Actor) -> Ended {
+    let mut late_losses = 0;
     loop {
         let played = catch_unwind(AssertUnwindSafe(|| {
+            let begun = actor.now();
+            let is_late = actor.faults_over();
             let result = (part.body)(actor);
-            if part.begins_anew && result.as_ref().is_err_and(ActorError::is_fault) {
+            let is_loss = result.as_ref().is_err_and(|error| actor.is_loss(error, begun));
+            late_losses += u32::from(is_loss && is_late);
+            let is_fault = result.as_ref().is_err_and(ActorError::is_fault)
+                || (is_loss && late_losses <= LATE_LOSSES_MAX);
+            if part.begins_anew && is_fault {
                 actor.sleep(PAUSE_BEFORE_ANEW);
                 return None;
             }
@@ -95,3 +102,7 @@ pub(crate) fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
 
 /// Delay before a part restarts, similar to that of a supervisor.
 const PAUSE_BEFORE_ANEW: Duration = Duration::from_millis(100);
+
+/// Restarts for a lost lease that an actor gets after the faults: leases of that time may still
+/// end, but an actor that loses one again and again has a bug.
+const LATE_LOSSES_MAX: u32 = 3;

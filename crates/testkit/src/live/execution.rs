@@ -120,9 +120,19 @@ fn compare(world: &LiveWorld) -> Result<(), Violation> {
         let client = world.cluster.client(place).ok_or_else(|| failed("is down".to_owned()))?;
         client.with_timeout(FINISH_MAX).hash(0).wait().map_err(|error| failed(error.to_string()))
     };
-    let first = hash(0)?;
     for place in 1..world.cluster.count() {
-        let other = hash(place)?;
+        let mut first = hash(0)?;
+        let mut other = hash(place)?;
+        // Leases still expire, and sessions of the end check are revoked in the background.
+        let begun = world.now();
+        while other != first && world.now() - begun < FINISH_MAX {
+            let again = hash(0)?;
+            if again == first {
+                break;
+            }
+            first = again;
+            other = hash(place)?;
+        }
         Violation::unless(other == first, "convergence", || {
             format!("node 0 has {first:?}, node {place} has {other:?}")
         })?;

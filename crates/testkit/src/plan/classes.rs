@@ -79,6 +79,9 @@ pub enum FaultClass {
     Memberships,
     /// Members restart without their data, or with old data, and are replaced.
     LostDisks,
+    /// Actors that hold a lock stand still until they have lost it; see
+    /// [`Fault::BEYOND_LEASES`](super::Fault::BEYOND_LEASES).
+    ActorStalls,
 }
 
 /// Intensity of a class of faults in one run.
@@ -113,7 +116,7 @@ pub struct Faults {
 
 impl FaultClass {
     /// All classes with their names, in the order of their declaration.
-    const NAMES: [(Self, &'static str); 35] = [
+    const NAMES: [(Self, &'static str); 36] = [
         (Self::Delay, "delay"),
         (Self::Loss, "loss"),
         (Self::Duplicates, "duplicates"),
@@ -149,6 +152,7 @@ impl FaultClass {
         (Self::Usurpations, "usurpations"),
         (Self::Memberships, "memberships"),
         (Self::LostDisks, "lost-disks"),
+        (Self::ActorStalls, "actor-stalls"),
     ];
 
     /// Returns all classes.
@@ -263,10 +267,14 @@ impl Faults {
         if !self.drawn {
             return Level::Off;
         }
+        let mut stream = Stream::new(seed, Purpose::Levels, class as u64, 0);
+        if class == FaultClass::ActorStalls {
+            // Profiles aim at the cluster, so they leave this class alone.
+            return [Level::Off, Level::Low, Level::High][stream.place(3)];
+        }
         if let Some(profile) = Profile::of(seed) {
             return profile.level(class);
         }
-        let mut stream = Stream::new(seed, Purpose::Levels, class as u64, 0);
         if class == FaultClass::TinyLimits {
             return if stream.chance(MILLION / 2) { Level::High } else { Level::Off };
         }

@@ -93,7 +93,7 @@ pub enum Fault {
     Pause {
         /// Affected member.
         target: Target,
-        /// Duration.
+        /// Duration, or [`Fault::BEYOND_LEASES`].
         #[serde(with = "json::span")]
         lasting: Duration,
         /// Whether its clock stands still, too, as on a machine that is suspended.
@@ -389,6 +389,14 @@ pub(crate) struct CutLinks {
 }
 
 impl Fault {
+    /// The duration of a [`Fault::Pause`] that is aimed at the application instead of its member.
+    ///
+    /// The fault waits for an actor of that member that holds a lock, or any other key of a lease
+    /// of up to ten minutes. Right after the actor took the lock or made a read, or right before it
+    /// writes, it stands still with its background work until the lease has expired, and a little
+    /// longer. Meanwhile no fault stops its member, and the time of the faults may end.
+    pub const BEYOND_LEASES: Duration = Duration::from_nanos(u64::MAX);
+
     /// Returns the links that this fault cuts, given the leader; `None` if it cuts none.
     pub(crate) fn cut_links(&self, leader: Option<usize>, members: usize) -> Option<CutLinks> {
         let (lasting, mode) = match self {

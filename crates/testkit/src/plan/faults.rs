@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use super::classes::{FaultClass, Faults};
-use super::{CutMode, DiskOperation, Fault, MemberStep, Step, Target, TimedFault};
+use super::{CutMode, DiskOperation, Fault, MemberStep, Plan, Step, Target, TimedFault};
 use crate::rng::{MILLION, Stream, nanos};
 
 /// Returns faults of all classes, ordered by time. Each class has its own random stream, so none
@@ -35,6 +35,26 @@ pub(super) fn fault_timeline(
         }
     }
     faults.sort_by_key(|fault| fault.at);
+    faults
+}
+
+/// Returns the stalls of this number of actors, which are on the members in turn.
+pub(crate) fn actor_stalls(plan: &Plan, actors: usize, levels: &Faults) -> Vec<TimedFault> {
+    let class = FaultClass::ActorStalls;
+    let Some(gap) = levels.level(plan.seed, class).pick(None, Some(GAP_LOW * 4), Some(GAP_LOW))
+    else {
+        return Vec::new();
+    };
+    let mut stream = class.stream(plan.seed);
+    let mut faults = Vec::new();
+    // A stall waits for its moment, and many actors take their locks only at the start.
+    let mut after = if stream.chance(MILLION * 2 / 3) { Duration::ZERO } else { gap / 8 };
+    while actors > 0 && after < plan.duration && faults.len() < FAULTS_MAX {
+        let target = Target::Member(stream.place(actors) % plan.members);
+        let fault = Fault::Pause { target, lasting: Fault::BEYOND_LEASES, frozen: false };
+        faults.push(TimedFault { at: Instant::ZERO + after, fault });
+        after += stream.duration(Duration::ZERO, gap * 2);
+    }
     faults
 }
 

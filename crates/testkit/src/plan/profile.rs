@@ -41,6 +41,7 @@ impl Profile {
             0 => Some(Self::Known(&MIXES[stream.place(MIXES.len())])),
             1 => {
                 let mut classes: Vec<FaultClass> = FaultClass::all().collect();
+                classes.retain(|class| *class != FaultClass::ActorStalls);
                 let count = stream.between(2, 3);
                 let drawn = (0..count).map(|_| classes.swap_remove(stream.place(classes.len())));
                 Some(Self::Drawn(drawn.collect()))
@@ -140,6 +141,6 @@ mod tests {
             assert!((2..=3).contains(&classes.len()) && distinct.len() == classes.len());
             seen.extend(distinct);
         }
-        assert_eq!(seen.len(), FaultClass::all().count());
+        assert_eq!(seen.len(), FaultClass::all().count() - 1, "all but the stalls of actors");
     }
 }

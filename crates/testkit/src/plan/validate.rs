@@ -115,6 +115,9 @@ impl Plan {
                 up.iter().try_for_each(|up| long("up", *up))?;
                 long("down", *down)
             }
+            Fault::Pause { target, lasting: Fault::BEYOND_LEASES, frozen: false } => {
+                self.target(name("target"), *target)
+            }
             Fault::Pause { target, lasting, .. }
             | Fault::Isolate { target, lasting, .. }
             | Fault::Stall { target, lasting } => {

@@ -13,13 +13,16 @@ use super::{faults, forgive, forgive_failure};
 use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::ensure;
+use crate::plan::FaultClass;
 use crate::sim::{Sim, millis, secs};
 
 /// Returns a simulation in which actors contend for one of each thing that sessions hold, with
 /// timeouts of every length, and check that no keys remain after a failed attempt. Others register
 /// instances, and deregister them whether a member is reachable or not.
 pub fn giving_up() -> Sim {
-    let sim = Sim::new("giving-up").nodes(1..=5).run_for(secs(12)).faults(faults());
+    // Keys must disappear while their long sessions live, so no stall may outlast these.
+    let faults = faults().without(FaultClass::ActorStalls);
+    let sim = Sim::new("giving-up").nodes(1..=5).run_for(secs(12)).faults(faults);
     sim.actors(4, contend).actors(1, register).check_end(rounds_are_full)
 }
 

@@ -13,6 +13,7 @@ use quorate::{Client, Error, LazyRequest, Pending, Range};
 use super::giving_up::{left_at_last, limit, place};
 use super::{faults, forgive};
 use crate::actors::actor::{Actor, ActorError};
+use crate::plan::FaultClass;
 use crate::sim::{Sim, millis, secs};
 use crate::{check, ensure};
 
@@ -20,7 +21,9 @@ use crate::{check, ensure};
 /// enough, and drop them. Everything that a call has written by then must be rolled back, however
 /// long no member is reachable; a taken item must be put back.
 pub fn half_way() -> Sim {
-    let sim = Sim::new("half-way").nodes(1..=5).run_for(secs(10)).faults(faults());
+    // Keys must disappear while their long sessions live, so no stall may outlast these.
+    let faults = faults().without(FaultClass::ActorStalls);
+    let sim = Sim::new("half-way").nodes(1..=5).run_for(secs(10)).faults(faults);
     sim.actors(DROPPERS, begin).actors(1, empty).check(check::queue())
 }
 

@@ -210,7 +210,7 @@ impl Sim {
         self
     }
 
-    /// Sets a check at the end, on the healed cluster.
+    /// Sets a check at the end, on the healed cluster. It may write.
     pub fn check_end(
         mut self,
         body: impl Fn(&RunHistory, &Client) -> Result<(), ActorError> + Send + Sync + 'static,

@@ -8,7 +8,8 @@ use crate::counts::Counts;
 use crate::plan::{Plan, PlannedActors};
 use crate::report::Failure;
 
-/// Result of a simulation in which no promise was broken.
+/// Result of a simulation in which no promise was broken. If actors held locks, its text says how
+/// often a holder lost its lock, and warns if none did.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Summary {
     /// Name of the simulation.
@@ -25,9 +26,21 @@ pub struct Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, seeds, time, faults, .. } = self;
+        let Self { name, seeds, time, faults, counts } = self;
         let minutes = time.as_secs_f64() / 60.0;
-        write!(f, "{name}: {seeds} seeds, {minutes:.1} minutes, {faults} faults, no promise broken")
+        write!(
+            f,
+            "{name}: {seeds} seeds, {minutes:.1} minutes, {faults} faults, no promise broken"
+        )?;
+        match (counts.locks_lost, counts.locks_held) {
+            (_, 0) => Ok(()),
+            (0, held) => write!(
+                f,
+                "\nwarning: no holder lost its lock (0 of {held}), so that case is untested; use \
+                 `FaultClass::ActorStalls`, more seeds or shorter leases"
+            ),
+            (lost, held) => write!(f, "; a holder lost its lock {lost} times of {held}"),
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use crate::actors::record::RunHistory;
 use crate::counts::Counts;
 use crate::export;
 use crate::live::{Live, run_live};
-use crate::plan::{Plan, PlannedActors};
+use crate::plan::{Plan, PlannedActors, actor_stalls};
 use crate::report::{Failure, Report};
 use crate::rng::{Purpose, Stream};
 use crate::runner::{Options, run_script};
@@ -90,6 +90,7 @@ impl Sim {
             let mut stream = Stream::new(seed, Purpose::Nemesis, number, 0);
             plan.faults.extend(nemesis.faults(&shape, &mut stream));
         }
+        plan.faults.extend(actor_stalls(&plan, self.script.actors.len(), &self.faults));
         plan.operations.sort_by_key(|operation| operation.at);
         plan.faults.sort_by_key(|fault| fault.at);
         plan

@@ -147,11 +147,29 @@ impl Recorder {
 
     /// Records that the fault at `index` of the plan began.
     pub(crate) fn fault(&mut self, now: Instant, index: usize, fault: &impl Debug) {
+        if self.0.is_some() {
+            self.fault_as(now, index, words::plain(&format!("{fault:?}"), &FIELDS_OF_PLACES));
+        }
+    }
+
+    /// Does the same with a given description.
+    pub(crate) fn fault_as(&mut self, now: Instant, index: usize, text: String) {
         let Some(notes) = &mut self.0 else { return };
-        let text = words::plain(&format!("{fault:?}"), &FIELDS_OF_PLACES);
         notes.timeline.faults.push(FaultSpan { from: number(now), to: None, text });
         let place = notes.timeline.faults.len() - 1;
         notes.lasting.entry(index).or_default().push(Lasting::Fault(place));
+    }
+
+    /// Records that the actor which the fault at `index` has stalled lost the lock with this key.
+    pub(crate) fn lock_lost(&mut self, now: Instant, index: usize, key: &[u8]) {
+        let Some(notes) = &mut self.0 else { return };
+        for lasting in notes.lasting.get(&index).into_iter().flatten() {
+            if let Lasting::Fault(place) = lasting {
+                let fault = &mut notes.timeline.faults[*place];
+                let after = words::duration(number(now) - fault.from);
+                fault.text += &format!(", and loses {} after {after}", words::bytes(key));
+            }
+        }
     }
 
     /// Records that the fault at `index` cut links.

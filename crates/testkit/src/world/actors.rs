@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::World;
+use super::holders::Origin;
 use super::memberships::name_of;
 use super::permissions::Restricted;
 use crate::actors::cast::Cast;
@@ -37,6 +38,8 @@ pub(super) struct Players {
     left: bool,
     /// Time when the end check began.
     end_begun: Option<Instant>,
+    /// Whether the end check has ended.
+    end_done: bool,
 }
 
 /// The waiting caller of a call.
@@ -44,7 +47,7 @@ pub(super) type Caller = Completer<Result<Response, Error>>;
 
 impl Players {
     pub(super) fn new(cast: Cast) -> Self {
-        Self { cast, turns: 0, begun: None, left: false, end_begun: None }
+        Self { cast, turns: 0, begun: None, left: false, end_begun: None, end_done: false }
     }
 }
 
@@ -96,15 +99,22 @@ impl World<'_> {
         if current.is_none_or(|waiting| waiting.number != number) || self.stands_still(actor) {
             return Ok(());
         }
+        let event = self.turn_of(actor, number);
+        if self.stalls.defers(actor, event) {
+            return Ok(());
+        }
         let lives = self.members.iter().map(|m| m.running.as_ref().map(|_| m.life)).collect();
         let running = self.members.iter().map(|member| member.running.as_ref());
         let limits = running.map(|it| it?.machine.kv.store().reader().limited_prefixes()).collect();
-        let seen = Seen { now: self.now, lives, limits, healed: self.healed() };
+        let healed = self.healed() && !self.stalls.is_any();
+        let seen = Seen { now: self.now, lives, limits, healed };
         let stage = players.cast.stage.clone();
         if stage.give_turn(actor, seen) == Err(Stuck) {
             return Err(self.stuck(actor));
         }
-        self.take_asks()?;
+        let asks = stage.take_asks();
+        self.aim_at(actor, &asks);
+        self.execute_asks_of(actor, asks)?;
         match stage.waiting(actor) {
             Some(waiting) => {
                 if let Some(until) = waiting.until {
@@ -115,6 +125,21 @@ impl World<'_> {
             }
             None => self.part_ended(actor),
         }
+    }
+
+    /// Executes the requests of an actor's own thread, or keeps them while it is stalled.
+    pub(super) fn execute_asks_of(
+        &mut self,
+        actor: usize,
+        asks: Vec<Ask>,
+    ) -> Result<(), Violation> {
+        self.holders.running = Some(Origin { actor, task: None });
+        for ask in asks {
+            self.stalls.pass(actor, ask).map_or(Ok(()), |ask| self.ask_of_actor(ask))?;
+        }
+        self.take_asks()?;
+        self.holders.running = None;
+        Ok(())
     }
 
     /// Executes the requests of actors and of their tasks.
@@ -202,6 +227,7 @@ impl World<'_> {
                 // The call may end at once, so its caller is recorded first.
                 let ticket = self.history.len();
                 self.callers.insert(ticket, completer);
+                self.holders.begin_call(ticket);
                 let call = match &request {
                     Asked::Auth(change) => Call::Write(Proposal::of_auth(change, &caller)),
                     Asked::Native(command) => Call::Write(Proposal::of_native(command, &caller)),
@@ -252,6 +278,7 @@ impl World<'_> {
     /// Notifies an actor why its call failed.
     pub(super) fn tell_actor_cause(&mut self, ticket: Ticket, cause: ProposeError) {
         if let Some(completer) = self.callers.remove(&ticket) {
+            self.holders.end_call(ticket, None);
             completer.complete(Err(cause.into()));
         }
     }
@@ -269,6 +296,7 @@ impl World<'_> {
             header.member_id = member.id.get();
             header.raft_term = member.last.term;
         }
+        self.holders.end_call(ticket, result.as_ref().ok());
         completer.complete(result);
     }
 
@@ -291,8 +319,8 @@ impl World<'_> {
         }
         if actor == SETUP {
             self.raise_curtain();
-        } else if actor == players.cast.end_place() {
-            self.finished = true;
+        } else if let Some(players) = self.players.as_mut().filter(|_| !of_actor) {
+            players.end_done = true;
         }
         Ok(())
     }
@@ -314,6 +342,9 @@ impl World<'_> {
             recovery.since = self.now;
             return Ok(false);
         }
+        if self.stalls.is_any() {
+            recovery.since = self.now;
+        }
         let waited = self.now - recovery.since;
         Violation::unless(waited <= FINISH_MAX, "actors-finish", || {
             let names = unfinished.iter().map(|place| players.cast.name(*place));
@@ -324,19 +355,32 @@ impl World<'_> {
     }
 
     /// Begins the end check after the cluster has recovered; returns whether it has finished.
-    pub(super) fn end_checked(&mut self) -> Result<bool, Violation> {
-        let Some(players) = &mut self.players else { return Ok(true) };
+    pub(super) fn end_checked(&mut self) -> bool {
+        let Some(players) = &mut self.players else { return true };
+        if players.end_begun.is_some() {
+            return players.end_done;
+        }
+        players.end_begun = Some(self.now);
         let end = players.cast.end_place();
-        let Some(begun) = players.end_begun else {
-            players.end_begun = Some(self.now);
-            self.cue(end);
+        self.cue(end);
+        false
+    }
+
+    /// Returns whether the end check runs. It may write, so the members must agree once more after
+    /// it, and their time limit begins again.
+    pub(super) fn end_check_runs(&mut self) -> Result<bool, Violation> {
+        let running = self.players.as_ref().filter(|players| !players.end_done);
+        let (Some(begun), Some(recovery)) =
+            (running.and_then(|it| it.end_begun), &mut self.recovery)
+        else {
             return Ok(false);
         };
+        recovery.since = self.now;
         let waited = self.now - begun;
-        Violation::unless(self.finished || waited <= FINISH_MAX, "actors-finish", || {
+        Violation::unless(waited <= FINISH_MAX, "actors-finish", || {
             format!("the end check did not end within {waited:?}")
         })?;
-        Ok(self.finished)
+        Ok(true)
     }
 }
 

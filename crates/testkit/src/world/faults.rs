@@ -39,6 +39,13 @@ impl World<'_> {
 
     /// Begins a fault; `index` identifies it until it ends.
     pub(super) fn inject(&mut self, index: usize, fault: &Fault) -> Result<(), Violation> {
+        if let Fault::Pause { target, lasting: Fault::BEYOND_LEASES, .. } = fault {
+            self.arm_stall(index, *target);
+            return Ok(());
+        }
+        if self.would_end_stall(fault) {
+            return Ok(());
+        }
         self.trace.line(self.now, || format!("{fault:?}"));
         self.recorder.fault(self.now, index, fault);
         match fault {

@@ -81,7 +81,7 @@ impl World<'_> {
             }
             let away = match noise.below(4) {
                 _ if self.members[place].running.is_none() => Away::Down,
-                0 => Away::Down,
+                0 if !self.has_stalled_actor(place) => Away::Down,
                 1 => Away::Paused,
                 2 => Away::CutOff,
                 _ => Away::Deaf,
@@ -143,7 +143,7 @@ impl World<'_> {
     /// Checks the progress of the recovery. Begins the next phase, or ends the run.
     pub(super) fn progress(&mut self) -> Result<(), Violation> {
         self.queue.push(self.now + STEP, Event::Progress);
-        if self.actors_play()? {
+        if self.actors_play()? || self.end_check_runs()? {
             return Ok(());
         }
         let Some(mut recovery) = self.recovery.take() else { return Ok(()) };
@@ -182,10 +182,8 @@ impl World<'_> {
         if recovery.complete {
             let took = millis(self.now - recovery.since);
             self.recovery = Some(recovery);
-            self.finished = self.end_checked()?;
-            if self.finished {
-                self.counts.converge_ms_max = self.counts.converge_ms_max.max(took);
-            }
+            self.finished = self.end_checked();
+            self.counts.converge_ms_max = self.counts.converge_ms_max.max(took);
             return Ok(());
         }
         let took = millis(self.now - recovery.elected.unwrap_or(recovery.since));

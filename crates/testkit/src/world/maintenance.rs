@@ -157,6 +157,7 @@ impl World<'_> {
         if let Some(players) = &self.players {
             players.cast.notebook().note_expired(self.now, model.expired());
         }
+        self.note_lost_locks();
     }
 
     /// Checks the remaining time of a lease, which a member measures by its own clock.

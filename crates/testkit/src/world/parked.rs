@@ -224,12 +224,14 @@ impl World<'_> {
         if member.life != life || member.running.is_none() {
             return;
         }
+        self.holders.add_task(number);
         self.parked.tasks.insert(number, PlacedTask { place, task });
         self.queue.push(self.now, Event::Task { member: place, life, number });
     }
 
     /// Cancels a task, if it has not ended.
     pub(super) fn withdraw_task(&mut self, number: u64) {
+        self.holders.withdraw_task(number);
         let task = self.parked.tasks.remove(&number);
         drop(task);
     }
@@ -238,6 +240,11 @@ impl World<'_> {
     pub(super) fn step_task(&mut self, place: usize, number: u64) -> Result<(), Violation> {
         let now = self.now;
         let life = self.members[place].life;
+        let origin = self.holders.origin_of_task(number);
+        let event = Event::Task { member: place, life, number };
+        if origin.is_some_and(|origin| self.stalls.defers(origin.actor, event)) {
+            return Ok(());
+        }
         if let Some(stage) = &self.stage {
             stage.tell_time(now);
         }
@@ -251,7 +258,10 @@ impl World<'_> {
                 self.parked.tasks.remove(&number);
             }
         }
-        self.take_asks()
+        self.holders.running = origin;
+        self.take_asks()?;
+        self.holders.running = None;
+        Ok(())
     }
 
     /// Drops all waiting calls and tasks of a member at the end of its incarnation.

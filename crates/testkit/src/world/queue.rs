@@ -69,6 +69,8 @@ pub(crate) enum Event {
     /// An actor gets its turn, if it is still in that wait. Its process is that of a member, and is
     /// paused with it.
     Turn { member: usize, actor: usize, number: u64 },
+    /// An actor continues, if it is still stalled by this fault.
+    StallEnd { member: usize, actor: usize, fault: usize },
     /// Pending membership changes continue as far as possible.
     Administrators,
 }
@@ -98,6 +100,7 @@ impl Event {
             Self::LoopCrash { .. } => 18,
             Self::BulkIdle { .. } => 19,
             Self::Turn { .. } => 20,
+            Self::StallEnd { .. } => 40,
             Self::Parked { .. } => 21,
             Self::Task { .. } => 22,
             Self::Watcher { .. } => 30,
@@ -113,7 +116,7 @@ impl Event {
         match self {
             Self::Message { to, .. } => Some((*to, None)),
             Self::Introduced { receiver, .. } => Some((*receiver, None)),
-            Self::Turn { member, .. } => Some((*member, None)),
+            Self::Turn { member, .. } | Self::StallEnd { member, .. } => Some((*member, None)),
             Self::Unreachable { member, .. } => Some((*member, None)),
             Self::Wake { member, life }
             | Self::Timer { member, life }

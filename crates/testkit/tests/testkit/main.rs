@@ -1,6 +1,7 @@
 //! Tests of the simulator, of what runs in it, and of the command `simulate`.
 
 #[cfg(feature = "cli")]
+mod applications;
 mod check_command;
 #[cfg(feature = "cli")]
 mod command;

@@ -72,6 +72,7 @@ fn no_promise_is_broken_in_four_hundred_seeds() {
         .with(FaultClass::Crashes, Level::Low);
     counts.add(&run(0, 45, &Options { faults, ..Options::default() }));
     counts.add(&run_with_dead_voters(50..70));
+    counts.add(&quorate_testkit::recipes::locks().seeds(0..10).run().counts);
     // A run without faults proves nothing: every kind of event must have occurred.
     for (name, count) in counts.fields() {
         assert!(count > 0, "nothing was counted as {name}");
