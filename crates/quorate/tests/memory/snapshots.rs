@@ -105,7 +105,9 @@ fn bring_back(breaks: bool, rate_max: Option<ByteSize>) -> Vec<(u64, Duration)> 
             .named(name)
             .cluster(cluster.clone())
             .heartbeat_interval(Duration::from_millis(20))
-            .election_timeout(Duration::from_millis(200))
+            // A new leader would send the snapshot again, and a slow machine takes long for it.
+            .election_timeout(Duration::from_secs(2))
+            .request_timeout(Duration::from_secs(120))
             .log_keep_entries(0)
             .flush_after_size(ByteSize::kib(64))
             .snapshot_rate_max(rate_max);
