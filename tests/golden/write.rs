@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! . tests/common/build.sh
-//! cargo run -p quorate-tests --example write_golden -- tests/golden/format-9
+//! cargo run -p quorate-tests --example write_golden -- tests/golden/format-10
 //! ```
 //!
 //! Each set of folders gets a text with its whole content, as this version reads it. The test
@@ -134,7 +134,20 @@ fn write_past(node: &Node) -> Outcome {
     let limits = PrefixLimits::default().keys(100).bytes(10_000);
     node.set_limits("key/", limits.writes_per_second(1_000).watches(5)).wait()?;
     past::delivery(node).create().wait()?;
+    node.put("key/03", "delivered").wait()?;
+    node.put("key/03", "waits for its delivery").wait()?;
+    deliver_one(node)?;
     wait_for_time_marks(node)
+}
+
+fn deliver_one(node: &Node) -> Outcome {
+    let delivery = past::delivery(node);
+    let control = delivery.clone();
+    let handler = move |_: &quorate::Event| {
+        control.stop();
+        Ok::<(), quorate::Error>(())
+    };
+    Ok(delivery.run(handler).wait()?)
 }
 
 /// Writes changes that only the log will have.
@@ -149,11 +162,12 @@ fn write_tail(node: &Node) -> Outcome {
     Ok(())
 }
 
-/// Writes a restore, limits and a time mark that only the log will have.
+/// Writes a restore, limits, the progress of a delivery and a time mark that only the log will have.
 fn write_past_tail(node: &Node) -> Outcome {
     let deletion = node.history("key/1").newest_first().next().ok_or("no change")??;
     node.restore("key/1", deletion.revision - 1).wait()?;
     node.set_limits("leased/", PrefixLimits::default().keys(3)).wait()?;
+    deliver_one(node)?;
     wait_for_time_marks(node)
 }
 

@@ -233,8 +233,8 @@ fn update_first(cluster: &Cluster) -> Outcome {
     cluster.replace(1, || cluster.open_present(1), "the present version")
 }
 
-/// Version 0.1.1 has the present cluster version. So each version applies the commands of the
-/// other one, and the way back stays open after all members were updated.
+/// Version 0.1.1 has restores and deliveries with other rules. They go on during the update, and
+/// follow the present rules after it.
 fn update_second(cluster: &Cluster) -> Outcome {
     cluster.wait_until_written(200);
     let good = cluster.second(2, |node| {
@@ -245,7 +245,7 @@ fn update_second(cluster: &Cluster) -> Outcome {
         v0_1_1::recipes::Delivery::new(node, "delivery", "tenant/").create().wait()?;
         Ok(node.put("tenant/first", "good").wait()?.header.revision)
     })?;
-    for place in 0..3 {
+    for place in 0..2 {
         cluster.replace(place, || cluster.open_present(place), "the present version")?;
         cluster.present(place, |node| {
             assert!(node.auth().is_enabled().wait()?);
@@ -262,8 +262,50 @@ fn update_second(cluster: &Cluster) -> Outcome {
         assert_eq!(node.get("tenant/first").wait()?.ok_or("it was not restored")?.value, "good");
         Ok(v0_1_1::recipes::Delivery::new(node, "delivery", "tenant/").lag().wait()?)
     })?;
-    assert_eq!(lag.changes, 7, "one put, and three deletions and restores");
+    assert_eq!(lag.changes, 5, "one put, and two deletions and restores");
+    cluster.replace(1, || cluster.open_present(1), "the present version")?;
+    deliver_during_last_update(cluster)?;
+    cluster.close(1)?;
+    match cluster.open_second(1) {
+        Ok(_) => return Err("0.1.1 opens an unknown format".into()),
+        Err(error) => println!("0.1.1 is refused: {error}"),
+    }
     cluster.replace(1, || cluster.open_present(1), "the present version")
+}
+
+/// A consumer starts beside a member of 0.1.1, and goes on when that is updated.
+fn deliver_during_last_update(cluster: &Cluster) -> Outcome {
+    use quorate::history::{At, Keys};
+    let client = cluster.present(0, |node| Ok(node.client()))?;
+    let delivery = quorate::recipes::Delivery::new(&client, "delivery", "tenant/");
+    let (sender, events) = std::sync::mpsc::channel();
+    let running = delivery.run(move |event: &quorate::Event| sender.send(event.revision()));
+    let consumer = std::thread::spawn(move || running.wait());
+    let patience = Duration::from_secs(120);
+    for _ in 0..5 {
+        events.recv_timeout(patience)?;
+    }
+    let session = quorate::recipes::Session::open(&client, 600).wait()?;
+    let before = client.revision_at(At::Now).wait()?;
+    let _guard = quorate::recipes::Mutex::new(&session, "lock").lock().wait()?;
+    let restore = || client.restore(Keys::prefix("lock/"), before).wait();
+    assert!(restore().unwrap_err().to_string().contains("update old members"));
+
+    cluster.replace(2, || cluster.open_present(2), "the present version")?;
+    let started = Instant::now();
+    let wait_for = |is_done: &dyn Fn() -> bool| {
+        while !is_done() {
+            assert!(started.elapsed() < patience, "the present rules do not apply");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    };
+    wait_for(&|| restore().is_ok_and(|restored| restored.skipped == 1));
+    let last = client.put("tenant/first", "last").wait()?.header.revision;
+    while events.recv_timeout(patience)? != last {}
+    let compact = || client.compact(client.revision_at(At::Now).wait()?).wait();
+    wait_for(&|| compact().is_ok());
+    delivery.stop();
+    Ok(consumer.join().map_err(|_| "the consumer panicked")??)
 }
 
 fn update_earlier(cluster: &Cluster) -> Outcome {

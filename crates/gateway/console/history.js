@@ -133,10 +133,14 @@ async function showDifferences(view, content, from, to) {
     !isComplete && h("p", "muted", "More keys differ. Choose a longer prefix to see them."));
 }
 
-/** @param {Difference & {hasLeaseEnded: boolean}} changed */
-function differenceCard({ key, before, after, hasLeaseEnded }) {
+/**
+ * @param {Difference & {isSkipped: boolean, isBookkeeping: boolean, hasLeaseEnded: boolean}} changed
+ */
+function differenceCard({ key, before, after, isSkipped, isBookkeeping, hasLeaseEnded }) {
   const kind = !before ? "created" : after ? "updated" : "deleted";
-  const skipped = hasLeaseEnded && badge("warn", "lease", "No undo: its lease has ended");
+  const cause = isBookkeeping ? "a recipe keeps its state here"
+    : hasLeaseEnded ? "its lease has ended" : "it belongs to a lease";
+  const skipped = isSkipped && badge("warn", "lease", `No undo: ${cause}`);
   return h("section", "card padded stack",
     h("div", "bar start", kindBadge(kind), keyLink(atob(key)), skipped),
     difference(before, after));
@@ -155,7 +159,7 @@ function undo({ subject, params }, at, seen, amount) {
     : ["The key ", name, " returns"];
   const body = [
     h("p", {}, ...scope, ` to the state of revision ${number(at)}. This concerns ${amount}. `
-      + "A key that was created later is deleted. One whose lease has ended stays as it is."),
+      + "A key that was created later is deleted. Keys of leases and of recipes stay as they are."),
     h("p", {}, "The undo is one new revision, which watchers see and which you can undo, too. "
       + "It is refused if one of these keys has changed since this comparison."),
   ];

@@ -199,7 +199,7 @@ impl Builder {
         let of_member = *operator.seam().limits();
         let size_max = message_size_max(&limits, of_member.request_bytes_max);
         let grpc = Services::new(&access, TxnLimits { limits: of_member, size_max }, supervision);
-        let mut http = pages::all(operator.clone(), counters.clone());
+        let mut http = pages::all(operator.clone(), counters.clone(), authenticator.clone());
         if self.has_json {
             let json = Router::new()
                 .route("/v3/{*path}", any(json::serve))
@@ -219,10 +219,11 @@ impl Builder {
             console::router(context, settings)
         });
         if self.has_v2 {
-            http = http.merge(v2::router(operator.clone(), authenticator, closing, size_max));
+            http =
+                http.merge(v2::router(operator.clone(), authenticator.clone(), closing, size_max));
         }
         let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
-        let metrics = pages::watched(operator, counters).layer(admission.clone());
+        let metrics = pages::watched(operator, counters, authenticator).layer(admission.clone());
         // The console has its own guard, which sets no CORS headers.
         let http = console.unwrap_or_default().merge(http.layer(admission));
         Routers { grpc, http, metrics, ping_interval_min }

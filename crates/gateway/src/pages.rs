@@ -12,23 +12,34 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use http::request::Parts;
 use quorate::api::{AlarmMember, AlarmType};
 use quorate::members::Member;
 use quorate::monitoring::Page;
 use quorate::{Operator, Range};
+use quorate_kv_api::Api;
 use serde_json::json;
 
+use crate::login::Authenticator;
 use crate::metrics::Metrics;
 use crate::services::maintenance::alarms;
 use crate::version;
 
 /// Returns all pages of a member.
-pub(crate) fn all(operator: Operator, counters: Arc<Metrics>) -> Router {
-    watched(operator, counters).route("/version", get(version))
+pub(crate) fn all(
+    operator: Operator,
+    counters: Arc<Metrics>,
+    authenticator: Arc<Authenticator>,
+) -> Router {
+    watched(operator, counters, authenticator).route("/version", get(version))
 }
 
 /// Returns the pages for monitoring.
-pub(crate) fn watched(operator: Operator, counters: Arc<Metrics>) -> Router {
+pub(crate) fn watched(
+    operator: Operator,
+    counters: Arc<Metrics>,
+    authenticator: Arc<Authenticator>,
+) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/health", get(health))
@@ -37,6 +48,7 @@ pub(crate) fn watched(operator: Operator, counters: Arc<Metrics>) -> Router {
         .route("/readyz", get(readyz))
         .route("/readyz/{check}", get(readyz_one))
         .layer(Extension(counters))
+        .layer(Extension(authenticator))
         .with_state(operator)
 }
 
@@ -74,8 +86,14 @@ async fn version() -> Response {
 async fn metrics(
     State(operator): State<Operator>,
     Extension(counters): Extension<Arc<Metrics>>,
+    Extension(authenticator): Extension<Arc<Authenticator>>,
+    request: Parts,
 ) -> Response {
-    let mut page = Page(operator.metrics().render_prometheus() + &process::metrics());
+    let mut all = operator.metrics();
+    if !all.prefixes.is_empty() && !may_see_prefixes(&operator, &authenticator, &request).await {
+        all.prefixes.clear();
+    }
+    let mut page = Page(all.render_prometheus() + &process::metrics());
     counters.render(&mut page);
     for (name, label, version) in [
         ("etcd_server_version", "server_version", version::SERVER),
@@ -88,6 +106,23 @@ async fn metrics(
         page.gauge("etcd_debugging_mvcc_keys_total", "number of keys", keys.count);
     }
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
+}
+
+/// Returns whether a scrape gets the names and the usage of limited prefixes. They are keys, so with
+/// authentication they need a token or a certificate of a user that may read all keys.
+async fn may_see_prefixes(
+    operator: &Operator,
+    authenticator: &Authenticator,
+    request: &Parts,
+) -> bool {
+    if !operator.logins().state().realm(Api::V3).is_enabled() {
+        return true;
+    }
+    let Ok(caller) = authenticator.identify(&request.headers, &request.extensions).await else {
+        return false;
+    };
+    let first = Range::all().limit(1).keys_only().without_count().local();
+    caller.client.range(first).await.is_ok()
 }
 
 async fn health(

@@ -249,7 +249,8 @@ pub enum KvError {
         /// The highest revision that can be compacted now.
         revision: i64,
     },
-    /// The cluster has reached its number of consumers that hold history.
+    /// The cluster has reached its number of consumers that hold history, or a restricted caller
+    /// its share of them.
     #[error("too many holds on the history, at most {limit} are allowed")]
     TooManyHolds {
         /// The largest number of holds.

@@ -41,6 +41,8 @@ pub struct Difference {
     pub after: Option<KeyValue>,
     /// Whether the lease of `after` has ended by now. A restore leaves such a key as it is.
     pub has_lease_ended: bool,
+    /// Whether a recipe keeps its own state in the key. A restore leaves such a key as it is.
+    pub is_bookkeeping: bool,
 }
 
 /// What happens to a key.
@@ -74,6 +76,12 @@ impl Difference {
             _ => ChangeKind::Updated,
         }
     }
+
+    /// Returns whether a restore leaves the key as it is, unless it includes leased keys: the key
+    /// has a lease at one of the two revisions, or is bookkeeping.
+    pub fn is_skipped(&self) -> bool {
+        self.is_bookkeeping || self.before.iter().chain(&self.after).any(|kv| kv.lease != 0)
+    }
 }
 
 /// Gives the keys of a range the values and leases that they had at an earlier revision.
@@ -100,6 +108,20 @@ impl RestoreRequest {
     }
 }
 
+/// A restore with the options of cluster version 6.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct GuardedRestoreRequest {
+    /// The keys and the revision.
+    #[prost(message, required, tag = "1")]
+    pub restore: RestoreRequest,
+    /// Whether keys with a lease are restored, too.
+    #[prost(bool, tag = "2")]
+    pub includes_leased: bool,
+    /// The bytes that are left of the quota of the proposing member; `None` without a quota.
+    #[prost(uint64, optional, tag = "3")]
+    pub room: Option<u64>,
+}
+
 /// The result of a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -110,7 +132,7 @@ pub struct Restored {
     pub put: i64,
     /// The number of keys that were deleted.
     pub deleted: i64,
-    /// The number of keys that were left as they are, because their earlier lease has ended.
+    /// The number of keys that were left as they are, because of a lease or as bookkeeping.
     pub skipped: i64,
 }
 

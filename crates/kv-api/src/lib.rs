@@ -8,9 +8,13 @@
 
 mod alarm;
 mod auth;
+#[doc(hidden)]
+pub mod bookkeeping;
 mod command;
 mod compaction;
 mod decode;
+#[doc(hidden)]
+pub mod delivery;
 mod error;
 mod history;
 mod key_value;
@@ -42,6 +46,8 @@ pub use auth::{
 pub use command::{Command, CommandKind};
 pub use compaction::{CompactionRequest, CompactionResponse};
 pub use error::KvError;
+#[doc(hidden)]
+pub use history::GuardedRestoreRequest;
 pub use history::{Change, ChangeKind, Difference, RestoreRequest, Restored, TimeMark};
 pub use key_value::{KeyValue, ResponseHeader};
 pub use lease::{
@@ -56,6 +62,8 @@ pub use members::{
     COMMANDS_VERSION, Member, MemberChange, MemberChangeKind, MemberPublishRequest,
     MembersChangeRequest, MembersFoundRequest, MembersResponse, VersionRequest,
 };
+#[doc(hidden)]
+pub use native::GUARDED_VERSION;
 pub use native::{HoldRequest, NATIVE_VERSION, NativeCommand, SetLimitsRequest};
 pub use prefix_limits::{LimitKind, PrefixLimits, Usage};
 pub use proposal::Proposal;

@@ -16,7 +16,8 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 3 | users, roles and callers |
 /// | 4 | the first value of a key is stored once |
 /// | 5 | native commands; the time and the user of each revision |
-pub const COMMANDS_VERSION: u32 = 5;
+/// | 6 | guarded restores; deliveries keep their state in their holds; old versions are counted |
+pub const COMMANDS_VERSION: u32 = 6;
 
 /// A member of a cluster: etcd's `Member` with additional fields.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]

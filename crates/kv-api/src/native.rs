@@ -5,11 +5,19 @@
 
 use bytes::Bytes;
 
+use crate::delivery::{self, DeliveryRequest, DeliveryStep, POSITION, ReleaseRequest};
 use crate::validate::check_key;
-use crate::{KeyVisitor, KvError, Limits, PrefixLimits, RestoreRequest, TimeMark};
+use crate::{
+    CommandRequest as _, GuardedRestoreRequest, KeyVisitor, KvError, LeaseGrantRequest, Limits,
+    PrefixLimits, RestoreRequest, TimeMark,
+};
 
 /// The cluster version from which native commands are applied.
 pub const NATIVE_VERSION: u32 = 5;
+
+/// The cluster version from which restores respect leases, recipes and the quota, and deliveries
+/// keep their state in their holds.
+pub const GUARDED_VERSION: u32 = 6;
 
 /// A command that only Quorate has.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
@@ -27,12 +35,24 @@ pub enum NativeCommand {
     /// Keeps compactions behind the position of a consumer.
     #[prost(message, tag = "4")]
     HoldHistory(HoldRequest),
+    /// Puts keys back to an earlier revision, with options.
+    #[doc(hidden)]
+    #[prost(message, tag = "5")]
+    GuardedRestore(GuardedRestoreRequest),
+    /// Changes the state of a delivery.
+    #[doc(hidden)]
+    #[prost(message, tag = "6")]
+    Delivery(DeliveryRequest),
+    /// Bounds the history that holds keep.
+    #[doc(hidden)]
+    #[prost(message, tag = "7")]
+    ReleaseHistory(ReleaseRequest),
 }
 
 /// The field of a log entry that contains a [`NativeCommand`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct NativeField {
-    #[prost(oneof = "NativeCommand", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "NativeCommand", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub(crate) command: Option<NativeCommand>,
 }
 
@@ -65,10 +85,26 @@ impl NativeCommand {
     /// Returns the name for log lines and messages: `Restore`, `SetLimits`.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Restore(_) => "Restore",
+            Self::Restore(_) | Self::GuardedRestore(_) => "Restore",
             Self::MarkTime(_) => "MarkTime",
             Self::SetLimits(_) => "SetLimits",
             Self::HoldHistory(_) => "HoldHistory",
+            Self::Delivery(_) => "Delivery",
+            Self::ReleaseHistory(_) => "ReleaseHistory",
+        }
+    }
+
+    /// Returns the cluster version from which the command is applied. Until then all members
+    /// refuse it, whether they know it or not.
+    #[doc(hidden)]
+    pub fn since(&self) -> u32 {
+        match self {
+            Self::Restore(_) | Self::MarkTime(_) | Self::SetLimits(_) | Self::HoldHistory(_) => {
+                NATIVE_VERSION
+            }
+            Self::GuardedRestore(_) | Self::Delivery(_) | Self::ReleaseHistory(_) => {
+                GUARDED_VERSION
+            }
         }
     }
 
@@ -76,25 +112,37 @@ impl NativeCommand {
     ///
     /// # Errors
     ///
-    /// [`KvError::EmptyKey`], [`KvError::KeyTooLarge`], [`KvError::HoldTooLong`].
+    /// [`KvError::EmptyKey`], [`KvError::KeyTooLarge`], [`KvError::HoldTooLong`],
+    /// [`KvError::LeaseTtlTooLarge`].
     pub fn validate(&self) -> Result<(), KvError> {
         match self {
             Self::Restore(request) => check_key(&request.key),
-            Self::MarkTime(_) => Ok(()),
+            Self::GuardedRestore(request) => check_key(&request.restore.key),
+            Self::MarkTime(_) | Self::ReleaseHistory(_) => Ok(()),
             Self::SetLimits(request) => check_name(&request.prefix),
-            Self::HoldHistory(request) if request.revisions_max > Limits::HELD_REVISIONS_MAX => {
-                Err(KvError::HoldTooLong { limit: Limits::HELD_REVISIONS_MAX })
+            Self::HoldHistory(request) => check_hold(&request.key, request.revisions_max),
+            Self::Delivery(request) => {
+                check_hold(&delivery::key(&request.folder, POSITION), request.revisions_max)?;
+                check_name(&request.prefix)?;
+                match request.step {
+                    Some(DeliveryStep::Claim(ttl)) => {
+                        LeaseGrantRequest { id: 0, ttl }.check(&Limits::default())
+                    }
+                    _ => Ok(()),
+                }
             }
-            Self::HoldHistory(request) => check_key(&request.key).and(check_name(&request.key)),
         }
     }
 
-    /// Returns the first key that the command may write, if it writes any.
+    /// Returns the first key that the command may write, if it writes any. For a delivery that is
+    /// the start of its keys.
     pub fn written_key(&self) -> Option<&Bytes> {
         match self {
             Self::Restore(RestoreRequest { key, .. })
             | Self::HoldHistory(HoldRequest { key, .. }) => Some(key),
-            Self::MarkTime(_) | Self::SetLimits(_) => None,
+            Self::GuardedRestore(request) => Some(&request.restore.key),
+            Self::Delivery(request) => Some(&request.folder),
+            Self::MarkTime(_) | Self::SetLimits(_) | Self::ReleaseHistory(_) => None,
         }
     }
 
@@ -102,12 +150,26 @@ impl NativeCommand {
     /// can have one.
     pub fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
         match self {
-            Self::Restore(request) => visit(&mut request.key, Some(&mut request.range_end)),
-            Self::MarkTime(_) => {}
+            Self::Restore(request)
+            | Self::GuardedRestore(GuardedRestoreRequest { restore: request, .. }) => {
+                visit(&mut request.key, Some(&mut request.range_end));
+            }
+            Self::MarkTime(_) | Self::ReleaseHistory(_) => {}
             Self::SetLimits(request) => visit(&mut request.prefix, None),
             Self::HoldHistory(request) => visit(&mut request.key, None),
+            Self::Delivery(request) => {
+                visit(&mut request.folder, None);
+                visit(&mut request.prefix, None);
+            }
         }
     }
+}
+
+fn check_hold(key: &Bytes, revisions_max: u64) -> Result<(), KvError> {
+    if revisions_max > Limits::HELD_REVISIONS_MAX {
+        return Err(KvError::HoldTooLong { limit: Limits::HELD_REVISIONS_MAX });
+    }
+    check_key(key).and(check_name(key))
 }
 
 /// Checks a key that every member keeps in memory.
@@ -135,6 +197,17 @@ mod tests {
         assert_eq!(payload, &b"\xd2\x7d\x07\x22\x05\x0a\x01k\x10\x07\xc0\xbb\x01\x05"[..]);
         assert_eq!(Proposal::from_payload(&payload).unwrap().native, Some(command));
         assert_eq!(Command::from_payload(payload), Ok(Command { kind: None, since: 5 }));
+    }
+
+    /// A member of version 5 does not know the command, so no member may apply it as one of 5.
+    #[test]
+    fn a_command_counts_only_with_its_own_version() {
+        let command = NativeCommand::ReleaseHistory(ReleaseRequest { revision: 7 });
+        let mut payload = Proposal::of_native(&command, Caller::application()).to_vec();
+        let read = Proposal::from_payload(&payload.clone().into()).unwrap();
+        assert_eq!((read.native, read.command.since), (Some(command), 6));
+        *payload.last_mut().unwrap() = 5;
+        assert_eq!(Proposal::from_payload(&payload.into()).unwrap().native, None);
     }
 
     #[test]

@@ -64,6 +64,8 @@ pub struct Usage {
     pub keys: u64,
     /// The size of the current keys and values.
     pub bytes: u64,
+    /// The approximate space of the versions that were replaced or deleted, and are not compacted.
+    pub old_bytes: u64,
     /// The limits.
     pub limits: PrefixLimits,
 }
@@ -80,6 +82,8 @@ pub enum LimitKind {
     WritesPerSecond,
     /// [`PrefixLimits::watches_max`].
     Watches,
+    /// The share of the space quota that [`Usage::old_bytes`] may take.
+    OldBytes,
 }
 
 impl LimitKind {
@@ -96,6 +100,7 @@ impl fmt::Display for LimitKind {
             Self::Bytes => "bytes",
             Self::WritesPerSecond => "writes per second",
             Self::Watches => "watches",
+            Self::OldBytes => "bytes of old versions until the next compaction",
         })
     }
 }

@@ -6,9 +6,7 @@ use prost::encoding::message;
 
 use crate::decode::for_each_message;
 use crate::native::NativeField;
-use crate::{
-    AUTH_VERSION, AuthChange, Caller, Command, KvError, Limits, NATIVE_VERSION, NativeCommand,
-};
+use crate::{AUTH_VERSION, AuthChange, Caller, Command, KvError, Limits, NativeCommand};
 
 /// A command, a native command or a change of users and roles, with its caller.
 ///
@@ -51,7 +49,7 @@ impl Proposal {
     pub fn of_native(command: &NativeCommand, caller: &Caller) -> Bytes {
         let mut payload = Vec::new();
         message::encode(NATIVE, &NativeField { command: Some(command.clone()) }, &mut payload);
-        payload.extend(Self::of_command(&Command { kind: None, since: NATIVE_VERSION }, caller));
+        payload.extend(Self::of_command(&Command { kind: None, since: command.since() }, caller));
         payload.into()
     }
 
@@ -79,7 +77,7 @@ impl Proposal {
         });
         let is_marked = |version| command.kind.is_none() && command.since >= version;
         // Earlier versions skip the field, so it counts only in a command that they refuse.
-        let native = native.filter(|_| auth.is_none() && is_marked(NATIVE_VERSION));
+        let native = native.filter(|native| auth.is_none() && is_marked(native.since()));
         if decoded.is_none() || (auth.is_some() && !is_marked(AUTH_VERSION)) {
             return Err(KvError::MalformedCommand);
         }

@@ -72,8 +72,8 @@ impl ClusterState {
             batch.put(META, FORMAT_KEY, format);
         }
         self.timeline.write_changed(batch);
-        let holds = self.holds.write_changed(batch);
+        self.holds.write_changed(batch);
         let limits = self.accounts.write_changed(batch);
-        alarms || comparison || members || holds || limits
+        alarms || comparison || members || limits
     }
 }

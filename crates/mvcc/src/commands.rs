@@ -4,6 +4,7 @@
 //! of these files.
 
 mod compaction;
+mod delivery;
 mod dispatch;
 pub(crate) mod execute;
 mod health;
@@ -11,6 +12,7 @@ mod keys;
 mod leases;
 mod membership;
 mod native;
+mod restore;
 mod v2;
 
 use quorate_kv_api::{CommandKind, command_table};

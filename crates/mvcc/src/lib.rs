@@ -111,6 +111,7 @@ pub use keys::read_only_txn::TxnReading;
 pub use lease::{LeaseReading, Lessor, LessorTiming};
 pub use past::changes::{HistoryCursor, HistoryPage, HistoryQuery};
 pub use past::differences::{DiffPage, DiffQuery};
+pub use past::holds::DeliveryState;
 pub use prefixes::LimitedPrefixes;
 pub use query::{NativeQuery, NativeResponse, QueryView};
 pub use snapshot::{SnapshotReader, StagedSnapshot};

@@ -39,6 +39,21 @@ seed! { in admit:
     mutant!(M73, fresh, true)
 }
 
+// commands/compaction.rs
+seed! { in check_holds: mutant!(M254, self.cluster.alarms.is_full(), false) }
+
+// commands/delivery.rs
+seed! { in advance: mutant!(M220, advance.position, Position::at(advance.position.revision + 1)) }
+seed! { in claim:
+    mutant!(M255, { self.cluster.alarms.check_write()? });
+    self.hold(caller, hold)?;
+}
+
+// commands/restore.rs
+seed! { in restores: mutant!(M250, !difference.is_skipped(), !difference.is_bookkeeping) }
+seed! { in check_restore: mutant!(M252, put.space_cost(), 0) }
+seed! { in check_restore: mutant!(M256, put.lease != 0, false) }
+
 // commands/keys.rs
 seed! { in put: mutant!(M66, old.attributes.create_revision, revision.main) }
 seed! { in put: mutant!(M83, self.changeset.add_version(key, old.revision, revision.main), ()) }
@@ -128,9 +143,14 @@ seed! { in load:
 
 // past/differences.rs
 seed! { in content: mutant!(M217, kv.lease, 0) }
+seed! { in is_bookkeeping: mutant!(M251, is_marked || is_position || is_failed_key(key), false) }
 
 // past/holds.rs
 seed! { in strictest: floor.max(mutant!(M219, position - 1, position)) }
+
+// past/holds/hold.rs
+seed! { in is_idle: mutant!(M253, position >= last, false) }
+seed! { in add_changes: mutant!(M257, self.is_idle(), true) }
 
 // prefixes/accounts.rs
 seed! { in end_command: if mutant!(M218, !is_applied, false) }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_kv_api::PrefixLimits;
+use quorate_kv_api::{PrefixLimits, Usage};
 
-use crate::Reader;
+use crate::{Reader, StoreError};
 
 /// The prefixes with limits. They may be nested.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -41,6 +41,11 @@ impl LimitedPrefixes {
         });
         let heads = entries.iter().map(|(prefix, _)| head(prefix, shared)).collect();
         Self { entries, parents, shared, heads }
+    }
+
+    /// Creates an index of sorted prefixes, only to find those of a key.
+    pub(crate) fn without_limits(prefixes: impl Iterator<Item = Bytes>) -> Self {
+        Self::new(prefixes.map(|prefix| (prefix, PrefixLimits::default())).collect())
     }
 
     /// Returns the number of prefixes.
@@ -99,6 +104,15 @@ impl Reader {
     pub fn limited_prefixes(&self) -> Option<Arc<LimitedPrefixes>> {
         let has_limits = self.shared.has_limits.load(Ordering::Acquire);
         has_limits.then(|| self.shared.limited_prefixes.read().clone())
+    }
+
+    /// Returns the usage of exactly this prefix, if it has limits.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    pub fn usage(&self, prefix: &[u8]) -> Result<Option<Usage>, StoreError> {
+        accounts::usage_of(&*self.shared.view()?, prefix)
     }
 }
 

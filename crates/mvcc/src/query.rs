@@ -6,6 +6,7 @@ use quorate_kv_api::{KeySpan, Usage, prefix_end};
 use crate::keys::source::ViewSource;
 use crate::past::changes::{self, HistoryPage, HistoryQuery};
 use crate::past::differences::{self, DiffPage, DiffQuery};
+use crate::past::holds::{DeliveryState, Hold};
 use crate::past::{check_readable, timeline};
 use crate::prefixes::accounts::{read_usage, usage_of};
 use crate::store::meta::Head;
@@ -28,6 +29,8 @@ pub enum NativeQuery {
         /// Whether longer prefixes that start with it are included.
         with_nested: bool,
     },
+    /// The state of the delivery that has this key.
+    Delivery(Bytes),
 }
 
 /// The response to a [`NativeQuery`] of the same name.
@@ -42,6 +45,8 @@ pub enum NativeResponse {
     RevisionAt(i64),
     /// The prefixes in order.
     Usage(Vec<Usage>),
+    /// `None` if the delivery does not exist.
+    Delivery(Option<DeliveryState>),
 }
 
 impl NativeQuery {
@@ -52,6 +57,7 @@ impl NativeQuery {
             Self::Diff(_) => "Diff",
             Self::RevisionAt(_) => "RevisionAt",
             Self::Usage { .. } => "Usage",
+            Self::Delivery(_) => "Delivery",
         }
     }
 
@@ -62,6 +68,7 @@ impl NativeQuery {
                 Some(span.clone())
             }
             Self::RevisionAt(_) => None,
+            Self::Delivery(key) => Some(KeySpan::Key(key.clone())),
             Self::Usage { prefix, .. } if prefix.is_empty() => Some(KeySpan::From("\0".into())),
             Self::Usage { prefix, .. } => Some(KeySpan::new(prefix, &prefix_end(prefix))),
         }
@@ -105,7 +112,12 @@ impl QueryView {
                 check_readable(head, query.from)?;
                 check_readable(head, query.to)?;
                 // Three scans share the work, and each difference needs further lookups.
-                NativeResponse::Diff(differences::read_page(source, query, records_max / 10)?)
+                let has_hold = |key: &[u8]| Ok(Hold::read(view, key)?.is_some());
+                let page = differences::read_page(source, &has_hold, query, records_max / 10)?;
+                NativeResponse::Diff(page)
+            }
+            NativeQuery::Delivery(key) => {
+                NativeResponse::Delivery(DeliveryState::read(source, head, key)?)
             }
             NativeQuery::RevisionAt(time_us) => {
                 NativeResponse::RevisionAt(timeline::revision_at(view, head, *time_us)?)

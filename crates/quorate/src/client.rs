@@ -239,6 +239,12 @@ impl Client {
         self.once_supported(move |client| client.seam.submit_native(&command, client.timeout))
     }
 
+    /// Returns whether the cluster has native commands, but some members lack those of
+    /// [`GUARDED_VERSION`](quorate_kv_api::GUARDED_VERSION).
+    pub(crate) fn is_before_guards(&self) -> bool {
+        self.seam.cluster_version() == quorate_kv_api::NATIVE_VERSION
+    }
+
     /// Sends a command, and repeats it while the members of a new cluster announce their versions.
     pub(crate) fn once_supported<T: Send + Unpin + 'static>(
         &self,

@@ -19,11 +19,6 @@ seed! { in take:
 seed! { in accept: mutant!(M114, response.header.revision, 0) }
 seed! { in accept: mutant!(M106, key_after(&last.key), last.key.clone()) }
 
-// client/recipes/delivery/records.rs
-seed! { in decode:
-    mutant!(M220, passed.parse().ok()?, passed.parse::<u64>().ok()?.saturating_mul(1 << 32))
-}
-
 // client/staleness.rs
 seed! { in read_within: mutant!(M221, age < staleness_max, age < Duration::MAX) }
 
@@ -43,7 +38,11 @@ seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)
 seed! { in first: mutant!(M158, SortTarget::Create, SortTarget::Key) }
 seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
 
+// client/recipes/ownership.rs
+seed! { in is_lost: mutant!(M261, self.is_gone(found), false) }
+
 // client/recipes/place.rs
+seed! { in take_only: mutant!(M260, place.is_tied(prefix).await?, false) }
 seed! { in wait_turn: mutant!(M35, self.confirm().await, Ok(())) }
 seed! { in wait_turn:
     self.wait_departures(watch.from_revision(revision + 1), before, departures).await?;
@@ -88,6 +87,9 @@ seed! { in flush: mutant!(M59, self.0.flush(), Ok(())) }
 seed! { in look: mutant!(M99, revision - keep, revision) }
 seed! { in sample_before: mutant!(M98, now.saturating_since(*at) >= retention, true) }
 
+// member/maintenance/history.rs
+seed! { in release: mutant!(M258, last.size <= size, true) }
+
 // member/maintenance/membership.rs
 seed! { in publish:
     (!mutant!(M130, is_known,
@@ -103,6 +105,7 @@ seed! { in promote:
 
 // member/space_quota.rs
 seed! { in refuses: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
+seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
 // operation/liveness.rs
 seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }

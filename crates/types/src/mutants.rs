@@ -540,6 +540,30 @@ mutants! {
     M220,
     /// A confirmation of a member's state never gets old.
     M221,
+    /// A restore changes keys that have or had a lease.
+    M250,
+    /// A restore changes the bookkeeping of recipes.
+    M251,
+    /// What a restore writes does not count against the quota.
+    M252,
+    /// A delivery holds the history although no change waits for it.
+    M253,
+    /// Holds refuse compactions in a full store.
+    M254,
+    /// No consumer can start in a full store.
+    M255,
+    /// A restore attaches keys to a lease without the permission.
+    M256,
+    /// A change moves the position of a delivery past the changes that wait.
+    M257,
+    /// A hold is not bounded by bytes.
+    M258,
+    /// The old versions of a limited prefix may fill the quota.
+    M259,
+    /// A recipe adopts a key that was created together with another one.
+    M260,
+    /// A holder does not notice that its key is gone.
+    M261,
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@
 //! - `format-6`, by commit `0e08058e`: users and roles.
 //! - `format-7`, by commit `c51fdf8d`: also values that are stored once.
 //! - `format-8` and its backup, by version 0.1.1: also limits, a hold and time marks.
+//! - `format-9` and its backup, by version 0.1.2: also the progress of a delivery in its hold.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with

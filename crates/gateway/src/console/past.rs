@@ -110,6 +110,8 @@ pub(super) async fn diff(client: &Client, comparison: Comparison) -> Result<Valu
             "key": wire::binary(&difference.key),
             "before": difference.after.as_ref().map(excerpt),
             "after": difference.before.as_ref().map(excerpt),
+            "isSkipped": difference.is_skipped(),
+            "isBookkeeping": difference.is_bookkeeping,
             "hasLeaseEnded": difference.has_lease_ended,
         })
     };

@@ -228,3 +228,30 @@ fn waiter_that_loses_its_permission_leaves_the_queue() {
     let left = queue.next_timeout(std::time::Duration::from_secs(120)).unwrap().unwrap();
     assert!(left.events[0].is_delete());
 }
+
+#[test]
+fn metrics_name_limited_prefixes_only_to_a_reader_of_all_keys() {
+    let served = served(AuthSettings::default());
+    let url = served.url();
+    served.node.set_limits("secret/", quorate::limits::PrefixLimits::default()).wait().unwrap();
+    let has_prefix = |token: &str| {
+        let (_, rest) = begin(url, "GET /metrics", &headers(token), "");
+        let page: Vec<String> = rest.lines().map_while(Result::ok).collect();
+        assert!(page.iter().any(|line| line.starts_with("etcd_server_has_leader")));
+        page.iter().any(|line| line.contains("secret/"))
+    };
+    let tokens = [String::new(), "guessed.1".to_owned(), token(url, "app"), token(url, "root")];
+    assert_eq!(tokens.map(|token| has_prefix(&token)), [false, false, false, true]);
+    served.node.auth().disable().wait().unwrap();
+    assert!(has_prefix(""));
+}
+
+#[test]
+fn a_refused_compaction_names_the_delivery_and_the_possible_revision() {
+    let served = served(AuthSettings::default());
+    quorate::recipes::Delivery::new(&served.node, "mail", "app").create().wait().unwrap();
+    assert_eq!(served.node.put("app", "").wait().unwrap().header.revision, 3);
+    let expected = r#"beyond revision 2: the consumer at \"mail/position\""#;
+    let root = token(served.url(), "root");
+    check(served.url(), &root, "kv/compaction", r#"{"revision":3}"#, expected);
+}

@@ -49,6 +49,18 @@ impl AuthState {
         Ok(())
     }
 
+    /// Returns how many of the keys a restricted caller may write; `None` if it is not restricted.
+    /// Only its first restriction counts, because it can add further ones itself.
+    pub(crate) fn count_writable<'k>(
+        &self,
+        caller: &Caller,
+        keys: impl Iterator<Item = &'k Bytes>,
+    ) -> Option<usize> {
+        let mut all = caller.constraints().filter_map(|constraint| self.rights(constraint).ok());
+        let rights = all.find(|rights| !matches!(rights, Rights::All))?;
+        Some(keys.filter(|key| rights.reach(Access::Write, key).is_some()).count())
+    }
+
     fn rights<'a>(&'a self, constraint: &'a Constraint) -> Result<Rights<'a>, AuthError> {
         match constraint {
             Constraint::Keys(permission) => Ok(Rights::Range(permission)),

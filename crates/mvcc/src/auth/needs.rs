@@ -4,9 +4,11 @@
 //! command, or a new option of a write, therefore does not compile until it has a rule here.
 
 use quorate_kv_api::Access::{Read, Write};
+use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POSITION};
 use quorate_kv_api::{
-    Access, AlarmAction, Api, AuthQuery, CommandKind, DeleteRangeRequest, KeySpan,
-    LeaseTimeToLiveRequest, NativeCommand, OpRequest, PutRequest, RangeRequest, TxnRequest,
+    Access, AlarmAction, Api, AuthQuery, CommandKind, DeleteRangeRequest, GuardedRestoreRequest,
+    KeySpan, LeaseTimeToLiveRequest, NativeCommand, OpRequest, PutRequest, RangeRequest,
+    TxnRequest, prefix_end,
 };
 
 use crate::{NativeQuery, RequestError};
@@ -190,13 +192,24 @@ fn of_txn(txn: &TxnRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Chec
 }
 
 /// A restore needs both rights, because its counts and its condition reveal earlier content.
+/// The leases of its keys are checked when it has found them.
 fn of_native(command: &NativeCommand, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
     match command {
-        NativeCommand::Restore(request) => {
+        NativeCommand::Restore(request)
+        | NativeCommand::GuardedRestore(GuardedRestoreRequest { restore: request, .. }) => {
             check(keys(Write, &request.key, &request.range_end))?;
             check(keys(Read, &request.key, &request.range_end))
         }
         NativeCommand::HoldHistory(request) => check(keys(Write, &request.key, b"")),
+        NativeCommand::Delivery(DeliveryRequest { folder, prefix, step, revisions_max: _ }) => {
+            check(keys(Write, &delivery::key(folder, POSITION), b""))?;
+            if let Some(DeliveryStep::Advance(Advance { position, failed: Some(_), .. })) = step {
+                check(keys(Write, &delivery::failed_key(folder, *position), b""))?;
+            }
+            // The position reveals when the prefix has changed.
+            let first = if prefix.is_empty() { &[0] } else { &prefix[..] };
+            check(keys(Read, first, &prefix_end(prefix)))
+        }
         _ => check(Need::Root),
     }
 }

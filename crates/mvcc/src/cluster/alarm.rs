@@ -92,10 +92,18 @@ impl Alarms {
 
     /// Returns an error if an alarm blocks commands that add keys or values.
     pub(crate) fn check_write(&self) -> Result<(), KvError> {
-        if self.is_raised(AlarmType::Corrupt) {
-            return Err(KvError::Corrupt);
-        }
-        if self.is_raised(AlarmType::NoSpace) { Err(KvError::NoSpace) } else { Ok(()) }
+        self.check_intact()?;
+        if self.is_full() { Err(KvError::NoSpace) } else { Ok(()) }
+    }
+
+    /// Returns an error if an alarm blocks all changes of the content.
+    pub(crate) fn check_intact(&self) -> Result<(), KvError> {
+        if self.is_raised(AlarmType::Corrupt) { Err(KvError::Corrupt) } else { Ok(()) }
+    }
+
+    /// Returns whether a member has used up its quota.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_raised(AlarmType::NoSpace)
     }
 
     /// Raises the `Corrupt` alarm for a member.

@@ -12,15 +12,30 @@ impl Execute for CompactionRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         let mut head = *execution.head;
         compact(&mut head, self)?;
-        let holds = &mut execution.cluster.holds;
-        let held = strictest(&holds.all, &*execution.changeset, execution.head)?;
-        if let Some((revision, key)) = held.filter(|(allowed, _)| self.revision > *allowed) {
-            return Err(KvError::HistoryHeld { key: key.to_vec(), revision }.into());
-        }
-        holds.remove_released(&*execution.changeset)?;
+        execution.check_holds(self.revision)?;
+        execution.cluster.holds.remove_released(&*execution.changeset)?;
+        execution.cluster.accounts.compact(self.revision);
         *execution.head = head;
         assert_eq!(execution.changes(), 0, "a compaction keeps the revision");
         Ok(CompactionResponse { header: execution.header() }.into())
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Refuses a compaction that passes a hold. In a full store nothing else frees space, so the
+    /// holds yield.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M254))]
+    fn check_holds(&self, requested: i64) -> Result<(), RequestError> {
+        if self.is_guarded() && self.cluster.alarms.is_full() {
+            return Ok(());
+        }
+        let held = strictest(&self.cluster.holds.all, &*self.changeset, self.head)?;
+        match held.filter(|(allowed, _)| requested > *allowed) {
+            Some((revision, key)) => {
+                Err(KvError::HistoryHeld { key: key.to_vec(), revision }.into())
+            }
+            None => Ok(()),
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    AUTH_VERSION, Caller, CommandResponse, KvError, NATIVE_VERSION, Proposal, TREE_VERSION,
+    AUTH_VERSION, Caller, CommandResponse, GUARDED_VERSION, KvError, NATIVE_VERSION, Proposal,
+    TREE_VERSION,
 };
 use quorate_storage::KeyRange;
 
@@ -27,7 +28,7 @@ impl Execution<'_, '_> {
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(RequestError::Failed(cause)) => return Err(cause),
         };
-        self.cluster.accounts.end_command(result.is_ok());
+        self.end_command(result.is_ok());
         if result.is_ok()
             && self.changes() > 0
             && self.cluster.members().version() >= NATIVE_VERSION
@@ -43,6 +44,17 @@ impl Execution<'_, '_> {
         }
         self.head.check_after(&before);
         Ok(result)
+    }
+
+    /// Keeps what accounts and holds have counted for the changes so far, or undoes it.
+    pub(super) fn end_command(&mut self, is_applied: bool) {
+        self.cluster.accounts.end_command(is_applied);
+        self.cluster.holds.end_command(is_applied, self.head.revision + 1);
+    }
+
+    /// Returns whether all members apply the rules of [`GUARDED_VERSION`].
+    pub(super) fn is_guarded(&self) -> bool {
+        self.cluster.members().version() >= GUARDED_VERSION
     }
 
     fn dispatch(&mut self, proposal: &Proposal) -> Result<CommandResponse, RequestError> {
@@ -63,7 +75,7 @@ impl Execution<'_, '_> {
         }
         if let Some(native) = &proposal.native {
             self.authorize(&proposal.caller, Operation::Native(native))?;
-            return self.native(native);
+            return self.native(&proposal.caller, native);
         }
         let Some(kind) = &command.kind else { return Err(KvError::MalformedCommand.into()) };
         self.authorize(&proposal.caller, Operation::Command(kind))?;
@@ -72,7 +84,11 @@ impl Execution<'_, '_> {
         executed.execute(self)
     }
 
-    fn authorize(&self, caller: &Caller, operation: Operation<'_>) -> Result<(), RequestError> {
+    pub(super) fn authorize(
+        &self,
+        caller: &Caller,
+        operation: Operation<'_>,
+    ) -> Result<(), RequestError> {
         // Earlier versions ignore the caller, and all members must decide alike. Until all are
         // updated there are no users, and the member that proposes a command checks it.
         if self.cluster.members().version() < AUTH_VERSION {

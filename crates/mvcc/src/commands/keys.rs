@@ -99,7 +99,7 @@ impl Execution<'_, '_> {
             false => HistoryRecord::put(key, superseded, attributes, &live.value),
         };
         let old_size = old.map(|old| old.value_size);
-        self.cluster.accounts.count(key, old_size, Some(live.header.value_size));
+        self.count(key, old_size, Some(live.header.value_size));
         self.changeset.add_history(revision, history);
         self.changeset.set_live(key, Some(live));
         self.changeset.relieve()?;
@@ -208,9 +208,16 @@ impl Execution<'_, '_> {
         self.changeset.keep_value(key, header, record);
         self.changeset.add_history(revision, HistoryRecord::delete(key, header.revision));
         self.changeset.shared.key_counts.change(key, false, revision.main);
-        self.cluster.accounts.count(key, Some(header.value_size), None);
+        self.count(key, Some(header.value_size), None);
         self.changeset.set_live(key, None);
         self.changeset.relieve()
+    }
+
+    /// Counts a change for limits and deliveries, given the size of the value before and after it.
+    fn count(&mut self, key: &[u8], before: Option<u32>, after: Option<u32>) {
+        let ended_at = self.is_guarded().then(|| self.revision());
+        self.cluster.accounts.count(key, before, after, ended_at);
+        self.cluster.holds.count(key);
     }
 
     /// Reserves response space for a key and its value, and returns them if a caller waits for the

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::{Difference, KeySpan, KeyValue};
+use quorate_kv_api::delivery::{POSITION, is_failed_key};
+use quorate_kv_api::{Difference, KeySpan, KeyValue, bookkeeping};
 
 use super::PAGE_SIZE;
 use crate::StoreError;
@@ -42,9 +43,13 @@ impl DiffQuery {
     }
 }
 
+/// Returns whether a key has a hold.
+pub(crate) type HasHold<'a> = &'a dyn Fn(&[u8]) -> Result<bool, StoreError>;
+
 /// Reads one page. Both revisions must be readable.
 pub(crate) fn read_page(
     source: &dyn Source,
+    has_hold: HasHold<'_>,
     query: &DiffQuery,
     records_max: usize,
 ) -> Result<DiffPage, StoreError> {
@@ -67,9 +72,19 @@ pub(crate) fn read_page(
         difference.key = key;
         difference.before = before;
         difference.after = after;
+        difference.is_bookkeeping = is_bookkeeping(&difference, has_hold)?;
         differences.push(difference);
     }
     Ok(DiffPage { differences, next })
+}
+
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M251))]
+fn is_bookkeeping(difference: &Difference, has_hold: HasHold<'_>) -> Result<bool, StoreError> {
+    let Difference { key, before, after, .. } = difference;
+    let is_marked = before.iter().chain(after).any(|kv| bookkeeping::is_marked(&kv.value));
+    // Up to cluster version 5, the value of a position has no mark.
+    let is_position = key.ends_with(POSITION.as_bytes()) && has_hold(key)?;
+    Ok(is_marked || is_position || is_failed_key(key))
 }
 
 /// Returns whether any key has different versions at the two revisions, even with equal values.

@@ -32,7 +32,35 @@ struct Used {
     keys: u64,
     #[prost(uint64, tag = "2")]
     bytes: u64,
+    /// The space of the versions that have ended in the revisions `old_first..=old_last`.
+    #[prost(uint64, tag = "3")]
+    old_bytes: u64,
+    #[prost(int64, tag = "4")]
+    old_first: i64,
+    #[prost(int64, tag = "5")]
+    old_last: i64,
 }
+
+impl Used {
+    fn add_old(&mut self, size: u64, revision: i64) {
+        if self.old_bytes == 0 {
+            self.old_first = revision;
+        }
+        self.old_last = revision;
+        self.old_bytes = self.old_bytes.saturating_add(size + OLD_VERSION_OVERHEAD);
+    }
+
+    /// Forgets the old versions up to a revision, as if they were spread evenly.
+    fn compact(&mut self, revision: i64) {
+        let all = u128::from(self.old_last.abs_diff(self.old_first)) + 1;
+        let left = u128::try_from(self.old_last.saturating_sub(revision)).unwrap_or(0).min(all);
+        self.old_bytes = (u128::from(self.old_bytes) * left / all) as u64;
+        self.old_first = revision + 1;
+    }
+}
+
+/// The space of an old version besides its key and value, as the quota counts it for a put.
+const OLD_VERSION_OVERHEAD: u64 = 256;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Account {
@@ -58,18 +86,26 @@ pub(crate) struct Accounts {
 
 impl Accounts {
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
-        let all = read_usage(view, b"")?;
-        let account = |it: &Usage| Account {
-            used: Used { keys: it.keys, bytes: it.bytes },
-            ..Account::default()
-        };
-        let accounts = all.iter().map(account).collect();
-        let entries = all.into_iter().map(|usage| (usage.prefix, usage.limits)).collect();
+        let mut entries = Vec::new();
+        let mut accounts = Vec::new();
+        for row in view.scan(META, &keys_of(LIMIT_PREFIX), Direction::Forward) {
+            let (key, record) = row?;
+            let Record { limits, used } = decode(&key, &record)?;
+            entries.push((Bytes::copy_from_slice(&key[LIMIT_PREFIX.len()..]), limits));
+            accounts.push(Account { used: used.unwrap_or_default(), ..Account::default() });
+        }
         Ok(Self { prefixes: Arc::new(LimitedPrefixes::new(entries)), accounts, ..Self::default() })
     }
 
-    /// Counts the change of a key, given the size of its value before and after it.
-    pub(crate) fn count(&mut self, key: &[u8], before: Option<u32>, after: Option<u32>) {
+    /// Counts the change of a key, given the size of its value before and after it. With the
+    /// revision `ended_at`, the version before counts as an old one.
+    pub(crate) fn count(
+        &mut self,
+        key: &[u8],
+        before: Option<u32>,
+        after: Option<u32>,
+        ended_at: Option<i64>,
+    ) {
         if self.accounts.is_empty() {
             return;
         }
@@ -83,6 +119,20 @@ impl Accounts {
             let keys = used.keys.saturating_add(after.is_some().into());
             used.keys = keys.saturating_sub(before.is_some().into());
             used.bytes = used.bytes.saturating_add(size(after)).saturating_sub(size(before));
+            if let Some(revision) = ended_at.filter(|_| before.is_some()) {
+                used.add_old(size(before), revision);
+            }
+        }
+    }
+
+    /// Counts a compaction.
+    pub(crate) fn compact(&mut self, revision: i64) {
+        for (place, account) in self.accounts.iter_mut().enumerate() {
+            if account.used.old_bytes > 0 && account.used.old_first <= revision {
+                account.before = Some(account.used);
+                account.used.compact(revision);
+                self.changing.push(place);
+            }
         }
     }
 
@@ -241,7 +291,8 @@ fn decode_usage(key: &Bytes, record: &[u8]) -> Result<Usage, StoreError> {
     let mut usage = Usage::default();
     usage.prefix = Bytes::copy_from_slice(&key[LIMIT_PREFIX.len()..]);
     usage.limits = limits;
-    Used { keys: usage.keys, bytes: usage.bytes } = used.unwrap_or_default();
+    Used { keys: usage.keys, bytes: usage.bytes, old_bytes: usage.old_bytes, .. } =
+        used.unwrap_or_default();
     Ok(usage)
 }
 

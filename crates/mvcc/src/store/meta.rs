@@ -2,7 +2,7 @@
 //! collection.
 
 use bytes::Bytes;
-use quorate_kv_api::{AUTH_VERSION, TREE_VERSION};
+use quorate_kv_api::{AUTH_VERSION, NATIVE_VERSION, TREE_VERSION};
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
@@ -13,7 +13,7 @@ use crate::cluster::membership::{MEMBERS_KEY, Members};
 use crate::codec::{Decoder, Malformed};
 use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::single_copy::SINGLE_COPY_VERSION;
-use crate::past::holds::{HOLD_PREFIX, decode_hold};
+use crate::past::holds::{HOLD_PREFIX, Hold};
 use crate::past::timeline::{STRETCH_PREFIX, TIMELINE_KEY, TimelineHead, check_stretch};
 use crate::prefixes::accounts::{LIMIT_PREFIX, count_imported, without_usage};
 use crate::v2::{TREE_KEY, TreeHead};
@@ -30,7 +30,11 @@ use crate::{META, StoreError};
 /// | 6 | users and roles, once all members support them |
 /// | 7 | values that are stored once, as soon as all members support that |
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
-pub(crate) const FORMAT: u32 = 8;
+/// | 9 | the state of deliveries in their holds; the old versions of a prefix |
+pub(crate) const FORMAT: u32 = 9;
+
+/// The format while some members keep the positions of deliveries in keys.
+const NATIVE_FORMAT: u32 = 8;
 
 /// The format while some members do not support native commands.
 const SINGLE_COPY_FORMAT: u32 = 7;
@@ -188,7 +192,7 @@ pub(crate) fn check_record(
         (TREE_KEY, _) => TreeHead::load(Some(record)).map(|_| ()),
         (TIMELINE_KEY, _) => TimelineHead::load(Some(record)).map(|_| ()),
         _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),
-        _ if key.starts_with(HOLD_PREFIX) => decode_hold(key, &record).map(|_| ()),
+        _ if key.starts_with(HOLD_PREFIX) => Hold::decode(key, &record).map(|_| ()),
         _ if key.starts_with(LIMIT_PREFIX) => without_usage(key, &record).map(|_| ()),
         _ if key.starts_with(AUTH_PREFIX) => AuthRows::default().add(key, &record),
         _ => Err(StoreError::corrupt(META, key, "unexpected record")),
@@ -226,6 +230,7 @@ pub(crate) fn members_format(version: u32) -> Bytes {
         TREE_VERSION => TREE_FORMAT,
         AUTH_VERSION => AUTH_FORMAT,
         SINGLE_COPY_VERSION => SINGLE_COPY_FORMAT,
+        NATIVE_VERSION => NATIVE_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())
@@ -282,8 +287,8 @@ mod tests {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 9])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 9, supported: 8 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 10])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 10, supported: 9 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

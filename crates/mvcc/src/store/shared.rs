@@ -16,7 +16,6 @@ use crate::keys::counts::KeyCounts;
 use crate::keys::garbage::index::GarbageIndex;
 use crate::keys::record::Revision;
 use crate::lease::Lessor;
-use crate::past::holds::HoldMap;
 use crate::past::timeline::Trimming;
 use crate::store::meta::Head;
 use crate::v2::TreeBoard;
@@ -45,7 +44,6 @@ pub(crate) struct SharedState {
     pub(crate) members: Mutex<Arc<Members>>,
     /// The users and roles of the state that readers see. Lock it before `concealed`.
     pub(crate) auth: RwLock<AuthState>,
-    pub(crate) holds: Mutex<Arc<HoldMap>>,
     pub(crate) limited_prefixes: RwLock<Arc<LimitedPrefixes>>,
     /// Whether there are such prefixes. Every write asks, so that takes no lock.
     pub(crate) has_limits: AtomicBool,
@@ -83,7 +81,6 @@ impl SharedState {
             comparison: Mutex::default(),
             members: Mutex::default(),
             auth: RwLock::default(),
-            holds: Mutex::default(),
             limited_prefixes: RwLock::default(),
             has_limits: AtomicBool::new(false),
             changes_size: AtomicU64::new(0),
@@ -188,7 +185,6 @@ impl SharedState {
 
     pub(crate) fn publish_cluster(&self, cluster: &ClusterState) {
         *self.comparison.lock() = cluster.comparison.clone();
-        *self.holds.lock() = cluster.holds.all.clone();
         *self.limited_prefixes.write() = cluster.accounts.prefixes.clone();
         self.has_limits.store(cluster.accounts.prefixes.count() > 0, Ordering::Release);
         let members = cluster.members().clone();

@@ -18,6 +18,7 @@ use crate::keys::record::{
 };
 use crate::keys::source::ViewSource;
 use crate::lease::decode_lease;
+use crate::past::holds::{HOLD_PREFIX, Hold};
 use crate::past::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::store::meta::{self, FORMAT_KEY, Head, SWEPT_KEY};
 use crate::{HISTORY, LEASES, META, NODE_EVENTS, NODE_TTLS, NODES, Reader, StoreError, VERSIONS};
@@ -165,6 +166,10 @@ impl Exporter {
             }
             META if key == TIMELINE_KEY => {
                 let value = TimelineHead::load(Some(value))?.export(self.head.revision);
+                Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))
+            }
+            META if key.starts_with(HOLD_PREFIX) => {
+                let value = Hold::decode(&key, &value)?.export(self.head.revision).encode().into();
                 Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))
             }
             _ if is_plain_row(table, &key) => {

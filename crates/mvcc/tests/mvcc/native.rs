@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_kv_api::delivery::{DeliveryRequest, DeliveryStep, ReleaseRequest};
 use quorate_kv_api::{
     COMMANDS_VERSION, Caller, Command, HoldRequest, NativeCommand, PrefixLimits, Proposal,
     PutRequest, RangeRequest, RestoreRequest, SetLimitsRequest, TimeMark,
@@ -31,7 +32,19 @@ fn native() -> impl Strategy<Value = NativeCommand> {
     let mark = (-1..12_i64, any::<u64>()).prop_map(|(revision, time_us)| {
         NativeCommand::MarkTime(TimeMark { revision, time_us, after: 0, size: time_us })
     });
-    prop_oneof![3 => restore, 2 => limit, 1 => hold, 1 => mark]
+    let release =
+        (0..12_i64).prop_map(|revision| NativeCommand::ReleaseHistory(ReleaseRequest { revision }));
+    prop_oneof![3 => restore, 2 => limit, 1 => hold, 1 => mark, 3 => delivery(), 1 => release]
+}
+
+fn delivery() -> impl Strategy<Value = NativeCommand> {
+    let step = prop_oneof![(0..12_i64).prop_map(DeliveryStep::Seek), Just(DeliveryStep::Claim(5))];
+    let prefix = prop_oneof![Just(Bytes::new()), key()];
+    (key(), prefix, 0..5_u64, prop::option::of(step)).prop_map(
+        |(folder, prefix, revisions_max, step)| {
+            NativeCommand::Delivery(DeliveryRequest { folder, prefix, revisions_max, step })
+        },
+    )
 }
 
 fn payload() -> impl Strategy<Value = Bytes> {

@@ -1,11 +1,13 @@
 //! The past of keys: who changed them and when, what differs, and putting them back.
 
+mod compat;
 mod history;
 mod paged;
 mod selection;
 
 use quorate_kv_api::{
-    Difference, KvError, NativeCommand, RestoreRequest, Restored, TimeMark, TxnResponse,
+    Difference, GuardedRestoreRequest, KvError, NativeCommand, RestoreRequest, Restored, TimeMark,
+    TxnResponse,
 };
 use quorate_mvcc::{DiffQuery, NativeQuery, NativeResponse};
 
@@ -42,7 +44,8 @@ impl Client {
     }
 
     /// Returns the keys whose value or lease differs between two points, in key order and in
-    /// bounded memory. From [`At::Now`] to an earlier point, that is what [`Self::restore`] does.
+    /// bounded memory. From [`At::Now`] to an earlier point, that is what [`Self::restore`] does,
+    /// except for the keys that it [skips](Difference::is_skipped).
     ///
     /// ```
     /// use quorate::history::{At, ChangeKind};
@@ -80,8 +83,11 @@ impl Client {
     /// point, and deletes those that did not exist then.
     ///
     /// All changes have one new revision, and watches receive them like any others. So a restore
-    /// can be undone by another one. Keys that already have their earlier value are not touched. A
-    /// key gets its earlier lease again; if that has ended, the key is left as it is.
+    /// can be undone by another one. Keys that already have their earlier value are not touched.
+    ///
+    /// Keys that have a lease now or had one then are left as they are, unless you
+    /// [include them](Keys::including_leased). So is the bookkeeping of recipes. Locks, elections,
+    /// registrations and deliveries therefore go on, and [`Restored::skipped`] counts their keys.
     ///
     /// The members do the work, so the number of keys has no limit. Other writes wait meanwhile,
     /// as they do for [`Self::delete_prefix`]. Millions of keys need [`Self::with_timeout`].
@@ -98,7 +104,7 @@ impl Client {
     ///
     /// - [`KvError::Compacted`] with the oldest possible revision; [`KvError::FutureRevision`].
     /// - [`KvError::EmptyKey`] for an empty prefix; use [`Keys::all`].
-    /// - [`KvError::LimitExceeded`], [`KvError::NoSpace`].
+    /// - [`KvError::LimitExceeded`]; [`KvError::NoSpace`] if its puts do not fit into the quota.
     /// - The errors of [`Self::revision_at`]. The caller must be permitted to read and write.
     pub fn restore(&self, keys: impl Into<Keys>, at: impl Into<At>) -> LazyRequest<Restored> {
         self.restore_with(keys.into(), at.into(), None)
@@ -155,13 +161,18 @@ impl Client {
     fn restore_with(&self, keys: Keys, at: At, since: Option<i64>) -> LazyRequest<Restored> {
         let client = self.clone();
         LazyRequest::new(self.seam(), async move {
-            let Keys { key, range_end } = keys;
-            if key.is_empty() {
+            if keys.key.is_empty() {
                 return Err(KvError::EmptyKey.into());
             }
             let revision = client.revision_at(at).await?;
-            let request = RestoreRequest { key, range_end, revision, unchanged_since: since };
-            let response = client.write_native(NativeCommand::Restore(request)).await?;
+            let Keys { key, range_end, includes_leased } = keys.clone();
+            let restore = RestoreRequest { key, range_end, revision, unchanged_since: since };
+            let response = if client.is_before_guards() {
+                compat::restore(&client, keys, restore).await?
+            } else {
+                let request = GuardedRestoreRequest { restore, includes_leased, room: None };
+                client.write_native(NativeCommand::GuardedRestore(request)).await?
+            };
             let restored = response.into_command::<TxnResponse>();
             Ok(restored.as_ref().and_then(Restored::from_response).expect(IN_KIND))
         })

@@ -2,7 +2,8 @@
 //!
 //! They use only the public API of a [`Client`](crate::Client). So they run on every member and in
 //! the simulator, and an application can build its own in the same way. Only [`Delivery`] needs
-//! more: its hold on the history.
+//! more: its hold on the history. A [restore](crate::Client::restore) changes the items of queues
+//! and the keys of barriers without a session, and leaves the other keys of recipes alone.
 //!
 //! Calls that take several requests return a [`LazyRequest`](crate::LazyRequest): nothing is sent
 //! until the handle is awaited or waited for, and dropping it halfway undoes what was written so
@@ -24,7 +25,7 @@
 //! | [`Queue`] | `NAME/item/REVISION-UNIQUE`, `NAME/taken`, `NAME/void/UNIQUE` |
 //! | [`PriorityQueue`] | `NAME/item/PRIORITY/REVISION-UNIQUE`, and the other keys of [`Queue`] |
 //! | [`ServiceRegistry`] | `PREFIX/SERVICE/INSTANCE` |
-//! | [`Delivery`] | `NAME/position`, `NAME/consumer/LEASE`, `NAME/failed/REVISION-NUMBER` |
+//! | [`Delivery`] | `NAME/position`, `NAME/failed/REVISION-NUMBER` |
 //! | [`LiveConfig`] | the given key |
 //! | [`transact()`] | any |
 //!
@@ -47,6 +48,7 @@ mod live_config;
 mod making;
 mod mutex;
 mod namespace;
+mod ownership;
 mod place;
 mod queue;
 mod registry;

@@ -263,6 +263,12 @@ pub trait Seam: Send + Sync {
     /// [`KvError::TooManyWatches`].
     fn begin_watch(&self) -> Result<WatchPermit, KvError>;
 
+    /// Returns the cluster version as this member knows it; by default the newest one.
+    #[doc(hidden)]
+    fn cluster_version(&self) -> u32 {
+        quorate_kv_api::COMMANDS_VERSION
+    }
+
     /// Returns the limits against which requests are validated before they are submitted.
     fn limits(&self) -> &Limits;
 

@@ -23,6 +23,7 @@ use quorate_types::{
 use crate::address;
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::member::audit_log::AuditLog;
+use crate::member::maintenance::growth::GrowthSignal;
 use crate::member::maintenance::membership::registration;
 use crate::member::tokens::Tokens;
 
@@ -37,6 +38,7 @@ pub struct KvMachine {
     given: Option<Arc<GivenAddresses>>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) tokens: Arc<Tokens>,
+    pub(crate) growth: Arc<GrowthSignal>,
 }
 
 impl std::fmt::Debug for KvMachine {
@@ -58,6 +60,7 @@ impl KvMachine {
             given: None,
             audit: Arc::default(),
             tokens: Arc::default(),
+            growth: Arc::default(),
         };
         machine.look_at_members();
         machine
@@ -142,6 +145,7 @@ impl StateMachine for KvMachine {
         self.store.journal().is_auditing = self.audit.is_wanted();
         self.store.apply(entries, &mut self.outcomes).map_err(MachineError::new)?;
         self.pass_on_journal();
+        self.growth.look(&self.store);
         self.look_at_members();
         responses.extend(self.outcomes.drain(..).map(|outcome| (outcome.id, outcome.result)));
         Ok(())

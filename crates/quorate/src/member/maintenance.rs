@@ -4,6 +4,7 @@
 pub(crate) mod auto_compaction;
 pub(crate) mod certificate;
 pub(crate) mod damage_alarm;
+pub(crate) mod growth;
 pub(crate) mod hash_check;
 pub(crate) mod history;
 pub(crate) mod membership;
@@ -13,7 +14,7 @@ mod yielding;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::{Caller, Command, CompactionRequest, NativeCommand, Proposal};
+use quorate_kv_api::{Caller, Command, CompactionRequest, Proposal};
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::MachineError;
 use quorate_raft_node::core::HealthReport;
@@ -209,9 +210,9 @@ fn keep_history(
     now: Instant,
 ) -> Result<(), StoreError> {
     let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
-    if let Some(mark) = work.mark.map(NativeCommand::MarkTime) {
-        let payload = Proposal::of_native(&mark, Caller::application());
-        let _abandoned = member.driver.propose(mark.name(), payload, CHORE_TIMEOUT);
+    for command in work.native_commands() {
+        let payload = Proposal::of_native(&command, Caller::application());
+        let _abandoned = member.driver.propose(command.name(), payload, CHORE_TIMEOUT);
     }
     if let Some(compaction) = work.compaction {
         let _abandoned = member.propose(&compaction.into(), CHORE_TIMEOUT);

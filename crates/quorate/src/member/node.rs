@@ -104,13 +104,15 @@ impl Node {
         let own = own_address(&config, &identity, &members);
         let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
         let birth = draw_number();
-        let maintenance = config.maintenance(&store, identity.member_id);
+        let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
+        let maintenance = config.maintenance(&store, identity.member_id, space_quota);
         let machine = KvMachine::new(store)
             .bootstrapping(identity.founders())
             .with_given_addresses(given.clone());
         let reader = machine.store().reader();
         let audit = machine.audit.clone();
         let tokens = machine.tokens.clone();
+        let growth = machine.growth.clone();
         let driver_config = DriverConfig {
             slow_request: config.slow_request,
             cluster: identity.cluster_id,
@@ -144,7 +146,7 @@ impl Node {
             audit,
             tokens,
             recent_size: Mutex::default(),
-            space_quota: SpaceQuota::new(config.space_quota.or(quota_default)),
+            space_quota,
             is_disk_full,
             foreign_tasks: ForeignTasks::default(),
             hashing: Mutex::default(),
@@ -155,6 +157,7 @@ impl Node {
             birth,
             uniques: AtomicU64::new(0),
         };
+        growth.connect(&maintenance, &member.timers);
         let member = Arc::new(member);
         member.driver.receive_strangers(join::join_handler(&member));
         let owner = shutdown::start(member.clone(), maintenance, place)?;

@@ -101,6 +101,10 @@ impl Seam for MemberSeam {
         Ok(WatchPermit::new(place))
     }
 
+    fn cluster_version(&self) -> u32 {
+        self.member.reader().map_or(0, |reader| reader.members().version())
+    }
+
     fn limits(&self) -> &Limits {
         &self.member.limits
     }
@@ -329,7 +333,7 @@ impl MemberSeam {
             let _abandoned = member.propose(&SpaceQuota::alarm(member.member_id), timeout);
             return Err(KvError::NoSpace.into());
         }
-        command.kind.as_ref().map_or(Ok(()), |kind| self.check_rates(kind))
+        command.kind.as_ref().map_or(Ok(()), |kind| self.check_prefixes(kind))
     }
 
     fn propose(&self, name: &'static str, payload: Bytes, timeout: Duration) -> Pending<Response> {

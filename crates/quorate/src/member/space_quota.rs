@@ -1,6 +1,12 @@
 //! The space quota of a member's state.
 
-use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
+use bytes::Bytes;
+use quorate_kv_api::delivery::{self, Advance, DeliveryStep, POSITION};
+use quorate_kv_api::{
+    AlarmAction, AlarmRequest, AlarmType, Command, CommandKind, DeleteRangeRequest, KvError,
+    LimitKind, NativeCommand, OpRequest, PutRequest, RangeRequest, TxnRequest,
+};
+use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};
 
 /// The space that the state of a member may use. Writes that would exceed it are rejected before
@@ -36,6 +42,78 @@ impl SpaceQuota {
         cost > 0 && size() + cost >= quota.bytes()
     }
 
+    /// Refuses a put to a limited prefix whose old versions take more space than is left for all
+    /// others. Only a compaction removes them, which a tenant cannot request.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::LimitExceeded`], or the state cannot be read.
+    #[doc(hidden)]
+    pub fn check_old_versions(
+        self,
+        reader: &Reader,
+        command: &CommandKind,
+        size: impl FnOnce() -> u64,
+    ) -> Result<(), RequestError> {
+        let Some(room) = self.short_room(size) else { return Ok(()) };
+        let check = |key: &[u8]| check_share(reader, key, room);
+        match command {
+            CommandKind::Put(put) => check(&put.key),
+            CommandKind::Txn(txn) => check_puts(txn, &check),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the write that a native command counts as, if it needs space or a share of a rate.
+    /// The size of a restore is unknown until it is applied, so the command gets the room for it.
+    ///
+    /// # Errors
+    ///
+    /// The state cannot be read.
+    #[doc(hidden)]
+    pub fn count_native(
+        self,
+        reader: &Reader,
+        command: &mut NativeCommand,
+    ) -> Result<Option<Command>, RequestError> {
+        let put = |key: Bytes, value: Bytes| Some(PutRequest::new(key, value).into());
+        Ok(match command {
+            NativeCommand::GuardedRestore(request) => {
+                let key = &request.restore.key;
+                let size = reader.size_bytes();
+                request.room = match self.short_room(|| size).map(|it| check_share(reader, key, it))
+                {
+                    Some(Err(RequestError::Refused(_))) => Some(0),
+                    Some(Err(failure)) => return Err(failure),
+                    _ => self.room(size),
+                };
+                Some(DeleteRangeRequest::key(key.clone()).into())
+            }
+            NativeCommand::Delivery(request) => match &request.step {
+                Some(DeliveryStep::Advance(Advance { position, failed: Some(record), .. })) => {
+                    put(delivery::failed_key(&request.folder, *position), record.clone())
+                }
+                Some(DeliveryStep::Advance(_) | DeliveryStep::Claim(_)) => None,
+                _ => {
+                    let key = delivery::key(&request.folder, POSITION);
+                    let is_new = reader.range(&RangeRequest::key(key.clone()))?.count == 0;
+                    put(key, Bytes::new()).filter(|_| is_new)
+                }
+            },
+            other => other.written_key().and_then(|key| put(key.clone(), Bytes::new())),
+        })
+    }
+
+    /// Returns the bytes that are left beside a state of this size; `None` without a quota.
+    fn room(self, size: u64) -> Option<u64> {
+        self.0.map(|quota| quota.bytes().saturating_sub(size))
+    }
+
+    /// Returns the bytes that are left, if that is at most half of the quota.
+    pub(crate) fn short_room(self, size: impl FnOnce() -> u64) -> Option<u64> {
+        self.0.and_then(|_| self.room(size())).filter(|room| *room <= self.size() / 2)
+    }
+
     /// Returns whether a state of this size has used so much of the quota that space must be
     /// reclaimed soon.
     pub(crate) fn is_short(self, size: impl FnOnce() -> u64) -> bool {
@@ -52,4 +130,32 @@ impl SpaceQuota {
         };
         alarm.into()
     }
+}
+
+/// Refuses a key of a prefix whose old versions take more than `room`, and more than its current
+/// ones may.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M259))]
+fn check_share(reader: &Reader, key: &[u8], room: u64) -> Result<(), RequestError> {
+    let Some(prefixes) = reader.limited_prefixes() else { return Ok(()) };
+    for (prefix, limits) in prefixes.covering(key).map(|place| prefixes.at(place)) {
+        let is_bounded = limits.keys_max.is_some() || limits.bytes_max.is_some();
+        let limit = room.max(limits.bytes_max.unwrap_or(0));
+        if is_bounded && reader.usage(prefix)?.is_some_and(|usage| usage.old_bytes > limit) {
+            let kind = LimitKind::OldBytes;
+            return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit }.into());
+        }
+    }
+    Ok(())
+}
+
+/// Checks the keys that a transaction may put.
+fn check_puts(
+    txn: &TxnRequest,
+    check: &dyn Fn(&[u8]) -> Result<(), RequestError>,
+) -> Result<(), RequestError> {
+    txn.success.iter().chain(&txn.failure).try_for_each(|op| match &op.request {
+        Some(OpRequest::Put(put)) => check(&put.key),
+        Some(OpRequest::Txn(nested)) => check_puts(nested, check),
+        _ => Ok(()),
+    })
 }

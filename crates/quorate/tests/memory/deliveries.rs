@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::history::At;
+use quorate::limits::PrefixLimits;
 use quorate::recipes::{Delivery, RecipeError};
 use quorate::{Client, Error, Event, put};
 
 use crate::{ANSWERED, eventually, open, open_three, refusal};
 
 /// Runs a delivery until it has handled `count` changes, and returns their keys.
-fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {
+pub(crate) fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {
     let (sender, receiver) = mpsc::channel();
     let control = delivery.clone();
     let mut left = count;
@@ -27,7 +28,7 @@ fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {
     Ok(receiver.into_iter().collect())
 }
 
-fn compact(client: &Client) -> Result<(), Error> {
+pub(crate) fn compact(client: &Client) -> Result<(), Error> {
     client.compact(client.revision_at(At::Now).wait().expect(ANSWERED)).wait().map(drop)
 }
 
@@ -139,7 +140,7 @@ fn compaction_is_held_back_up_to_the_limit() {
     delivery().create().wait().unwrap();
     let write = || node.put("p/k", "").wait().unwrap().header.revision;
     let first = write();
-    let held = KvError::HistoryHeld { key: "d/position".into(), revision: first - 2 };
+    let held = KvError::HistoryHeld { key: "d/position".into(), revision: first - 1 };
     assert_eq!(refusal(compact(&node)), held);
 
     let last = [(); 20].map(|()| write())[19];
@@ -152,6 +153,106 @@ fn compaction_is_held_back_up_to_the_limit() {
     compact(&node).unwrap();
     let removed = delivery().lag().wait();
     assert!(matches!(removed, Err(Error::Recipe(RecipeError::NoDelivery { name })) if name == "d"));
+}
+
+#[test]
+fn a_restricted_caller_leaves_holds_to_others() {
+    let node = open();
+    let create = |tenant: &str, number: usize| {
+        // It can narrow its handle, and must not gain by that.
+        let name = format!("{tenant}{number}/");
+        let client = node.restricted_to(tenant.to_owned(), Access::ReadWrite);
+        let client = client.restricted_to(name.clone(), Access::ReadWrite).namespaced(name);
+        Delivery::new(&client, "d", "p/").create().wait()
+    };
+    let count = |tenant| (0..1_024).take_while(|number| create(tenant, *number).is_ok()).count();
+    assert_eq!([count("a/"), count("b/")], [512, 256]);
+    assert_eq!(refusal(create("a/", 512)), KvError::TooManyHolds { limit: 512 });
+    create("a/", 0).expect("it exists");
+    Delivery::new(&node, "d", "p/").create().wait().unwrap();
+}
+
+#[test]
+fn deliveries_make_no_revisions_and_let_compactions_pass() {
+    let node = open();
+    let all = (0..150).map(|number| Delivery::new(&node, format!("d/{number}"), ""));
+    let all: Vec<Delivery> = all.collect();
+    all.iter().for_each(|delivery| delivery.create().wait().unwrap());
+    let handler = |_: &Event| Ok::<(), Error>(());
+    let running = all.iter().map(|delivery| delivery.run(handler));
+    let running: Vec<_> = running.map(|run| std::thread::spawn(|| run.wait())).collect();
+    let mut last = node.revision_at(At::Now).wait().unwrap();
+    for _ in 0..3 {
+        last += 1;
+        assert_eq!(node.put("k", "").wait().unwrap().header.revision, last);
+        for delivery in &all {
+            eventually(|| (delivery.lag().wait().unwrap().changes == 0).then_some(()));
+        }
+        node.compact(last).wait().unwrap();
+    }
+    all.iter().for_each(Delivery::stop);
+    running.into_iter().for_each(|thread| thread.join().unwrap().unwrap());
+    assert_eq!(node.revision_at(At::Now).wait().unwrap(), last);
+}
+
+#[test]
+fn changes_of_other_keys_are_not_held() {
+    let node = open();
+    let delivery = || Delivery::new(&node, "d", "p/").held_revisions_max(10);
+    delivery().create().wait().unwrap();
+    for round in 0..2 {
+        (0..20).for_each(|_| _ = node.put("other", "").wait().unwrap());
+        compact(&node).unwrap();
+        assert_eq!(delivery().lag().wait().unwrap().revisions, 0);
+        let key = format!("p/{round}");
+        let first = node.put(key.clone(), "").wait().unwrap().header.revision;
+        let held = KvError::HistoryHeld { key: "d/position".into(), revision: first - 1 };
+        assert_eq!(refusal(compact(&node)), held);
+        assert_eq!(take(delivery(), 1).unwrap(), [key]);
+        compact(&node).unwrap();
+    }
+}
+
+#[test]
+fn a_change_that_makes_the_handler_panic_is_moved_aside() {
+    let node = open();
+    let delivery = Delivery::new(&node, "d", "p/").attempts_max(2);
+    // Two deliveries that get each other's records could feed each other for ever.
+    let other = Delivery::new(&node, "other", "d/");
+    delivery.create().wait().unwrap();
+    other.create().wait().unwrap();
+    node.txn().then(put("p/bad", "")).then(put("p/good", "")).commit().wait().unwrap();
+    let control = delivery.clone();
+    let handler = move |event: &Event| {
+        if event.kv.key == "p/bad" {
+            // This unwinds like `panic!`, and prints nothing.
+            std::panic::resume_unwind(Box::new("no such customer"));
+        }
+        control.stop();
+        Ok::<(), Error>(())
+    };
+    delivery.run(handler).wait().unwrap();
+    let errors: Vec<_> = delivery.failed().wait().unwrap().into_iter().map(|it| it.error).collect();
+    assert_eq!(errors, ["the handler panicked: no such customer"]);
+    assert_eq!(other.lag().wait().unwrap().changes, 0);
+}
+
+#[test]
+fn a_delivery_goes_on_at_the_limits_of_its_prefix() {
+    let node = open();
+    let tenant = node.restricted_to("t/", Access::ReadWrite).namespaced("t/");
+    let delivery = Delivery::new(&tenant, "d", "p/").attempts_max(1);
+    delivery.create().wait().unwrap();
+    tenant.put("p/bad", vec![0; 5_000]).wait().unwrap();
+    tenant.put("p/good", "").wait().unwrap();
+    let usage = PrefixLimits::default().keys(3).bytes(1);
+    node.set_limits("t/", usage).wait().unwrap();
+    let control = delivery.clone();
+    let handler =
+        move |event: &Event| (event.kv.key == "p/good").then(|| control.stop()).ok_or("refused");
+    delivery.run(handler).wait().unwrap();
+    assert_eq!(delivery.lag().wait().unwrap().changes, 0);
+    assert!(delivery.failed().wait().unwrap()[0].is_truncated);
 }
 
 #[test]

@@ -132,6 +132,8 @@ fn a_key_does_not_come_back_without_its_lease() {
     let plan = node.diff("l/", At::Now, good).map(|it| it.unwrap().has_lease_ended);
     assert_eq!(plan.collect::<Vec<_>>(), [false, true]);
     let restored = node.restore("l/", good).wait().unwrap();
+    assert_eq!((restored.put, restored.skipped), (0, 2));
+    let restored = node.restore(Keys::prefix("l/").including_leased(), good).wait().unwrap();
     assert_eq!((restored.put, restored.skipped), (1, 1));
     assert_eq!(node.lease_time_to_live(kept, true).wait().unwrap().keys, ["l/a"]);
 }

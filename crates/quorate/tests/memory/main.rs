@@ -24,6 +24,7 @@ mod peer_message;
 mod permissions;
 mod prefix_limits;
 mod queues;
+mod quota;
 mod registry;
 mod repairs;
 mod restores;
@@ -32,6 +33,7 @@ mod safe;
 mod shared_locks;
 mod snapshots;
 mod transactions;
+mod undo;
 mod without_quorum;
 mod work_of_threads;
 

@@ -190,7 +190,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M217, S, "", "mvcc/src/past/differences.rs", Undo),
     recipe(Mutant::M218, S, "", "mvcc/src/prefixes/accounts.rs", Undo),
     recipe(Mutant::M219, S, "", "mvcc/src/past/holds.rs", Deliveries),
-    recipe(Mutant::M220, S, "", "quorate/src/client/recipes/delivery/records.rs", Deliveries),
+    recipe(Mutant::M220, S, "", "mvcc/src/commands/delivery.rs", Deliveries),
     recipe(Mutant::M221, S, "", "quorate/src/client/staleness.rs", Caches),
 ];
 

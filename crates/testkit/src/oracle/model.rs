@@ -13,6 +13,7 @@ mod changes;
 mod compact;
 mod compare;
 mod comparison;
+mod deliveries;
 mod hash;
 mod leases;
 mod members;
@@ -206,7 +207,7 @@ impl Model {
         let result = match (&proposal.command.kind, &proposal.auth) {
             (None, Some(change)) => self.change_users(&proposal.caller, change),
             (None, None) => match &proposal.native {
-                Some(command) => self.native(&proposal.caller, command),
+                Some(command) => self.native(&proposal.caller, command, id),
                 None => Err(KvError::MalformedCommand),
             },
             (Some(kind), _) => self
@@ -288,6 +289,7 @@ impl Model {
         self.history.push(Change::new((main, self.changes), key, now.clone(), before));
         self.hashes.add((main, self.changes), key, now.as_ref());
         self.versions.add(key, main, now);
+        self.forget_position(key);
         self.changes += 1;
     }
 

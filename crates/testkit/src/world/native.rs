@@ -5,9 +5,7 @@ use std::time::{Duration, SystemTime};
 use quorate::Error;
 use quorate::error::StopCause;
 use quorate::simulation::KeptHistory;
-use quorate_kv_api::{
-    Caller, Command, CommandKind, Limits, MemberChangeKind, NativeCommand, Proposal,
-};
+use quorate_kv_api::{Caller, Command, CommandKind, Limits, MemberChangeKind, Proposal};
 use quorate_mvcc::{NativeQuery, NativeResponse, Operation, RequestError};
 use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId};
@@ -61,9 +59,8 @@ impl World<'_> {
             Ok(work) => work,
             Err(error) => return self.storage_failed(place, &error.to_string()),
         };
-        if let Some(mark) = work.mark {
-            let payload =
-                Proposal::of_native(&NativeCommand::MarkTime(mark), Caller::application());
+        for command in work.native_commands() {
+            let payload = Proposal::of_native(&command, Caller::application());
             self.call(place, Call::Write(payload), Limits::default(), CHORE_TIMEOUT)?;
         }
         let Some(compaction) = work.compaction else { return Ok(()) };

@@ -10,6 +10,7 @@ use crate::error::ConfigError;
 use crate::member::maintenance::auto_compaction::{AutoCompaction, REVISIONS_INTERVAL};
 use crate::member::maintenance::history::{HistoryMaintenance, KeptHistory};
 use crate::member::maintenance::{Maintenance, MaintenanceConfig, SWEEP_RECORDS_MAX};
+use crate::member::space_quota::SpaceQuota;
 
 impl Config {
     /// Sets how far [`Client::history`](crate::Client::history) and
@@ -55,7 +56,12 @@ impl Config {
     }
 
     /// Creates the background maintenance of a member with this configuration.
-    pub(crate) fn maintenance(&self, store: &Store, member: MemberId) -> Maintenance {
+    pub(crate) fn maintenance(
+        &self,
+        store: &Store,
+        member: MemberId,
+        quota: SpaceQuota,
+    ) -> Maintenance {
         let config = MaintenanceConfig {
             leases: LessorTiming {
                 election_timeout: self.election_timeout,
@@ -69,7 +75,8 @@ impl Config {
             hash_check_interval: self.hash_check_interval,
         };
         let mut maintenance = Maintenance::new(store, config);
-        maintenance.history = Some(HistoryMaintenance::new(store.reader(), self.kept_history));
+        maintenance.history =
+            Some(HistoryMaintenance::new(store.reader(), self.kept_history).within(quota));
         maintenance.replacing_dead_members(self.replace_dead_members)
     }
 

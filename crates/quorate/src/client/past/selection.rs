@@ -15,23 +15,46 @@ use quorate_kv_api::{KeySpan, prefix_end};
 pub struct Keys {
     pub(super) key: Bytes,
     pub(super) range_end: Bytes,
+    pub(super) includes_leased: bool,
 }
 
 impl Keys {
     /// Selects one key.
     pub fn key(key: impl Into<Bytes>) -> Self {
-        Self { key: key.into(), range_end: Bytes::new() }
+        Self { key: key.into(), range_end: Bytes::new(), includes_leased: false }
     }
 
     /// Selects the keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let key = prefix.into();
-        Self { range_end: prefix_end(&key), key }
+        Self { range_end: prefix_end(&key), key, includes_leased: false }
     }
 
     /// Selects all keys.
     pub fn all() -> Self {
-        Self { key: FIRST_KEY, range_end: prefix_end(b"") }
+        Self { key: FIRST_KEY, range_end: prefix_end(b""), includes_leased: false }
+    }
+
+    /// Lets a [restore](crate::Client::restore) change keys that have a lease or had one. A key gets
+    /// its earlier lease again, which needs the permission of such a put; if that lease has ended,
+    /// the key is left as it is.
+    ///
+    /// Do not use this for the keys of locks and elections: a holder may lose its key, and a key
+    /// that comes back blocks all others until its lease ends.
+    ///
+    /// ```
+    /// use quorate::{history::Keys, put};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let lease = node.lease_grant(600).wait()?.id;
+    /// let good = node.put_with(put("carts/7", "milk").lease(lease)).wait()?.header.revision;
+    /// node.delete("carts/7").wait()?;
+    /// assert_eq!(node.restore("carts/", good).wait()?.skipped, 1);
+    /// assert_eq!(node.restore(Keys::prefix("carts/").including_leased(), good).wait()?.put, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn including_leased(self) -> Self {
+        Self { includes_leased: true, ..self }
     }
 
     pub(super) fn span(&self) -> KeySpan {

@@ -1,7 +1,9 @@
 //! Delivery of every change of a prefix to a handler.
 
+mod compat;
 mod consumer;
 mod records;
+mod turn;
 
 use std::fmt::Display;
 use std::future::{Future, poll_fn, ready};
@@ -10,16 +12,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{Event, HoldRequest, KvError, NativeCommand};
+use quorate_kv_api::delivery::{
+    self, CONSUMER, DeliveryRequest, DeliveryStep, FAILED, POSITION, Position, is_delivered,
+};
+use quorate_kv_api::{Event, KvError, NativeCommand};
+use quorate_mvcc::{DeliveryState, NativeQuery, NativeResponse};
 
 use self::consumer::Consumer;
-use self::records::Position;
 pub use self::records::{FailedChange, Lag};
 use super::RecipeError;
 use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, delete, delete_prefix};
+use crate::client::seam::Response;
 use crate::error::Error;
 
 /// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
@@ -33,8 +39,9 @@ use crate::error::Error;
 /// A consumer that is suspended for longer than its [session](Self::session_seconds) may finish one
 /// call of the handler after another has taken over. It cannot move the position.
 ///
-/// A delivery does not receive the changes of its own keys: `NAME/position`, and those below
-/// `NAME/consumer/` and `NAME/failed/`. Keep the names of other deliveries outside its prefix.
+/// Storing the position makes no revision and takes no space, so it works at the quota and at the
+/// limits of a prefix. A delivery does not receive the changes of its own keys (`NAME/position`,
+/// and those below `NAME/consumer/` and `NAME/failed/`), nor what other deliveries move aside.
 ///
 /// ```
 /// use quorate::recipes::Delivery;
@@ -85,7 +92,8 @@ impl Delivery {
 
     /// Sets after how many failed calls in a row a change is [moved aside](Self::failed). Default
     /// 20, which takes six minutes. Every change is tried at least once; with [`u32::MAX`] a
-    /// failing change blocks all later ones. A new consumer counts from the start.
+    /// failing change blocks all later ones, as it does while there is no space for its record. A
+    /// new consumer counts from the start.
     #[must_use]
     pub fn attempts_max(self, attempts_max: u32) -> Self {
         Self { attempts_max, ..self }
@@ -101,8 +109,9 @@ impl Delivery {
     /// Sets how many revisions of the store the delivery may fall behind before a compaction may
     /// overtake it. Default 1,000,000; from 0, which protects nothing, to 10,000,000.
     ///
-    /// Automatic compactions stop at the position, and others are refused with
-    /// [`KvError::HistoryHeld`]. That holds while no consumer runs, until [`Self::remove`].
+    /// Automatic compactions stop at the first waiting change, and others are refused with
+    /// [`KvError::HistoryHeld`]. That holds while no consumer runs, until [`Self::remove`]. They
+    /// also overtake a delivery whose history is larger than the rest of the quota, or than 8 GiB.
     #[must_use]
     pub fn held_revisions_max(self, held_revisions_max: u64) -> Self {
         Self { held_revisions_max, ..self }
@@ -120,17 +129,20 @@ impl Delivery {
     ///
     /// # Errors
     ///
-    /// [`KvError::HoldTooLong`], [`KvError::TooManyHolds`] beyond 1,024 deliveries, and the
-    /// [errors of every request](crate::Client#errors).
+    /// [`KvError::HoldTooLong`], [`KvError::TooManyHolds`] beyond 1,024 deliveries or beyond the
+    /// share of a restricted caller, [`KvError::KeyTooLarge`] for a name or prefix beyond 1 KiB,
+    /// and the [errors of every request](crate::Client#errors).
     pub fn create(&self) -> Pending<()> {
-        let key = self.position_key().into();
-        let hold = HoldRequest { key, revisions_max: self.held_revisions_max };
-        self.client.write_native(NativeCommand::HoldHistory(hold)).then(|_| Ok(()))
+        let created = match self.client.is_before_guards() {
+            true => compat::create(self),
+            false => self.send(None),
+        };
+        created.then(|_| Ok(()))
     }
 
     /// Moves the position, so that the next changes are those after `revision`. Use it to start in
     /// the past, to repeat changes, or to go on after a compaction has overtaken the delivery. A
-    /// running consumer follows at its next change.
+    /// running consumer follows within a second.
     ///
     /// # Errors
     ///
@@ -138,16 +150,18 @@ impl Delivery {
     pub fn seek(&self, revision: i64) -> LazyRequest<()> {
         let delivery = self.clone();
         LazyRequest::new(self.client.seam(), async move {
-            delivery.create().await?;
-            let position = Position::at(revision.max(1).saturating_add(1));
-            delivery.client.put(delivery.position_key(), position.to_string()).await?;
-            Ok(())
+            let next = revision.max(1).saturating_add(1);
+            match delivery.client.is_before_guards() {
+                true => compat::seek(&delivery, next).await,
+                false => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
+            }
         })
     }
 
     /// Waits to become the consumer, and then calls `handler` for each change, until
     /// [`Self::stop`]. The handler runs on the thread that waits for the result. Events have the
-    /// previous value of their key. Dropping the result ends the consumer like a crash.
+    /// previous value of their key. Dropping the result ends the consumer like a crash. A panic
+    /// of the handler counts as a failed call.
     ///
     /// It outlasts changes of the leader, lost quorums and lost sessions.
     ///
@@ -176,7 +190,7 @@ impl Delivery {
             let handled = handler(event);
             async move { handled.await.map_err(|error| error.to_string()) }
         };
-        LazyRequest::new(self.client.seam(), Consumer::new(self.clone(), handler).run())
+        LazyRequest::new(self.client.seam(), Consumer::run(self.clone(), handler))
     }
 
     /// Ends [`Self::run`] of this handle and its clones for good. The consumer finishes its call of
@@ -194,10 +208,13 @@ impl Delivery {
     pub fn lag(&self) -> LazyRequest<Lag> {
         let delivery = self.clone();
         LazyRequest::new(self.client.seam(), async move {
-            let (position, _) = delivery.position().await?;
             let now = delivery.client.confirm_revision().await?;
+            let (position, _) = delivery.state().await?;
             let after = (position.revision - 1).min(now);
             let mut lag = Lag { revisions: now - after, changes: 0, oldest: None };
+            if after == now {
+                return Ok(lag);
+            }
             let mut history =
                 delivery.client.history(delivery.prefix.clone()).after(after).until(now);
             let mut seen = Position::at(position.revision);
@@ -205,7 +222,7 @@ impl Delivery {
                 && let Some(change) = poll_fn(|context| history.poll_next(context)).await
             {
                 let change = change?;
-                if !delivery.is_own(&change.key) && seen.pass(change.revision) > position {
+                if delivery.receives(&change.key) && seen.pass(change.revision) > position {
                     lag.oldest = if lag.changes == 0 { change.time } else { lag.oldest };
                     lag.changes += 1;
                 }
@@ -220,7 +237,7 @@ impl Delivery {
     ///
     /// [`RecipeError::BadValue`], and the [errors of every request](crate::Client#errors).
     pub fn failed(&self) -> Pending<Vec<FailedChange>> {
-        let records = self.client.list(Range::prefix(self.failed_prefix()).limit(FAILED_LISTED));
+        let records = self.client.list(Range::prefix(self.key(FAILED)).limit(FAILED_LISTED));
         records.then(|records| records.into_iter().map(FailedChange::decode).collect())
     }
 
@@ -240,34 +257,42 @@ impl Delivery {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn remove(&self) -> Pending<()> {
-        let txn = self.client.txn().then(delete(self.position_key()));
-        let below = |name| delete_prefix(format!("{}{name}/", self.folder));
+        let txn = self.client.txn().then(delete(self.key(POSITION)));
+        let below = |start| delete_prefix(self.key(start));
         txn.then(below(FAILED)).then(below(CONSUMER)).commit().then(|_| Ok(()))
     }
 
-    /// Returns the stored position, and the revision that stored it.
-    async fn position(&self) -> Result<(Position, i64), Error> {
-        let Some(stored) = self.client.get(self.position_key()).await? else {
+    fn send(&self, step: Option<DeliveryStep>) -> Pending<Response> {
+        self.client.write_native(NativeCommand::Delivery(DeliveryRequest {
+            folder: self.folder.clone().into(),
+            prefix: self.prefix.clone(),
+            revisions_max: self.held_revisions_max,
+            step,
+        }))
+    }
+
+    /// Returns the position and the rest of the state, as far as this member has applied them.
+    async fn state(&self) -> Result<(Position, DeliveryState), Error> {
+        let query = NativeQuery::Delivery(self.key(POSITION));
+        let NativeResponse::Delivery(Some(state)) = self.client.seam().query_native(&query).await?
+        else {
             let name = self.folder[..self.folder.len() - 1].to_owned();
             return Err(RecipeError::NoDelivery { name }.into());
         };
-        Ok((Position::decode(&stored)?, stored.mod_revision))
+        let position = state.position.ok_or_else(|| RecipeError::BadValue {
+            key: format!("{}{POSITION}", self.folder),
+            revision: state.stored_at,
+            reason: "expected a position such as 17+3".to_owned(),
+        })?;
+        Ok((position, state))
     }
 
-    fn position_key(&self) -> String {
-        format!("{}{POSITION}", self.folder)
+    fn key(&self, name: &str) -> Bytes {
+        delivery::key(self.folder.as_bytes(), name)
     }
 
-    fn failed_prefix(&self) -> String {
-        format!("{}{FAILED}/", self.folder)
-    }
-
-    fn is_own(&self, key: &[u8]) -> bool {
-        let Some(rest) = key.strip_prefix(self.folder.as_bytes()) else { return false };
-        let is_below = |name: &str| {
-            rest.strip_prefix(name.as_bytes()).is_some_and(|rest| rest.starts_with(b"/"))
-        };
-        rest == POSITION.as_bytes() || is_below(FAILED) || is_below(CONSUMER)
+    fn receives(&self, key: &[u8]) -> bool {
+        is_delivered(self.folder.as_bytes(), key)
     }
 }
 
@@ -280,11 +305,6 @@ fn is_temporary(error: &Error) -> bool {
     );
     is_lost || error.is_retryable()
 }
-
-/// The keys of a delivery below its name. Other keys there belong to the application.
-const POSITION: &str = "position";
-const FAILED: &str = "failed";
-const CONSUMER: &str = "consumer";
 
 /// Each record may be as large as a request.
 const FAILED_LISTED: i64 = 100;

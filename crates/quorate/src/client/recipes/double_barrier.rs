@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_kv_api::bookkeeping::{marked, unmarked};
 use quorate_kv_api::{Compare, KeyValue, OpResponse, SortOrder, SortTarget};
 
 use super::RecipeError;
@@ -146,7 +147,7 @@ impl DoubleBarrier {
                 if limit.wait(barrier.client(), change).await?.is_none() {
                     let no_other_round = barrier.no_round_but(seen.round);
                     match place
-                        .give_up_if(no_other_round, put(barrier.left_key(), "").into())
+                        .give_up_if(no_other_round, put(barrier.left_key(), marked("")).into())
                         .await?
                     {
                         Some(still) => place = still,
@@ -197,7 +198,10 @@ impl DoubleBarrier {
     async fn begin(&self, place: &Place, seen: i64) -> Result<(), Error> {
         let is_over = create_revision(self.round_key()).equals(0);
         let nobody_left = mod_revision(self.left_key()).less(seen + 1);
-        let last = put(self.round_key(), place.revision().to_string());
+        let last = place.revision().to_string();
+        // Members of cluster version 5 cannot read a marked value.
+        let last = if self.client().is_before_guards() { last.into() } else { marked(last) };
+        let last = put(self.round_key(), last);
         let txn = self.client().txn().when(place.held()).when(is_over).when(nobody_left);
         txn.then(last).commit().await?;
         Ok(())
@@ -267,7 +271,7 @@ struct Round {
 impl Round {
     /// Reads a round from its key. An invalid value becomes a round without participants.
     fn of(kv: &KeyValue) -> Self {
-        let text = std::str::from_utf8(&kv.value).ok();
+        let text = std::str::from_utf8(unmarked(&kv.value)).ok();
         let last = text.and_then(|text| text.parse().ok()).unwrap_or(0);
         Self { revision: kv.create_revision, last }
     }
@@ -350,7 +354,8 @@ impl Participation {
         self.round.revision
     }
 
-    /// Returns whether the participation may have ended with the session; see [`Session::is_lost`].
+    /// Returns whether the participation may have ended with the session or its key; see
+    /// [`Guard::is_lost`](super::Guard::is_lost).
     ///
     /// ```
     /// # use quorate::recipes::{DoubleBarrier, Session};
@@ -361,10 +366,10 @@ impl Participation {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.barrier.session.is_lost()
+        self.place.is_lost()
     }
 
-    /// Returns a future that completes when the participation has ended with the session.
+    /// Returns a future that completes when the participation [is lost](Self::is_lost).
     ///
     /// ```
     /// # use quorate::recipes::{DoubleBarrier, Session};
@@ -380,7 +385,7 @@ impl Participation {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.barrier.session.lost()
+        self.place.lost()
     }
 
     /// Leaves the round and waits until all its participants have left, as long as necessary. The

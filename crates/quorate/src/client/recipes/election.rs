@@ -227,7 +227,8 @@ impl Leadership {
         self.place.held()
     }
 
-    /// Returns whether leadership may be lost because the session ended; see [`Session::is_lost`].
+    /// Returns whether leadership may be lost with the session or its key; see
+    /// [`Guard::is_lost`](super::Guard::is_lost).
     ///
     /// ```
     /// # use quorate::recipes::{Election, Session};
@@ -239,10 +240,10 @@ impl Leadership {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.place.session().is_lost()
+        self.place.is_lost()
     }
 
-    /// Returns a future that completes when leadership is lost because the session ended.
+    /// Returns a future that completes when leadership [is lost](Self::is_lost).
     ///
     /// ```
     /// use std::time::Duration;
@@ -261,7 +262,7 @@ impl Leadership {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.place.session().lost()
+        self.place.lost()
     }
 
     /// Changes the proclaimed value, which observers receive.

@@ -84,7 +84,8 @@ impl Guard {
         self.place.session()
     }
 
-    /// Returns whether it may be lost because the session ended; see [`Session::is_lost`].
+    /// Returns whether it may be lost because the session ended (see [`Session::is_lost`]), or
+    /// because another caller has deleted its key. It reads the state of this member.
     ///
     /// ```
     /// # use quorate::recipes::{Mutex, Session};
@@ -96,10 +97,11 @@ impl Guard {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.place.session().is_lost()
+        self.place.is_lost()
     }
 
-    /// Returns a future that completes when it is lost because the session ended.
+    /// Returns a future that completes when it [is lost](Self::is_lost). While it is awaited, it
+    /// has a watch.
     ///
     /// ```
     /// use std::time::Duration;
@@ -116,7 +118,7 @@ impl Guard {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.place.session().lost()
+        self.place.lost()
     }
 
     /// Releases it and waits until that is done. If the request fails or the handle is dropped, the

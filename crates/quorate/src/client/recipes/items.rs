@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::bookkeeping::marked;
 use quorate_kv_api::{Event, KeyValue, SortOrder, SortTarget};
 
 use super::attempt::{Attempt, Patience};
@@ -170,7 +171,7 @@ impl Items {
     /// Takes an item in a transaction. Returns whether `attempt` has taken it.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M89))]
     async fn has_taken(self, attempt: Attempt, item: KeyValue) -> Result<bool, Error> {
-        let trace = Bytes::from(attempt.name().to_string());
+        let trace = marked(attempt.name().to_string());
         let txn = self.client.txn().when(attempt.may_happen());
         let untaken = mod_revision(item.key.clone()).equals(item.mod_revision);
         let txn = txn.when(untaken);

@@ -144,6 +144,10 @@ impl Seam for Namespace {
         self.seam.begin_watch()
     }
 
+    fn cluster_version(&self) -> u32 {
+        self.seam.cluster_version()
+    }
+
     fn limits(&self) -> &Limits {
         self.seam.limits()
     }

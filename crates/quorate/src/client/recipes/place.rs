@@ -11,6 +11,7 @@ use quorate_kv_api::{
 use super::changes::Changes;
 use super::limit::Limit;
 use super::making::{Making, TakeBack};
+use super::ownership::{Ownership, Released};
 use super::session::{Held, Session};
 use crate::client::Client;
 use crate::client::background::{in_background, persist};
@@ -29,12 +30,14 @@ pub(super) struct Place {
     revision: i64,
     /// Whether the key is deleted when this is dropped.
     is_kept: bool,
+    released: Released,
     _held: Option<Held>,
 }
 
 impl Place {
     /// Takes the only place that the session may have under `prefix`: creates a key, or adopts one
     /// that an earlier user of the lease has created. The key then has the given value.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M260))]
     pub(super) async fn take_only(
         session: &Session,
         prefix: &str,
@@ -43,8 +46,25 @@ impl Place {
         session.check()?;
         let held = session.hold(&session.key_under(prefix))?;
         let place = Self::new(session, session.free_key_under(prefix), Some(held));
-        let place = place.take(value, Vec::new()).await?;
-        place.ok_or_else(|| session.lost_error())
+        let taken = place.take(value.clone(), Vec::new()).await?;
+        let (mut place, mut is_adopted) = taken.ok_or_else(|| session.lost_error())?;
+        // Keys that a restore has brought back share a create revision. None of them is older than
+        // the others, and their tokens are equal.
+        while is_adopted && place.is_tied(prefix).await? {
+            remove(session.client(), &place.key, place.revision).await?;
+            place.revision = 0;
+            let taken = place.take(value.clone(), Vec::new()).await?;
+            (place, is_adopted) = taken.ok_or_else(|| session.lost_error())?;
+        }
+        Ok(place)
+    }
+
+    /// Returns whether another key under `prefix` was created together with this one.
+    async fn is_tied(&self, prefix: &str) -> Result<bool, Error> {
+        let range = Range::prefix(prefix.to_owned()).keys_only().limit(2);
+        let range = range.min_create_revision(self.revision).max_create_revision(self.revision);
+        let found = self.session.client().range(range).await?;
+        Ok(found.kvs.iter().any(|kv| kv.key != self.key))
     }
 
     /// Takes an additional place under `prefix` if the conditions hold; otherwise returns `None`.
@@ -55,16 +75,25 @@ impl Place {
     ) -> Result<Option<Self>, Error> {
         session.check()?;
         let key = format!("{prefix}{}", session.client().seam().unique());
-        Self::new(session, key, None).take(Bytes::new(), conditions).await
+        let taken = Self::new(session, key, None).take(Bytes::new(), conditions).await?;
+        Ok(taken.map(|(place, _)| place))
     }
 
     fn new(session: &Session, key: String, held: Option<Held>) -> Self {
         let session = session.clone();
-        Self { session, key, revision: 0, is_kept: true, _held: held }
+        Self {
+            session,
+            key,
+            revision: 0,
+            is_kept: true,
+            released: Released::default(),
+            _held: held,
+        }
     }
 
-    /// Creates the key. If this is dropped halfway, the key is removed again.
-    async fn take(self, value: Bytes, also: Vec<Compare>) -> Result<Option<Self>, Error> {
+    /// Creates the key, and returns whether it existed already. If this is dropped halfway, the key
+    /// is removed again.
+    async fn take(self, value: Bytes, also: Vec<Compare>) -> Result<Option<(Self, bool)>, Error> {
         let key = &self.key;
         let txn = self.session.client().txn().when(create_revision(key.clone()).equals(0));
         let txn = also.into_iter().fold(txn, |txn, condition| txn.when(condition));
@@ -85,10 +114,23 @@ impl Place {
             place.leave();
             return Ok(None);
         }
-        if found.is_some_and(|found| found != value) {
+        if found.as_ref().is_some_and(|found| *found != value) {
             place.set(value).await?;
         }
-        Ok(Some(place))
+        Ok(Some((place, found.is_some())))
+    }
+
+    /// Returns whether the session may have ended, or the key is gone.
+    pub(super) fn is_lost(&self) -> bool {
+        self.ownership().is_lost(&self.session)
+    }
+
+    pub(super) fn lost(&self) -> Pending<()> {
+        self.ownership().lost(&self.session)
+    }
+
+    fn ownership(&self) -> Ownership {
+        Ownership::new(&self.session, &self.key, self.revision, &self.released)
     }
 
     pub(super) fn session(&self) -> &Session {
@@ -215,6 +257,7 @@ impl Place {
     /// background.
     pub(super) fn give_up(mut self) -> LazyRequest<()> {
         LazyRequest::new(self.session.client().seam(), async move {
+            self.released.set();
             remove(self.session.client(), &self.key, self.revision).await?;
             self.leave();
             Ok(())
@@ -245,6 +288,7 @@ impl Place {
 impl TakeBack<TxnResponse> for Place {
     fn take_back(&mut self, making: Option<Pending<TxnResponse>>) {
         self.is_kept = false;
+        self.released.set();
         let client = self.session.client().clone();
         let key = self.key.clone();
         let revision = self.revision;

@@ -10,6 +10,7 @@ use quorate_kv_api::{Compare, KvError, PutRequest, PutResponse, TxnResponse};
 use super::RecipeError;
 use super::follow::{Follower, Keys};
 use super::making::{Making, TakeBack};
+use super::ownership::{Ownership, Released};
 use super::session::{Held, Session};
 use crate::client::Client;
 use crate::client::background::{POLL_INTERVAL, in_background, persist};
@@ -113,8 +114,15 @@ impl ServiceRegistry {
             });
             let name = instance.name;
             let lost = session.lost_error();
-            let registration =
-                Registration { session, key, name, revision: 0, is_kept: true, _held: held };
+            let registration = Registration {
+                session,
+                key,
+                name,
+                revision: 0,
+                is_kept: true,
+                released: Released::default(),
+                _held: held,
+            };
             let made = Making::new(registration, put).await;
             let (mut registration, put) = made.map_err(|error| match error {
                 Error::Refused(KvError::LeaseNotFound { .. }) => lost,
@@ -203,6 +211,7 @@ pub struct Registration {
     revision: i64,
     /// Whether the key is deleted when this is dropped.
     is_kept: bool,
+    released: Released,
     _held: Held,
 }
 
@@ -223,7 +232,7 @@ impl Registration {
         &self.key
     }
 
-    /// Returns whether the registration may be lost because the session ended; see
+    /// Returns whether the registration may be lost: its key was deleted or taken over, or see
     /// [`Session::is_lost`].
     ///
     /// ```
@@ -237,10 +246,10 @@ impl Registration {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.session.is_lost()
+        self.ownership().is_lost(&self.session)
     }
 
-    /// Returns a future that completes when the registration is lost because the session ended.
+    /// Returns a future that completes when the registration [is lost](Self::is_lost).
     ///
     /// ```
     /// use std::time::Duration;
@@ -259,7 +268,11 @@ impl Registration {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.session.lost()
+        self.ownership().lost(&self.session)
+    }
+
+    fn ownership(&self) -> Ownership {
+        Ownership::new(&self.session, &self.key, self.revision, &self.released)
     }
 
     /// Changes the address or the metadata of the instance. The name must stay the same.
@@ -319,6 +332,7 @@ impl Registration {
     /// The [errors of every request](crate::Client#errors).
     pub fn deregister(mut self) -> LazyRequest<()> {
         LazyRequest::new(self.session.client().seam(), async move {
+            self.released.set();
             remove(self.session.client(), &self.key, self.session.lease()).await?;
             self.leave();
             Ok(())
@@ -344,6 +358,7 @@ impl TakeBack<PutResponse> for Registration {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M118))]
     fn take_back(&mut self, making: Option<Pending<PutResponse>>) {
         self.is_kept = false;
+        self.released.set();
         let client = self.session.client().clone();
         let lease = self.session.lease();
         let key = self.key.clone();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_kv_api::LeaseGrantResponse;
+use quorate_types::Instant;
 
 use super::RecipeError;
 use super::making::{Making, TakeBack};
@@ -65,11 +66,23 @@ impl Session {
         let client = client.clone();
         LazyRequest::new(client.seam(), async move {
             let asked = client.now();
-            let unowned = Unowned(client.clone());
-            let (_, granted) = Making::new(unowned, client.lease_grant(ttl_seconds)).await?;
-            let keeper = client.lease_keeper_since(granted.id, granted.ttl, asked);
-            Ok(Self::of(client, keeper, true))
+            let granted = Self::granted(&client, client.lease_grant(ttl_seconds)).await?;
+            Ok(Self::keeping(client, &granted, asked))
         })
+    }
+
+    /// Waits for a grant. If this is dropped halfway, the lease is revoked in the background.
+    pub(super) async fn granted(
+        client: &Client,
+        grant: Pending<LeaseGrantResponse>,
+    ) -> Result<LeaseGrantResponse, Error> {
+        Ok(Making::new(Unowned(client.clone()), grant).await?.1)
+    }
+
+    /// Creates the session of a new lease, whose grant was requested at the time `asked`.
+    pub(super) fn keeping(client: Client, granted: &LeaseGrantResponse, asked: Instant) -> Self {
+        let keeper = client.lease_keeper_since(granted.id, granted.ttl, asked);
+        Self::of(client, keeper, true)
     }
 
     /// Keeps an existing lease alive. The lease is not revoked at the end of the session.

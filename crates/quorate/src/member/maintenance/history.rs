@@ -1,10 +1,14 @@
-//! Time marks, and the compaction that keeps a history of a stated length.
+//! Time marks, the compaction that keeps a history of a stated length, and the bound on the bytes
+//! that holds keep.
 
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::{CompactionRequest, NATIVE_VERSION, TimeMark};
+use quorate_kv_api::delivery::ReleaseRequest;
+use quorate_kv_api::{CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, NativeCommand, TimeMark};
 use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{ByteSize, Instant};
+
+use crate::member::space_quota::SpaceQuota;
 
 /// How much history a cluster keeps; see [`Config::keep_history`](crate::Config::keep_history).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,12 +27,26 @@ pub struct HistoryWork {
     pub mark: Option<TimeMark>,
     /// A compaction.
     pub compaction: Option<CompactionRequest>,
+    /// The revision up to which compactions may pass all holds.
+    release: Option<ReleaseRequest>,
+}
+
+impl HistoryWork {
+    /// Returns the native commands among these.
+    #[doc(hidden)]
+    pub fn native_commands(&self) -> impl Iterator<Item = NativeCommand> + use<> {
+        let release = self.release.map(NativeCommand::ReleaseHistory);
+        self.mark.map(NativeCommand::MarkTime).into_iter().chain(release)
+    }
 }
 
 /// Decides when a leader notes the time, and when it compacts. It reads no clock.
 pub struct HistoryMaintenance {
     reader: Reader,
     kept: Option<KeptHistory>,
+    quota: SpaceQuota,
+    /// The size of the member's changes at the last look.
+    size_seen: u64,
     /// The earliest time of the next look at the store.
     next_look: Instant,
     next_mark: Instant,
@@ -53,6 +71,8 @@ impl HistoryMaintenance {
     pub fn new(reader: Reader, kept: Option<KeptHistory>) -> Self {
         Self {
             kept,
+            quota: SpaceQuota::default(),
+            size_seen: 0,
             next_look: Instant::ZERO,
             next_mark: Instant::ZERO,
             next_age_check: Instant::ZERO,
@@ -62,6 +82,19 @@ impl HistoryMaintenance {
             compacted: None,
             reader,
         }
+    }
+
+    /// Sets the quota, which bounds the history that holds keep.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(self, quota: SpaceQuota) -> Self {
+        Self { quota, ..self }
+    }
+
+    /// Returns the size of changes after which a step is due at once, so that fast writers do not
+    /// reach the quota between two steps.
+    pub(crate) fn step_size(&self) -> u64 {
+        if self.quota.size() == 0 { u64::MAX } else { (self.quota.size() / QUOTA_PARTS).max(1) }
     }
 
     /// Returns the commands that are due. Call it about four times a second, on followers too.
@@ -78,10 +111,12 @@ impl HistoryMaintenance {
         clock: impl FnOnce() -> SystemTime,
     ) -> Result<HistoryWork, StoreError> {
         let mut work = HistoryWork::default();
-        if now < self.next_look {
+        let is_urgent = self.reader.changes_size() - self.size_seen >= self.step_size();
+        if now < self.next_look && !is_urgent {
             return Ok(work);
         }
         self.next_look = now + LOOK_INTERVAL;
+        self.size_seen = self.reader.changes_size();
         let revision = self.reader.revision();
         if self.reader.members().version() < NATIVE_VERSION {
             self.unknown_until = revision;
@@ -97,7 +132,8 @@ impl HistoryMaintenance {
         if !leads {
             return Ok(work);
         }
-        if revision > last.revision.max(1) && now >= self.next_mark {
+        let is_urgent = is_urgent || size - self.marked.1 >= self.step_size();
+        if revision > last.revision.max(1) && (now >= self.next_mark || is_urgent) {
             self.next_mark = now + MARK_INTERVAL;
             let time_us = TimeMark::micros(time);
             let added = size - self.marked.1;
@@ -105,12 +141,30 @@ impl HistoryMaintenance {
             work.mark =
                 Some(TimeMark { revision, time_us, after: self.unknown_until, size: added });
         }
-        if let Some(kept) = self.kept.filter(|_| now >= self.next_size_check) {
-            self.next_size_check = now + MARK_INTERVAL;
+        if now < self.next_size_check && !is_urgent {
+            return Ok(work);
+        }
+        self.next_size_check = now + MARK_INTERVAL;
+        work.release = self.release(&last)?;
+        if let Some(kept) = self.kept {
             let target = self.by_age(kept, now, time)?.max(self.by_size(kept, &last)?);
             work.compaction = super::compaction_up_to(&self.reader, target)?;
         }
         Ok(work)
+    }
+
+    /// Returns the release that is due if holds keep more history than there is space left.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M258))]
+    fn release(&self, last: &TimeMark) -> Result<Option<ReleaseRequest>, StoreError> {
+        let room = self.quota.short_room(|| self.reader.size_bytes());
+        let size = room.map_or(HELD_SIZE_MAX, |room| room.max(self.step_size()).min(HELD_SIZE_MAX));
+        if last.size <= size || self.reader.members().version() < GUARDED_VERSION {
+            return Ok(None);
+        }
+        let Some(held) = self.reader.held_revision()? else { return Ok(None) };
+        let mark = self.reader.last_time_mark_with(|mark| mark.size <= last.size - size)?;
+        let revision = mark.map(|mark| mark.revision).filter(|revision| *revision > held);
+        Ok(revision.map(|revision| ReleaseRequest { revision }))
     }
 
     /// Returns the newest revision that is older than the kept duration, if a check is due.
@@ -158,3 +212,9 @@ const MARK_INTERVAL: Duration = Duration::from_secs(1);
 const SLACK_PARTS: u32 = 10;
 
 const AGE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+
+/// The leader looks at the history whenever one of so many parts of the quota was written.
+const QUOTA_PARTS: u64 = 32;
+
+/// The most history that holds keep, also without a quota.
+const HELD_SIZE_MAX: u64 = ByteSize::gib(8).bytes();

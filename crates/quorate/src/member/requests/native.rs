@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::{Command, CommandKind, KeySpan, KvError, NativeCommand, Proposal, PutRequest};
+use quorate_kv_api::{Command, CommandKind, KeySpan, KvError, NativeCommand, Proposal};
 use quorate_mvcc::{NativeQuery, NativeResponse, Operation};
+use quorate_types::ByteSize;
 
 use super::MemberSeam;
 use crate::client::pending::Pending;
 use crate::client::seam::{Response, Seam, WatchPermit};
 use crate::error::Error;
 use crate::member::admission::Rates;
+use crate::member::space_quota::SpaceQuota;
 
 impl MemberSeam {
     pub(super) fn write_native(
@@ -18,18 +20,30 @@ impl MemberSeam {
         timeout: Duration,
     ) -> Result<Pending<Response>, Error> {
         command.validate()?;
-        let payload = Proposal::of_native(command, self.caller());
+        let mut command = command.clone();
+        let counted = self.count_native(&mut command)?;
+        let payload = Proposal::of_native(&command, self.caller());
         let size = payload.len() as u64;
         let limit = self.member.limits.request_bytes_max;
         if size > u64::from(limit) {
             return Err(KvError::RequestTooLarge { size, limit }.into());
         }
         self.caller().validate()?;
-        if let Some(key) = command.written_key() {
-            // Its size is unknown before it is applied, so it counts as a put of its first key.
-            self.check_write(&Command::from(PutRequest::new(key.clone(), "")), timeout)?;
+        if let Some(counted) = counted {
+            self.check_write(&counted, timeout)?;
         }
         Ok(self.propose(command.name(), payload, timeout))
+    }
+
+    /// Returns the write that a native command counts as for the quota and for rates.
+    fn count_native(&self, command: &mut NativeCommand) -> Result<Option<Command>, Error> {
+        let member = &self.member;
+        let quota = match member.is_disk_full {
+            true => SpaceQuota::new(Some(ByteSize::new(0))),
+            false => member.space_quota,
+        };
+        let counted = quota.count_native(&*member.reader()?, command);
+        counted.map_err(|error| member.read_error(error))
     }
 
     pub(super) fn read_native(&self, query: &NativeQuery) -> Result<NativeResponse, Error> {
@@ -42,12 +56,15 @@ impl MemberSeam {
         view.and_then(|view| view.query(query)).map_err(|error| self.member.read_error(error))
     }
 
-    /// Counts a command against the writes per second of its prefixes.
-    pub(super) fn check_rates(&self, command: &CommandKind) -> Result<(), Error> {
+    /// Checks the old versions of the prefixes of a command, and counts it against their writes per
+    /// second.
+    pub(super) fn check_prefixes(&self, command: &CommandKind) -> Result<(), Error> {
         let Ok(reader) = self.member.reader() else { return Ok(()) };
         let Some(prefixes) = reader.limited_prefixes() else { return Ok(()) };
+        let size = || self.member.size_for_quota();
+        let share = self.member.space_quota.check_old_versions(&reader, command, size);
         let rates = Rates::of_command(&prefixes, command);
-        if rates.is_empty() {
+        if rates.is_empty() && share.is_ok() {
             return Ok(());
         }
         // A caller without the permission must not use up the writes of others. The state machine
@@ -58,6 +75,7 @@ impl MemberSeam {
         if !caller.is_application() && is_denied() {
             return Ok(());
         }
+        share.map_err(|error| self.member.read_error(error))?;
         Ok(self.member.admission.admit_write(&rates, self.now())?)
     }
 

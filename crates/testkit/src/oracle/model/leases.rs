@@ -117,7 +117,7 @@ impl Model {
         }
     }
 
-    fn has_lease(&self, lease: i64) -> bool {
+    pub(super) fn has_lease(&self, lease: i64) -> bool {
         self.leases.times.granted(lease).is_some()
     }
 

@@ -1,14 +1,17 @@
-//! Native commands in the model: restores, time marks, holds and limits by prefix. Usage is never
+//! Native commands in the model: restores, time marks and limits by prefix. Usage is never
 //! kept, but counted from the keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    Caller, CommandResponse, HoldRequest, KeyValue, KvError, LimitKind, NativeCommand, OpRequest,
-    PrefixLimits, PutRequest, RestoreRequest, Restored, TimeMark, TxnRequest, TxnResponse,
+    Caller, CommandKind, CommandResponse, GuardedRestoreRequest, KeyValue, KvError, LimitKind,
+    NativeCommand, OpRequest, PrefixLimits, PutRequest, RestoreRequest, Restored, TimeMark,
+    TxnRequest, TxnResponse,
 };
+use quorate_types::CommandId;
 
+use super::deliveries::Hold;
 use super::standing::Standing;
 use super::{Model, Moment, header};
 
@@ -19,13 +22,18 @@ pub(super) struct Native {
     /// The accepted marks, each with the first moment that has it.
     pub(super) marks: Vec<(Moment, TimeMark)>,
     pub(super) limits: Standing<BTreeMap<Bytes, PrefixLimits>>,
-    holds: BTreeMap<Bytes, u64>,
+    pub(super) holds: Standing<BTreeMap<Bytes, Hold>>,
 }
 
 impl Native {
     pub(super) fn new() -> Self {
         let limits = Standing::new(BTreeMap::new());
-        Self { users: BTreeMap::new(), marks: Vec::new(), limits, holds: BTreeMap::new() }
+        Self {
+            users: BTreeMap::new(),
+            marks: Vec::new(),
+            limits,
+            holds: Standing::new(BTreeMap::new()),
+        }
     }
 }
 
@@ -37,18 +45,25 @@ impl Model {
         &mut self,
         caller: &Caller,
         command: &NativeCommand,
+        id: CommandId,
     ) -> Result<CommandResponse, KvError> {
-        if self.cluster().version < SINCE {
+        use NativeCommand::{Delivery, GuardedRestore, ReleaseHistory};
+        let is_new = matches!(command, GuardedRestore(_) | Delivery(_) | ReleaseHistory(_));
+        if self.cluster().version < SINCE || (is_new && !self.is_guarded()) {
             return Err(KvError::NotKnownToAll);
         }
         self.check_native_caller(caller, command)?;
-        if matches!(command, NativeCommand::Restore(_) | NativeCommand::HoldHistory(_)) {
-            self.check_alarms(&quorate_kv_api::CommandKind::Put(PutRequest::default()))?;
-        }
         match command {
             NativeCommand::Restore(request) => {
-                return Ok(TxnResponse::from(self.restore(request)?).into());
+                let request =
+                    GuardedRestoreRequest { restore: request.clone(), ..Default::default() };
+                return Ok(TxnResponse::from(self.restore(caller, &request)?).into());
             }
+            GuardedRestore(request) => {
+                return Ok(TxnResponse::from(self.restore(caller, request)?).into());
+            }
+            Delivery(request) => return self.delivery(request, id),
+            ReleaseHistory(request) => self.release_history(request.revision),
             NativeCommand::MarkTime(mark) => self.mark_time(mark),
             NativeCommand::SetLimits(request) => {
                 let mut all = self.native.limits.last().clone();
@@ -56,10 +71,28 @@ impl Model {
                 all.extend(request.limits.map(|limits| (request.prefix.clone(), limits)));
                 self.native.limits.set(self.next_moment(), all);
             }
-            NativeCommand::HoldHistory(request) => self.hold(request)?,
+            NativeCommand::HoldHistory(request) => {
+                self.check_space()?;
+                self.hold(&request.key, request.revisions_max)?;
+            }
             _ => return Err(KvError::MalformedCommand),
         }
         Ok(header(self.present()).into())
+    }
+
+    /// Returns whether restores skip keys, and deliveries keep their state in their holds.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.cluster().version >= GUARDED_SINCE
+    }
+
+    /// Rejects what an alarm forbids for a put.
+    pub(super) fn check_space(&self) -> Result<(), KvError> {
+        self.check_alarms(&CommandKind::Put(PutRequest::default()))
+    }
+
+    /// Rejects what an alarm forbids for a deletion.
+    pub(super) fn check_intact(&self) -> Result<(), KvError> {
+        self.check_alarms(&CommandKind::DeleteRange(Default::default()))
     }
 
     /// Records the caller of the command that has made the current revision.
@@ -76,8 +109,13 @@ impl Model {
         }
     }
 
-    fn restore(&mut self, request: &RestoreRequest) -> Result<Restored, KvError> {
-        let RestoreRequest { key, range_end, revision, unchanged_since } = request;
+    fn restore(
+        &mut self,
+        caller: &Caller,
+        request: &GuardedRestoreRequest,
+    ) -> Result<Restored, KvError> {
+        if self.is_guarded() { self.check_intact() } else { self.check_space() }?;
+        let RestoreRequest { key, range_end, revision, unchanged_since } = &request.restore;
         let now = self.revision;
         check_readable(*revision, now, self.compact_revision())?;
         if let Some(revision) = *unchanged_since {
@@ -95,6 +133,20 @@ impl Model {
         let count = wanted.len();
         let moment = self.moments().last;
         wanted.retain(|(_, _, old)| old.as_ref().is_none_or(|old| self.can_exist(old, moment)));
+        if self.is_guarded() {
+            wanted.retain(|(key, now, old)| {
+                let is_leased = [now, old].into_iter().flatten().any(|kv| kv.lease != 0);
+                (request.includes_leased || !is_leased)
+                    && !self.is_bookkeeping(key, [now, old], moment)
+            });
+        }
+        let mut room = if self.check_space().is_err() { Some(0) } else { request.room };
+        for old in wanted.iter().flat_map(|(_, _, old)| old) {
+            let put = PutRequest::new(old.key.clone(), "").lease(old.lease);
+            self.check_caller(caller, &CommandKind::Put(put))?;
+            let cost = (256 + old.key.len() + old.value.len()) as u64;
+            room = room.map(|room| room.checked_sub(cost).ok_or(KvError::NoSpace)).transpose()?;
+        }
         restored.skipped = (count - wanted.len()) as i64;
         let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
@@ -125,36 +177,6 @@ impl Model {
         let content = |kv: &Option<KeyValue>| kv.as_ref().map(|kv| (kv.value.clone(), kv.lease));
         let all = keys.into_iter().map(|key| (key.clone(), at(key, from), at(key, to)));
         all.filter(|(_, before, after)| content(before) != content(after)).collect()
-    }
-
-    fn hold(&mut self, request: &HoldRequest) -> Result<(), KvError> {
-        if self.versions.get(&request.key, self.revision).is_none() {
-            let put = PutRequest::new(request.key.clone(), (self.revision + 1).to_string());
-            self.check_put_limits(&put)?;
-            self.put(&put);
-        }
-        self.native.holds.insert(request.key.clone(), request.revisions_max);
-        Ok(())
-    }
-
-    /// Rejects a compaction that passes a hold. Otherwise it forgets the holds without a key.
-    pub(super) fn pass_holds(&mut self, requested: i64) -> Result<(), KvError> {
-        let mut refusals = Vec::new();
-        for (key, revisions_max) in &self.native.holds {
-            let Some(kv) = self.versions.get(key, self.revision) else { continue };
-            let text = String::from_utf8_lossy(&kv.value);
-            let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
-            let Ok(needed) = digits.parse::<i64>() else { continue };
-            let allowed = (needed - 1).max(self.revision - *revisions_max as i64);
-            if needed > self.compact_revision() && requested > allowed {
-                refusals.push((allowed, key.clone()));
-            }
-        }
-        if let Some((revision, key)) = refusals.into_iter().min() {
-            return Err(KvError::HistoryHeld { key: key.to_vec(), revision });
-        }
-        self.native.holds.retain(|key, _| self.versions.get(key, self.revision).is_some());
-        Ok(())
     }
 
     pub(super) fn check_put_limits(&self, put: &PutRequest) -> Result<(), KvError> {
@@ -232,3 +254,5 @@ pub(super) fn check_readable(requested: i64, head: i64, compacted: i64) -> Resul
 
 /// The cluster version from which native commands are applied.
 const SINCE: u32 = 5;
+
+const GUARDED_SINCE: u32 = 6;

@@ -4,9 +4,11 @@
 use bytes::Bytes;
 use quorate::seam::Request;
 use quorate_kv_api::Access::{Read, ReadWrite, Write};
+use quorate_kv_api::delivery::{self, DeliveryStep};
 use quorate_kv_api::{
-    Access, AuthChange, AuthError, Caller, CommandKind, CommandResponse, Constraint, KeySpan,
-    KeyValue, KvError, NativeCommand, OpRequest, Permission, prefix_end,
+    Access, AuthChange, AuthError, Caller, CommandKind, CommandResponse, Constraint,
+    GuardedRestoreRequest, KeySpan, KeyValue, KvError, NativeCommand, OpRequest, Permission,
+    prefix_end,
 };
 use quorate_mvcc::NativeQuery;
 
@@ -47,10 +49,22 @@ impl Model {
 
     pub(super) fn check_native_caller(&self, caller: &Caller, command: &NativeCommand) -> Verdict {
         self.judge(caller, self.moments().last, |judge| match command {
-            NativeCommand::Restore(it) => [Write, Read]
-                .into_iter()
-                .try_for_each(|access| judge.range(access, &it.key, &it.range_end)),
+            NativeCommand::Restore(it)
+            | NativeCommand::GuardedRestore(GuardedRestoreRequest { restore: it, .. }) => {
+                [Write, Read]
+                    .into_iter()
+                    .try_for_each(|access| judge.range(access, &it.key, &it.range_end))
+            }
             NativeCommand::HoldHistory(hold) => judge.range(Write, &hold.key, b""),
+            NativeCommand::Delivery(it) => {
+                judge.range(Write, &delivery::key(&it.folder, "position"), b"")?;
+                if let Some(DeliveryStep::Advance(advance)) = &it.step
+                    && advance.failed.is_some()
+                {
+                    judge.range(Write, &delivery::failed_key(&it.folder, advance.position), b"")?;
+                }
+                judge.range(Read, (&it.prefix).max(&Bytes::from("\0")), &prefix_end(&it.prefix))
+            }
             _ => Err(AuthError::NotRoot),
         })
     }
@@ -60,6 +74,7 @@ impl Model {
         self.judge(caller, at, |judge| match query {
             NativeQuery::History(query) => judge.span(&query.span),
             NativeQuery::Diff(query) => judge.span(&query.span),
+            NativeQuery::Delivery(key) => judge.range(Read, key, b""),
             NativeQuery::Usage { prefix, .. } => {
                 judge.range(Read, prefix.max(&Bytes::from("\0")), &prefix_end(prefix))
             }

@@ -49,6 +49,10 @@ impl Model {
             (NativeQuery::RevisionAt(time_us), Ok(NativeResponse::RevisionAt(found))) => {
                 past.check_revision_at(*time_us, *found)
             }
+            (NativeQuery::Delivery(key), Ok(NativeResponse::Delivery(found))) => {
+                let found = found.map(|it| (it.position, it.consumer, it.is_displaced));
+                same(&found, &self.delivery_at(key, moment))
+            }
             (NativeQuery::Usage { prefix, with_nested }, Ok(NativeResponse::Usage(all))) => {
                 let found = all.iter().map(|it| (&it.prefix, [it.keys, it.bytes], it.limits));
                 let limits = self.native.limits.during(at).flat_map(|(_, limits)| limits);
@@ -127,11 +131,14 @@ impl Past<'_> {
         for (key, before, after) in self.model.differences(key, end, query.from, query.to) {
             let has_ended = after.as_ref().is_some_and(|kv| !self.model.can_exist(kv, self.moment));
             if page.next.as_ref().is_none_or(|next| key < next) {
-                expected.push((key, before, after, has_ended));
+                let is_bookkeeping =
+                    self.model.is_bookkeeping(&key, [&before, &after], self.moment);
+                expected.push((key, before, after, has_ended, is_bookkeeping));
             }
         }
         let found = page.differences.iter().cloned();
-        let found = found.map(|it| (it.key, it.before, it.after, it.has_lease_ended));
+        let found =
+            found.map(|it| (it.key, it.before, it.after, it.has_lease_ended, it.is_bookkeeping));
         same(&found.collect::<Vec<_>>(), &expected)
     }
 

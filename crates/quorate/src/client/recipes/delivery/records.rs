@@ -1,6 +1,5 @@
 //! What a delivery stores in the cluster.
 
-use std::fmt;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -69,48 +68,6 @@ impl FailedChange {
             FailedRecord::decode(&stored.value[..])
                 .map_err(|error| bad_value(&stored, error.to_string()))?;
         Ok(Self { event, error, is_truncated, record_key: stored.key })
-    }
-}
-
-/// The place after some change. It is stored as `REVISION`, or `REVISION+PASSED` within one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Position {
-    /// The first revision that may have changes to deliver.
-    pub(super) revision: i64,
-    /// The number of its changes that were delivered.
-    pub(super) passed: u64,
-}
-
-impl Position {
-    pub(super) fn at(revision: i64) -> Self {
-        Self { revision, passed: 0 }
-    }
-
-    /// Moves past the next change, which has this revision. Returns the new position.
-    pub(super) fn pass(&mut self, revision: i64) -> Self {
-        let before = if revision == self.revision { self.passed } else { 0 };
-        *self = Self { revision, passed: before + 1 };
-        *self
-    }
-
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M220))]
-    pub(super) fn decode(stored: &KeyValue) -> Result<Self, Error> {
-        let parse = || {
-            let text = str::from_utf8(&stored.value).ok()?;
-            let (revision, passed) = text.split_once('+').unwrap_or((text, "0"));
-            let revision = revision.parse().ok().filter(|revision| *revision > 0)?;
-            Some(Self { revision, passed: passed.parse().ok()? })
-        };
-        parse().ok_or_else(|| bad_value(stored, "expected a position such as 17+3".to_owned()))
-    }
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.passed {
-            0 => write!(f, "{}", self.revision),
-            passed => write!(f, "{}+{passed}", self.revision),
-        }
     }
 }
 

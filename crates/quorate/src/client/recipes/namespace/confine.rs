@@ -39,6 +39,7 @@ pub(super) fn native_query(prefix: &Bytes, mut query: NativeQuery) -> Option<Nat
         NativeQuery::History(query) => watched(prefix, &mut query.span),
         NativeQuery::Diff(query) => watched(prefix, &mut query.span),
         NativeQuery::Usage { prefix: inner, .. } => *inner = key(prefix, inner),
+        NativeQuery::Delivery(inner) => *inner = key(prefix, inner),
         NativeQuery::RevisionAt(_) => {}
         _ => return None,
     }

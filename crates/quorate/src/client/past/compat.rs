@@ -1,0 +1,38 @@
+//! Restores while some members have only cluster version 5, whose restore skips nothing.
+
+use std::future::poll_fn;
+
+use quorate_kv_api::{KvError, NativeCommand, RestoreRequest};
+
+use super::Keys;
+use crate::client::Client;
+use crate::client::seam::Response;
+use crate::error::Error;
+
+/// Makes a restore that has nothing to skip, and refuses any other.
+pub(super) async fn restore(
+    client: &Client,
+    keys: Keys,
+    request: RestoreRequest,
+) -> Result<Response, Error> {
+    for _ in 0..ATTEMPTS_MAX {
+        let now = client.confirm_revision().await?;
+        let mut differences = client.diff(keys.clone(), now, request.revision);
+        while let Some(difference) = poll_fn(|context| differences.poll_next(context)).await {
+            if difference?.is_skipped() {
+                return Err(KvError::NotKnownToAll.into());
+            }
+        }
+        let unchanged_since = request.unchanged_since.or(Some(now));
+        let command = NativeCommand::Restore(RestoreRequest { unchanged_since, ..request.clone() });
+        match client.write_native(command).await {
+            Err(Error::Refused(KvError::ChangedSince { .. }))
+                if request.unchanged_since.is_none() => {}
+            other => return other,
+        }
+    }
+    Err(KvError::NotKnownToAll.into())
+}
+
+/// How often keys may change between the look at them and the restore.
+const ATTEMPTS_MAX: u32 = 10;

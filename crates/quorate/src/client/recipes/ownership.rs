@@ -1,0 +1,105 @@
+//! Notices that the key of a lock, a leadership or a registration is gone.
+
+use std::future::{Future, pending, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+
+use quorate_kv_api::RangeResponse;
+
+use super::changes::Changes;
+use super::session::Session;
+use crate::client::Client;
+use crate::client::background::RETRY_INTERVAL;
+use crate::client::pending::Pending;
+use crate::client::request::Range;
+use crate::client::watch::Watch;
+use crate::error::Error;
+
+/// Whether the owner has given its key up, so that the deletion is no loss.
+#[derive(Clone, Default)]
+pub(super) struct Released(Arc<AtomicBool>);
+
+impl Released {
+    pub(super) fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// A key that a session has created. Any caller with the permission can delete or replace it.
+pub(super) struct Ownership {
+    client: Client,
+    lease: i64,
+    key: String,
+    create_revision: i64,
+    released: Released,
+}
+
+impl Ownership {
+    pub(super) fn new(session: &Session, key: &str, revision: i64, released: &Released) -> Self {
+        Self {
+            client: session.client().clone(),
+            lease: session.lease(),
+            key: key.to_owned(),
+            create_revision: revision,
+            released: released.clone(),
+        }
+    }
+
+    /// Returns whether the session may have ended, or the key is gone.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M261))]
+    pub(super) fn is_lost(&self, session: &Session) -> bool {
+        let is_gone = || self.read().wait().as_ref().is_ok_and(|found| self.is_gone(found));
+        // The read may take time, in which the session can end.
+        session.is_lost() || is_gone() || session.is_lost()
+    }
+
+    /// Returns a future that completes when [`Self::is_lost`] would return `true`.
+    pub(super) fn lost(self, session: &Session) -> Pending<()> {
+        let mut session_lost = session.lost();
+        Pending::steps(self.client.seam(), async move {
+            let mut gone = pin!(self.gone());
+            poll_fn(|context| match session_lost.poll_result(context) {
+                Poll::Pending => gone.as_mut().poll(context).map(Ok),
+                ready => ready,
+            })
+            .await
+        })
+    }
+
+    /// Waits until another caller has removed the key.
+    async fn gone(&self) {
+        // Without a watch, because of a limit, this looks again and again.
+        while self.watch().await.is_err() {
+            if self.client.after(RETRY_INTERVAL).await.is_err() {
+                // The member has stopped, which ends the session.
+                return pending().await;
+            }
+        }
+        if self.released.0.load(Ordering::Relaxed) {
+            pending::<()>().await;
+        }
+    }
+
+    async fn watch(&self) -> Result<(), Error> {
+        loop {
+            let found = self.read().await?;
+            if self.is_gone(&found) {
+                return Ok(());
+            }
+            let watch = Watch::key(self.key.clone()).from_revision(found.header.revision + 1);
+            Changes::of(&self.client, watch).await?.next().await?;
+        }
+    }
+
+    /// Reads the key from the member's own state, which has its creation.
+    fn read(&self) -> Pending<RangeResponse> {
+        self.client.range(Range::key(self.key.clone()).local())
+    }
+
+    fn is_gone(&self, found: &RangeResponse) -> bool {
+        let own = (self.create_revision, self.lease);
+        found.kvs.first().is_none_or(|kv| (kv.create_revision, kv.lease) != own)
+    }
+}
