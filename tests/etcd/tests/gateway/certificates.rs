@@ -17,7 +17,9 @@ use quorate_pki::{Trust, provider};
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, Stream};
+use rustls::{
+    ClientConfig, ClientConnection, HandshakeKind, ServerConfig, ServerConnection, Stream,
+};
 use tempfile::TempDir;
 
 use self::chains::Case;
@@ -42,7 +44,12 @@ fn clients_are_accepted_and_refused_as_by_etcd() {
     let tls = Tls::new(path("cert-file"), path("key-file")).clients_of(path("trusted-ca-file"));
     let gateway = Gateway::builder(&node).tls(tls).listen("https://127.0.0.1:0").serve().unwrap();
     let url = &gateway.urls()[0];
-    check("quorate", &cases, |case| is_served(url, case, &certificate) == case.is_client);
+    check("quorate", &cases, |case| {
+        visit(url, &client(case, &certificate)).is_some() == case.is_client
+    });
+    // A resumed session would not be checked against the dates of its chain.
+    let returning = client(&cases[0], &certificate);
+    assert_eq!([(); 2].map(|()| visit(url, &returning)), [Some(HandshakeKind::Full); 2]);
 
     let flags = files.map(|(name, _)| format!("--{name}={}", path(name).display()));
     for peer in peers() {
@@ -50,7 +57,7 @@ fn clients_are_accepted_and_refused_as_by_etcd() {
         let etcd = Etcd::start_with(&peer, &flags).unwrap();
         let url = etcd.tls_url().unwrap();
         check(&peer.version.to_string(), &cases, |case| {
-            case.is_stricter || is_served(url, case, &certificate) == case.is_client
+            case.is_stricter || visit(url, &client(case, &certificate)).is_some() == case.is_client
         });
     }
 }
@@ -93,22 +100,28 @@ fn loopback() -> ServerName<'static> {
     ServerName::try_from("127.0.0.1").expect(WORKS)
 }
 
-/// Returns whether a server sends a page to a client with the chain of `case`.
-fn is_served(url: &str, case: &Case, server: &CertificateDer<'static>) -> bool {
+/// Returns a client with the chain of `case`.
+fn client(case: &Case, server: &CertificateDer<'static>) -> Arc<ClientConfig> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect(WORKS)
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Trust::new(vec![server.clone()]).expect(WORKS)))
         .with_client_cert_resolver(credentials(case));
-    let mut connection = ClientConnection::new(Arc::new(config), loopback()).expect(WORKS);
+    Arc::new(config)
+}
+
+/// Returns the kind of the handshake, if the server sends a page.
+fn visit(url: &str, client: &Arc<ClientConfig>) -> Option<HandshakeKind> {
+    let mut connection = ClientConnection::new(client.clone(), loopback()).expect(WORKS);
     let mut socket = TcpStream::connect(url.trim_start_matches("https://")).expect(WORKS);
     socket.set_nodelay(true).expect(WORKS);
     socket.set_read_timeout(Some(PATIENCE)).expect(WORKS);
     let mut stream = Stream::new(&mut connection, &mut socket);
     let mut status = [0; 12];
     let sent = stream.write_all(b"GET /version HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
-    sent.and_then(|()| stream.read_exact(&mut status)).is_ok() && status == *b"HTTP/1.1 200"
+    sent.and_then(|()| stream.read_exact(&mut status)).ok()?;
+    connection.handshake_kind().filter(|_| status == *b"HTTP/1.1 200")
 }
 
 /// Returns whether `etcdctl` completes the handshake with a server that has the chain of `case`.
@@ -144,6 +157,7 @@ fn is_accepted_by_etcdctl(peer: &Binary, case: &Case) -> bool {
         let mut connection = ServerConnection::new(Arc::new(config)).expect(WORKS);
         Ok(Stream::new(&mut connection, &mut socket).read_exact(&mut [0]).is_ok())
     });
-    child.kill().and_then(|()| child.wait()).expect(WORKS);
+    child.kill().expect(WORKS);
+    child.wait().expect(WORKS);
     is_accepted.expect("etcdctl connects")
 }
