@@ -120,6 +120,9 @@ pub struct GuardedRestoreRequest {
     /// The bytes that are left of the quota of the proposing member; `None` without a quota.
     #[prost(uint64, optional, tag = "3")]
     pub room: Option<u64>,
+    /// The bytes of all restores that this member had applied then. Later ones use up the room.
+    #[prost(uint64, tag = "4")]
+    pub restored_size: u64,
 }
 
 /// The result of a restore.

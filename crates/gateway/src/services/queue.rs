@@ -72,18 +72,37 @@ impl Place {
             is_kept: false,
             _keeper: keeper,
         };
-        let put = put(key.clone(), value.clone()).lease(lease);
-        let made = client.txn().when(create_revision(key.clone()).equals(0)).then(put);
-        let made = made.commit().await.map_err(raw)?;
-        place.revision = made.header.revision;
-        if !made.succeeded {
-            let found = client.get(key).await.map_err(raw)?.ok_or_else(session_expired)?;
+        loop {
+            let put = put(key.clone(), value.clone()).lease(lease);
+            let made = client.txn().when(create_revision(key.clone()).equals(0)).then(put);
+            let made = made.commit().await.map_err(raw)?;
+            place.revision = made.header.revision;
+            if made.succeeded {
+                return Ok(place);
+            }
+            let found = client.get(key.clone()).await.map_err(raw)?.ok_or_else(session_expired)?;
             place.revision = found.create_revision;
+            if place.leave_if_tied().await.map_err(raw)? {
+                continue;
+            }
             if found.value != value && !place.set(value).await? {
                 return Err(session_expired());
             }
+            return Ok(place);
         }
-        Ok(place)
+    }
+
+    /// Deletes the key if another one of the queue was created together with it, as by a restore.
+    /// Neither would wait for the other.
+    async fn leave_if_tied(&self) -> Result<bool, Error> {
+        let range = Range::prefix(self.prefix.clone()).keys_only().limit(2);
+        let range = range.min_create_revision(self.revision).max_create_revision(self.revision);
+        let is_tied = self.client.range(range).await?.kvs.iter().any(|kv| kv.key != self.key);
+        if is_tied {
+            let own = create_revision(self.key.clone()).equals(self.revision);
+            self.client.txn().when(own).then(delete(self.key.clone())).commit().await?;
+        }
+        Ok(is_tied)
     }
 
     /// Waits until all earlier keys of the queue are deleted.

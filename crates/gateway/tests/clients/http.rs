@@ -209,3 +209,23 @@ fn browser_requests_are_checked_by_host_and_origin() {
     let unrestricted = begin(Served::new().url(), "GET /health", "Host: any\r\n", "").0;
     assert!(unrestricted.contains(&format!("{allowed}*\r\n")), "{unrestricted}");
 }
+
+#[test]
+fn a_lock_does_not_accept_a_key_that_was_created_together_with_another_one() {
+    let served = Served::new();
+    let node = &served.node;
+    for id in [1, 2] {
+        node.lease_grant_with(quorate::api::LeaseGrantRequest { id, ttl: 600 }).wait().unwrap();
+    }
+    let both = node.txn().then(quorate::put("app/1", "").lease(1));
+    let tied = both.then(quorate::put("app/2", "").lease(2)).commit().wait().unwrap();
+    let mut changes = node.watch(quorate::Watch::key("app/1").without_deletes()).wait().unwrap();
+    std::thread::scope(|scope| {
+        let lock = || ask(&served, "POST", "/v3/lock/lock", r#"{"name":"YXBw","lease":1}"#).0;
+        let waiting = scope.spawn(lock);
+        let created = changes.events().next().unwrap().unwrap().kv.create_revision;
+        assert!(created > tied.header.revision && !waiting.is_finished());
+        node.delete("app/2").wait().unwrap();
+        assert_eq!(waiting.join().unwrap(), 200);
+    });
+}

@@ -49,7 +49,9 @@ impl Execution<'_, '_> {
         caller: &Caller,
         request: &GuardedRestoreRequest,
     ) -> Result<(), RequestError> {
-        let room = if self.cluster.alarms.is_full() { Some(0) } else { request.room };
+        let taken = self.cluster.timeline.restored_size().saturating_sub(request.restored_size);
+        let room = request.room.map(|room| room.saturating_sub(taken));
+        let room = if self.cluster.alarms.is_full() { Some(0) } else { room };
         if room.is_none() && (!request.includes_leased || caller.is_application()) {
             return Ok(());
         }
@@ -63,7 +65,9 @@ impl Execution<'_, '_> {
                 execution.authorize(caller, Operation::Command(&CommandKind::Put(put)))?;
             }
             if room.is_some_and(|room| cost > room) { Err(KvError::NoSpace.into()) } else { Ok(()) }
-        })
+        })?;
+        self.cluster.timeline.note_restore(room.map_or(0, |_| cost));
+        Ok(())
     }
 
     /// Returns whether a restore changes a key that differs. A key with a lease stands for its

@@ -34,6 +34,9 @@ pub(crate) struct TimelineHead {
     /// The turns that have no record yet.
     #[prost(message, required, tag = "4")]
     recent: Turns,
+    /// The bytes of all restores that were counted against a quota.
+    #[prost(uint64, tag = "5")]
+    restored_size: u64,
 }
 
 /// The record of the users of a stretch, in order.
@@ -115,6 +118,15 @@ impl Timeline {
             let record = self.head.last_mark.encode_to_vec();
             self.unwritten.push((row_key(TIMES, mark.revision), record));
         }
+    }
+
+    pub(crate) fn restored_size(&self) -> u64 {
+        self.head.restored_size
+    }
+
+    pub(crate) fn note_restore(&mut self, size: u64) {
+        self.has_changed |= size > 0;
+        self.head.restored_size = self.head.restored_size.saturating_add(size);
     }
 
     /// Appends the new records to `batch`.
@@ -225,6 +237,16 @@ impl Reader {
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn last_time_mark(&self) -> Result<TimeMark, StoreError> {
         Ok(TimelineHead::load(self.shared.engine().get(META, TIMELINE_KEY)?)?.last_mark)
+    }
+
+    /// Returns the bytes of all restores that were counted against a quota.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    #[doc(hidden)]
+    pub fn restored_size(&self) -> Result<u64, StoreError> {
+        Ok(TimelineHead::load(self.shared.engine().get(META, TIMELINE_KEY)?)?.restored_size)
     }
 
     /// Returns the newest time mark that is not compacted and for which `holds` is true. It must be

@@ -56,8 +56,11 @@ fn open_with(table: Table, key: &'static str, value: &'static [u8]) -> Result<St
 
 #[test]
 fn invalid_tables_are_refused() {
-    let newer = open_with(META, "format", &[0, 0, 0, 9]).err();
-    assert!(matches!(newer, Some(StoreError::NewerFormat { found: 9, supported: 8 })), "{newer:?}");
+    let newer = open_with(META, "format", &[0, 0, 0, 10]).err();
+    assert!(
+        matches!(newer, Some(StoreError::NewerFormat { found: 10, supported: 9 })),
+        "{newer:?}"
+    );
     let others = [Table("sessions"), Table("leases")].map(|table| (table, "bad"));
     for (table, key) in [(META, "format"), (META, "head")].into_iter().chain(others) {
         let error = open_with(table, key, b"?").err();

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::delivery::{DeliveryRequest, DeliveryStep, ReleaseRequest};
 use quorate_kv_api::{
-    COMMANDS_VERSION, Caller, Command, HoldRequest, NativeCommand, PrefixLimits, Proposal,
-    PutRequest, RangeRequest, RestoreRequest, SetLimitsRequest, TimeMark,
+    COMMANDS_VERSION, Caller, Command, GuardedRestoreRequest, HoldRequest, KvError, NativeCommand,
+    PrefixLimits, Proposal, PutRequest, RangeRequest, RestoreRequest, SetLimitsRequest, TimeMark,
 };
 use quorate_mvcc::{NativeQuery, NativeResponse, Outcome, Store};
 use quorate_types::{ByteSize, LoggedCommand};
@@ -105,6 +105,22 @@ fn a_part_that_only_undoes_changes_does_not_hide_later_runs() {
         let (outcomes, _) = play(&payloads, 1, ByteSize::new(part_size));
         assert!(outcomes[2].result.is_err() && outcomes[3].result.is_ok());
     }
+}
+
+#[test]
+fn restores_that_are_in_flight_together_share_the_room() {
+    let put = |value| Command::from(PutRequest::new("k", value)).to_payload();
+    let restore = |revision, restored_size| {
+        let restore = RestoreRequest { key: "k".into(), revision, ..Default::default() };
+        let request =
+            GuardedRestoreRequest { restore, room: Some(300), restored_size, ..Default::default() };
+        Proposal::of_native(&NativeCommand::GuardedRestore(request), Caller::application())
+    };
+    let start = bootstrap(COMMANDS_VERSION).to_payload();
+    let payloads = [start, put("1"), put("2"), restore(2, 0), restore(3, 0), restore(3, 258)];
+    let (outcomes, _) = play(&payloads, 1, ByteSize::mib(32));
+    let refusals: Vec<_> = outcomes[3..].iter().map(|it| it.result.clone().err()).collect();
+    assert_eq!(refusals, [None, Some(KvError::NoSpace), None]);
 }
 
 proptest! {

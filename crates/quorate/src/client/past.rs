@@ -170,7 +170,8 @@ impl Client {
             let response = if client.is_before_guards() {
                 compat::restore(&client, keys, restore).await?
             } else {
-                let request = GuardedRestoreRequest { restore, includes_leased, room: None };
+                let request =
+                    GuardedRestoreRequest { restore, includes_leased, ..Default::default() };
                 client.write_native(NativeCommand::GuardedRestore(request)).await?
             };
             let restored = response.into_command::<TxnResponse>();

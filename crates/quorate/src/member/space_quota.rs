@@ -80,6 +80,8 @@ impl SpaceQuota {
         Ok(match command {
             NativeCommand::GuardedRestore(request) => {
                 let key = &request.restore.key;
+                // Read first, so that no restore is missing in both numbers.
+                request.restored_size = reader.restored_size()?;
                 let size = reader.size_bytes();
                 request.room = match self.short_room(|| size).map(|it| check_share(reader, key, it))
                 {

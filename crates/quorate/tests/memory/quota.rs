@@ -6,7 +6,7 @@ use quorate::api::AlarmType;
 use quorate::error::KvError;
 use quorate::history::At;
 use quorate::limits::{LimitKind, PrefixLimits};
-use quorate::recipes::Delivery;
+use quorate::recipes::{Delivery, Queue};
 use quorate::{ByteSize, Client, Config, Error, MemoryData, Node};
 
 use crate::deliveries::{compact, take};
@@ -53,6 +53,15 @@ fn a_restore_needs_room_for_what_it_writes() {
     wait_for_alarm(&node);
     assert_eq!(refusal(node.restore("k/98", good).wait()), KvError::NoSpace);
     assert_eq!(node.restore("k/", 1).wait().unwrap().deleted, 100);
+}
+
+#[test]
+fn a_queue_that_has_filled_the_store_can_be_emptied() {
+    let node = Node::open(config(1)).unwrap();
+    let queue = Queue::new(&node, "jobs");
+    let count = (0..).take_while(|_| queue.add(vec![0; VALUE_SIZE]).wait().is_ok()).count();
+    wait_for_alarm(&node);
+    assert_eq!(std::iter::from_fn(|| queue.try_take().wait().unwrap()).count(), count);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::bookkeeping::marked;
-use quorate_kv_api::{Event, KeyValue, SortOrder, SortTarget};
+use quorate_kv_api::{Event, KeyValue, KvError, SortOrder, SortTarget};
 
 use super::attempt::{Attempt, Patience};
 use super::changes::Changes;
@@ -172,12 +172,21 @@ impl Items {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M89))]
     async fn has_taken(self, attempt: Attempt, item: KeyValue) -> Result<bool, Error> {
         let trace = marked(attempt.name().to_string());
-        let txn = self.client.txn().when(attempt.may_happen());
-        let untaken = mod_revision(item.key.clone()).equals(item.mod_revision);
-        let txn = txn.when(untaken);
-        let txn = txn.then(delete(item.key)).then(put(self.taken_key(), trace.clone()));
-        let error = match txn.commit().await {
+        let deletion = || {
+            let txn = self.client.txn().when(attempt.may_happen());
+            let untaken = mod_revision(item.key.clone()).equals(item.mod_revision);
+            let txn = txn.when(untaken);
+            txn.then(delete(item.key.clone()))
+        };
+        let error = match deletion().then(put(self.taken_key(), trace.clone())).commit().await {
             Ok(taken) => return Ok(taken.succeeded),
+            // Taking an item frees space, so it must work without room for the trace. A lost
+            // response then leaves the outcome unknown.
+            Err(Error::Refused(cause @ (KvError::NoSpace | KvError::LimitExceeded { .. })))
+                if !cause.is_retryable() =>
+            {
+                return Ok(deletion().commit().await?.succeeded);
+            }
             Err(error) => error,
         };
         let is_trace = |event: &Event| event.kv.value == trace;

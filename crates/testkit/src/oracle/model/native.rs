@@ -22,6 +22,8 @@ pub(super) struct Native {
     /// The accepted marks, each with the first moment that has it.
     pub(super) marks: Vec<(Moment, TimeMark)>,
     pub(super) limits: Standing<BTreeMap<Bytes, PrefixLimits>>,
+    /// The bytes of the restores that were checked against a quota.
+    restored_size: u64,
     pub(super) holds: Standing<BTreeMap<Bytes, Hold>>,
 }
 
@@ -31,6 +33,7 @@ impl Native {
         Self {
             users: BTreeMap::new(),
             marks: Vec::new(),
+            restored_size: 0,
             limits,
             holds: Standing::new(BTreeMap::new()),
         }
@@ -140,13 +143,19 @@ impl Model {
                     && !self.is_bookkeeping(key, [now, old], moment)
             });
         }
-        let mut room = if self.check_space().is_err() { Some(0) } else { request.room };
+        let limit = request.room.map(|room| room + request.restored_size);
+        let room = limit.map(|limit| limit.saturating_sub(self.native.restored_size));
+        let room = if self.check_space().is_err() { Some(0) } else { room };
+        let mut cost = 0;
         for old in wanted.iter().flat_map(|(_, _, old)| old) {
             let put = PutRequest::new(old.key.clone(), "").lease(old.lease);
             self.check_caller(caller, &CommandKind::Put(put))?;
-            let cost = (256 + old.key.len() + old.value.len()) as u64;
-            room = room.map(|room| room.checked_sub(cost).ok_or(KvError::NoSpace)).transpose()?;
+            cost += (256 + old.key.len() + old.value.len()) as u64;
+            if room.is_some_and(|room| cost > room) {
+                return Err(KvError::NoSpace);
+            }
         }
+        self.native.restored_size += room.map_or(0, |_| cost);
         restored.skipped = (count - wanted.len()) as i64;
         let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
