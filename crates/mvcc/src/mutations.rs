@@ -6,6 +6,22 @@ use quorate_types::seed;
 seed! { in verified_user: mutant!(M209, user.password_set_at, self.revision()) }
 seed! { in verified_user: mutant!(M210, verified_at >= valid_from, true) }
 
+// auth/change.rs
+seed! { in change: mutant!(M304, change.after != realm.revision(), false) }
+seed! { in grant_permission: mutant!(M306, self.takes_rights = true, ()) }
+
+// auth/decide.rs
+seed! { in check: mutant!(M300, wanted == name, wanted == name || !name.is_empty()) }
+seed! { in check: mutant!(M301, user.has_role(role), true) }
+seed! { in check:
+    added! {
+        if matches!(need, Need::Nodes { .. }) {
+            mutant!(M305, { return Ok(()) });
+        }
+    }
+    match (need, self)
+}
+
 // auth/key_set.rs
 seed! { in range: mutant!(M207, End::Never, End::Before(range_end.clone())) }
 
@@ -18,6 +34,8 @@ seed! { in needs: mutant!(M204, check(Need::AnyUser), Ok(())) }
 seed! { in needs: mutant!(M205, request.keys, false) }
 seed! { in needs: mutant!(M212, range.is_header_only(), false) }
 seed! { in of_command: mutant!(M213, check(Need::Root), Ok(())) }
+seed! { in of_command: mutant!(M302, alarm.action == AlarmAction::Get as i32, true) }
+seed! { in of_delete: if mutant!(M303, *prev_kv, false) }
 
 // auth/rows.rs
 seed! { in decode:
@@ -105,6 +123,7 @@ seed! { in step: return Ok(Some(mutant!(M68, holds, holds || kv.version == 0)));
 seed! { in tick: mutant!(M87, self.extend(now), self.stamp_new(now)) }
 seed! { in tick: if mutant!(M97, !leads, false) }
 seed! { in remaining: mutant!(M102, stamp.expiry.saturating_since(now), lease.time_to_live()) }
+seed! { in tick: mutant!(M307, commands.extend(self.checkpoint(now)), ()) }
 
 // snapshot/reader.rs
 seed! { in rows_block:
@@ -140,6 +159,7 @@ seed! { in load:
     mutant!(M09, Head::read(|key| view.get(META, key))?,
         mutations::at_newest(Head::read(|key| view.get(META, key))?, view)?)
 }
+seed! { in open: mutant!(M313, take_back_parts(&shared, &derived.head, &mut derived.leases)?, ()) }
 
 // past/differences.rs
 seed! { in content: mutant!(M217, kv.lease, 0) }

@@ -76,6 +76,7 @@ impl Store {
     ///
     /// [`StoreError::Storage`]; [`StoreError::NewerFormat`]; [`StoreError::Corrupt`], also if the
     /// engine contains other data than a store.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M313))]
     pub fn open(engine: Arc<dyn Engine>) -> Result<Self, StoreError> {
         let view = engine.view()?;
         if is_empty(&*view)? {

@@ -257,3 +257,4 @@ seed! { in recover:
 }
 seed! { in begin: log.begin_at(mutant!(M161, first, 1)) }
 seed! { in read_tail: mutant!(M32, return Err(RecoveryError::Log(error)), break) }
+seed! { in begin: return mutant!(M312, log.begin(), Ok(log.state().incarnation + 1)); }

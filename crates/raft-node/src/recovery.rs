@@ -113,7 +113,7 @@ pub fn recover(
 /// # Errors
 ///
 /// [`StorageError::Io`].
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M161))]
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M161, M312))]
 pub fn begin(log: &mut dyn LogStore, data: DataId) -> Result<u64, StorageError> {
     if log.state().incarnation > 0 {
         return log.begin();

@@ -50,9 +50,13 @@ seed! { in begin_at:
     self.write(meta, true, |_| Ok(()))?;
 }
 seed! { in drop: let _ = mutant!(M160, self.note(), Ok(())); }
+seed! { in begin_at: mutant!(M314, self.note()?, ()) }
 
 // raft_engine_log/tail_check.rs
 seed! { in run:
     let file = self.file.open()?;
     if mutant!(M165, !self.end.is_whole(), false)
 }
+
+// rocks/engine.rs
+seed! { in open_folder: mutant!(M315, pointer.write(path)?, ()) }

@@ -33,6 +33,10 @@ mod log_steps;
 mod memory;
 #[cfg(test)]
 #[cfg(feature = "durable")]
+#[path = "storage/opening.rs"]
+mod opening;
+#[cfg(test)]
+#[cfg(feature = "durable")]
 #[path = "storage/power_loss.rs"]
 mod power_loss;
 #[cfg(test)]

@@ -1,22 +1,27 @@
 //! The coverage of the public API: which calls are drawn, by which generator, and which checkers
 //! judge their results.
 //!
-//! The table is tested against the source of the API and against runs: a new call without a row, a
-//! row without a call, and a feature that no run uses all fail. A run counts in
-//! [`Report::features`](crate::Report::features) the features of calls that got a response.
+//! The table is tested against the source of the API and against runs. A call that has no row and
+//! that no actor of [`recipes`](crate::recipes) makes, a row without a call, and a feature that no
+//! run uses all fail.
+//!
+//! A run counts in [`Report::features`](crate::Report::features) the features of calls that got a
+//! response.
 
 mod features;
 mod recipes;
 mod table;
 
 pub(crate) use features::{features_of, refusal_name};
-pub use recipes::{PLAYED, PLAYED_EXEMPT};
+#[expect(deprecated, reason = "it is released")]
+pub use recipes::PLAYED;
+pub use recipes::PLAYED_EXEMPT;
 pub use table::{EXEMPT, SURFACE};
 
 /// A public call of the crate `quorate` that runs of the simulator make and check.
 #[derive(Clone, Copy, Debug)]
 pub struct Covered {
-    /// The file and the function, as in `client::put`, or the implementation of a trait.
+    /// The file and the function, as in `keys::put`, or the implementation of a trait.
     pub call: &'static str,
     /// Features of the request, as named in [`Report::features`](crate::Report::features).
     pub features: &'static [&'static str],

@@ -12,6 +12,7 @@ mod elections;
 mod giving_up;
 mod grants;
 mod half_way;
+mod handles;
 mod locks;
 mod permissions;
 mod queues;

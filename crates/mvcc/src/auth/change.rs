@@ -13,6 +13,7 @@ use super::{Realm, Role, RoleRecord, User};
 
 impl AuthRows {
     /// Applies all steps of a change, or none.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M304))]
     pub(crate) fn change(&mut self, change: &AuthChange) -> Result<(), KvError> {
         if change.steps.is_empty() {
             return Ok(());
@@ -161,6 +162,7 @@ impl Edit {
         holders.iter().try_for_each(|user| self.revoke_role(user, role))
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M306))]
     fn grant_permission(&mut self, step: &AuthStep) -> Result<(), AuthError> {
         let new = step.permission.clone().ok_or(AuthError::PermissionMissing)?;
         if new.key.is_empty() || new.span().is_empty() || !Access::is_valid(new.access) {

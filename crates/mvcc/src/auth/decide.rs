@@ -114,6 +114,7 @@ impl<'a> Rights<'a> {
         Ok(if user.has_role(ROOT) { Self::All } else { Self::User { realm, name, user } })
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M300, M301, M305))]
     fn check(self, need: Need<'_>, attached: FirstAttachment<'_>) -> Result<(), RequestError> {
         match (need, self) {
             (Need::AnyUser, _) => Ok(()),

@@ -127,7 +127,7 @@ impl Operation<'_> {
     }
 }
 
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M213))]
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M213, M302))]
 fn of_command(command: &CommandKind, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
     match command {
         CommandKind::Put(put) => of_put(put, check),
@@ -166,6 +166,7 @@ fn of_put(put: &PutRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Chec
     if *prev_kv { check(keys(Read, key, b"")) } else { Ok(()) }
 }
 
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M303))]
 fn of_delete(delete: &DeleteRangeRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
     let DeleteRangeRequest { key, range_end, prev_kv } = delete;
     check(keys(Write, key, range_end))?;

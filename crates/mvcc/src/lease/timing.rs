@@ -142,7 +142,7 @@ impl Timing {
         }
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M87, M97))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M87, M97, M307))]
     pub(crate) fn tick(&mut self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
         if self.term != Some(term) {
             self.term = Some(term);

@@ -271,7 +271,7 @@ impl LogStore for RaftEngineLog {
         self.begin_at(0)
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M159))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M159, M314))]
     fn begin_at(&mut self, least: u64) -> Result<u64, StorageError> {
         self.shared.latch.check()?;
         let meta = Meta { incarnation: least.max(self.meta.incarnation + 1), ..self.meta };

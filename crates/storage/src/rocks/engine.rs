@@ -105,6 +105,7 @@ impl RocksEngine {
         Self::open_folder(path, tables, options, true)
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M315))]
     fn open_folder(
         path: &Path,
         tables: &[Table],

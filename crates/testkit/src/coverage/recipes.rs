@@ -4,6 +4,7 @@ use super::Exempt;
 
 /// Files of the crate `quorate`. Their calls are made by the simulations of
 /// [`recipes`](crate::recipes) or by the tests of actors, except those of [`PLAYED_EXEMPT`].
+#[deprecated(since = "0.1.2", note = "incomplete; the test of the coverage finds all files itself")]
 pub const PLAYED: &[&str] = &[
     "lease",
     "recipes/barrier",
@@ -21,15 +22,37 @@ pub const PLAYED: &[&str] = &[
     "recipes/transact",
 ];
 
-/// Files and calls that no simulation uses, with the reason.
+/// Calls that no actor of a simulation makes, with the reason.
 pub const PLAYED_EXEMPT: &[Exempt] = &[
-    exempt("recipes/namespace", "not simulated; real members in quorate/tests/memory"),
-    exempt("recipes/guard::session", "passes the caller's value on"),
-    exempt("recipes/session::adopt", "keeps a lease alive, and never ends by itself"),
-    exempt("recipes/election::stream", "implements a trait with poll_next"),
-    exempt("recipes/transact::transact_up_to", "called by transact"),
-    exempt("recipes/transact::put_with_lease", "called by put"),
+    exempt("recipes/election::stream", STREAM),
+    exempt("recipes/registry::stream", STREAM),
+    exempt("past::stream", STREAM),
+    exempt("range_parts::stream", STREAM),
+    exempt("scan::stream", STREAM),
+    exempt("typed::stream", STREAM),
+    exempt("streamed::get_ref", LOCAL),
+    exempt("streamed::into_inner", LOCAL),
+    exempt("auth::new", LOCAL),
+    exempt("auth::with_cost", LOCAL),
+    exempt("auth::matches", LOCAL),
+    exempt("known::current", OF_SEAMS),
+    exempt("pending::ready", OF_SEAMS),
+    exempt("pending::waiting", OF_SEAMS),
+    exempt("audit::audit", OF_NODE),
+    exempt("writing::backup", OF_NODE),
+    exempt("writing::backup_source", OF_NODE),
+    exempt("change_stream::leader_changes", OF_NODE),
+    exempt("change_stream::alarm_changes", OF_NODE),
+    exempt("change_stream::member_changes", OF_NODE),
+    exempt("change_stream::on_stop", OF_NODE),
+    exempt("metrics::metrics", OF_NODE),
+    exempt("readiness::on_ready", OF_NODE),
 ];
+
+const LOCAL: &str = "makes no request";
+const OF_SEAMS: &str = "creates the responses of seams, such as that of the simulator";
+const OF_NODE: &str = "needs the threads of a node; tested with real members";
+const STREAM: &str = "implements a trait with poll_next";
 
 const fn exempt(call: &'static str, reason: &'static str) -> Exempt {
     Exempt { call, reason }

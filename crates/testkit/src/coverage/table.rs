@@ -5,14 +5,14 @@ use super::{Covered, Exempt};
 /// Every public call that runs make.
 pub const SURFACE: &[Covered] = &[
     // Writes.
-    write("client::put", &["put"], "write"),
-    write("client::put_with", PUT, "put"),
-    write("client::delete", &["delete.key"], "write"),
-    write("client::delete_prefix", &["delete.between"], "delete"),
-    write("client::delete_with", DELETE, "delete"),
+    write("keys::put", &["put"], "write"),
+    write("keys::put_with", PUT, "put"),
+    write("keys::delete", &["delete.key"], "write"),
+    write("keys::delete_prefix", &["delete.between"], "delete"),
+    write("keys::delete_with", DELETE, "delete"),
     // Reads.
-    read("client::get", &["range.key"], "read"),
-    read("client::range", RANGE, "range"),
+    read("keys::get", &["range.key"], "read"),
+    read("keys::range", RANGE, "range"),
     read("request::key", &["range.key"], "span"),
     read("request::prefix", &["range.between"], "span"),
     read("request::between", &["range.between"], "span"),
@@ -26,7 +26,7 @@ pub const SURFACE: &[Covered] = &[
     read("request::lease_read", &["range.by_clock"], "lease"),
     read("request::impl From<RangeRequest> for Range", FILTERS, "range"),
     Covered {
-        call: "client::hash",
+        call: "history::hash",
         features: &["hash.now", "hash.then"],
         generator: "read",
         checkers: &["real-time-order", "member-order", "read-hash", "state-model"],
@@ -40,13 +40,13 @@ pub const SURFACE: &[Covered] = &[
     read("request::max_create_revision", &["range.max_create_revision"], "range"),
     // Compactions.
     Covered {
-        call: "client::compact",
+        call: "history::compact",
         features: &["compact"],
         generator: "compaction",
         checkers: &["apply-model", "answer-true", "read-replay", "read-hash", "state-model"],
     },
     Covered {
-        call: "client::compact_with",
+        call: "history::compact_with",
         features: &["compact.physical", "compact.swept"],
         generator: "compaction",
         checkers: &["apply-model", "answer-true", "swept", "state-agreement"],
@@ -139,7 +139,6 @@ pub const SURFACE: &[Covered] = &[
 /// Public calls that runs do not make.
 pub const EXEMPT: &[Exempt] = &[
     exempt("client::new", "creates a client from a seam, as the simulator does for actors"),
-    exempt("request::max_staleness", "a local or a linearizable read; used in recipes::caches"),
     exempt("watch::next_revision", "position of a planned watcher; used by actors in watch_actors"),
     exempt("watch::next_timeout", "a wait for the same request; used by actors in watch_actors"),
     exempt("watch::events", "the same responses one by one; used by actors in watch_actors"),
@@ -156,21 +155,11 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("members::only_listening", "the former name of members::learner"),
     exempt("watch::is_progress", "inspects a response; used by actors in watch_actors"),
     exempt("client::seam", "returns the seam; actors' calls are recorded through it"),
-    exempt("client::now", "the time of the run; used by actors"),
-    exempt("client::sleep", "waits in the time of the run, like actors"),
-    exempt("client::with_timeout", "each operation of a plan has its own timeout"),
     exempt("client::timeout", "a field of the client"),
-    exempt("client::after", "waits in the time of the run, like client::sleep"),
-    exempt("lease::lease_keeper", "a task that calls lease_keep_alive, like sessions of actors"),
-    exempt("lease::lease", "a field of the keeper"),
-    exempt("lease::is_lost", "a field of the keeper; tested with a seam that loses leases"),
-    exempt("lease::lost", "a future of the keeper; tested with a seam that loses leases"),
-    exempt("client::status", "its data is checked by the checkers of consensus after each step"),
     exempt("members::add_member", "change_members with one step; tested with real members"),
     exempt("members::at", "the simulator sets the addresses of new members"),
     exempt("members::named", "the simulator sets the names of new members"),
     exempt("members::learner", "a field of the request, which change_members sends"),
-    exempt("tree::tree", "creates a client of the v2 store"),
     exempt("tree::watch", "tree::watch_from with the current index"),
     exempt("tree::peek", "tree::watch_from without waiting"),
     exempt("tree::next_index", "position of a watch of the v2 store"),

@@ -192,6 +192,20 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M219, S, "", "mvcc/src/past/holds.rs", Deliveries),
     recipe(Mutant::M220, S, "", "mvcc/src/commands/delivery.rs", Deliveries),
     recipe(Mutant::M221, S, "", "quorate/src/client/staleness.rs", Caches),
+    recipe(Mutant::M300, S, "", "mvcc/src/auth/decide.rs", Permissions),
+    recipe(Mutant::M301, S, "", "mvcc/src/auth/decide.rs", Permissions),
+    recipe(Mutant::M302, S, "", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M303, M, "", "mvcc/src/auth/needs.rs", Permissions),
+    recipe(Mutant::M304, S, "", "mvcc/src/auth/change.rs", Permissions),
+    recipe(Mutant::M305, S, "", "mvcc/src/auth/decide.rs", Permissions),
+    recipe(Mutant::M306, M, "", "mvcc/src/auth/change.rs", Permissions),
+    row(Mutant::M307, M, "", "mvcc/src/lease/timing.rs"),
+    row(Mutant::M308, M, "", "quorate/src/member/maintenance/auto_compaction.rs"),
+    row(Mutant::M309, M, "", "quorate/src/member/maintenance/auto_compaction.rs"),
+    row(Mutant::M310, M, "", "quorate/src/member/maintenance/hash_check.rs"),
+    row(Mutant::M311, M, "", "quorate/src/member/maintenance/hash_check.rs"),
+    row(Mutant::M312, S, "", "raft-node/src/recovery.rs"),
+    row(Mutant::M313, M, "", "mvcc/src/store.rs"),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.
@@ -213,7 +227,15 @@ pub const EXCLUDED: &[Excluded] = &[
     of_the_log(Mutant::M165),
     of_the_log(Mutant::M166),
     of_the_log(Mutant::M169),
+    of_an_opening(Mutant::M314),
+    of_an_opening(Mutant::M315),
 ];
+
+/// A bug in what a store on disk records when it is opened.
+const fn of_an_opening(mutant: Mutant) -> Excluded {
+    let reason = "simulated members have their stores in memory";
+    Excluded { mutant, reason, test: "crates/storage/tests/storage/opening.rs" }
+}
 
 /// A bug of the log on disk.
 const fn of_the_log(mutant: Mutant) -> Excluded {

@@ -1,5 +1,6 @@
 //! Checks the remaining time of a lease that a member reports.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_types::{Instant, LogIndex, Term};
@@ -34,15 +35,25 @@ impl Looks {
         self.looks.clear();
     }
 
-    /// Returns whether a lease may have this many whole seconds left. The entry at `renewed_at`
-    /// granted or renewed it last.
+    /// Returns whether a lease may have this many whole seconds left. It is given with the log
+    /// index of its last grant or renewal.
     pub(crate) fn may_be_left(
+        &self,
+        now: Instant,
+        renewal: (u64, Renewal),
+        election_timeout: Duration,
+        seconds: i64,
+    ) -> bool {
+        self.seconds_left(now, renewal, election_timeout).contains(&seconds)
+    }
+
+    /// Returns all these numbers of seconds.
+    pub(crate) fn seconds_left(
         &self,
         now: Instant,
         (renewed_at, renewal): (u64, Renewal),
         election_timeout: Duration,
-        seconds: i64,
-    ) -> bool {
+    ) -> RangeInclusive<i64> {
         let counted = self.looks.partition_point(|(_, applied)| applied.get() < renewed_at);
         let (more, passed) = match self.looks.get(counted) {
             // No look has counted it yet.
@@ -57,7 +68,7 @@ impl Looks {
             i64::try_from(given.saturating_sub(passed).as_secs()).unwrap_or(i64::MAX)
         };
         // The member may or may not have applied the last checkpoint of the remaining time.
-        (left(renewal.left)..=left(renewal.granted)).contains(&seconds)
+        left(renewal.left)..=left(renewal.granted)
     }
 }
 

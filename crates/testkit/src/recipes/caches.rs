@@ -8,15 +8,17 @@ use quorate::{Cached, Client, Error, Range};
 use quorate_types::Instant;
 
 use super::faults;
+use super::handles::use_handles;
 use crate::actors::actor::{Actor, ActorError};
 use crate::ensure;
 use crate::sim::{Sim, millis, secs};
 
 /// Returns a simulation in which actors write through any member and read through their own one. A
 /// cached prefix must equal the store at its revision, and no read may be staler than it says.
+/// Other actors use typed values, scans, the handles of leases, and reports about the cluster.
 pub fn caches() -> Sim {
     let sim = Sim::new("caches").nodes(1..=5).run_for(secs(10)).faults(faults());
-    sim.actors(3, read).actors(1, |me| {
+    sim.actors(3, read).actors(2, use_handles).actors(1, |me| {
         while !me.faults_over() {
             let db = me.db();
             match db.compact(db.revision_at(At::Now).wait()?).wait() {

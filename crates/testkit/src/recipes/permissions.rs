@@ -1,10 +1,14 @@
 //! Actors with all kinds of callers, while their users and roles change.
 
-use quorate::api::{DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
-use quorate::auth::{Access, Constraint, Permission};
+use quorate::api::{
+    AlarmType, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest,
+};
+use quorate::auth::{Access, Auth, Constraint, Permission};
 use quorate::recipes::{Mutex, Session};
-use quorate::{Client, Error, Range, Watch, put, version};
-use quorate_kv_api::{Api, AuthQuery, Credentials, RangeRequest, Secret};
+use quorate::{Client, Error, MemberId, Range, Watch, put, version};
+use quorate_kv_api::{
+    Api, AuthAction, AuthChange, AuthQuery, AuthStep, Credentials, RangeRequest, Secret,
+};
 
 use super::faults;
 use crate::actors::actor::{Actor, ActorError};
@@ -46,7 +50,14 @@ fn administer(me: &Actor) -> Result<(), Error> {
     let user = pick(me, NAMES);
     let role = pick(me, NAMES);
     let permission = Permission::between(pick(me, KEYS), pick(me, ENDS), pick(me, ACCESSES));
-    let change = match me.random(0..30) {
+    let change = match me.random(0..33) {
+        30.. => {
+            // Derived from the current users and roles, or from outdated ones.
+            let mut change =
+                AuthChange::new(Api::V3, [AuthStep::new(AuthAction::AddRole).role(role)]);
+            change.after = auth.query(AuthQuery::Status).wait()?.1.revision - me.random(0..2);
+            return auth.change(change).wait().map(drop);
+        }
         0 => auth.disable(),
         1..4 => auth.enable(),
         4 => auth.delete_user(user),
@@ -88,7 +99,13 @@ fn requests(me: &Actor) -> Result<(), Error> {
 
 fn request(me: &Actor, db: &Client) -> Result<(), Error> {
     let id = pick(me, [1, 2]);
-    match me.random(0..20) {
+    match me.random(0..24) {
+        20 | 21 => ask(me, &db.auth())?,
+        22 => match me.random(0..3) {
+            0 => _ = db.clear_alarm(MemberId::new(1), AlarmType::NoSpace).wait()?,
+            1 => _ = db.tree().set(pick(me, ["/a", "/b"]), "v").wait()?,
+            _ => _ = db.tree().list("/").wait()?,
+        },
         0 | 1 => _ = db.lease_grant_with(LeaseGrantRequest { id, ttl: 4 }).wait()?,
         2 => _ = db.lease_keep_alive(id).wait()?,
         3 if me.random(0..3) == 0 => _ = db.lease_revoke(id).wait()?,
@@ -109,6 +126,18 @@ fn request(me: &Actor, db: &Client) -> Result<(), Error> {
         11 => _ = db.delete_with(any_delete(me)).wait()?,
         12..16 => _ = db.txn_with(any_txn(me, 3)).wait()?,
         _ => _ = db.put_with(any_put(me)).wait()?,
+    }
+    Ok(())
+}
+
+fn ask(me: &Actor, auth: &Auth) -> Result<(), Error> {
+    match me.random(0..8) {
+        0 => _ = auth.is_enabled().wait()?,
+        1 => _ = auth.users().wait()?,
+        2 => _ = auth.roles().wait()?,
+        3 | 4 => _ = auth.roles_of(pick(me, NAMES)).wait()?,
+        5 | 6 => _ = auth.permissions_of(pick(me, NAMES)).wait()?,
+        _ => _ = auth.query(pick(me, [AuthQuery::MayInspect, AuthQuery::MayAdminister])).wait()?,
     }
     Ok(())
 }
@@ -144,16 +173,27 @@ fn any_txn(me: &Actor, depth: u32) -> TxnRequest {
     }
 }
 
-/// Deletes the user of a watch that waits. A watch that goes on keeps the actor from finishing.
+/// Takes the permission from a watch that waits, in one of all ways. A watch that goes on keeps the
+/// actor from finishing.
 fn lose_watch(me: &Actor) -> Result<(), ActorError> {
     let db = me.db();
+    let auth = db.auth();
     let user = format!("watcher-{}", me.random(0..u64::MAX));
-    db.auth().add_user(&user, None).wait()?;
-    db.auth().grant_role(&user, "root").wait()?;
-    // The other actor may delete the role.
-    let Ok(mut watcher) = db.as_user(&user).watch(Watch::key("z")).wait() else { return Ok(()) };
+    let permission = |access| Permission::between("z", "", access);
+    auth.add_user(&user, None).wait()?;
+    auth.add_role(&user).wait()?;
+    auth.grant(&user, permission(Access::Read)).wait()?;
+    auth.grant_role(&user, &user).wait()?;
+    let mut watcher = db.as_user(&user).watch(Watch::key("z")).wait()?;
     watcher.next_timeout(millis(50));
-    db.auth().delete_user(&user).wait()?;
+    let taken = match me.random(0..5) {
+        0 => auth.delete_user(&user),
+        1 => auth.delete_role(&user),
+        2 => auth.revoke_role(&user, &user),
+        3 => auth.revoke(&user, permission(Access::Read)),
+        _ => auth.grant(&user, permission(Access::Write)),
+    };
+    taken.wait()?;
     ensure!(watcher.next().is_none_or(|next| next.is_err()), "the watch of {user} goes on");
     Ok(())
 }
@@ -172,8 +212,8 @@ fn unless_refused(result: Result<(), Error>) -> Result<(), Error> {
     result.or_else(|error| if matches!(error, Error::Refused(_)) { Ok(()) } else { Err(error) })
 }
 
-fn pick<T: Copy, const N: usize>(me: &Actor, all: [T; N]) -> T {
-    all[me.random(0..N as u64) as usize]
+fn pick<T: Clone, const N: usize>(me: &Actor, all: [T; N]) -> T {
+    all[me.random(0..N as u64) as usize].clone()
 }
 
 /// The names of users, and of roles.

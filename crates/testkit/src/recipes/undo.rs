@@ -161,6 +161,7 @@ fn keys(me: &Actor) -> Keys {
     match me.random(0..6) {
         0 => Keys::all(),
         1 => Keys::key(format!("{}{}", pick(me, PREFIXES), me.random(0..6))),
+        2 => Keys::prefix(pick(me, PREFIXES)).including_leased(),
         _ => Keys::prefix(pick(me, PREFIXES)),
     }
 }

@@ -36,6 +36,8 @@ const BROKEN: &[(&str, &str)] = &[
     ("lease-early", "A lease expired before its time."),
     ("lease-time", "The reported remaining time of a lease is wrong."),
     ("effect-after-call", "A response contains a write that was only requested later."),
+    ("chores-due", "A member did not do its background work in time."),
+    ("incarnation-durable", "A member ran without having recorded its start."),
     ("led-chores", "A follower did something that only a leader may do."),
     ("compaction-early", "An automatic compaction removed revisions that had to be retained."),
     ("hash-comparison", "The members' own comparison of hashes found different data."),

@@ -205,7 +205,7 @@ impl World<'_> {
                 Ok(())
             }
             Ask::Users { place, life, caller, query, completer } => {
-                completer.complete(self.query_auth(place, life, &caller, &query));
+                completer.complete(self.query_auth(place, life, &caller, &query)?);
                 Ok(())
             }
             Ask::Query { place, life, caller, query, completer } => {

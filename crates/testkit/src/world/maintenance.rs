@@ -17,6 +17,7 @@ use quorate_types::{Instant, LogIndex, Term};
 use super::World;
 use crate::member::Ticket;
 use crate::member::machine::Machine;
+use crate::oracle::duties::{Duties, Step};
 use crate::oracle::history::Call;
 use crate::oracle::lease_times::Looks;
 use crate::oracle::maintenance::{Progress, Proposer, Rules};
@@ -33,6 +34,7 @@ pub(crate) struct MaintenanceThread {
     /// Term of the last step, and the time and the applied index of the first step in it.
     term: Option<(Term, Instant, LogIndex)>,
     pub(super) looks: Looks,
+    duties: Duties,
 }
 
 /// Times of the log's entries, and work of the recovery that depends on them.
@@ -72,7 +74,8 @@ impl World<'_> {
         let keeper = keeper.replacing_dead_members(self.replace_dead_members());
         let history =
             self.kept_history().map(|it| HistoryMaintenance::new(store.reader(), Some(it)));
-        MaintenanceThread { keeper, history, given, term: None, looks: Looks::default() }
+        let duties = Duties::new(config);
+        MaintenanceThread { keeper, history, given, term: None, looks: Looks::default(), duties }
     }
 
     /// Begins the maintenance of a member.
@@ -120,6 +123,14 @@ impl World<'_> {
         if left.has_looked_at_leases {
             chores.looks.add(local, leadership.term, applied);
         }
+        chores.duties.check(&Step {
+            now: local,
+            leads: leadership.leads,
+            reader: &running.machine.kv.store().reader(),
+            looks: &chores.looks,
+            model: self.applied.model(),
+            proposed: &left.commands,
+        })?;
         let next = member.true_time(left.next);
         self.note_compaction(place);
         self.next_chores(place, next);

@@ -48,17 +48,36 @@ impl World<'_> {
         Ok(false)
     }
 
-    /// Reads users and roles from an incarnation of a member.
+    /// Reads users and roles from an incarnation of a member, and compares them with the model.
     pub(super) fn query_auth(
         &self,
         place: usize,
         life: u64,
         caller: &Caller,
         query: &AuthQuery,
-    ) -> Result<AuthInfo, Error> {
+    ) -> Result<Result<AuthInfo, Error>, Violation> {
         let member = &self.members[place];
-        let running = member.running.as_ref().filter(|_| member.life == life);
-        let running = running.ok_or(Error::Stopped(StopCause::Closed))?;
-        Ok(running.machine.kv.store().reader().query_auth(caller, query)?)
+        let Some(running) = member.running.as_ref().filter(|_| member.life == life) else {
+            return Ok(Err(Error::Stopped(StopCause::Closed)));
+        };
+        let reader = running.machine.kv.store().reader();
+        let result = match reader.query_auth(caller, query) {
+            Ok(info) => Ok(info),
+            Err(RequestError::Refused(KvError::Auth(cause))) => Err(cause),
+            Err(error) => return Err(Violation::new("state-readable", error.to_string())),
+        };
+        let mut found = result.clone();
+        if let Ok(AuthInfo { permissions, .. }) = &mut found {
+            // Those of one key have no defined order.
+            for of_key in permissions.chunk_by_mut(|one, other| one.key == other.key) {
+                of_key.sort_by_key(|permission| permission.range_end.clone());
+            }
+        }
+        let moment = self.applied.moment(reader.applied().index);
+        let expected = self.applied.model().query_users(caller, query, moment);
+        Violation::unless(found == expected, "permission", || {
+            format!("found {found:?}, expected {expected:?}: {caller}: {query:?}")
+        })?;
+        Ok(result.map_err(|cause| Error::Refused(cause.into())))
     }
 }

@@ -30,8 +30,10 @@ impl World<'_> {
     /// Opens a member with the content of its disk.
     pub(super) fn start(&mut self, place: usize) -> Result<(), Violation> {
         self.counts.starts += 1;
+        let incarnation = self.members[place].log.state().incarnation;
         match self.open(place) {
             Ok(running) => {
+                self.check_incarnation(place, incarnation)?;
                 let applied = running.machine.kv.applied().index.get();
                 self.check_opened(place, &running)?;
                 let mirror = self.read_log(place)?;
@@ -182,6 +184,14 @@ impl World<'_> {
         self.consensus.appended(place as u64 + 1, &batch, &mirror)?;
         mirror.append(&batch);
         Ok(mirror)
+    }
+
+    /// Checks that a member has recorded its new incarnation before it does anything.
+    fn check_incarnation(&self, place: usize, before: u64) -> Result<(), Violation> {
+        let now = self.members[place].log.state().incarnation;
+        Violation::unless(now > before, "incarnation-durable", || {
+            format!("member {} runs again, and its log still has incarnation {now}", place + 1)
+        })
     }
 
     /// Checks that the state of an opened member equals that of others, and that no persisted data

@@ -1,84 +1,181 @@
-//! Checks that every call of the public API has a generator and a checker.
+//! Checks that every call of the public API is simulated: plans generate it, or actors make it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use quorate_testkit::coverage::{EXEMPT, SURFACE};
+use quorate_testkit::coverage::{EXEMPT, PLAYED_EXEMPT, SURFACE};
 use quorate_testkit::{FaultClass, Faults, Level, Options, run_seed};
 
-/// The parts of the crate `quorate` with the API that its users call.
-const FILES: [&str; 9] =
-    ["client", "request", "node", "lease", "alarm", "watch", "members", "tree", "txn"];
-
-/// Reads a source file below `crates`, or all files of a folder.
-fn source(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
-    if !path.is_dir() {
-        return std::fs::read_to_string(&path).expect("the table names files that exist");
+/// Returns the code of a source file below `crates`, or of all files below a folder, by their paths
+/// within that folder. Comments and the tests at the end of a file are left out.
+fn sources(path: &str) -> BTreeMap<String, String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+    let mut found = BTreeMap::new();
+    let mut paths = vec![root.clone()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            let entries = std::fs::read_dir(&path).expect("the folder can be listed");
+            paths.extend(entries.map(|entry| entry.expect("the folder can be listed").path()));
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).expect("source files are text");
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().lines();
+        let code: Vec<&str> = code.filter(|line| !line.trim_start().starts_with("//")).collect();
+        let name = path.strip_prefix(&root).expect("it is below").to_string_lossy().into_owned();
+        found.insert(name, code.join("\n"));
     }
-    let entries = std::fs::read_dir(&path).expect("the folder can be listed");
-    let files = entries.map(|entry| entry.expect("the folder can be listed").path());
-    let read = |file| std::fs::read_to_string(file).expect("source files are text");
-    files.filter(|file| file.is_file()).map(read).collect()
+    found
 }
 
-/// Reads the files of a part of the crate `quorate`, as the table names it.
-fn source_of(part: &str) -> String {
-    let own = format!("client/{part}.rs");
-    let paths: &[&str] = match part {
-        "client" => &["client.rs", "client/keys.rs", "client/history.rs"],
-        "request" => &[&own, "client/request"],
-        "watch" => &[&own, "client/watch"],
-        "node" => &["member/node.rs"],
-        "members" => &["operation/members.rs"],
-        "error" => &["error.rs"],
-        _ => &[&own],
+fn source(path: &str) -> String {
+    sources(path).into_values().collect()
+}
+
+/// A public function of the crate `quorate`.
+#[derive(Debug)]
+struct Function {
+    /// The part of the crate and the name, as the tables have them.
+    call: String,
+    name: String,
+    /// The type of a method; empty for other functions.
+    owner: String,
+    /// The words of its return type.
+    returns: BTreeSet<String>,
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
+}
+
+/// Returns the name that the tables have for a file: its module below `client`, or its own name.
+fn part(file: &str) -> String {
+    let file = file.trim_end_matches(".rs");
+    let modules: Vec<&str> = file.split('/').collect();
+    match modules[..] {
+        ["client", "recipes", recipe, ..] => format!("recipes/{recipe}"),
+        ["client", module, ..] | [.., module] => module.to_owned(),
+        [] => String::new(),
+    }
+}
+
+/// Returns the type of the block that a line with `impl` begins.
+fn implemented(line: &str) -> &str {
+    let mut depth = 0;
+    let outside = line.split(|c| {
+        depth += i32::from(c == '<') - i32::from(c == '>');
+        depth > 0 || c == '>'
+    });
+    outside.flat_map(words).take_while(|word| *word != "where").last().unwrap_or_default()
+}
+
+/// Returns the public functions of a file.
+fn functions(file: &str, code: &str) -> Vec<Function> {
+    let mut found = Vec::new();
+    let mut owner = "";
+    let lines: Vec<&str> = code.lines().collect();
+    for (number, line) in lines.iter().enumerate() {
+        if line.starts_with("impl") {
+            owner = implemented(line);
+        } else if line.starts_with('}') {
+            owner = "";
+        }
+        let Some((before, rest)) = line.split_once("fn ") else { continue };
+        if !before.trim_start().starts_with("pub ") {
+            continue;
+        }
+        let name = words(rest).next().expect("a function has a name").to_owned();
+        let end = lines[number..].iter().position(|line| line.ends_with('{')).unwrap_or(0);
+        let signature = lines[number..=number + end].concat();
+        let returns = signature.rsplit_once(") -> ").map_or("", |(_, returns)| returns);
+        let returns = words(returns).map(str::to_owned).collect();
+        let call = format!("{}::{name}", part(file));
+        found.push(Function { call, name, owner: owner.to_owned(), returns });
+    }
+    found
+}
+
+/// Returns the API: all methods of `Client` and `Node`, wherever they are, and every public
+/// function of the module `client` and of the files that add to `Client`. The seam is below it.
+fn api() -> Vec<Function> {
+    let mut api = Vec::new();
+    for (file, code) in sources("quorate/src") {
+        let found = functions(&file, &code);
+        let is_whole = (file.starts_with("client") && file != "client/seam.rs")
+            || found.iter().any(|function| function.owner == "Client");
+        api.extend(found.into_iter().filter(|function| is_whole || function.owner == "Node"));
+    }
+    api
+}
+
+/// Returns whether the code of a simulation calls a function. Many types have methods of one name,
+/// so the receiver must be a client, or the code must name or obtain a value of the type.
+fn calls(code: &str, function: &Function, api: &[Function]) -> bool {
+    let Function { name, owner, .. } = function;
+    let has_call = |before: &str, name: &str| {
+        ["(", "::<"].iter().any(|after| code.contains(&format!("{before}{name}{after}")))
     };
-    paths.iter().map(|path| source(&format!("quorate/src/{path}"))).collect()
+    match owner.as_str() {
+        "" => words(code).any(|word| word == name),
+        "Client" => ["db.", "db().", "client()."].iter().any(|receiver| has_call(receiver, name)),
+        _ if code.contains(&format!("{owner}::{name}")) => true,
+        _ => {
+            let mut makers = api.iter().filter(|it| it.returns.contains(owner));
+            let has_value = words(code).any(|word| word == owner)
+                || makers.any(|maker| has_call(".", &maker.name) || has_call("::", &maker.name));
+            has_value && has_call(".", name)
+        }
+    }
 }
 
-/// Returns the names of the public functions of a source text.
-fn public_functions(text: &str) -> Vec<String> {
-    let name = |rest: &str| rest.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-    text.split("pub fn ").skip(1).map(name).collect()
+/// Returns the calls that no table has and that no simulation makes.
+fn unsimulated(api: &[Function]) -> Vec<String> {
+    let exempt = EXEMPT.iter().chain(PLAYED_EXEMPT).map(|exempt| exempt.call);
+    let known: BTreeSet<&str> = SURFACE.iter().map(|covered| covered.call).chain(exempt).collect();
+    let mut simulations: Vec<String> = sources("testkit/src/recipes").into_values().collect();
+    simulations.push(source("testkit/src/recipes.rs"));
+    simulations.push(source("testkit/src/actors/background_tests.rs"));
+    let is_simulated = |function: &&Function| {
+        known.contains(function.call.as_str())
+            || simulations.iter().any(|code| calls(code, function, api))
+    };
+    let missing = api.iter().filter(|function| !is_simulated(function));
+    missing.map(|function| format!("{} of {}", function.call, function.owner)).collect()
 }
 
 #[test]
-fn every_public_call_is_in_the_table() {
-    let known: BTreeSet<&str> = SURFACE
-        .iter()
-        .map(|covered| covered.call)
-        .chain(EXEMPT.iter().map(|exempt| exempt.call))
-        .collect();
-    let mut found = 0;
-    for file in FILES {
-        for function in public_functions(&source_of(file)) {
-            let call = format!("{file}::{function}");
-            assert!(known.contains(call.as_str()), "{call} has no generator and no checker");
-            found += 1;
-        }
-    }
-    assert!(found >= 70, "only {found} public functions were found");
+fn every_public_call_is_simulated() {
+    let api = api();
+    let of_client = api.iter().filter(|function| function.owner == "Client").count();
+    assert!(of_client >= 55 && api.len() >= 300, "{of_client} of {} were found", api.len());
+    assert_eq!(unsimulated(&api), [""; 0], "use these in `recipes`, or add them to a table");
+}
+
+#[test]
+fn a_new_call_is_missed_wherever_it_is() {
+    let code = "impl Client {\n    pub fn count(&self) {\n    }\n}\n\
+                impl<T: Into<Bytes>> Novel<T> {\n    pub async fn get(&self) {\n    }\n}\n";
+    let missed = unsimulated(&functions("operation/novel.rs", code));
+    assert_eq!(missed, ["novel::count of Client", "novel::get of Novel"]);
 }
 
 #[test]
 fn every_row_of_the_table_refers_to_existing_code() {
-    let calls = SURFACE.iter().map(|covered| covered.call);
-    for call in calls.chain(EXEMPT.iter().map(|exempt| exempt.call)) {
-        let (file, name) = call.split_once("::").expect("a file and a name");
-        let text = source_of(file);
+    let api = api();
+    let all = source("quorate/src");
+    let exempt = || EXEMPT.iter().chain(PLAYED_EXEMPT);
+    for call in SURFACE.iter().map(|covered| covered.call).chain(exempt().map(|it| it.call)) {
+        let (_, name) = call.split_once("::").expect("a file and a name");
         let exists = match name.starts_with("impl ") {
-            true => text.contains(name),
-            false => public_functions(&text).iter().any(|function| function == name),
+            true => all.contains(name),
+            false => api.iter().any(|function| function.call == call),
         };
         assert!(exists, "{call} does not exist");
     }
     let draw = ["draw", "watches", "faults", "trees"]
         .map(|file| source(&format!("testkit/src/plan/{file}.rs")))
         .concat();
-    let checkers = ["oracle", "oracle/history", "oracle/watch", "world"]
-        .map(|folder| source(&format!("testkit/src/{folder}")))
-        .concat();
+    let checkers =
+        ["oracle", "world"].map(|folder| source(&format!("testkit/src/{folder}"))).concat();
     for covered in SURFACE {
         let generator = format!("fn {}(", covered.generator);
         assert!(draw.contains(&generator), "no {generator}) draws {}", covered.call);
@@ -87,7 +184,7 @@ fn every_row_of_the_table_refers_to_existing_code() {
             assert!(checkers.contains(&name), "no {name} judges {}", covered.call);
         }
     }
-    assert!(EXEMPT.iter().all(|exempt| !exempt.reason.is_empty()));
+    assert!(exempt().all(|exempt| !exempt.reason.is_empty()));
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use quorate::Error;
 use quorate::recipes::{Mutex, RecipeError, Session};
 use quorate_testkit::check::Checker;
-use quorate_testkit::coverage::{PLAYED, PLAYED_EXEMPT};
 use quorate_testkit::{Faults, RunHistory, Sim, ensure, recipes};
 
 #[test]
@@ -149,10 +148,6 @@ fn files(folder: &str) -> Vec<String> {
     names.filter_map(|name| name.strip_suffix(".rs").map(str::to_owned)).collect()
 }
 
-fn public_functions(text: &str) -> BTreeSet<String> {
-    signatures(text).map(name).collect()
-}
-
 /// Returns the public functions of a file, each from its name to its body.
 fn signatures(text: &str) -> impl Iterator<Item = &str> {
     text.split("pub fn ").skip(1).filter_map(|rest| rest.split('{').next())
@@ -167,35 +162,4 @@ fn waits(text: &str) -> BTreeSet<String> {
     let is_wait = |text: &&str| text.contains("-> Pending<") || text.contains("-> LazyRequest<");
     let waits = signatures(text).filter(is_wait);
     waits.map(name).collect()
-}
-
-#[test]
-fn every_call_of_the_recipes_is_simulated_or_exempt() {
-    let exempt: BTreeSet<&str> = PLAYED_EXEMPT.iter().map(|exempt| exempt.call).collect();
-    let simulations: Vec<String> = files("testkit/src/recipes")
-        .iter()
-        .map(|file| source(&format!("testkit/src/recipes/{file}.rs")))
-        .chain([source("testkit/src/recipes.rs"), source("testkit/src/actors/background_tests.rs")])
-        .collect();
-    let simulations = simulations.concat();
-    for file in files("quorate/src/client/recipes") {
-        let file = format!("recipes/{file}");
-        let has_calls = source(&format!("quorate/src/client/{file}.rs")).contains("pub fn ");
-        let is_known = PLAYED.contains(&file.as_str()) || exempt.contains(file.as_str());
-        assert!(is_known || !has_calls, "{file} is neither simulated nor exempt");
-    }
-    let mut unplayed = BTreeSet::new();
-    for file in PLAYED {
-        for function in public_functions(&source(&format!("quorate/src/client/{file}.rs"))) {
-            let is_played = [".", "::", " "]
-                .iter()
-                .any(|before| simulations.contains(&format!("{before}{function}(")));
-            if !is_played {
-                unplayed.insert(format!("{file}::{function}"));
-            }
-        }
-    }
-    let of_calls = exempt.iter().filter(|call| call.contains("::"));
-    let of_calls: BTreeSet<String> = of_calls.map(|call| (*call).to_owned()).collect();
-    assert_eq!(unplayed, of_calls, "neither simulated nor exempt");
 }

@@ -38,7 +38,7 @@ impl AutoCompactor {
 
     /// Samples the revision of the store, on followers too, so that a new leader knows the past.
     /// Returns the revision to compact to, if a compaction is due.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M99))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M99, M308, M309))]
     pub(crate) fn look(
         &mut self,
         now: Instant,

@@ -36,6 +36,7 @@ impl Comparer {
     }
 
     /// Carries out the work that is due and adds to `commands`. Returns the time of the next call.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M310, M311))]
     pub(crate) fn step(
         &mut self,
         now: Instant,

@@ -146,6 +146,11 @@ impl Model {
         self.leases.standing.during(moments)
     }
 
+    /// Returns the ids of the present leases.
+    pub(crate) fn lease_ids(&self) -> impl Iterator<Item = i64> {
+        self.leases.times.all().map(|(id, _)| id)
+    }
+
     /// Returns the granted times of the present leases, and of the nodes of the v2 store that
     /// expire.
     pub(crate) fn lease_times(&self) -> impl Iterator<Item = i64> {

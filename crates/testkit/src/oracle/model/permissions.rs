@@ -6,9 +6,9 @@ use quorate::seam::Request;
 use quorate_kv_api::Access::{Read, ReadWrite, Write};
 use quorate_kv_api::delivery::{self, DeliveryStep};
 use quorate_kv_api::{
-    Access, AuthChange, AuthError, Caller, CommandKind, CommandResponse, Constraint,
-    GuardedRestoreRequest, KeySpan, KeyValue, KvError, NativeCommand, OpRequest, Permission,
-    prefix_end,
+    Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, CommandKind, CommandResponse,
+    Constraint, GuardedRestoreRequest, KeySpan, KeyValue, KvError, NativeCommand, OpRequest,
+    Permission, prefix_end,
 };
 use quorate_mvcc::NativeQuery;
 
@@ -92,9 +92,40 @@ impl Model {
         }
         self.judge(caller, self.moments().last, |_| Err(AuthError::NotRoot))?;
         let mut users = self.users.last().clone();
+        if ![0, users.revision()].contains(&change.after) {
+            return Err(AuthError::Changed.into());
+        }
         change.steps.iter().try_for_each(|step| users.step(step))?;
         self.users.set(self.next_moment(), users);
         Ok(header(self.revision).into())
+    }
+
+    /// Answers a question about users and roles by the state at a moment.
+    pub(crate) fn query_users(
+        &self,
+        caller: &Caller,
+        query: &AuthQuery,
+        at: Moment,
+    ) -> Result<AuthInfo, AuthError> {
+        let mut users = self.users.during(Moments { first: at, last: at });
+        let (_, users) = users.next().expect("each moment has a value");
+        for constraint in caller.constraints() {
+            if *query == AuthQuery::Status || grants(users, constraint)?.is_none() {
+                continue;
+            }
+            let user = match constraint {
+                Constraint::User(user) => Some(user),
+                Constraint::Client(client) => Some(&client.user),
+                _ => None,
+            };
+            let is_allowed = match query {
+                AuthQuery::User(wanted) => user == Some(wanted),
+                AuthQuery::Role(role) => user.is_some_and(|user| users.has(user, role)),
+                _ => *query == AuthQuery::MayInspect,
+            };
+            is_allowed.then_some(()).ok_or(AuthError::NotRoot)?;
+        }
+        users.answer(query)
     }
 
     fn judge(&self, caller: &Caller, at: Moment, rule: impl Fn(&Judge<'_>) -> Verdict) -> Verdict {

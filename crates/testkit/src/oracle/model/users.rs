@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_kv_api::{Access, AuthAction, AuthError, AuthStep};
+use quorate_kv_api::{Access, AuthAction, AuthError, AuthInfo, AuthQuery, AuthStep, Permission};
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Users {
@@ -24,6 +24,41 @@ impl Users {
         self.holds.contains(&(user.to_owned(), role.to_owned()))
     }
 
+    pub(super) fn revision(&self) -> u64 {
+        self.changes + 1
+    }
+
+    /// Answers a question that its caller may ask. Permissions are sorted by key and range end.
+    pub(super) fn answer(&self, query: &AuthQuery) -> Result<AuthInfo, AuthError> {
+        let mut info = AuthInfo::default();
+        info.is_enabled = self.is_enabled;
+        info.revision = self.revision();
+        match query.clone() {
+            AuthQuery::Users => info.names = self.tokens_from.keys().cloned().collect(),
+            AuthQuery::Roles => info.names = self.roles.iter().cloned().collect(),
+            AuthQuery::User(user) if !self.tokens_from.contains_key(&user) => {
+                return Err(AuthError::UserNotFound { user });
+            }
+            AuthQuery::User(user) => {
+                let held = self.holds.iter().filter(|(holder, _)| *holder == user);
+                info.names = held.map(|(_, role)| role.clone()).collect();
+            }
+            AuthQuery::Role(role) if !self.roles.contains(&role) => {
+                return Err(AuthError::RoleNotFound { role });
+            }
+            AuthQuery::Role(role) if role == "root" => {
+                info.permissions = vec![Permission::between("", "\0", Access::ReadWrite)];
+            }
+            AuthQuery::Role(role) => {
+                for ((_, key, end), access) in self.grants.iter().filter(|(it, _)| it.0 == role) {
+                    info.permissions.push(Permission::between(key.clone(), end.clone(), *access));
+                }
+            }
+            _ => {}
+        }
+        Ok(info)
+    }
+
     pub(super) fn step(&mut self, step: &AuthStep) -> Result<(), AuthError> {
         use AuthAction as A;
         self.check(step)?;
@@ -38,7 +73,7 @@ impl Users {
             _ => true,
         };
         self.changes += u64::from(counts);
-        let revision = self.changes + 1;
+        let revision = self.revision();
         match step.action() {
             A::Enable => self.is_enabled = true,
             A::Disable if counts => {
