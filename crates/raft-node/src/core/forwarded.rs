@@ -29,7 +29,8 @@ pub(super) struct Forwarded {
 
 impl Forwarded {
     /// Adds the commands of `origin` that are not known yet. Those beyond `size_max` bytes are
-    /// dropped; their origin sends them again.
+    /// dropped; their origin sends them again. One command is accepted whatever its size, as it is
+    /// at its origin.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M95))]
     pub(super) fn add(
         &mut self,
@@ -41,7 +42,7 @@ impl Forwarded {
         for command in batch.commands {
             let is_urgent = is_urgent(&command.payload);
             let size = self.sizes.entry((origin, is_urgent)).or_default();
-            let full = *size + command.size() as u64 > size_max;
+            let full = *size > 0 && *size + command.size() as u64 > size_max;
             let id = command.id_from(origin);
             if full || !self.known.insert(id) {
                 continue;
@@ -166,6 +167,15 @@ mod tests {
         assert_eq!(forwarded.origins().count(), 2);
         assert_eq!((take(&mut forwarded, 2), take(&mut forwarded, 3)), (vec![1, 2], vec![1]));
         assert!(forwarded.sizes.is_empty() && forwarded.waiting.is_empty());
+    }
+
+    #[test]
+    fn a_command_beyond_the_limit_is_accepted_alone() {
+        let mut forwarded = Forwarded::default();
+        add(&mut forwarded, 2, &[1, 2], 10);
+        assert_eq!(take(&mut forwarded, 2), [1]);
+        add(&mut forwarded, 2, &[2], 10);
+        assert_eq!(take(&mut forwarded, 2), [2]);
     }
 
     #[test]
