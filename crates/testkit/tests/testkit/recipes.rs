@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate::Error;
-use quorate::recipes::{Mutex, RecipeError, Session};
+use quorate::api::AlarmType;
+use quorate::recipes::{Mutex, Queue, RecipeError, Session};
+use quorate::{Error, MemberId};
 use quorate_testkit::check::Checker;
-use quorate_testkit::{Faults, RunHistory, Sim, ensure, recipes};
+use quorate_testkit::{Faults, RunHistory, Sim, ensure, recipes, secs};
 
 #[test]
 fn a_lock_has_one_holder_at_a_time_and_loses_no_write() {
@@ -131,6 +132,33 @@ fn a_session_ended_by_another_client_is_reported_as_lost() {
             Ok(())
         })
         .run();
+}
+
+#[test]
+fn a_queue_is_emptied_at_the_quota_and_a_dropped_take_loses_no_item() {
+    let sim = Sim::new("full").nodes(3).seeds(0..3).faults(Faults::none()).run_for(secs(1));
+    sim.actors(1, |me| {
+        let db = me.db();
+        let queue = Queue::new(&db, "jobs");
+        queue.add("first").wait()?;
+        queue.add("second").wait()?;
+        db.raise_alarm(MemberId::new(1), AlarmType::NoSpace).wait()?;
+        let taken = queue.try_take().wait()?;
+        ensure!(taken.as_deref() == Some(b"first"), "{taken:?}");
+        // The call is polled until the item is deleted, but never learns of that.
+        let mut taking = queue.take();
+        while queue.count().wait()? > 0 {
+            ensure!(taking.wait_timeout(secs(0)).is_none(), "the take has ended");
+            me.sleep(secs(1));
+        }
+        drop(taking);
+        me.sleep(secs(2));
+        db.clear_alarm(MemberId::new(1), AlarmType::NoSpace).wait()?;
+        let taken = queue.take_timeout(secs(10)).wait()?;
+        ensure!(taken.as_deref() == Some(b"second"), "{taken:?}");
+        Ok(())
+    })
+    .run();
 }
 
 /// Returns the text of a source file below `crates`.

@@ -110,7 +110,9 @@ impl Items {
         while let Err(error) = self.try_put_back(key.clone(), item.value.clone()).await {
             // Stops if it is certain that the item was not added, or if that cannot be determined,
             // because the item must not be added twice.
-            let is_over = error.is_outcome_unknown() || !error.is_retryable();
+            let lacks_room =
+                matches!(error, Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. }));
+            let is_over = error.is_outcome_unknown() || !(error.is_retryable() || lacks_room);
             if is_over {
                 return;
             }
