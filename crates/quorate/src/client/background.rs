@@ -1,8 +1,8 @@
 //! Work that continues in the background after its caller has given up.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_types::Instant;
@@ -10,6 +10,7 @@ use quorate_types::Instant;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::seam::Task;
+use crate::error::Error;
 
 /// Runs `work`: the first step on the calling thread and the rest in the background, until it is
 /// done or the member stops.
@@ -20,19 +21,36 @@ pub(crate) fn in_background(client: &Client, work: impl Future<Output = ()> + Se
     }
 }
 
-/// Repeats a request until it was carried out or can no longer be.
+/// Repeats a request until it was carried out or can no longer be; returns the error then.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M109))]
-pub(crate) async fn persist<T>(client: &Client, request: impl Fn() -> Pending<T>)
+pub(crate) async fn persist<T>(client: &Client, request: impl Fn() -> Pending<T>) -> Option<Error>
 where
     T: Unpin,
 {
     loop {
-        let is_open = request().await.is_err_and(|error| error.is_retryable());
+        let error = request().await.err();
+        let is_open = error.as_ref().is_some_and(Error::is_retryable);
         if !is_open {
-            return;
+            return error;
         }
         // If the member has stopped, the next request fails.
         let _stopped = client.after(RETRY_INTERVAL).await;
+    }
+}
+
+/// Removes a key of a session. If the key is known to exist, pass the session's loss: the removal
+/// then also outlasts a missing permission, which may return before the session ends.
+pub(crate) async fn persist_removal<T: Unpin>(
+    client: &Client,
+    mut lost: Option<Pending<()>>,
+    removal: impl Fn() -> Pending<T>,
+) {
+    while persist(client, &removal).await.is_some_and(|error| error.is_permission_denied()) {
+        let Some(lost) = &mut lost else { return };
+        let _stopped = client.after(RETRY_INTERVAL).await;
+        if poll_fn(|context| Poll::Ready(lost.poll_result(context).is_ready())).await {
+            return;
+        }
     }
 }
 

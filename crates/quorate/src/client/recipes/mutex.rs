@@ -64,7 +64,8 @@ impl Mutex {
     ///
     /// The lock is not held after an error, and no keys are left behind.
     ///
-    /// - [`RecipeError::SessionLost`](super::RecipeError::SessionLost) if the session has ended.
+    /// - [`RecipeError::SessionLost`](super::RecipeError::SessionLost) if the session has ended, or
+    ///   if another caller has deleted the waiting key.
     /// - [`RecipeError::AlreadyHeld`](super::RecipeError::AlreadyHeld) if the same session holds
     ///   the lock or waits for it.
     /// - Otherwise the [errors of every request](crate::Client#errors).

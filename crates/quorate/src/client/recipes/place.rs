@@ -14,7 +14,7 @@ use super::making::{Making, TakeBack};
 use super::ownership::{Ownership, Released};
 use super::session::{Held, Session};
 use crate::client::Client;
-use crate::client::background::{in_background, persist};
+use crate::client::background::{in_background, persist_removal};
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, put, range};
@@ -293,12 +293,16 @@ impl TakeBack<TxnResponse> for Place {
         let key = self.key.clone();
         let revision = self.revision;
         let doubt = self.session.doubt(&key);
+        let lost = self.session.lost();
         in_background(self.session.client(), async move {
             let revision = match making {
                 Some(making) => making.await.map_or(0, |answer| taken(answer).0),
                 None => revision,
             };
-            persist(&client, || remove(&client, &key, revision)).await;
+            persist_removal(&client, (revision > 0).then_some(lost), || {
+                remove(&client, &key, revision)
+            })
+            .await;
             drop(doubt);
         });
     }

@@ -13,7 +13,7 @@ use super::making::{Making, TakeBack};
 use super::ownership::{Ownership, Released};
 use super::session::{Held, Session};
 use crate::client::Client;
-use crate::client::background::{POLL_INTERVAL, in_background, persist};
+use crate::client::background::{POLL_INTERVAL, in_background, persist_removal};
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, lease, put};
@@ -363,12 +363,13 @@ impl TakeBack<PutResponse> for Registration {
         let lease = self.session.lease();
         let key = self.key.clone();
         let doubt = self.session.doubt(&self.key);
+        let lost = (self.revision > 0).then(|| self.session.lost());
         in_background(self.session.client(), async move {
             if let Some(making) = making {
                 // Whatever the outcome was, the key is deleted now.
                 let _ended = making.await;
             }
-            persist(&client, || remove(&client, &key, lease)).await;
+            persist_removal(&client, lost, || remove(&client, &key, lease)).await;
             drop(doubt);
         });
     }
