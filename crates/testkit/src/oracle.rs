@@ -3,6 +3,7 @@
 pub(crate) mod applied;
 pub(crate) mod consensus;
 pub(crate) mod duties;
+pub(crate) mod facts;
 pub(crate) mod flush;
 pub(crate) mod history;
 pub(crate) mod invariants;

@@ -19,6 +19,8 @@ mod queues;
 mod reading;
 mod semaphores;
 mod sessions;
+#[doc(hidden)]
+pub mod together;
 mod undo;
 
 use std::time::Duration;
@@ -55,14 +57,15 @@ fn open_session(me: &Actor) -> Result<Session, ActorError> {
 }
 
 /// Returns the result of a recipe; `None` if it failed in a way that faults can cause. A session
-/// that is reported as lost must really be lost.
+/// that is reported as lost must really be lost, or have lost a key to another actor.
 fn forgive<T>(session: &Session, result: Result<T, Error>) -> Result<Option<T>, ActorError> {
     match result {
         Ok(given) => Ok(Some(given)),
         Err(Error::Recipe(RecipeError::SessionLost { .. })) => {
-            let known = session.lost().wait_timeout(KNOWN_MAX);
+            let is_known = || session.lost().wait_timeout(KNOWN_MAX).is_some();
+            let mark = || session.client().get(eviction_mark(session.lease())).wait();
             crate::ensure!(
-                known.is_some(),
+                is_known() || mark()?.is_some() || is_known(),
                 "a session is alive although it was reported as lost: {session:?}"
             );
             Ok(None)
@@ -70,6 +73,11 @@ fn forgive<T>(session: &Session, result: Result<T, Error>) -> Result<Option<T>, 
         Err(error) if error.is_retryable() || error.is_outcome_unknown() => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Returns the key that an actor attaches to the lease of another one when it deletes a key of it.
+fn eviction_mark(lease: i64) -> String {
+    format!("evicted/{lease}")
 }
 
 /// Does the same for calls without a result.

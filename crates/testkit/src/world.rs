@@ -2,6 +2,7 @@
 
 mod actors;
 mod administration;
+mod audit;
 mod bulk;
 mod clients;
 mod consensus;
@@ -188,7 +189,8 @@ impl<'a> World<'a> {
                 return Err(Violation::new("liveness", "there are no more events"));
             }
         }
-        self.check_end()
+        self.check_end()?;
+        self.audit()
     }
 
     /// Opens all members for the first time.

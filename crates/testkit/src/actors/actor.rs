@@ -26,6 +26,16 @@ pub(crate) trait Scene: Send + Sync {
     fn faults_over(&self) -> bool;
     /// Polls on this actor's thread until the result is ready.
     fn block_on(&self, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>);
+    fn space(&self) -> Space {
+        Space::default()
+    }
+}
+
+/// The quota of a member and the bytes in use; both are 0 without a quota.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Space {
+    pub(crate) size: u64,
+    pub(crate) quota: u64,
 }
 
 /// One of the actors of a [`Sim`](crate::Sim): a thread of ordinary, blocking application code.
@@ -41,6 +51,8 @@ pub struct Actor {
     nodes: usize,
     seed: u64,
     drawn: Cell<u64>,
+    /// Makes the handles that this actor uses.
+    handle: Cell<fn(Client) -> Client>,
 }
 
 impl Actor {
@@ -51,7 +63,27 @@ impl Actor {
         nodes: usize,
         seed: u64,
     ) -> Self {
-        Self { scene, notebook, number, node: number % nodes, nodes, seed, drawn: Cell::new(0) }
+        let handle: Cell<fn(Client) -> Client> = Cell::new(|db| db);
+        let drawn = Cell::new(0);
+        Self { scene, notebook, number, node: number % nodes, nodes, seed, drawn, handle }
+    }
+
+    /// Passes all further clients of this actor through `handle`, for example into a namespace.
+    pub(crate) fn through(&self, handle: fn(Client) -> Client) -> &Self {
+        self.handle.set(handle);
+        self
+    }
+
+    /// Returns [`Self::note`] as a function that a handler can own.
+    pub(crate) fn noting(&self) -> impl Fn(&str, String) + Send + use<> {
+        let scene = self.scene.clone();
+        let notebook = self.notebook.clone();
+        let number = self.number;
+        move |name, value| notebook.note(scene.now(), number, name.to_owned(), value)
+    }
+
+    pub(crate) fn space(&self) -> Space {
+        self.scene.space()
     }
 
     /// Returns the number of this actor, from 0.
@@ -83,7 +115,7 @@ impl Actor {
     /// Panics if there is no such node.
     pub fn db_of(&self, node: usize) -> Client {
         assert!(node < self.nodes, "node {node} of {}", self.nodes);
-        self.scene.client(node, REQUEST_TIMEOUT)
+        self.handle.get()(self.scene.client(node, REQUEST_TIMEOUT))
     }
 
     /// Returns the time since the run began.

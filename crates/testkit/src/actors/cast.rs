@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::Client;
 use quorate_types::Instant;
 
-use super::actor::{Actor, Scene};
+use super::actor::{Actor, Scene, Space};
 use super::record::{Notebook, Recording};
 use super::script::{Ended, Script, play};
 use super::seam::SimulatedMember;
@@ -18,6 +18,7 @@ use super::stage::Stage;
 pub(crate) struct Cast {
     pub(crate) stage: Arc<Stage>,
     pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
+    pub(crate) audit: Option<super::script::Audit>,
     notebook: Arc<Notebook>,
     /// Names of the parts; the setup is the first, the end the last.
     names: Vec<String>,
@@ -54,6 +55,7 @@ impl Cast {
         let mut cast = Self {
             stage,
             kept_history,
+            audit: script.audit,
             notebook,
             names,
             nodes: places,
@@ -151,9 +153,10 @@ struct SimulatedScene {
 
 impl Scene for SimulatedScene {
     fn client(&self, node: usize, timeout: Duration) -> Client {
-        let life = loop {
-            match self.stage.seen(|seen| seen.lives.get(node).copied().flatten()) {
-                Some(life) => break life,
+        let (node, life) = loop {
+            let host = self.stage.seen(|seen| seen.hosts.get(node).copied().unwrap_or(node));
+            match self.stage.seen(|seen| seen.lives.get(host).copied().flatten()) {
+                Some(life) => break (host, life),
                 None => self.stage.sleep(self.place, DOWN_POLL_INTERVAL),
             }
         };
@@ -176,6 +179,10 @@ impl Scene for SimulatedScene {
 
     fn sleep(&self, duration: Duration) {
         self.stage.sleep(self.place, duration);
+    }
+
+    fn space(&self) -> Space {
+        self.stage.seen(|seen| seen.space)
     }
 
     fn faults_over(&self) -> bool {

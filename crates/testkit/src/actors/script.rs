@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::actor::{Actor, ActorError};
 use super::record::{Notebook, RunHistory};
 use super::stage::RunOver;
+use crate::oracle::facts::Facts;
 use quorate::Client;
 
 /// Application code that runs as an actor.
@@ -14,6 +15,9 @@ pub(crate) type Body = Arc<dyn Fn(&Actor) -> Result<(), ActorError> + Send + Syn
 
 /// Code that checks the result at the end, with a client of the healed cluster.
 pub(crate) type EndBody = Arc<dyn Fn(&RunHistory, &Client) -> Result<(), ActorError> + Send + Sync>;
+
+/// Code that compares the notes of the actors with what has really happened.
+pub(crate) type Audit = fn(&RunHistory, &Facts<'_>) -> Result<(), ActorError>;
 
 /// The parts of a run, in order: first the setup alone, then all actors, then the end alone.
 #[derive(Clone, Default)]
@@ -23,6 +27,10 @@ pub(crate) struct Script {
     pub(crate) end: Option<EndBody>,
     /// The history that the members keep; `None` if they note no times.
     pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
+    /// Runs in place of `end`, as an actor.
+    pub(crate) trials: Option<Body>,
+    /// A script with an audit also runs under a quota and with membership changes.
+    pub(crate) audit: Option<Audit>,
 }
 
 /// A part of a script, and whether it restarts after it ended because of a fault.
@@ -44,6 +52,7 @@ impl Script {
             Some(end) => end(&notebook.history(), &actor.db()),
             None => Ok(()),
         });
+        let end = self.trials.clone().unwrap_or(end);
         let alone = |body, name: &str| Part { body, begins_anew: false, name: name.to_owned() };
         let mut parts = vec![alone(setup, "setup")];
         parts.extend(self.actors.iter().enumerate().map(|(number, body)| Part {

@@ -88,6 +88,10 @@ pub(crate) struct Seen {
     pub(crate) lives: Vec<Option<u64>>,
     /// The prefixes with limits at each member, if it has any.
     pub(crate) limits: Vec<Option<Arc<LimitedPrefixes>>>,
+    /// The member that the actors of each node use.
+    pub(crate) hosts: Vec<usize>,
+    /// The space at the member of the actor that has the turn.
+    pub(crate) space: super::actor::Space,
     /// Whether faults are over.
     pub(crate) healed: bool,
 }

@@ -41,6 +41,8 @@ pub enum Scenario {
     Caches,
     /// Actors that consume a delivery.
     Deliveries,
+    /// The actors of all features at once.
+    Together,
 }
 
 /// A run that has not begun.
@@ -50,7 +52,7 @@ pub(super) struct Prepared {
 }
 
 impl Scenario {
-    /// Prepares the run of a seed. Only [`Self::Plan`] and [`Self::Members`] use the options.
+    /// Prepares the run of a seed. The simulations of single recipes ignore the options.
     pub(super) fn prepare(self, seed: u64, options: &Options) -> Prepared {
         let sim = match self {
             Self::Plan => return Prepared { plan: Plan::from_seed(seed, options), sim: None },
@@ -59,6 +61,9 @@ impl Scenario {
                 let faults = faults.with(FaultClass::LostDisks, Level::High);
                 let options = Options { faults, ..options.clone() };
                 return Prepared { plan: Plan::from_seed(seed, &options), sim: None };
+            }
+            Self::Together => {
+                return Prepared { plan: recipes::together::plan(seed, options), sim: None };
             }
             Self::Permissions => recipes::permissions(),
             Self::Undo => recipes::undo(),
@@ -86,6 +91,7 @@ impl Prepared {
 
     pub(super) fn run(&self, options: &Options) -> Result<Report, Box<Failure>> {
         match &self.sim {
+            None if self.plan.actors.is_some() => recipes::together::run(&self.plan, options),
             None => run_plan(&self.plan, options),
             Some(sim) => sim.play(&self.plan, false).0,
         }

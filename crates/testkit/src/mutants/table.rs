@@ -3,7 +3,7 @@
 use super::Class::{L, M, S};
 use super::Scenario::{
     Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, Members, Permissions, Plan,
-    Queues, ReadLocks, Semaphores, Sessions, Transactions, Undo,
+    Queues, ReadLocks, Semaphores, Sessions, Together, Transactions, Undo,
 };
 use super::{Class, Excluded, Mutant, Row, Scenario};
 
@@ -192,6 +192,18 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M219, S, "", "mvcc/src/past/holds.rs", Deliveries),
     recipe(Mutant::M220, S, "", "mvcc/src/commands/delivery.rs", Deliveries),
     recipe(Mutant::M221, S, "", "quorate/src/client/staleness.rs", Caches),
+    recipe(Mutant::M250, M, "", "mvcc/src/commands/restore.rs", Together),
+    recipe(Mutant::M251, M, "", "mvcc/src/past/differences.rs", Together),
+    recipe(Mutant::M252, M, "", "mvcc/src/commands/restore.rs", Together),
+    recipe(Mutant::M253, M, "", "mvcc/src/past/holds/hold.rs", Together),
+    recipe(Mutant::M254, M, "", "mvcc/src/commands/compaction.rs", Together),
+    recipe(Mutant::M255, M, "", "mvcc/src/commands/delivery.rs", Together),
+    recipe(Mutant::M256, M, "", "mvcc/src/commands/restore.rs", Together),
+    recipe(Mutant::M257, M, "", "mvcc/src/past/holds/hold.rs", Together),
+    recipe(Mutant::M258, M, "", "quorate/src/member/maintenance/history.rs", Together),
+    recipe(Mutant::M259, M, "", "quorate/src/member/space_quota.rs", Together),
+    recipe(Mutant::M260, M, "", "quorate/src/client/recipes/place.rs", Together),
+    recipe(Mutant::M261, M, "", "quorate/src/client/recipes/ownership.rs", Together),
     recipe(Mutant::M300, S, "", "mvcc/src/auth/decide.rs", Permissions),
     recipe(Mutant::M301, S, "", "mvcc/src/auth/decide.rs", Permissions),
     recipe(Mutant::M302, S, "", "mvcc/src/auth/needs.rs", Permissions),

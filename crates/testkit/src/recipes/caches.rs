@@ -18,7 +18,7 @@ use crate::sim::{Sim, millis, secs};
 /// Other actors use typed values, scans, the handles of leases, and reports about the cluster.
 pub fn caches() -> Sim {
     let sim = Sim::new("caches").nodes(1..=5).run_for(secs(10)).faults(faults());
-    sim.actors(3, read).actors(2, use_handles).actors(1, |me| {
+    sim.actors(3, |me| read(me, "cached/")).actors(2, use_handles).actors(1, |me| {
         while !me.faults_over() {
             let db = me.db();
             match db.compact(db.revision_at(At::Now).wait()?).wait() {
@@ -43,24 +43,24 @@ impl Written {
     }
 }
 
-fn read(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn read(me: &Actor, prefix: &'static str) -> Result<(), ActorError> {
     let db = me.db().with_timeout(secs(1));
-    let cached = db.cached(PREFIX).wait()?;
+    let cached = db.cached(prefix).wait()?;
     let mut written = Written(Vec::new());
     while !me.faults_over() {
         let other = me.db_of(me.random(0..me.nodes() as u64) as usize).with_timeout(millis(300));
-        let key = format!("{PREFIX}{}", me.random(0..8));
+        let key = format!("{prefix}{}", me.random(0..8));
         let header = match me.random(0..6) {
-            0 => other.delete_prefix(PREFIX).wait().map(|it| it.header),
+            0 => other.delete_prefix(prefix).wait().map(|it| it.header),
             1 => other.put("outside", "").wait().map(|it| it.header),
             _ => other.put(key, me.now().as_nanos().to_string()).wait().map(|it| it.header),
         };
         written.0.extend(header.map(|header| (me.now(), header.revision)));
         me.sleep(millis(me.random(0..200)));
         written.check(cached.revision(), me.now(), cached.age())?;
-        compare(&db, &cached)?;
+        compare(&db, &cached, prefix)?;
         let asked = me.now();
-        if let Ok(found) = db.range(Range::prefix(PREFIX).max_staleness(STALENESS)).wait() {
+        if let Ok(found) = db.range(Range::prefix(prefix).max_staleness(STALENESS)).wait() {
             written.check(found.header.revision, asked, STALENESS)?;
         }
     }
@@ -71,20 +71,19 @@ fn read(me: &Actor) -> Result<(), ActorError> {
         ensure!(me.now() < deadline, "{cached:?} does not reach revision {now}");
         cached.failure().map_or(Ok(()), |_| Err(error))?;
     }
-    compare(&db, &cached)
+    compare(&db, &cached, prefix)
 }
 
-fn compare(db: &Client, cached: &Cached) -> Result<(), ActorError> {
+fn compare(db: &Client, cached: &Cached, prefix: &'static str) -> Result<(), ActorError> {
     let view = cached.view();
-    let stored = match db.list(Range::prefix(PREFIX).revision(view.revision()).local()).wait() {
+    let stored = match db.list(Range::prefix(prefix).revision(view.revision()).local()).wait() {
         Err(Error::Refused(KvError::Compacted { .. })) => return Ok(()),
         other => other?,
     };
-    let expected: Vec<_> = stored.iter().map(|kv| (&kv.key[PREFIX.len()..], &kv.value)).collect();
+    let expected: Vec<_> = stored.iter().map(|kv| (&kv.key[prefix.len()..], &kv.value)).collect();
     let found: Vec<_> = view.iter().map(|(name, value)| (&name[..], value)).collect();
     ensure!(found == expected, "{view:?} has {found:?}, expected {expected:?}");
     Ok(())
 }
 
-const PREFIX: &str = "cached/";
 const STALENESS: Duration = Duration::from_millis(500);

@@ -20,7 +20,8 @@ pub fn deliveries() -> Sim {
     let sim = Sim::new("deliveries").nodes(1..=5).run_for(secs(10)).faults(faults());
     let sim = sim.keep_history(secs(1), ByteSize::gib(1));
     let sim = sim.setup(|db| Ok(delivery(db).create().wait()?));
-    let sim = sim.actors(1, produce).actors(3, consume).actors(1, compact).actors(1, drop_calls);
+    let sim = sim.actors(1, produce).actors(3, consume);
+    let sim = sim.actors(1, |me| compact(me, 1_000)).actors(1, drop_calls);
     sim.check_end(|history, db| if history.is_cut_short { Ok(()) } else { check(db) })
 }
 
@@ -67,18 +68,22 @@ fn consume(me: &Actor) -> Result<(), ActorError> {
     }
 }
 
-fn compact(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn compact(me: &Actor, pause_ms_max: u64) -> Result<(), ActorError> {
     while !me.faults_over() {
-        let db = me.db();
-        let mut revision = db.revision_at(At::Now).wait()?;
-        while let Err(error) = db.compact(revision).wait() {
-            match error {
-                Error::Refused(KvError::HistoryHeld { revision: held, .. }) => revision = held,
-                Error::Refused(KvError::Compacted { .. }) => break,
-                other => return Err(other.into()),
-            }
+        compact_up_to_holds(&me.db())?;
+        me.sleep(millis(me.random(0..pause_ms_max)));
+    }
+    Ok(())
+}
+
+pub(super) fn compact_up_to_holds(db: &Client) -> Result<(), ActorError> {
+    let mut revision = db.revision_at(At::Now).wait()?;
+    while let Err(error) = db.compact(revision).wait() {
+        match error {
+            Error::Refused(KvError::HistoryHeld { revision: held, .. }) => revision = held,
+            Error::Refused(KvError::Compacted { .. }) => break,
+            other => return Err(other.into()),
         }
-        me.sleep(millis(me.random(0..1_000)));
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ pub fn elections() -> Sim {
     sim.check(check::elections()).check(check::leases())
 }
 
-fn stand(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn stand(me: &Actor) -> Result<(), ActorError> {
     let election = Election::new(NAME);
     while !me.faults_over() {
         let session = open_session(me)?;
@@ -80,7 +80,7 @@ fn lead(me: &Actor, session: &Session, leads: &Leadership) -> Result<(), ActorEr
 }
 
 /// Observes until faults are over.
-fn observe(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn observe(me: &Actor) -> Result<(), ActorError> {
     let election = Election::new(NAME);
     let db = me.db();
     me.note("observes", NAME);
@@ -108,7 +108,7 @@ async fn next_or_later(db: &Client, observer: &mut Observer) -> Result<Option<Ke
 }
 
 /// Name of the election.
-const NAME: &str = "election";
+pub(super) const NAME: &str = "election";
 
 /// Key that leaders write.
 const WORK: &str = "work";

@@ -23,7 +23,9 @@ pub fn giving_up() -> Sim {
     // Keys must disappear while their long sessions live, so no stall may outlast these.
     let faults = faults().without(FaultClass::ActorStalls);
     let sim = Sim::new("giving-up").nodes(1..=5).run_for(secs(12)).faults(faults);
-    sim.actors(4, contend).actors(1, register).check_end(rounds_are_full)
+    sim.actors(4, contend)
+        .actors(1, |me| register(me, LONG_SESSION_SECONDS))
+        .check_end(rounds_are_full)
 }
 
 /// Something that a session holds.
@@ -147,10 +149,10 @@ fn end(me: &Actor, session: Session) -> Result<(), ActorError> {
 
 /// Registers and deregisters instances, mostly ignoring the results. Once all members are
 /// reachable, no key may remain, although the session lives on.
-fn register(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn register(me: &Actor, session_seconds: i64) -> Result<(), ActorError> {
     // A short timeout, so that many requests fail that succeed a little later.
     let db = me.db().with_timeout(millis(200));
-    let session = Session::open(&db, LONG_SESSION_SECONDS).wait()?;
+    let session = Session::open(&db, session_seconds).wait()?;
     let services = ServiceRegistry::new(SERVICES);
     while !me.faults_over() {
         let instance = Instance::new(format!("{}", me.number()), "host:1");
@@ -219,7 +221,7 @@ const PERMIT: &str = "permit";
 const SHARED: &str = "shared";
 const ELECTION: &str = "election";
 const NAMES: [&str; 5] = [MUTEX, PERMIT, SHARED, ELECTION, "barrier"];
-const SERVICES: &str = "services";
+pub(super) const SERVICES: &str = "services";
 
 const SESSION_SECONDS: i64 = 3;
 

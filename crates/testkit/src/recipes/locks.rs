@@ -29,13 +29,13 @@ pub fn locks_without_fencing() -> Sim {
 
 /// How the counter is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Write {
+pub(super) enum Write {
     /// Only if the lock is still held.
     Fenced,
     Plain,
 }
 
-fn contend(me: &Actor, write: Write) -> Result<(), ActorError> {
+pub(super) fn contend(me: &Actor, write: Write) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = open_session(me)?;
         for _ in 0..me.random(1..6) {
@@ -203,7 +203,7 @@ fn count_is_exact(history: &RunHistory, db: &Client) -> Result<(), ActorError> {
 }
 
 /// Name of the lock.
-const LOCK: &str = "lock";
+pub(super) const LOCK: &str = "lock";
 
 /// Key that the lock protects.
-const COUNTER: &str = "counter";
+pub(super) const COUNTER: &str = "counter";

@@ -44,46 +44,63 @@ fn add(me: &Actor) -> Result<(), ActorError> {
             db.put(format!("{DONE}{}", me.number()), "").wait()?;
             return Ok(());
         }
-        let queues = Queues::of(&db);
-        let item = format!("{}-{}", me.number(), me.now().as_nanos());
-        let added = match me.random(0..2) {
-            0 => queues.plain.add(item.clone()).wait(),
-            _ => {
-                let priority = u32::try_from(me.random(0..3)).unwrap_or(0);
-                queues.by_priority.add(priority, item.clone()).wait()
-            }
-        };
-        match added {
-            Ok(()) => me.note("added", item),
-            Err(error) => {
-                if error.is_outcome_unknown() {
-                    me.note("maybe added", item);
-                }
-                return Err(error.into());
-            }
-        }
+        add_one(me)?;
         me.sleep(millis(me.random(0..500)));
     }
+}
+
+pub(super) fn add_one(me: &Actor) -> Result<(), ActorError> {
+    let queues = Queues::of(&me.db());
+    let item = format!("{}-{}", me.number(), me.now().as_nanos());
+    let added = match me.random(0..2) {
+        0 => queues.plain.add(item.clone()).wait(),
+        _ => {
+            let priority = u32::try_from(me.random(0..3)).unwrap_or(0);
+            queues.by_priority.add(priority, item.clone()).wait()
+        }
+    };
+    match added {
+        Ok(()) => me.note("added", item),
+        Err(error) => {
+            if error.is_outcome_unknown() {
+                me.note("maybe added", item);
+            }
+            return Err(error.into());
+        }
+    }
+    Ok(())
 }
 
 /// Takes items, waiting for them, until faults are over.
 fn take(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
-        let db = me.db();
-        let queues = Queues::of(&db);
-        let timeout = millis([0, 1, 10, me.random(0..2_000)][me.random(0..4) as usize]);
-        let taken = match me.random(0..6) {
-            0 => queues.plain.try_take().wait(),
-            1 => queues.by_priority.try_take().wait(),
-            3 => queues.plain.take_timeout(timeout).wait(),
-            4 => queues.by_priority.take_timeout(timeout).wait(),
-            2 => queues.plain.take().wait().map(Some),
-            _ => queues.by_priority.take().wait().map(Some),
-        };
-        note_taken(me, taken)?;
+        take_one(me, &[0, 1, 2, 3, 4, 5])?;
         me.sleep(millis(me.random(0..200)));
     }
     me.db().put(format!("{GONE}{}", me.number()), "").wait()?;
+    Ok(())
+}
+
+/// Tries to take an item in one of these ways.
+pub(super) fn take_one(me: &Actor, ways: &[u8]) -> Result<(), ActorError> {
+    let db = me.db();
+    let queues = Queues::of(&db);
+    let timeout = millis([0, 1, 10, me.random(0..2_000)][me.random(0..4) as usize]);
+    let taken = match ways[me.random(0..ways.len() as u64) as usize] {
+        0 => queues.plain.try_take().wait(),
+        1 => queues.by_priority.try_take().wait(),
+        3 => queues.plain.take_timeout(timeout).wait(),
+        4 => queues.by_priority.take_timeout(timeout).wait(),
+        2 => queues.plain.take().wait().map(Some),
+        _ => queues.by_priority.take().wait().map(Some),
+    };
+    note_taken(me, taken).map(drop)
+}
+
+pub(super) fn take_all(me: &Actor, db: &Client) -> Result<(), ActorError> {
+    let queues = Queues::of(db);
+    while note_taken(me, queues.plain.try_take().wait())? {}
+    while note_taken(me, queues.by_priority.try_take().wait())? {}
     Ok(())
 }
 
@@ -109,10 +126,7 @@ fn empty(me: &Actor) -> Result<(), ActorError> {
     loop {
         let db = me.db();
         if db.range(Range::prefix(DONE).count_only()).wait()?.count == ADDERS as i64 {
-            let queues = Queues::of(&db);
-            while note_taken(me, queues.plain.try_take().wait())? {}
-            while note_taken(me, queues.by_priority.try_take().wait())? {}
-            return Ok(());
+            return take_all(me, &db);
         }
         me.sleep(millis(500));
     }
@@ -159,6 +173,9 @@ fn no_taker_slept(history: &RunHistory) -> Result<(), ActorError> {
 const PASSED: [&str; 2] = ["queues/to", "queues/fro"];
 const PASSES: usize = 10;
 const PASSED_WITHIN: Duration = secs(4);
+
+/// The ways to take that end without an item.
+pub(super) const TIMED_WAYS: &[u8] = &[0, 1, 3, 4];
 
 const ADDERS: usize = 2;
 const TAKERS: usize = 3;

@@ -23,7 +23,7 @@ pub fn undo() -> Sim {
     sim.keep_history(secs(3), ByteSize::gib(1)).setup(set_up).actors(6, |me| {
         while !me.faults_over() {
             let result = match me.number() {
-                0 => limit(me).map_err(Into::into),
+                0 => limit(me, ["", "a", "a/", "b/"]).map_err(Into::into),
                 1 => look_back(me),
                 2 => go_back(me),
                 3 if me.random(0..10) == 0 => load(me),
@@ -36,7 +36,7 @@ pub fn undo() -> Sim {
     })
 }
 
-fn set_up(db: &Client) -> Result<(), ActorError> {
+pub(super) fn set_up(db: &Client) -> Result<(), ActorError> {
     let auth = db.auth();
     for (name, prefix) in [("all", ""), ("tenant", "n/")] {
         auth.add_user(name, None).wait()?;
@@ -58,7 +58,7 @@ fn handle(me: &Actor) -> Client {
     if me.random(0..2) == 0 { db.namespaced("n/") } else { db }
 }
 
-fn write(me: &Actor) -> Result<(), Error> {
+pub(super) fn write(me: &Actor) -> Result<(), Error> {
     let db = handle(me);
     let key = || format!("{}{}", pick(me, PREFIXES), me.random(0..6));
     let value = || "v".repeat(pick(me, [0, 1, 2, 20]));
@@ -83,9 +83,9 @@ fn write(me: &Actor) -> Result<(), Error> {
     allow_refusal(result).map(drop)
 }
 
-fn limit(me: &Actor) -> Result<(), Error> {
+pub(super) fn limit<const N: usize>(me: &Actor, prefixes: [&'static str; N]) -> Result<(), Error> {
     let db = handle(me);
-    let prefix = pick(me, ["", "a", "a/", "b/"]);
+    let prefix = pick(me, prefixes);
     let limits = PrefixLimits::default();
     let result = match me.random(0..8) {
         0 | 1 => db.remove_limits(prefix).wait(),
@@ -98,7 +98,7 @@ fn limit(me: &Actor) -> Result<(), Error> {
 }
 
 /// Reads a history in both orders. The pages must join without gaps or repetitions.
-fn look_back(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn look_back(me: &Actor) -> Result<(), ActorError> {
     let db = handle(me);
     let keys = keys(me);
     let now = me.db().revision_at(At::Now).wait()?;
@@ -119,7 +119,7 @@ fn look_back(me: &Actor) -> Result<(), ActorError> {
 }
 
 /// Restores keys. A conditional restore must do what the differences have shown.
-fn go_back(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn go_back(me: &Actor) -> Result<(), ActorError> {
     let db = handle(me);
     let keys = keys(me);
     let now = me.db().revision_at(At::Now).wait()?;
@@ -137,7 +137,7 @@ fn go_back(me: &Actor) -> Result<(), ActorError> {
 }
 
 /// Sends a burst of writes and opens too many watches. Other keys must be unaffected.
-fn load(me: &Actor) -> Result<(), ActorError> {
+pub(super) fn load(me: &Actor) -> Result<(), ActorError> {
     let db = me.db();
     // The member has applied the limits after this read.
     db.get(Range::key(BUSY)).wait()?;
@@ -182,7 +182,7 @@ fn allow_refusal<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-fn pick<T: Copy, const N: usize>(me: &Actor, all: [T; N]) -> T {
+pub(super) fn pick<T: Copy, const N: usize>(me: &Actor, all: [T; N]) -> T {
     all[me.random(0..N as u64) as usize]
 }
 

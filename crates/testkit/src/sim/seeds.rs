@@ -75,8 +75,11 @@ impl Sim {
         let options = Options {
             members: Some(nodes),
             duration: Some(self.run_for),
-            // Actors need members that stay in the cluster.
-            faults: self.faults.clone().with_fixed_members(),
+            faults: match self.script.audit {
+                Some(_) => self.faults.clone(),
+                // Other actors need members that stay in the cluster.
+                None => self.faults.clone().with_fixed_members(),
+            },
             ..Options::default()
         };
         let mut plan = Plan::from_seed(seed, &options);

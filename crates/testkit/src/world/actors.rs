@@ -89,7 +89,7 @@ impl World<'_> {
     /// Returns the event of an actor's turn.
     fn turn_of(&self, actor: usize, number: u64) -> Event {
         let member = self.players.as_ref().map_or(0, |players| players.cast.node(actor));
-        Event::Turn { member, actor, number }
+        Event::Turn { member: self.host(member), actor, number }
     }
 
     /// Gives an actor its turn, unless it waits for something else by now.
@@ -107,7 +107,9 @@ impl World<'_> {
         let running = self.members.iter().map(|member| member.running.as_ref());
         let limits = running.map(|it| it?.machine.kv.store().reader().limited_prefixes()).collect();
         let healed = self.healed() && !self.stalls.is_any();
-        let seen = Seen { now: self.now, lives, limits, healed };
+        let hosts = (0..self.plan.members).map(|node| self.host(node)).collect();
+        let space = self.space_of(self.host(players.cast.node(actor)));
+        let seen = Seen { now: self.now, lives, limits, hosts, space, healed };
         let stage = players.cast.stage.clone();
         if stage.give_turn(actor, seen) == Err(Stuck) {
             return Err(self.stuck(actor));
@@ -168,15 +170,15 @@ impl World<'_> {
 
     /// Schedules turns for the actors that were woken.
     pub(super) fn wake_actors(&mut self) {
-        let Some(players) = &mut self.players else { return };
+        let Some(players) = &self.players else { return };
         for actor in players.cast.stage.take_woken() {
+            let Some(players) = &mut self.players else { return };
             let Some(waiting) = players.cast.stage.waiting(actor) else { continue };
             players.turns += 1;
             let entity = actor as u64;
             let mut noise = Stream::new(self.plan.seed, Purpose::Turn, entity, players.turns);
             let delay = noise.duration(Duration::ZERO, TURN_DELAY_MAX);
-            let member = players.cast.node(actor);
-            let event = Event::Turn { member, actor, number: waiting.number };
+            let event = self.turn_of(actor, waiting.number);
             self.queue.push(self.now + delay, event);
         }
     }
@@ -221,6 +223,10 @@ impl World<'_> {
                 if let Asked::Request(request) = &mut request
                     && let Err(refused) = self.seat_newcomers(request)
                 {
+                    completer.complete(Err(Error::Refused(refused)));
+                    return Ok(());
+                }
+                if let Some(refused) = self.refusal_for_space(place, &mut request)? {
                     completer.complete(Err(Error::Refused(refused)));
                     return Ok(());
                 }
@@ -351,6 +357,7 @@ impl World<'_> {
             let names = names.collect::<Vec<_>>().join(", ");
             format!("{names} did not end within {waited:?} without faults")
         })?;
+        self.stop_removed_members(waited);
         Ok(true)
     }
 

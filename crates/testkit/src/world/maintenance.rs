@@ -74,6 +74,7 @@ impl World<'_> {
         let keeper = keeper.replacing_dead_members(self.replace_dead_members());
         let history =
             self.kept_history().map(|it| HistoryMaintenance::new(store.reader(), Some(it)));
+        let history = history.map(|history| history.within(self.quota()));
         let duties = Duties::new(config);
         MaintenanceThread { keeper, history, given, term: None, looks: Looks::default(), duties }
     }

@@ -4,12 +4,16 @@
 use std::time::Duration;
 
 use prost::Message;
+use quorate::seam::Request;
 use quorate::simulation::SpaceQuota;
 use quorate_kv_api::{Command, CompactionRequest, DeleteRangeRequest, KvError, Limits};
+use quorate_mvcc::RequestError;
 use quorate_types::ByteSize;
 
 use super::World;
 use super::clients::refusal;
+use crate::actors::actor::Space;
+use crate::actors::stage::Asked;
 use crate::member::Ticket;
 use crate::oracle::history::{Call, Ending};
 use crate::oracle::model::takes_space;
@@ -28,12 +32,62 @@ impl World<'_> {
         if refusal(&call, &limits).is_some() || !self.has_no_room(place, &call)? {
             return self.call(place, call, limits, timeout);
         }
-        self.counts.refused_for_space += 1;
-        let alarm = SpaceQuota::alarm(self.members[place].id);
-        self.call(place, Call::write(alarm), Limits::default(), CALL_TIMEOUT)?;
+        self.raise_alarm(place)?;
         let ticket = self.record_call(place, &call, limits);
         self.end_call(ticket, Ending::Refused(KvError::NoSpace));
         Ok(ticket)
+    }
+
+    fn raise_alarm(&mut self, place: usize) -> Result<(), Violation> {
+        self.counts.refused_for_space += 1;
+        let alarm = SpaceQuota::alarm(self.members[place].id);
+        self.call(place, Call::write(alarm), Limits::default(), CALL_TIMEOUT).map(drop)
+    }
+
+    /// Returns why a member refuses the request of an actor for lack of space, if it does. A
+    /// restore gets the room that is left instead.
+    pub(super) fn refusal_for_space(
+        &mut self,
+        place: usize,
+        request: &mut Asked,
+    ) -> Result<Option<KvError>, Violation> {
+        let (Some(size), Some(running)) = (self.size_of(place), &self.members[place].running)
+        else {
+            return Ok(None);
+        };
+        let reader = running.machine.kv.store().reader();
+        let unreadable = |error: RequestError| Violation::new("state-readable", error.to_string());
+        let counted = match request {
+            Asked::Request(Request::Write(command)) => Some(command.clone()),
+            Asked::Native(native) => {
+                self.quota().count_native(&reader, native).map_err(unreadable)?
+            }
+            Asked::Request(_) | Asked::Auth(_) => None,
+        };
+        let Some(command) = counted else { return Ok(None) };
+        if self.has_no_room(place, &Call::write(command.clone()))? {
+            self.raise_alarm(place)?;
+            return Ok(Some(KvError::NoSpace));
+        }
+        let Some(kind) = &command.kind else { return Ok(None) };
+        match self.quota().check_old_versions(&reader, kind, || size) {
+            Err(RequestError::Refused(cause)) => Ok(Some(cause)),
+            other => other.map(|()| None).map_err(unreadable),
+        }
+    }
+
+    /// Returns the quota of the members. Actors have none unless they are audited.
+    pub(super) fn quota(&self) -> SpaceQuota {
+        SpaceQuota::new(self.quota_size().map(ByteSize::new))
+    }
+
+    fn quota_size(&self) -> Option<u64> {
+        let copes = self.players.as_ref().is_none_or(|players| players.cast.audit.is_some());
+        Some(self.plan.limits.space_quota).filter(|size| copes && *size > 0)
+    }
+
+    pub(super) fn space_of(&self, place: usize) -> Space {
+        Space { size: self.size_of(place).unwrap_or(0), quota: self.quota_size().unwrap_or(0) }
     }
 
     /// Returns whether a member refuses a call because of its quota. This is compared with the
@@ -44,7 +98,7 @@ impl World<'_> {
         };
         let quota = self.plan.limits.space_quota;
         let Ok(command) = Command::decode(payload.clone()) else { return Ok(false) };
-        let refused = SpaceQuota::new(Some(ByteSize::new(quota))).refuses(&command, || size);
+        let refused = self.quota().refuses(&command, || size);
         let takes_space = command.kind.as_ref().is_some_and(takes_space);
         Violation::unless(refused || !takes_space || size < quota, "space-quota", || {
             format!("member {} accepts a write with {size} of {quota} bytes in use", place + 1)
@@ -55,13 +109,15 @@ impl World<'_> {
     /// Returns the size of a member's store in bytes, if it runs and there is a quota.
     fn size_of(&self, place: usize) -> Option<u64> {
         let running = self.members[place].running.as_ref()?;
-        let has_quota = self.plan.limits.space_quota > 0 && self.players.is_none();
-        has_quota.then(|| running.machine.kv.store().reader().size_bytes())
+        self.quota_size().map(|_| running.machine.kv.store().reader().size_bytes())
     }
 
     /// Frees space if the quota is used up, as an operator would: deletes, compacts, and waits for
     /// garbage collection. Each call does one step of that.
     pub(super) fn make_room(&mut self, who: &[usize]) -> Result<(), Violation> {
+        if self.players.is_some() {
+            return Ok(());
+        }
         let half = self.plan.limits.space_quota / 2;
         let is_short = |place: &&usize| self.size_of(**place).is_some_and(|size| size >= half);
         let Some(place) = who.iter().find(is_short).copied() else { return Ok(()) };

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use quorate_testkit::Plan;
+use quorate_testkit::recipes::together;
+use quorate_testkit::{Options, Plan};
 use tempfile::TempDir;
 
 fn simulate(words: &[&str]) -> Output {
@@ -35,6 +36,7 @@ fn invalid_command_lines_are_reported() {
     check_refused(&["run", "--time", "soon"], "--time cannot be soon");
     check_refused(&["run", "--threads", "0"], "--threads cannot be 0");
     check_refused(&["run", "--sabotage", "Everything"], "--sabotage cannot be Everything");
+    check_refused(&["run", "--workload", "all"], "--workload cannot be all");
     let unknown = "--faults: storms in swarm,storms is unknown";
     check_refused(&["run", "--faults", "swarm,storms"], unknown);
     check_refused(&["replay"], "replay needs the file of a plan");
@@ -83,6 +85,23 @@ fn seeds_without_a_violation_succeed() {
     assert!(told.contains(" elections") && told.contains("3 seeds in "), "{told}");
     let quiet = simulate(&["run", "--seeds", "5", "--time", "2s", "--faults", "none"]);
     assert!(text(&quiet.stdout).contains("           0 pauses\n"));
+}
+
+#[test]
+fn the_usual_mix_has_all_features_and_their_plans_are_replayed() {
+    let told = |words: &[&str]| text(&simulate(words).stdout);
+    let has_locks =
+        |told: String| told.contains(" locks held\n") && !told.contains(" 0 locks held");
+    assert!(has_locks(told(&["run", "--seeds", "9", "--faults", "none"])));
+    assert!(!has_locks(told(&["run", "--seeds", "9", "--workload", "operations"])));
+    let folder = TempDir::new().expect("a folder");
+    let file = folder.path().join("plan.json");
+    let options = Options::default();
+    let plan = together::plan(9, &options);
+    std::fs::write(&file, plan.to_json()).expect("the folder can be written");
+    let hash = together::run(&plan, &options).expect("no promise is broken").trace_hash;
+    let replayed = told(&["replay", &file.display().to_string()]);
+    assert!(replayed.contains(&format!("trace hash {hash:016x}")), "{replayed}");
 }
 
 /// Runs a seed with a built-in bug; returns the folder with the findings and the output.

@@ -5,10 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate::api::AlarmType;
-use quorate::recipes::{Mutex, Queue, RecipeError, Session};
-use quorate::{Error, MemberId};
+use quorate::auth::{Access, Permission};
+use quorate::recipes::{Instance, Mutex, Queue, RecipeError, ServiceRegistry, Session};
+use quorate::{Error, MemberId, Range};
 use quorate_testkit::check::Checker;
-use quorate_testkit::{Faults, RunHistory, Sim, ensure, recipes, secs};
+use quorate_testkit::recipes::together;
+use quorate_testkit::{Counts, Faults, Options, RunHistory, Sim, ensure, recipes, secs};
 
 #[test]
 fn a_lock_has_one_holder_at_a_time_and_loses_no_write() {
@@ -159,6 +161,46 @@ fn a_queue_is_emptied_at_the_quota_and_a_dropped_take_loses_no_item() {
         Ok(())
     })
     .run();
+}
+
+#[test]
+fn keys_that_are_dropped_without_the_permission_are_removed_when_it_returns() {
+    let sim = Sim::new("denied").nodes(3).seeds(0..3).faults(Faults::none()).run_for(secs(1));
+    sim.actors(1, |me| {
+        let auth = me.db().auth();
+        let allow = |access| auth.grant("user", Permission::prefix("own/", access)).wait();
+        auth.add_user("user", None).wait()?;
+        auth.add_role("user").wait()?;
+        auth.grant_role("user", "user").wait()?;
+        allow(Access::ReadWrite)?;
+        let session = Session::open(&me.db().as_user("user"), 60).wait()?;
+        let guard = Mutex::new(&session, "own/lock").lock().wait()?;
+        let instance = Instance::new("one", "host:1");
+        let registration =
+            ServiceRegistry::new("own").register(&session, "any", &instance).wait()?;
+        allow(Access::Read)?;
+        drop((guard, registration));
+        me.sleep(secs(1));
+        allow(Access::ReadWrite)?;
+        me.sleep(secs(2));
+        let left = me.db().list(Range::prefix("own/")).wait()?;
+        ensure!(left.is_empty() && !session.is_lost(), "{left:?} of {session:?}");
+        Ok(())
+    })
+    .run();
+}
+
+/// The program `simulate` runs many more seeds.
+#[test]
+fn all_features_keep_their_promises_together() {
+    let options = Options::default();
+    let mut counts = Counts::default();
+    for seed in 0..16 {
+        let report = together::run(&together::plan(seed, &options), &options);
+        counts.add(&report.unwrap_or_else(|failure| panic!("{}", failure.report())).counts);
+    }
+    let reached = [counts.refused_for_space, counts.member_changes_done, counts.locks_lost];
+    assert!(!reached.contains(&0), "{reached:?}");
 }
 
 /// Returns the text of a source file below `crates`.

@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use quorate_testkit::{MembersRange, Options, run_seed};
+use quorate_testkit::{MembersRange, Options};
 use serde::{Deserialize, Serialize};
 
 use crate::arguments::{self, Words};
 use crate::say;
+use crate::workload::{Workload, run_plan};
 
 struct Request {
     seeds: Range<u64>,
@@ -84,7 +85,7 @@ fn run_here(request: &Request, seed: u64, lines: bool) -> Seen {
         lines_max: if lines { usize::MAX } else { 0 },
         ..Options::default()
     };
-    match run_seed(seed, &options) {
+    match run_plan(&Workload::Mixed.plan(seed, &options), &options) {
         Ok(report) => Seen {
             events: report.events,
             hash: report.trace_hash,

@@ -4,9 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use quorate_testkit::{Options, Plan, run_plan};
+use quorate_testkit::{Options, Plan};
 
 use crate::arguments::{self, Words, only_file};
+use crate::workload::run_plan;
 use crate::{UNUSABLE, complain, say};
 
 struct Request {

@@ -9,16 +9,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_testkit::shrink::{Budget, Shrunk};
-use quorate_testkit::{Counts, Failure, MembersRange, Options, Plan, run_plan, run_seed};
+use quorate_testkit::{Counts, Failure, MembersRange, Options};
 
 use crate::arguments::{self, Words};
 use crate::progress::{Progress, Standing};
 use crate::say;
 use crate::shrink::shrink_quietly;
+use crate::workload::{Workload, run_plan};
 
 struct Request {
     seeds: Range<u64>,
     members: Option<MembersRange>,
+    workload: Workload,
     threads: usize,
     trace: bool,
     out: Option<PathBuf>,
@@ -43,6 +45,7 @@ fn parse(mut words: Words) -> Result<Request, String> {
     let mut request = Request {
         seeds: 0..200,
         members: None,
+        workload: Workload::Mixed,
         threads: 1,
         trace: false,
         out: None,
@@ -54,6 +57,7 @@ fn parse(mut words: Words) -> Result<Request, String> {
             "--seeds" => request.seeds = words.parse(&word, arguments::seeds)?,
             "--members" => request.members = Some(words.parse(&word, |text| text.parse().ok())?),
             "--faults" => request.options.faults = arguments::faults(&mut words, &word)?,
+            "--workload" => request.workload = words.parse(&word, Workload::parse)?,
             "--time" => request.options.duration = Some(words.parse(&word, arguments::time)?),
             "--threads" => request.threads = words.parse(&word, arguments::positive)?,
             "--out" => request.out = Some(words.value(&word)?.into()),
@@ -111,7 +115,8 @@ fn work(request: &Request, next: &AtomicU64, sums: &Mutex<Sums>) {
         if seed >= request.seeds.end || over(sums) {
             return;
         }
-        let result = run_seed(seed, &request.options_of(seed));
+        let options = request.options_of(seed);
+        let result = run_plan(&request.workload.plan(seed, &options), &options);
         let Ok(mut sums) = sums.lock() else { return };
         match result {
             Ok(report) => {
@@ -166,7 +171,7 @@ fn present(request: &Request, failure: Box<Failure>) -> io::Result<()> {
         let file = folder.join(file).display().to_string();
         format!("simulate replay {}{}", quoted(&file), sabotage.as_deref().unwrap_or_default())
     };
-    let full = Plan::from_seed(seed, &request.options_of(seed));
+    let full = request.workload.plan(seed, &request.options_of(seed));
     std::fs::create_dir_all(&folder)?;
     std::fs::write(folder.join("plan-full.json"), full.to_json())?;
     say(&format!("\nVIOLATION {}", failure.report()))?;

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use quorate_testkit::shrink::{Budget, Shrunk, shrink};
-use quorate_testkit::{Failure, Options, Plan, run_plan};
+use quorate_testkit::{Failure, Options, Plan};
 
 use crate::arguments::{self, Words, only_file};
 use crate::replay::read_plan;
+use crate::workload::run_plan;
 use crate::{UNUSABLE, say};
 
 struct Request {

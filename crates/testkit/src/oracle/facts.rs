@@ -1,0 +1,61 @@
+//! What has really happened in a run, for checks of what its actors have noted.
+
+use std::collections::BTreeSet;
+
+use quorate::seam::Response;
+use quorate_kv_api::NativeCommand;
+use quorate_types::{Instant, LogIndex};
+
+use super::applied::AppliedLog;
+use super::history::Call;
+use super::maintenance::Progress;
+use super::model::{Change, Moments};
+
+/// The changes of a whole run, including those that were compacted.
+pub(crate) struct Facts<'a> {
+    changes: &'a [Change],
+    /// The revisions that restores have made.
+    restores: BTreeSet<i64>,
+    /// The compact revision after each entry, with the time when the entry was first applied.
+    compactions: Vec<(Instant, i64)>,
+}
+
+impl<'a> Facts<'a> {
+    pub(crate) fn new(applied: &'a AppliedLog, progress: &Progress) -> Self {
+        let model = applied.model();
+        let mut restores = BTreeSet::new();
+        for command in applied.commands() {
+            let native = Call::Write(command.payload.clone()).native_command();
+            if let (
+                Some(NativeCommand::Restore(_) | NativeCommand::GuardedRestore(_)),
+                Some(outcome),
+            ) = (native, &command.outcome)
+                && let (Ok(response), true) = (&outcome.result, outcome.changed)
+            {
+                restores.extend(Response::from(response.clone()).header().map(|it| it.revision));
+            }
+        }
+        let compaction = |index| {
+            let moment = applied.moment(LogIndex::new(index));
+            let mut compacted = model.compacted_during(Moments { first: moment, last: moment });
+            Some((progress.applied_at(index)?, compacted.next()?.1))
+        };
+        let compactions = (1..=applied.last()).filter_map(compaction).collect();
+        Self { changes: model.history(), restores, compactions }
+    }
+
+    /// Returns the changes of the keys with a prefix, in order.
+    pub(crate) fn changes_of(&self, prefix: &str) -> impl Iterator<Item = &'a Change> {
+        self.changes.iter().filter(move |change| change.key.starts_with(prefix.as_bytes()))
+    }
+
+    pub(crate) fn is_of_restore(&self, change: &Change) -> bool {
+        self.restores.contains(&change.at.0)
+    }
+
+    /// Returns the highest compact revision of any member at a time.
+    pub(crate) fn compact_revision_at(&self, time: Instant) -> i64 {
+        let count = self.compactions.partition_point(|(at, _)| *at <= time);
+        self.compactions[..count].last().map_or(-1, |(_, revision)| *revision)
+    }
+}

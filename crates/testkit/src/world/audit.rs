@@ -1,0 +1,48 @@
+//! What the simulation of all features needs beyond other actors: members that come and go, and a
+//! comparison of the actors' notes with the log.
+
+use std::time::Duration;
+
+use super::World;
+use super::memberships::place_of;
+use crate::oracle::facts::Facts;
+use crate::violation::Violation;
+
+impl World<'_> {
+    /// Returns the member of the actors of a node. They move to another one when it is removed.
+    pub(super) fn host(&self, node: usize) -> usize {
+        let removed = &self.applied.model().cluster().removed;
+        if removed.contains(&(node as u64 + 1)) { self.place(node) } else { node }
+    }
+
+    /// Stops removed members that have not learned of it long after the faults, as an operator
+    /// would. Their actors may wait for events that never come.
+    pub(super) fn stop_removed_members(&mut self, healed_for: Duration) {
+        if healed_for < NOTICED_WITHIN {
+            return;
+        }
+        for id in self.applied.model().cluster().removed.clone() {
+            let place = place_of(id);
+            if self.members[place].running.is_some() {
+                self.recorder.stopped(self.now, place, "it was removed");
+                self.end_life(place);
+                self.members[place].enrollment.is_dismissed = true;
+            }
+        }
+    }
+
+    pub(super) fn audit(&self) -> Result<(), Violation> {
+        let Some(cast) = self.players.as_ref().map(|players| &players.cast) else { return Ok(()) };
+        let Some(audit) = cast.audit else { return Ok(()) };
+        let mut history = cast.notebook().history();
+        let planned = self.plan.actors.as_ref();
+        history.is_cut_short = planned.is_some_and(|it| !it.is_all_of(cast.actors().len()));
+        let facts = Facts::new(&self.applied, &self.lease_times.progress);
+        audit(&history, &facts).map_err(|problem| {
+            Violation::new("user-check", problem.to_string()).found_at(problem.place())
+        })
+    }
+}
+
+/// As long as all members may take to agree.
+const NOTICED_WITHIN: Duration = Duration::from_secs(30);
