@@ -13,6 +13,7 @@ mod cluster {
     mod networks;
     mod new_addresses;
     mod opening;
+    mod rivals;
     mod snapshots;
     mod space;
     mod survival;

@@ -74,6 +74,14 @@ pub(crate) enum Command {
         #[arg(long)]
         without_asking: bool,
     },
+    /// Turn a copy of a member's folder into a cluster of its own, beside the original.
+    DetachCopy {
+        /// The copy.
+        data: PathBuf,
+        /// Do it. Otherwise only the plan is printed.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Move the state of a stopped member to another engine.
     ConvertEngine {
         /// The data folder.

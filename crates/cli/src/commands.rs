@@ -36,6 +36,7 @@ pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Fa
             let consent = repair::Consent { is_given: yes, asks_others: !without_asking };
             repair::force_new_cluster(&data, &consent, out)
         }
+        Command::DetachCopy { data, yes } => repair::detach_copy(&data, yes, out),
         Command::ConvertEngine { data, engine } => repair::convert_engine(&data, engine, out),
         Command::Inspect(arguments) => inspect::run(&arguments, scratch, out),
         Command::Import(arguments) => import::run(&arguments, scratch, out),

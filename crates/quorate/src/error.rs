@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use quorate_kv_api::KvError;
 pub use quorate_mvcc::StoreError;
+pub use quorate_raft_node::core::CoreError;
 use quorate_raft_node::core::ProposeError;
 pub use quorate_raft_node::driver::{StartError, StopCause};
 pub use quorate_raft_node::{MachineError, RecoveryError};
@@ -254,11 +255,11 @@ pub enum OpenError {
         /// The interrupted operation: `restore` or `force-new-cluster`.
         work: String,
     },
-    /// The cluster rejected these data at a previous opening: they were lost, or they are an older
-    /// copy of the data that the member had acknowledged. See [`StopCause::DataLost`].
+    /// The cluster rejected these data at a previous opening: they were lost, they are a copy of a
+    /// member's data, or they belong to a second cluster. See [`StopCause::is_data_lost`].
     #[error(
         "the cluster has rejected the data in {path} as lost or outdated: move them away and let \
-         the member rejoin"
+         the member rejoin, or make a copy a cluster of its own with `quorate detach-copy`"
     )]
     Refused {
         /// The data folder.

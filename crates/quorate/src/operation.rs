@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub mod backup;
 pub(crate) mod change_stream;
+pub(crate) mod clocks;
 pub(crate) mod health;
 pub(crate) mod liveness;
 pub(crate) mod logins;

@@ -3,6 +3,7 @@
 //! Field numbers are fixed in `docs/wire_format.md`. Bytes from a peer are decoded in this module
 //! only.
 
+mod introduction;
 mod scan;
 
 use bytes::Bytes;
@@ -13,12 +14,13 @@ use quorate_types::{
 };
 use raft::eraftpb;
 
+pub(crate) use self::introduction::{Arrival, Introduction, Seniority};
 use self::scan::Fields;
 
 /// Every message between two members on the message channel.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub(crate) kind: Option<PeerBody>,
     /// The sender. Members of the first release do not set it.
     #[prost(message, optional, tag = "15")]
@@ -83,6 +85,9 @@ pub(crate) enum PeerBody {
     /// What the sender uses; its response to a health report that has resources.
     #[prost(message, tag = "12")]
     Resources(WireResources),
+    /// The sender's time of day; its response to a health report that has clocks.
+    #[prost(message, tag = "13")]
+    Clock(WireClock),
 }
 
 /// A message of the Raft algorithm. Unlike the `raft` crate's own encoding, it is decoded by prost
@@ -250,43 +255,14 @@ pub(crate) struct Contact {
     pub(crate) address: String,
 }
 
-/// A request that a member sends to a peer that may not know it, or the response.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct Introduction {
-    /// The cluster id. Join requests have a string in this field, so the two kinds cannot be
-    /// confused.
-    #[prost(fixed64, tag = "1")]
-    pub(crate) cluster: u64,
-    #[prost(fixed64, tag = "2")]
-    pub(crate) from: u64,
-    /// The receiver's data folder, incarnation and boot id as recorded in the sender's state.
-    #[prost(message, optional, tag = "3")]
-    pub(crate) receiver: Option<Sender>,
-    /// The current members; never sent to unknown peers.
-    #[prost(message, optional, tag = "4")]
-    pub(crate) contacts: Option<Contacts>,
-    /// Set in requests only.
-    #[prost(message, optional, tag = "5")]
-    pub(crate) sender: Option<Sender>,
-    /// Set in responses only.
-    #[prost(message, optional, tag = "6")]
-    pub(crate) dismissal: Option<Dismissal>,
-}
-
-impl Introduction {
-    /// Whether a request from an unknown peer is an [`Introduction`] rather than a join request.
-    pub(crate) fn is_one(request: &Bytes) -> bool {
-        Self::decode(request.clone()).is_ok_and(|introduction| introduction.cluster != 0)
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct Dismissal {
     /// The boot id of the receiver that is meant; later incarnations ignore the message.
     #[prost(fixed64, tag = "1")]
     pub(crate) birth: u64,
     /// 1 if the receiver was removed, 2 if its data were lost or are an older copy, 3 if it has
-    /// committed more than its leader's log holds.
+    /// committed more than its leader's log holds, 4 if it is a copy, 5 if its cluster is a second
+    /// one.
     #[prost(uint32, tag = "2")]
     pub(crate) reason: u32,
     /// With reason 3: the last index of the leader's log.
@@ -316,6 +292,25 @@ pub(crate) struct WireHealthReport {
     /// What the leader and the members that have responded use.
     #[prost(message, repeated, tag = "4")]
     pub(crate) resources: Vec<WireResources>,
+    /// The times of day of the leader and of the members that have responded.
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) clocks: Vec<WireClock>,
+    /// The members that have answered without their data.
+    #[prost(fixed64, repeated, tag = "6")]
+    pub(crate) lost: Vec<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct WireClock {
+    /// Only set by the leader.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) member: u64,
+    /// Microseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub(crate) time_us: u64,
+    /// How long ago the clock showed that time; only set by the leader.
+    #[prost(uint64, tag = "3")]
+    pub(crate) age_us: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

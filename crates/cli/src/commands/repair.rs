@@ -1,8 +1,8 @@
-//! The commands `compare`, `force-new-cluster` and `convert-engine`.
+//! The commands `compare`, `force-new-cluster`, `detach-copy` and `convert-engine`.
 
 use std::path::{Path, PathBuf};
 
-use quorate::repair::{self, Found, RepairError};
+use quorate::repair::{self, ForcedCluster, Found, RepairError};
 use quorate::settings::Engine;
 use quorate::{Config, Security};
 
@@ -58,12 +58,21 @@ pub(super) fn force_new_cluster(
             return Err(RepairError::OthersRun { running }.into());
         }
     }
+    carry_out(plan, consent.is_given, out)
+}
+
+pub(super) fn detach_copy(data: &Path, is_wanted: bool, out: &mut Output) -> Result<(), Failure> {
+    carry_out(repair::detach_copy(data)?, is_wanted, out)
+}
+
+/// Prints a plan, and carries it out if that is wanted.
+fn carry_out(plan: ForcedCluster, is_wanted: bool, out: &mut Output) -> Result<(), Failure> {
     let text = plan.to_string();
     let record = Record::default()
         .with_id("old_cluster", plan.cluster_id().get())
         .with("unconfirmed_entries", plan.unconfirmed())
         .with("removed_members", plan.others().map(|id| id.to_string()).collect::<Vec<_>>());
-    if !consent.is_given {
+    if !is_wanted {
         let text = format!("{text}Nothing was changed. Use --yes to do it.");
         return out.say(&text, &record.with_id("new_cluster", 0));
     }

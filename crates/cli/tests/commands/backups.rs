@@ -67,6 +67,11 @@ fn folders_are_compared_forced_and_converted() {
     let forced = site.json("force-new-cluster data --yes");
     assert_eq!((&forced["old_cluster"], &forced["new_cluster"]), (&old, &cluster()));
     assert_ne!(cluster(), old);
+    let old = cluster();
+    assert_contains(&site.text("detach-copy data"), &["in this copy", "Nothing was changed"]);
+    assert_eq!(cluster(), old);
+    assert_eq!(site.json("detach-copy data --yes")["new_cluster"], cluster());
+    assert_ne!(cluster(), old);
     site.refuses("force-new-cluster absent", 1, &["IDENTITY"]);
 
     if cfg!(feature = "rocksdb") {

@@ -98,7 +98,13 @@ fn problem(problem: &Problem) -> Value {
         Problem::MemberDown { .. } => "Once it is replaced, it cannot return with its data.",
         _ => "Read the log of the member.",
     };
-    let is_severe = !matches!(problem, Problem::Behind { .. } | Problem::MemberDown { .. });
+    let is_severe = !matches!(
+        problem,
+        Problem::Behind { .. }
+            | Problem::MemberDown { .. }
+            | Problem::MemberCopied { .. }
+            | Problem::ClockDiffers { .. }
+    );
     finding(is_severe, &problem.to_string(), advice)
 }
 

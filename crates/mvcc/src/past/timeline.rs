@@ -249,6 +249,17 @@ impl Reader {
         Ok(TimelineHead::load(self.shared.engine().get(META, TIMELINE_KEY)?)?.restored_size)
     }
 
+    /// Returns the oldest time mark that is not compacted.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    #[doc(hidden)]
+    pub fn first_time_mark(&self) -> Result<Option<TimeMark>, StoreError> {
+        let (source, head) = self.picture()?;
+        first_mark(&*source.view, head.compact_revision.max(0))
+    }
+
     /// Returns the newest time mark that is not compacted and for which `holds` is true. It must be
     /// true for all older marks as well.
     ///

@@ -15,13 +15,14 @@
 //!    data folder records it. An unchanged setting has no effect, whatever the state contains by
 //!    then.
 //! 3. **Until the address is published,** the member sends it to the peers from which it hears
-//!    nothing.
+//!    nothing. Before that it makes sure that it is not a copy of a member that has stayed.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use quorate_kv_api::{Command, Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
+use quorate_raft_node::core::OwnAddress;
 use quorate_transport::PeerAddress;
 use quorate_types::MemberId;
 use tracing::{info, warn};
@@ -76,6 +77,19 @@ impl GivenAddresses {
         let own = config.given_address().filter(|_| !matches!(config.network, Network::None));
         let moved_to = own.filter(|own| is_new(own, identity, place)).map(str::to_owned);
         Self::new(identity.member_id, others, moved_to)
+    }
+
+    /// Returns the addresses at which a member that is being opened looks for its original.
+    pub(crate) fn own(&self, config: &Config, identity: &Identity, place: &HeldData) -> OwnAddress {
+        if !matches!(config.network, Network::Tcp(_) | Network::Hub(_)) {
+            // The transport may carry no contact requests.
+            return OwnAddress::default();
+        }
+        let former = matches!(*self.own.lock(), Own::New(_)).then(|| {
+            let former = place.advertised().or(identity.own_address().map(str::to_owned));
+            address::for_tcp(&former.unwrap_or_default())
+        });
+        OwnAddress { present: address::for_tcp(config.given_address().unwrap_or_default()), former }
     }
 
     /// Returns all addresses of a member as one text.
@@ -140,7 +154,8 @@ impl GivenAddresses {
         }
     }
 
-    /// Checks whether the state has the member's own address.
+    /// Checks whether the state has the member's own address. A quorum must know these members:
+    /// otherwise all could restart with the former address, and this member would not correct it.
     pub(crate) fn look(&self, members: &Members) {
         let mut own = self.own.lock();
         if let (Own::New(address), Some(known)) = (&*own, members.get(self.member.get()))
@@ -156,7 +171,6 @@ impl GivenAddresses {
     /// address of this one, this one first gives up its old address. Otherwise, two members that
     /// exchange their addresses would wait for each other.
     pub(crate) fn publication(&self, members: &Members) -> Option<Command> {
-        self.look(members);
         let own = self.own.lock();
         let Own::New(address) = &*own else { return None };
         let known = members.get(self.member.get())?;
@@ -165,7 +179,7 @@ impl GivenAddresses {
             others.any(|other| address::each(address).any(|it| has(&other.peer_urls, it)));
         let free = address::each(address).filter(|_| !is_taken);
         let peer_urls: Vec<String> = free.map(str::to_owned).collect();
-        if known.peer_urls == peer_urls {
+        if known.peer_urls == peer_urls || are_same(&known.peer_urls, address) {
             return None;
         }
         let moved = Member { id: known.id, peer_urls, ..Member::default() };

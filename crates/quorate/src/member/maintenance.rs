@@ -31,7 +31,7 @@ use crate::member::maintenance::hash_check::Comparer;
 use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
 use crate::member::maintenance::replacement::Replacement;
-use crate::operation::problems::LoggedAlarms;
+use crate::operation::problems::{LoggedAlarms, LoggedDisagreements};
 use crate::operation::resources::ResourceMeter;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
@@ -209,6 +209,7 @@ fn keep_history(
     history: &mut HistoryMaintenance,
     now: Instant,
 ) -> Result<(), StoreError> {
+    history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
     let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
     for command in work.native_commands() {
         let payload = Proposal::of_native(&command, Caller::application());
@@ -229,6 +230,7 @@ pub(crate) fn run(
     let driver = &member.driver;
     let timers = &member.timers;
     let mut told_alarms = LoggedAlarms::default();
+    let mut disagreements = LoggedDisagreements::default();
     let mut yielding = yielding::Yielding::default();
     let mut certificate = ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
@@ -240,6 +242,7 @@ pub(crate) fn run(
             return Err(StopCause::DataLost { known, own });
         }
         told_alarms.look(member);
+        disagreements.look(member);
         certificate.look(member, now);
         resources.look(member, now);
         member.given.remember(place);

@@ -98,18 +98,16 @@ impl Node {
         let store = store.with_tree_history(config.tree_history);
         let OpenData { identity, data_id, log, place, is_disk_full, quota_default, .. } = data;
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
-        let members = store.reader().members();
-        given.warn_of_unknown(&members, &identity);
+        let reader = store.reader();
+        given.warn_of_unknown(&reader.members(), &identity);
         let peers = given.first_peers(&identity);
-        let own = own_address(&config, &identity, &members);
-        let (transport, tcp) = open_transport(&config, &identity, &own, &peers)?;
+        let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let birth = draw_number();
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
         let maintenance = config.maintenance(&store, identity.member_id, space_quota);
         let machine = KvMachine::new(store)
             .bootstrapping(identity.founders())
             .with_given_addresses(given.clone());
-        let reader = machine.store().reader();
         let audit = machine.audit.clone();
         let tokens = machine.tokens.clone();
         let growth = machine.growth.clone();
@@ -125,12 +123,12 @@ impl Node {
             seed: birth,
             tuning: config.tuning(),
         };
-        let driver = Driver::start(driver_config, log, machine, transport)?
+        let address = given.own(&config, &identity, &place);
+        let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
-        let mut facts = facts(&identity, data_id, driver.incarnation(), birth);
-        facts.own.client_urls = config.client_urls.clone();
+        let facts = facts(&config, &identity, data_id, driver.incarnation(), birth);
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
-        let member = Member {
+        let member = Arc::new(Member {
             name: identity.name.clone(),
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,
@@ -156,9 +154,8 @@ impl Node {
             members_down: Mutex::default(),
             birth,
             uniques: AtomicU64::new(0),
-        };
+        });
         growth.connect(&maintenance, &member.timers);
-        let member = Arc::new(member);
         member.driver.receive_strangers(join::join_handler(&member));
         let owner = shutdown::start(member.clone(), maintenance, place)?;
         let client = Client::new(MemberSeam::of(&member), config.request_timeout);
@@ -341,13 +338,14 @@ fn own_address(config: &Config, identity: &Identity, members: &Members) -> Strin
     all.next().unwrap_or_else(|| config.name.clone())
 }
 
-/// Opens the transport to `peers` for a member that they reach at `own`.
+/// Opens the transport to `peers`.
 fn open_transport(
     config: &Config,
     identity: &Identity,
-    own: &str,
+    members: &Members,
     peers: &[PeerAddress],
 ) -> Result<Ways, OpenError> {
+    let own = &own_address(config, identity, members);
     let cluster = identity.cluster_id;
     let member = identity.member_id;
     let transport: Arc<dyn Transport> = match &config.network {
@@ -370,10 +368,11 @@ fn open_transport(
 }
 
 /// Returns what the member announces to its cluster about itself and the bootstrap members.
-fn facts(identity: &Identity, data: DataId, life: u64, birth: u64) -> MemberFacts {
+fn facts(config: &Config, identity: &Identity, data: DataId, life: u64, birth: u64) -> MemberFacts {
     let own = MemberRecord {
         id: identity.member_id.get(),
         name: identity.name.clone(),
+        client_urls: config.client_urls.clone(),
         data_id: data.get(),
         life,
         birth,

@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest};
 pub use quorate_kv_api::{Member, MembersResponse};
 pub use quorate_raft_node::Membership;
-use quorate_raft_node::core::HealthReport;
+use quorate_raft_node::core::{CoreError, HealthReport};
+use quorate_raft_node::driver::StopCause;
 use quorate_types::{Instant, MemberId};
 use sha1::{Digest as _, Sha1};
 
@@ -320,7 +321,7 @@ impl Client {
     }
 
     /// Waits until the new membership is in effect and a quorum knows the members and their
-    /// addresses, so that this survives a crash of the leader. If this member is removed by the
+    /// addresses, so that this survives a crash of all members. If this member is removed by the
     /// change, it stops instead, which is as good.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M150))]
     async fn settled(&self, changed: &MembersResponse, deadline: Instant) -> Result<(), Error> {
@@ -339,7 +340,12 @@ impl Client {
         let is_known = |survey: &HealthReport| {
             survey.known_change.is_none_or(|known| known.get() >= changed.changed)
         };
-        while let Ok(consensus) = self.status().await?.consensus {
+        loop {
+            let consensus = match self.status().await?.consensus {
+                Ok(consensus) => consensus,
+                Err(StopCause::Core(CoreError::Removed)) => break,
+                Err(_) => return Err(Error::OutcomeUnknown),
+            };
             let is_known = consensus.survey.as_deref().is_some_and(is_known);
             let is_late = self.now() >= deadline;
             if is_known && (is_late || counts(&consensus.membership)) {

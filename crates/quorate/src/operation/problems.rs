@@ -1,15 +1,17 @@
 //! Problems that keep a member from serving normally.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{AlarmMember, AlarmType};
 use quorate_mvcc::StoreError;
+use quorate_raft_node::core::Conflict;
 use quorate_raft_node::driver::StopCause;
-use quorate_types::MemberId;
+use quorate_types::{ClusterId, MemberId};
 use tracing::{info, warn};
 
 use crate::member::Member;
+use crate::operation::clocks;
 use crate::status::{Progress, Status};
 
 /// A problem that keeps a member from serving normally. Its `Display` is a readable description.
@@ -40,6 +42,33 @@ pub enum Problem {
         successor: Option<MemberId>,
         /// The time until the replacement.
         replaced_in: Duration,
+    },
+    /// A member was opened without the data that the cluster knows, and may have created a second
+    /// cluster. This lasts until it is removed or replaced.
+    MemberLostData {
+        /// The member.
+        member: MemberId,
+    },
+    /// A copy of a member's data folder has tried to take part within the last minute.
+    MemberCopied {
+        /// The member.
+        member: MemberId,
+    },
+    /// Within the last minute, another cluster has answered at the address of a member, or has
+    /// looked for one of its members here.
+    OtherCluster {
+        /// The other cluster.
+        cluster: ClusterId,
+    },
+    /// A member's time of day differs by more than 10 s from that of most members. Of two members,
+    /// each reports the other.
+    ClockDiffers {
+        /// The member.
+        member: MemberId,
+        /// The difference.
+        by: Duration,
+        /// Whether its time is the later one.
+        is_ahead: bool,
     },
 }
 
@@ -74,6 +103,26 @@ impl fmt::Display for Problem {
                 "member {member} does not respond, and no learner can replace it; start it, or \
                  add a learner"
             ),
+            Self::MemberLostData { member } => write!(
+                f,
+                "member {member} was opened without its data; empty its folder, and let it rejoin"
+            ),
+            Self::MemberCopied { member } => write!(
+                f,
+                "a copy of the data folder of member {member} was opened and refused; detach \
+                 copies before they start"
+            ),
+            Self::OtherCluster { cluster } => write!(
+                f,
+                "cluster {cluster} uses an address of this cluster's members; if both should be \
+                 one, empty the folders of one, and let its members join the other"
+            ),
+            Self::ClockDiffers { member, by, is_ahead } => write!(
+                f,
+                "the clock of member {member} is {} s {} the others",
+                by.as_secs(),
+                if *is_ahead { "ahead of" } else { "behind" }
+            ),
         }
     }
 }
@@ -95,7 +144,46 @@ impl Member {
         problems.extend(self.is_disk_full.then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
         problems.extend(self.members_down.lock().iter().cloned());
+        problems.extend(self.disagreements());
         problems
+    }
+
+    /// Returns the processes that claim the place of a member, and the clocks that differ.
+    fn disagreements(&self) -> Vec<Problem> {
+        let conflicts = self.driver.observations().conflicts.into_iter();
+        let conflicts = conflicts.map(|conflict| match conflict {
+            Conflict::LostData { member } => Problem::MemberLostData { member },
+            Conflict::Copy { member } => Problem::MemberCopied { member },
+            Conflict::OtherCluster { cluster } => Problem::OtherCluster { cluster },
+        });
+        let own = (self.member_id, SystemTime::now());
+        conflicts.chain(clocks::disagreements(own, &self.other_clocks())).collect()
+    }
+
+    /// Returns the times of day of the other members that have told theirs lately.
+    pub(crate) fn other_clocks(&self) -> Vec<(MemberId, SystemTime)> {
+        let times = self.driver.observations().times_of_day(self.driver.now()).into_iter();
+        let time = |(member, since)| Some((member, SystemTime::UNIX_EPOCH.checked_add(since)?));
+        times.filter_map(time).collect()
+    }
+}
+
+/// The disagreements with other members that were logged.
+#[derive(Default)]
+pub(crate) struct LoggedDisagreements(Vec<Problem>);
+
+impl LoggedDisagreements {
+    /// Logs those that are new since the last call.
+    pub(crate) fn look(&mut self, member: &Member) {
+        use Problem::ClockDiffers;
+        let is_same = |one: &Problem, other: &Problem| match (one, other) {
+            (ClockDiffers { member, .. }, ClockDiffers { member: other, .. }) => member == other,
+            _ => one.to_string() == other.to_string(),
+        };
+        let before = std::mem::replace(&mut self.0, member.disagreements());
+        for problem in self.0.iter().filter(|it| !before.iter().any(|known| is_same(it, known))) {
+            warn!(member = %member.member_id, %problem, "members disagree");
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The disk and memory that the members use.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_raft_node::core::MemberResources;
 use quorate_types::{ByteSize, Instant};
@@ -30,7 +30,7 @@ impl Operator {
     }
 }
 
-/// Measures what this member uses, for the reports of the leader.
+/// Measures what this member uses, and its time of day, for the reports of the leader.
 #[derive(Default)]
 pub(crate) struct ResourceMeter {
     next: Instant,
@@ -42,6 +42,7 @@ impl ResourceMeter {
         if now >= self.next {
             self.next = now + INTERVAL;
             member.driver.set_resources(ByteSize::new(member.size()), resident_memory());
+            member.driver.set_time_of_day(UNIX_EPOCH.elapsed().unwrap_or_default());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Errors of the consensus core.
 
-use quorate_types::{LogIndex, MemberId};
+use quorate_types::{ClusterId, LogIndex, MemberId};
 use thiserror::Error;
 
 /// Why a core cannot be opened or cannot continue. Final for the member.
@@ -77,6 +77,24 @@ pub enum CoreError {
     LeaderLostData {
         /// The leader.
         leader: MemberId,
+    },
+    /// This process runs on a copy of a member's data folder, and the original has gone on.
+    #[error(
+        "the data folder is a copy, and its original is in use, as member {witness} has shown: \
+         make the copy a cluster of its own with `quorate detach-copy`, or delete it"
+    )]
+    Copy {
+        /// The member that has answered; the same id as this member's if it is the original.
+        witness: MemberId,
+    },
+    /// This member has just created a cluster, but a member of its list belongs to an older one.
+    #[error(
+        "a member of this new cluster belongs to the older cluster {first}, which was created from \
+         another list of members: empty the data folder, and join that cluster"
+    )]
+    SecondCluster {
+        /// The older cluster.
+        first: ClusterId,
     },
     /// The `raft` crate rejected its configuration.
     #[error("invalid raft configuration: {detail}")]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_types::{Instant, LogIndex, MemberId};
 
 use super::Core;
+use super::rivals::Conflict;
 use crate::wire::{
     HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport, WireResources,
 };
@@ -70,7 +71,10 @@ impl<T, R> Core<T, R> {
         });
         let known_change = Some(self.known_change.known());
         let survey = HealthReport { taken: now, last, known_change, members: reported.collect() };
-        let told = survey.to_wire(self.report_resources());
+        self.copies.note_report(&survey, self.raw.raft.raft_log.committed);
+        let mut told = survey.to_wire(self.report_resources());
+        told.clocks = self.report_clocks(now);
+        told.lost = self.rivals.lost();
         for MemberReport { member, version, .. } in &survey.members {
             if *member != self.member && *version > 0 {
                 self.send(*member, PeerBody::HealthReport(told.clone()));
@@ -110,6 +114,11 @@ impl<T, R> Core<T, R> {
             let survey = HealthReport::from_wire(told, now);
             survey.known_change.into_iter().for_each(|known| self.known_change.told(known));
             self.on_reported_resources(from, &told.resources);
+            self.on_reported_clocks(from, &told.clocks, now);
+            self.copies.note_report(&survey, self.raw.raft.raft_log.committed);
+            for member in told.lost.iter().filter_map(|id| MemberId::from_u64(*id)) {
+                self.rivals.note(Conflict::LostData { member }, now);
+            }
             self.survey = Some(Arc::new(survey));
         } else {
             self.refuse("health report from a member that is not the leader");
@@ -130,6 +139,7 @@ impl HealthReport {
             known_change: self.known_change.map(LogIndex::get),
             members: members.collect(),
             resources,
+            ..WireHealthReport::default()
         }
     }
 

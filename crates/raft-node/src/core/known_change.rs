@@ -6,6 +6,10 @@
 //! proposes an empty entry: each member that appends it also learns that the change is committed.
 //! Once a quorum has that entry, every later quorum contains a member that knows the change and can
 //! send it to the others.
+//!
+//! The same holds for the entries that change the votes. Members that restart without knowing of
+//! their commit would wait for the vote of a member that is gone. So a change counts as known only
+//! when the votes agree with it, and a quorum has an empty entry after the last of those steps.
 
 use quorate_types::{Instant, LogIndex};
 
@@ -16,9 +20,13 @@ use super::Core;
 pub(super) struct KnownChange {
     /// The last change that a quorum knows.
     known: LogIndex,
-    /// The change for which this leader last proposed an empty entry, and the index of that entry.
-    under_way: Option<(LogIndex, LogIndex)>,
+    /// What this leader had applied when it last proposed an empty entry, and the index of that
+    /// entry.
+    under_way: Option<(Applied, LogIndex)>,
 }
+
+/// The last change of the recorded members, and the number of steps that consensus has taken.
+type Applied = (LogIndex, u64);
 
 impl KnownChange {
     /// Returns the last change that a quorum knows, as far as this member has been informed.
@@ -44,9 +52,11 @@ impl<T, R> Core<T, R> {
         if !self.leads() || changed <= self.known_change.known {
             return;
         }
+        let applied = (changed, self.counters.memberships_applied);
         match self.known_change.under_way {
-            Some((change, entry)) if change == changed => {
-                if self.raw.raft.raft_log.committed >= entry.get() {
+            Some((before, entry)) if before == applied => {
+                let is_spread = self.raw.raft.raft_log.committed >= entry.get();
+                if is_spread && self.reconfiguration.is_settled {
                     self.known_change.known = changed;
                     // A caller may wait for the next health report.
                     self.next_health_report = now;
@@ -57,7 +67,7 @@ impl<T, R> Core<T, R> {
                 // retries.
                 if self.raw.propose(Vec::new(), Vec::new()).is_ok() {
                     let entry = LogIndex::new(self.raw.raft.raft_log.last_index());
-                    self.known_change.under_way = Some((changed, entry));
+                    self.known_change.under_way = Some((applied, entry));
                 }
             }
         }

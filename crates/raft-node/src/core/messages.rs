@@ -91,6 +91,7 @@ impl<T, R> Core<T, R> {
             PeerBody::HealthReport(survey) => self.on_health_report(from, &survey, now),
             PeerBody::HealthReportRequest(HealthReportRequest {}) => self.report_health_soon(now),
             PeerBody::Resources(told) => self.on_resources(from, told),
+            PeerBody::Clock(told) => self.on_clock(from, told, now),
         }
         Ok(())
     }

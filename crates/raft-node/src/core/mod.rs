@@ -13,6 +13,7 @@ mod bootstrap;
 mod check;
 mod config;
 mod convert;
+mod copies;
 mod error;
 mod fetches;
 mod flushes;
@@ -28,6 +29,7 @@ mod lost_majority;
 mod messages;
 #[cfg(feature = "mutants")]
 mod mutations;
+mod observations;
 mod open_snapshots;
 mod opening;
 mod order;
@@ -43,6 +45,7 @@ mod reconfiguration;
 mod requests;
 mod resources;
 mod retention;
+mod rivals;
 mod role_change;
 mod round_trips;
 mod snapshots;
@@ -55,18 +58,22 @@ use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix
 use raft::{RawNode, StateRole};
 
 pub use self::config::{CoreConfig, Tuning};
+pub use self::copies::OwnAddress;
 pub use self::error::CoreError;
 pub use self::health_report::{HealthReport, MemberReport};
+pub use self::observations::Observations;
 pub use self::outputs::{
     Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundIntroduction, Outputs,
     Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
 pub use self::proposals::IsUrgent;
 pub use self::resources::MemberResources;
+pub use self::rivals::Conflict;
 pub use self::role_change::{RoleCause, RoleChange};
 
 use self::appends::Appends;
 use self::bootstrap::Bootstrap;
+use self::copies::Copies;
 use self::fetches::Fetches;
 use self::flushes::Flushes;
 use self::forwarded::Forwarded;
@@ -75,6 +82,7 @@ use self::introductions::Introductions;
 use self::known_change::KnownChange;
 use self::lease_reads::Promises;
 use self::lost_majority::RefusedLeader;
+use self::observations::Clocks;
 use self::opening::{checked_hard_state, first_number, raft_config};
 use self::pace::Pace;
 use self::peers::Peers;
@@ -84,6 +92,7 @@ use self::reads::Reads;
 use self::reconfiguration::{Reconfiguration, surely_committed};
 use self::resources::Resources;
 use self::retention::Retention;
+use self::rivals::Rivals;
 use self::role_change::{Hints, Standing};
 use self::round_trips::RoundTrips;
 use self::snapshots::SnapshotTransfers;
@@ -150,6 +159,9 @@ pub struct Core<T, R> {
     peers: Peers,
     refused_leader: Option<RefusedLeader>,
     introductions: Introductions,
+    copies: Copies,
+    rivals: Rivals,
+    clocks: Clocks,
     reconfiguration: Reconfiguration,
     quorum_check: QuorumCheck,
     known_change: KnownChange,
@@ -191,14 +203,13 @@ impl<T, R> Core<T, R> {
         let lived_before = found.log.hard_state.term > Term::new(0);
         let is_new = !lived_before && found.applied == LogPosition::default();
         let first = first_number(seed);
-        let proposals = Proposals::new(member, incarnation, first);
         let mut core = Self {
             member,
             random: SplitMix64::new(seed),
             next_tick: now + tuning.tick(),
             horizon: TermHorizon::new(term, now),
             raw,
-            proposals,
+            proposals: Proposals::new(member, incarnation, first),
             bootstrap: Bootstrap::default(),
             forwarded: Forwarded::default(),
             pace: Pace::new(&tuning),
@@ -220,7 +231,10 @@ impl<T, R> Core<T, R> {
             resources: Resources::default(),
             peers: Peers::new(member, sender, roster, contacts, is_new),
             refused_leader: None,
-            introductions: Introductions::new(cluster, via, now + tuning.election_timeout * 2),
+            introductions: Introductions::new(cluster, via, is_new, now, &tuning),
+            copies: Copies::default(),
+            rivals: Rivals::new(is_new && membership.has_voter(member), now),
+            clocks: Clocks::default(),
             reconfiguration: Reconfiguration::new(now),
             quorum_check: QuorumCheck::default(),
             known_change: KnownChange::default(),
@@ -295,7 +309,7 @@ impl<T, R> Core<T, R> {
                 self.on_installed(position);
                 self.end_answered_elsewhere(applied);
             }
-            Input::Answered { to, answer } => self.on_answered(to, answer)?,
+            Input::Answered { to, answer } => self.on_answered(to, answer, now)?,
             Input::Unreachable { peer } => self.raw.report_unreachable(peer.get()),
             Input::TransferLeader { to } => self.on_transfer_leader(to),
         }
@@ -313,6 +327,9 @@ impl<T, R> Core<T, R> {
     ///
     /// On a broken invariant of this crate or of `raft`; the member must stop.
     pub fn poll(&mut self, now: Instant) -> Result<Outputs<T, R>, CoreError> {
+        if let Some(verdict) = self.rivals.verdict.take() {
+            return Err(verdict);
+        }
         self.advance_clock(now);
         self.expire(now);
         self.yield_if_stalled(now);
@@ -335,7 +352,8 @@ impl<T, R> Core<T, R> {
         self.report_health(now);
         self.ask_if_forgotten(now);
         self.introduce_itself(now);
-        self.outputs.peers = self.peers.take_addresses();
+        self.forget_conflicts(now);
+        self.serve_peers(now);
         self.outputs.deadline = Some(self.next_deadline(now));
         self.check_order();
         Ok(std::mem::take(&mut self.outputs))
@@ -449,8 +467,9 @@ impl<T, R> Core<T, R> {
         };
         let ticks = u32::try_from(ticks.max(1) - 1).unwrap_or(u32::MAX);
         let mut deadline = self.next_tick + self.tuning.tick() * ticks;
-        let callers = [self.proposals.next_deadline(), self.reads.next_deadline()];
-        deadline = callers.into_iter().flatten().fold(deadline, Instant::min);
+        let others =
+            [self.proposals.next_deadline(), self.reads.next_deadline(), self.copies.deadline()];
+        deadline = others.into_iter().flatten().fold(deadline, Instant::min);
         if !self.leads() && self.proposals.has_sent() {
             deadline = deadline.min(self.next_resend);
         }

@@ -12,7 +12,7 @@
 //!
 //! A member that was removed or has lost its data must stop, and must be told so. As a single peer
 //! could be wrong, a member believes only a majority of the other voters. A new member has nothing
-//! to lose and believes one.
+//! to lose and believes one. A leader is believed in a contact request; see `rivals.rs`.
 
 mod addresses;
 
@@ -23,6 +23,7 @@ use std::time::Duration;
 use quorate_transport::PeerAddress;
 use quorate_types::{DataId, Instant, MemberId};
 
+use super::rivals::Conflict;
 use super::{Core, CoreError};
 use crate::bootstrap::BootstrapMember;
 use crate::membership::Membership;
@@ -170,11 +171,9 @@ impl Peers {
         contacts.into_iter().flat_map(|contacts| &contacts.members)
     }
 
-    /// Returns the other members from which nothing was received for `silence`.
+    /// Returns the other members from which nothing was accepted for `silence`.
     pub(super) fn silent_for(&self, silence: Duration, now: Instant) -> Vec<PeerAddress> {
-        let is_heard = |peer: &MemberId| {
-            self.heard.get(peer).is_some_and(|heard| now.saturating_since(heard.at) < silence)
-        };
+        let is_heard = |peer: &MemberId| self.silence(*peer, now).is_some_and(|it| it.0 < silence);
         let silent = self.addresses().into_iter().filter(|(member, _)| !is_heard(member));
         silent.map(|(member, address)| PeerAddress { member, address }).collect()
     }
@@ -211,6 +210,12 @@ impl Peers {
         let own = self.sender.and_then(origin_of);
         let known = self.known_origin(self.member);
         known.zip(own).is_some_and(|(known, own)| !known.may_become(&own))
+    }
+
+    /// Whether a peer that knows this member as `known` knows other data of it.
+    pub(super) fn is_other_than(&self, known: Sender) -> bool {
+        let own = self.sender.and_then(origin_of);
+        origin_of(known).zip(own).is_some_and(|(known, own)| !known.may_become(&own))
     }
 
     /// Returns the data folder and incarnation of a member in the replicated state.
@@ -409,6 +414,9 @@ impl<T, R> Core<T, R> {
                     DismissalReason::Removed => "sender was removed from the cluster",
                     DismissalReason::DataLost => "sender has lost its data",
                 });
+                if self.peers.has_other_data(from) {
+                    self.rivals.note(Conflict::LostData { member: from }, now);
+                }
                 self.dismiss(from, reason);
                 false
             }

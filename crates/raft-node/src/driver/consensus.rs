@@ -118,6 +118,9 @@ impl<R: Send + 'static> Consensus<R> {
             *self.monitor.resources.lock() = self.core.resources();
             self.monitor.cluster_waiters.fire();
         }
+        if let Some(observations) = self.core.take_observations() {
+            *self.monitor.observations.lock() = observations;
+        }
         if refused {
             self.monitor.logger.refusal(self.core.counters(), now);
         }
@@ -131,7 +134,7 @@ impl<R: Send + 'static> Consensus<R> {
                 Input::Message { from, message }
             }
             Event::Introduced { request, completer } => {
-                completer.complete(self.core.introduced(request));
+                completer.complete(self.core.introduced_at(request, self.monitor.clock.now()));
                 return Ok(());
             }
             Event::Input(input) => input,
@@ -141,6 +144,10 @@ impl<R: Send + 'static> Consensus<R> {
             }
             Event::Resources(state, memory) => {
                 self.core.set_resources(state, memory);
+                return Ok(());
+            }
+            Event::TimeOfDay(time, at) => {
+                self.core.set_time_of_day(time, at);
                 return Ok(());
             }
             Event::Flush(done) => {

@@ -1,6 +1,7 @@
 //! The mailbox of the consensus thread.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{ByteSize, Instant, MemberId};
@@ -30,6 +31,8 @@ pub(super) enum Event<R> {
     RequestHealthReport,
     /// The size of the state and the memory of the process.
     Resources(ByteSize, Option<ByteSize>),
+    /// The time since 1970 at an instant.
+    TimeOfDay(Duration, Instant),
     /// A caller wants the state to be durable now.
     Flush(Completer<()>),
     Stop,

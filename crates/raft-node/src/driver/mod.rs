@@ -22,6 +22,7 @@ mod completion;
 mod consensus;
 mod durations;
 mod inbox;
+mod leadership;
 mod log;
 mod logger;
 mod mailbox;
@@ -53,6 +54,7 @@ pub use self::clock::{Clock, Deadline};
 pub use self::completion::{Abandoned, Completer, Completion, completion};
 pub use self::durations::{Durations, Histogram};
 pub use self::inbox::JoinHandler;
+pub use self::leadership::Leadership;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
 pub use self::pacer::Pacer;
 pub use self::signal::{Signal, block_on};
@@ -71,7 +73,9 @@ use self::stop::StopSignal;
 use self::sync::atomic::{AtomicU64, Ordering};
 use self::sync::thread::JoinHandle;
 use self::sync::{Mutex, channel};
-use crate::core::{Core, CoreConfig, CoreError, Input, IsUrgent, Probe, ProposeError, Tuning};
+use crate::core::{
+    Core, CoreConfig, CoreError, Input, IsUrgent, OwnAddress, Probe, ProposeError, Tuning,
+};
 use crate::machine::{Flusher, StateMachine};
 use crate::membership::Membership;
 use crate::recovery::{RecoveryError, begin, recover};
@@ -132,27 +136,6 @@ pub struct DriverConfig {
     pub slow_request: Duration,
 }
 
-/// A term, and whether the member is its leader.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Leadership {
-    /// The latest term that the member has seen.
-    pub term: Term,
-    /// Whether it is the leader of that term.
-    pub leads: bool,
-}
-
-impl Leadership {
-    /// Packs both into one word, so that they are read together. Terms grow by one with each
-    /// election, so the highest bit is never needed.
-    fn pack(self) -> u64 {
-        self.term.get() << 1 | u64::from(self.leads)
-    }
-
-    fn unpack(word: u64) -> Self {
-        Self { term: Term::new(word >> 1), leads: word & 1 == 1 }
-    }
-}
-
 /// A running member. Dropping it stops the member.
 pub struct Driver<R: Send + 'static> {
     mailbox: Mailbox<R>,
@@ -184,6 +167,22 @@ impl<R: Send + 'static> Driver<R> {
     ///
     /// [`StartError`]; then no thread is running.
     pub fn start<M: StateMachine<Response = R>>(
+        config: DriverConfig,
+        log: Box<dyn LogStore>,
+        machine: M,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Self, StartError> {
+        Self::start_at(OwnAddress::default(), config, log, machine, transport)
+    }
+
+    /// Does the same for a member that knows its addresses; see [`Core::set_own_address`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::start`].
+    #[doc(hidden)]
+    pub fn start_at<M: StateMachine<Response = R>>(
+        address: OwnAddress,
         config: DriverConfig,
         mut log: Box<dyn LogStore>,
         machine: M,
@@ -226,6 +225,7 @@ impl<R: Send + 'static> Driver<R> {
         machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
         let is_urgent = machine.is_urgent();
         core.set_urgent(is_urgent);
+        core.set_own_address(address, clock.now());
         let driver = Self {
             mailbox: mailbox.clone(),
             signal,

@@ -12,7 +12,7 @@ use super::logger::{Logger, Spent};
 use super::metrics::{Metrics, Transit};
 use super::signal::Signal;
 use super::sync::Mutex;
-use crate::core::{MemberResources, RoleChange};
+use crate::core::{MemberResources, Observations, RoleChange};
 
 /// The monitor of a member; clones share everything.
 #[derive(Clone)]
@@ -30,6 +30,8 @@ pub(super) struct Monitor {
     pub(super) cluster_waiters: Arc<Waiters>,
     /// The resources in the last health report.
     pub(super) resources: Arc<Mutex<Vec<MemberResources>>>,
+    /// What the core has seen of the other members.
+    pub(super) observations: Arc<Mutex<Observations>>,
     /// Samples in order of time.
     samples: Arc<Mutex<VecDeque<Effort>>>,
     /// The time of the next sample in nanoseconds.
@@ -80,6 +82,7 @@ impl Monitor {
             logger,
             role_waiters: Arc::default(),
             cluster_waiters: Arc::default(),
+            observations: Arc::default(),
             resources: Arc::default(),
             samples: Arc::default(),
             next_sample: Arc::default(),

@@ -60,11 +60,15 @@ pub enum StopCause {
 }
 
 impl StopCause {
-    /// Whether the cluster knows that the member's data were lost or are an older copy. These data
-    /// must not be opened again as that member.
+    /// Whether the cluster knows that the member's data were lost, are a copy, or belong to a
+    /// second cluster. These data must not be opened again as that member.
     pub fn is_data_lost(&self) -> bool {
-        use CoreError::{DataLost, LogLost};
-        matches!(self, Self::DataLost { .. } | Self::Core(DataLost | LogLost { .. }))
+        use CoreError::{Copy, DataLost, LogLost, SecondCluster};
+        matches!(
+            self,
+            Self::DataLost { .. }
+                | Self::Core(DataLost | LogLost { .. } | Copy { .. } | SecondCluster { .. })
+        )
     }
 }
 

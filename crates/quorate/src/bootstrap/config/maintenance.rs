@@ -20,8 +20,10 @@ impl Config {
     /// [`Delivery`](crate::recipes::Delivery) still needs.
     ///
     /// By default nothing is compacted. The setting should be equal on all members, and excludes
-    /// [`Self::auto_compaction`]. Unlike that, it goes by the times stored in the cluster, so
-    /// restarts do not delay it. It does not prevent [`Client::compact`](crate::Client::compact).
+    /// [`Self::auto_compaction`]. Unlike that, it goes by the times stored in the cluster and the
+    /// clocks of most members. A single member does not count the time between its last change and
+    /// its opening, which could be a jump of its clock. The setting does not prevent
+    /// [`Client::compact`](crate::Client::compact).
     ///
     /// ```
     /// use std::time::Duration;

@@ -1,6 +1,10 @@
 //! Time marks, the compaction that keeps a history of a stated length, and the bound on the bytes
 //! that holds keep.
+//!
+//! A compaction cannot be undone, so no single clock makes a revision old. Most members' times of
+//! day must say so, and so must the time for which this member has been running.
 
+use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::delivery::ReleaseRequest;
@@ -9,6 +13,7 @@ use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{ByteSize, Instant};
 
 use crate::member::space_quota::SpaceQuota;
+use crate::operation::clocks;
 
 /// How much history a cluster keeps; see [`Config::keep_history`](crate::Config::keep_history).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,6 +63,12 @@ pub struct HistoryMaintenance {
     marked: (i64, u64),
     /// The last compact revision, and the total size of the marks up to it.
     compacted: Option<(i64, u64)>,
+    other_clocks: Vec<SystemTime>,
+    /// The first look at the store, the time of day then, and that of the last mark.
+    opened: Option<(Instant, SystemTime, SystemTime)>,
+    /// Revisions that this member has seen, and when. Only the first may be older than the kept
+    /// duration.
+    seen: VecDeque<(Instant, i64)>,
 }
 
 impl std::fmt::Debug for HistoryMaintenance {
@@ -80,6 +91,9 @@ impl HistoryMaintenance {
             unknown_until: reader.revision(),
             marked: (0, 0),
             compacted: None,
+            other_clocks: Vec::new(),
+            opened: None,
+            seen: VecDeque::new(),
             reader,
         }
     }
@@ -95,6 +109,12 @@ impl HistoryMaintenance {
     /// reach the quota between two steps.
     pub(crate) fn step_size(&self) -> u64 {
         if self.quota.size() == 0 { u64::MAX } else { (self.quota.size() / QUOTA_PARTS).max(1) }
+    }
+
+    /// Sets the times that the clocks of the other members show at the next step.
+    #[doc(hidden)]
+    pub fn set_other_clocks(&mut self, times: Vec<SystemTime>) {
+        self.other_clocks = times;
     }
 
     /// Returns the commands that are due. Call it about four times a second, on followers too.
@@ -129,13 +149,15 @@ impl HistoryMaintenance {
         if last.revision > self.marked.0 {
             self.marked = (last.revision, size);
         }
+        self.opened.get_or_insert((now, time, last.time()));
+        self.note_revision(now, revision);
         if !leads {
             return Ok(work);
         }
         let is_urgent = is_urgent || size - self.marked.1 >= self.step_size();
         if revision > last.revision.max(1) && (now >= self.next_mark || is_urgent) {
             self.next_mark = now + MARK_INTERVAL;
-            let time_us = TimeMark::micros(time);
+            let time_us = TimeMark::micros(clocks::agreed(time, &self.other_clocks));
             let added = size - self.marked.1;
             self.marked = (revision, size);
             work.mark =
@@ -167,6 +189,17 @@ impl HistoryMaintenance {
         Ok(revision.map(|revision| ReleaseRequest { revision }))
     }
 
+    /// Notes the revision now and then, on followers too, so that a new leader knows the past.
+    fn note_revision(&mut self, now: Instant, revision: i64) {
+        let Some(KeptHistory { duration, .. }) = self.kept else { return };
+        if self.seen.back().is_none_or(|(at, _)| now >= *at + duration / SEEN_PARTS) {
+            self.seen.push_back((now, revision));
+        }
+        while self.seen.get(1).is_some_and(|(at, _)| now >= *at + duration) {
+            self.seen.pop_front();
+        }
+    }
+
     /// Returns the newest revision that is older than the kept duration, if a check is due.
     fn by_age(
         &mut self,
@@ -178,8 +211,23 @@ impl HistoryMaintenance {
             return Ok(None);
         }
         self.next_age_check = now + (kept.duration / SLACK_PARTS).min(AGE_INTERVAL_MAX);
+        let (Some((opened, began, marked)), Some((_, seen))) = (self.opened, self.seen.front())
+        else {
+            return Ok(None);
+        };
+        let mut time = clocks::middle(time, &self.other_clocks).0.min(time);
+        let running = now.saturating_since(opened);
+        if running < kept.duration {
+            // Without a second clock, the time before the opening cannot be told from a jump.
+            let began = if self.other_clocks.is_empty() { marked } else { began };
+            time = began.checked_add(running).map_or(time, |counted| counted.min(time));
+        }
         let oldest = time.checked_sub(kept.duration).map_or(0, TimeMark::micros);
-        Ok(self.reader.last_time_mark_with(|mark| mark.time_us <= oldest)?.map(|it| it.revision))
+        // A mark that is earlier than the first one was made by a clock that was behind.
+        let first = self.reader.first_time_mark()?.map_or(0, |mark| mark.time_us);
+        let is_old =
+            |mark: &TimeMark| mark.revision <= *seen && (first..=oldest).contains(&mark.time_us);
+        Ok(self.reader.last_time_mark_with(is_old)?.map(|mark| mark.revision))
     }
 
     /// Returns the newest revision after which the kept size follows, if too much follows the
@@ -211,6 +259,9 @@ const MARK_INTERVAL: Duration = Duration::from_secs(1);
 /// The history grows by one of so many parts before it is compacted again.
 const SLACK_PARTS: u32 = 10;
 
+/// How many revisions are noted in the kept duration.
+const SEEN_PARTS: u32 = 100;
+
 const AGE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 /// The leader looks at the history whenever one of so many parts of the quota was written.
@@ -218,3 +269,6 @@ const QUOTA_PARTS: u64 = 32;
 
 /// The most history that holds keep, also without a quota.
 const HELD_SIZE_MAX: u64 = ByteSize::gib(8).bytes();
+
+#[cfg(test)]
+mod tests;

@@ -11,7 +11,7 @@ use quorate_kv_api::{
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::BootstrapMember;
 use quorate_raft_node::core::HealthReport;
-use quorate_types::{Instant, MemberId};
+use quorate_types::{Instant, LogIndex, MemberId};
 
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::operation::liveness::Liveness;
@@ -59,6 +59,10 @@ impl MembershipMaintenance {
         }
         self.next = now + INTERVAL;
         let members = self.reader.members();
+        let known = survey.map(|it| it.known_change.map_or(members.changed(), LogIndex::get));
+        if let Some(given) = self.given.as_ref().filter(|_| known == Some(members.changed())) {
+            given.look(&members);
+        }
         let moved = self.given.as_ref().and_then(|given| given.publication(&members));
         let publications: Vec<Command> = self.publish(&members).into_iter().chain(moved).collect();
         if !publications.is_empty() || !members.are_kept() {

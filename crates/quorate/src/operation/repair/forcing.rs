@@ -67,7 +67,31 @@ fn plan(survivor: Survivor) -> ForcedCluster {
             identity.membership().members().into_iter().map(|id| (id, String::new())).collect();
     }
     others.retain(|(id, _)| *id != identity.member_id);
-    ForcedCluster { survivor, others }
+    ForcedCluster { survivor, others, is_copy: false }
+}
+
+/// Prepares to make a copy of a member's data a cluster of its own, for example for a test system.
+/// The original cluster may go on running: the new one has other ids, and forgets all addresses.
+/// Nothing is changed before [`ForcedCluster::carry_out`].
+///
+/// Open the copy under its former name, at an address of its own. Further members
+/// [join](Config::join) it with empty data.
+///
+/// ```
+/// use quorate::{Config, MemoryData, Node, repair};
+/// let copy = MemoryData::new();
+/// let original = Node::open(Config::in_memory(&copy))?.cluster_id();
+///
+/// repair::detach_copy(&copy)?.carry_out()?;
+/// assert_ne!(Node::open(Config::in_memory(&copy))?.cluster_id(), original);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Errors
+///
+/// As [`force_new_cluster`].
+pub fn detach_copy(data: impl Into<Data>) -> Result<ForcedCluster, RepairError> {
+    Ok(ForcedCluster { is_copy: true, ..force_new_cluster(data)? })
 }
 
 /// Forces a new cluster as [`force_new_cluster`] does, for programs that are started with a flag or
@@ -147,11 +171,13 @@ pub enum Forcing {
     },
 }
 
-/// The plan of [`force_new_cluster`]. Dropping it changes nothing.
+/// The plan of [`force_new_cluster`] or [`detach_copy`]. Dropping it changes nothing.
 #[must_use = "nothing is changed before the plan is carried out"]
 pub struct ForcedCluster {
     survivor: Survivor,
     others: Vec<(MemberId, String)>,
+    /// Whether the original of the data goes on, and keeps its address.
+    is_copy: bool,
 }
 
 impl ForcedCluster {
@@ -245,8 +271,9 @@ impl ForcedCluster {
     /// [`RepairError`] if the data cannot be read or written. They cannot be opened until this has
     /// succeeded: start again with [`force_new_cluster`].
     pub fn carry_out(self) -> Result<ClusterId, RepairError> {
+        let is_copy = self.is_copy;
         let mut survivor = self.survivor.into_original()?;
-        let address = survivor.address();
+        let address = if is_copy { String::new() } else { survivor.address() };
         // From here on, the data cannot be opened as a member of the old cluster, in which some
         // entries may turn out not to be committed.
         survivor.data.place.seal(Some(Seal::NewCluster))?;
@@ -261,7 +288,10 @@ impl ForcedCluster {
         let start = quorate_mvcc::NewCluster::start(applied);
         successor::begin_log(&mut *data.log, data.data_id, start)?;
         let cluster_id = identity.cluster_id;
-        given_addresses::keep_first(&data.place, &data.identity);
+        match is_copy {
+            true => data.place.note_advertised("")?,
+            false => given_addresses::keep_first(&data.place, &data.identity),
+        }
         let predecessor = Predecessor::Forced(data.identity.cluster_id);
         data.place.give_to(identity.succeeding(predecessor), data.data_id)?;
         data.place.seal(None)?;
@@ -296,6 +326,9 @@ impl fmt::Display for ForcedCluster {
                 "The last {count} of them may be uncommitted. They are kept: writes that failed \
                  with an unknown outcome may take effect."
             )?,
+        }
+        if self.is_copy {
+            return writeln!(f, "Dropped: all other members, addresses and alarms, in this copy.");
         }
         writeln!(f, "Lost: all later entries of other members. Compare all data folders first.")?;
         let alarms = store.reader().alarms();

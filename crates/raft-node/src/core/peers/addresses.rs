@@ -20,6 +20,21 @@ impl Peers {
         if self.roster.is_none() && self.contacts.is_empty() && self.introduced.is_none() {
             return None;
         }
+        Some(self.all_addresses())
+    }
+
+    /// Returns the addresses of a peer, separated by commas; empty if it has none.
+    pub(in crate::core) fn address_of(&self, peer: MemberId) -> String {
+        self.addresses().remove(&peer).unwrap_or_default()
+    }
+
+    /// Whether no other member is known.
+    pub(in crate::core) fn has_no_others(&self) -> bool {
+        self.addresses().is_empty()
+    }
+
+    /// Returns the other members, and the removed ones that are still notified.
+    pub(in crate::core) fn all_addresses(&self) -> Vec<PeerAddress> {
         let mut addresses = self.addresses();
         let removed = self.roster.iter().flat_map(|roster| &roster.removed);
         for (peer, address) in removed.filter_map(|peer| Some((peer.id, peer.address.as_ref()?))) {
@@ -30,7 +45,7 @@ impl Peers {
             });
         }
         let address = |(member, address)| PeerAddress { member, address };
-        Some(addresses.into_iter().map(address).collect())
+        addresses.into_iter().map(address).collect()
     }
 
     /// Returns the addresses of all other members, as far as this member knows them.
