@@ -1,5 +1,6 @@
 //! The event loop: members, network and disks in one virtual time.
 
+mod acknowledgements;
 mod actors;
 mod administration;
 mod audit;
@@ -240,6 +241,7 @@ impl<'a> World<'a> {
         for (place, operation) in self.plan.operations.iter().enumerate() {
             self.queue.push(operation.at + since, Event::Operation(place));
         }
+        self.plan_crashes_of_all();
         self.begin_watchers();
     }
 

@@ -90,6 +90,7 @@ const BROKEN: &[(&str, &str)] = &[
     ("majorities-meet", "Two successive memberships have disjoint quorums."),
     ("one-change", "A membership change began before the previous one had ended."),
     ("living-quorum", "The voters changed although too few of the new ones were alive."),
+    ("change-durable", "An acknowledged membership change would not survive a crash of all."),
     ("replacement-early", "A leader replaced a member that was not silent for long enough."),
     ("native-query", "A history, a difference or a usage does not match the writes."),
     ("leader-membership", "A leader lacks more than the last membership change."),

@@ -1,6 +1,7 @@
 //! Administrators: clients that change the members while the cluster is in use. They use the
 //! production code, which first checks whether a change is safe.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,6 +30,10 @@ pub(super) struct Administration {
     woken: Arc<Woken>,
     /// Time until which no change is made that could give members without data a quorum.
     pub(super) quiet_until: Instant,
+    /// The crashes of all members that are still to come, as places in the plan.
+    pub(super) crashes_planned: Vec<usize>,
+    /// Those that have happened.
+    pub(super) crashes_done: BTreeSet<usize>,
 }
 
 /// Whether an administrator was woken.
@@ -109,11 +114,13 @@ impl World<'_> {
         let mut context = Context::from_waker(&waker);
         let counts = &mut self.counts;
         let members = &mut self.members;
+        let mut acknowledged = Vec::new();
         self.administration.changes.retain_mut(|change| {
             let polled = Future::poll(Pin::new(change), &mut context);
             if let std::task::Poll::Ready(result) = &polled {
                 counts.member_changes_done += u64::from(result.is_ok());
                 counts.member_changes_refused += u64::from(result.is_err());
+                acknowledged.extend(result.iter().cloned());
                 for member in result.iter().flat_map(|changed| &changed.members) {
                     let address = member.peer_urls.first().map_or("", String::as_str);
                     members[place_of(member.id)].enrollment.settle_at(address);
@@ -121,6 +128,10 @@ impl World<'_> {
             }
             polled.is_pending()
         });
+        for changed in acknowledged {
+            self.check_change_kept(&changed)?;
+            self.crash_all_now(changed.changed, 2);
+        }
         self.take_asks()
     }
 

@@ -123,6 +123,7 @@ impl World<'_> {
             Ok(answer) => {
                 self.consensus.acknowledged(answer.index.get(), &self.holdings)?;
                 self.end_call(ticket, Ending::Answered(answer));
+                self.crash_all_after(ticket);
             }
             Err(ProposeError::AnswerLost) => {
                 self.counts.answers_lost += 1;

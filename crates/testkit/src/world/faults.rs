@@ -30,7 +30,7 @@ pub(super) enum Lasting {
 
 impl World<'_> {
     pub(super) fn fault(&mut self, index: usize) -> Result<(), Violation> {
-        if self.recovery.is_some() {
+        if self.recovery.is_some() || !self.begins(index) {
             return Ok(());
         }
         let plan = self.plan;

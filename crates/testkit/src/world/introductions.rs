@@ -20,13 +20,21 @@ impl World<'_> {
             member: MemberId::new(*place as u64 + 1),
             address: address.clone(),
         };
-        self.members[place].enrollment.contacts.iter().map(contact).collect()
+        let enrollment = &self.members[place].enrollment;
+        match enrollment.moved_to {
+            Some(_) => {
+                let peers = self.first_peers(place);
+                peers.iter().filter(|(peer, _)| **peer != place).map(contact).collect()
+            }
+            None => enrollment.contacts.iter().map(contact).collect(),
+        }
     }
 
-    /// Gives a new member the address of a present member.
+    /// Gives a new member the address of a present member, if possible of one that it can reach.
     pub(super) fn note_via(&mut self, place: usize) {
         if place >= self.plan.members {
-            let via = self.present().into_iter().find(|other| *other != place);
+            let others = self.present().into_iter().filter(|other| *other != place);
+            let via = others.min_by_key(|other| self.links.is_cut(place, *other));
             self.members[place].enrollment.via =
                 via.map(|via| self.members[via].enrollment.address().to_owned());
         }

@@ -278,6 +278,7 @@ impl World<'_> {
             CoreError::Removed => was_removed,
             CoreError::DataLost
             | CoreError::LogLost { .. }
+            | CoreError::Copy { .. }
             | CoreError::HistoryContradicted { .. }
             | CoreError::HistoryLost { .. }
             | CoreError::LeaderLostData { .. } => enrollment.is_lost,

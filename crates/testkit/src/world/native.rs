@@ -54,7 +54,14 @@ impl World<'_> {
         let local = member.local_time(self.now);
         let (Some(running), Some(kept)) = (&mut member.running, kept) else { return Ok(()) };
         let Some(history) = &mut running.chores.history else { return Ok(()) };
-        let time = SystemTime::UNIX_EPOCH + (self.now - Instant::ZERO);
+        let others = running.core.observations().times_of_day(local);
+        let mut time = SystemTime::UNIX_EPOCH + (self.now - Instant::ZERO);
+        running.core.set_time_of_day(self.now - Instant::ZERO, local);
+        history.set_other_clocks(others.iter().map(|_| time).collect());
+        // The clock of the first member jumps ahead while it knows two others, which outvote it.
+        if place == 0 && others.len() >= 2 {
+            time += CLOCK_JUMP;
+        }
         let work = match history.step(local, running.core.leads(), || time) {
             Ok(work) => work,
             Err(error) => return self.storage_failed(place, &error.to_string()),
@@ -104,6 +111,8 @@ impl World<'_> {
         Violation::unless(is_due, "replacement-early", || format!("{changes:?} with {report:?}"))
     }
 }
+
+const CLOCK_JUMP: Duration = Duration::from_secs(30 * 86_400);
 
 /// The random stream of that setting; members use their positions as streams.
 const REPLACEMENTS: u64 = u64::MAX;

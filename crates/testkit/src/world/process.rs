@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::COMMANDS_VERSION;
-use quorate_raft_node::core::{Core, CoreConfig};
+use quorate_raft_node::core::{Core, CoreConfig, OwnAddress};
 use quorate_raft_node::{Membership, RateLimit, StateMachine, begin, recover};
 use quorate_storage::{LogBatch, LogStore};
 use quorate_types::{ClusterId, Instant, MemberId};
@@ -134,6 +134,9 @@ impl World<'_> {
             Core::open(config, found, member.local_time(self.now)).map_err(|e| e.to_string())?;
         machine.kv.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
         core.set_urgent(machine.kv.is_urgent());
+        let former = member.enrollment.moved_to.as_ref().map(|_| member.enrollment.listed.clone());
+        let address = OwnAddress { present: String::new(), former };
+        core.set_own_address(address, member.local_time(self.now));
         let facts = self.facts(place, incarnation, birth);
         Ok(Running {
             core,
