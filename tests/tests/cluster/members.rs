@@ -70,7 +70,7 @@ fn copy(from: &Path, to: &Path) {
 #[test]
 fn an_older_copy_of_a_folder_is_refused() {
     let mut group = Group::new();
-    let known = until(group.node(0), |members| members.iter().all(|member| member.data_id != 0));
+    let known = until(group.node(0), |all| all.iter().filter(|it| it.data_id != 0).count() == 3);
     let id = group.node(2).member_id().get();
     let life = |members: &[Member]| {
         members.iter().find(|member| member.id == id).map(|member| member.life)
