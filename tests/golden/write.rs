@@ -162,7 +162,7 @@ fn write_tail(node: &Node) -> Outcome {
     Ok(())
 }
 
-/// Writes a restore, limits, the progress of a delivery and a time mark that only the log will have.
+/// Writes a restore, limits, a position and a time mark that only the log will have.
 fn write_past_tail(node: &Node) -> Outcome {
     let deletion = node.history("key/1").newest_first().next().ok_or("no change")??;
     node.restore("key/1", deletion.revision - 1).wait()?;

@@ -108,8 +108,8 @@ async fn metrics(
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
 }
 
-/// Returns whether a scrape gets the names and the usage of limited prefixes. They are keys, so with
-/// authentication they need a token or a certificate of a user that may read all keys.
+/// Returns whether a scrape gets the names and the usage of limited prefixes. They are keys, so
+/// with authentication they need a token or a certificate of a user that may read all keys.
 async fn may_see_prefixes(
     operator: &Operator,
     authenticator: &Authenticator,

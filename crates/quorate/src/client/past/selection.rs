@@ -35,9 +35,9 @@ impl Keys {
         Self { key: FIRST_KEY, range_end: prefix_end(b""), includes_leased: false }
     }
 
-    /// Lets a [restore](crate::Client::restore) change keys that have a lease or had one. A key gets
-    /// its earlier lease again, which needs the permission of such a put; if that lease has ended,
-    /// the key is left as it is.
+    /// Lets a [restore](crate::Client::restore) change keys that have a lease or had one. A key
+    /// gets its earlier lease again, which needs the permission of such a put; if that lease has
+    /// ended, the key is left as it is.
     ///
     /// Do not use this for the keys of locks and elections: a holder may lose its key, and a key
     /// that comes back blocks all others until its lease ends.
