@@ -61,7 +61,7 @@ seed! { in admit:
 seed! { in check_holds: mutant!(M254, self.cluster.alarms.is_full(), false) }
 
 // commands/delivery.rs
-seed! { in advance: mutant!(M220, advance.position, Position::at(advance.position.revision + 1)) }
+seed! { in advance: mutant!(M220, advance.position, delivery::Position::at(advance.position.revision + 1)) }
 seed! { in claim:
     mutant!(M255, { self.cluster.alarms.check_write()? });
     self.hold(caller, hold)?;
@@ -69,7 +69,7 @@ seed! { in claim:
 
 // commands/restore.rs
 seed! { in restores: mutant!(M250, !difference.is_skipped(), !difference.is_bookkeeping) }
-seed! { in check_restore: mutant!(M252, put.space_cost(), 0) }
+seed! { in check_restore: mutant!(M252, space_of(&put, is_new), 0) }
 seed! { in check_restore: mutant!(M256, put.lease != 0, false) }
 
 // commands/keys.rs

@@ -94,7 +94,7 @@ seed! { in step: if mutant!(M310, leads, false) }
 seed! { in step: mutant!(M311, commands.push(report.into()), ()) }
 
 // member/maintenance/history.rs
-seed! { in release: mutant!(M258, last.size <= size, true) }
+seed! { in release: mutant!(M258, space(last) <= size, true) }
 
 // member/maintenance/membership.rs
 seed! { in publish:

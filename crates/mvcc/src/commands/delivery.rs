@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use quorate_kv_api::delivery::{
     self, Advance, CONSUMER, DeliveryRequest, DeliveryStep, EXEMPT_RECORD_SIZE_MAX,
-    EXEMPT_RECORDS_MAX, FAILED, POSITION, Position,
+    EXEMPT_RECORDS_MAX, FAILED, POSITION,
 };
 use quorate_kv_api::{
     Caller, CommandResponse, HoldRequest, KvError, LeaseGrantRequest, LeaseGrantResponse, Limits,
@@ -16,7 +16,7 @@ use quorate_storage::KeyRange;
 
 use crate::commands::execute::{Execute as _, Execution};
 use crate::keys::source::Source as _;
-use crate::past::holds::stored_value;
+use crate::past::holds::stored_position;
 use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -87,7 +87,7 @@ impl Execution<'_, '_> {
 
     /// Lets the hold follow the changes of the prefix from now on.
     fn track(&mut self, key: &Bytes, request: &DeliveryRequest) -> Result<(), StoreError> {
-        let stored = stored_value(&*self.changeset, key)?.and_then(|it| Position::parse(&it));
+        let stored = stored_position(&*self.changeset, key)?;
         let revision = self.head.revision;
         self.cluster.holds.change(key, |hold| hold.track(&request.prefix, stored, revision));
         Ok(())

@@ -5,7 +5,7 @@ mod hold;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_kv_api::delivery::{POSITION, is_delivered};
+use quorate_kv_api::delivery::{POSITION, Position, is_delivered};
 use quorate_kv_api::{HoldRequest, KvError, Limits, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 
@@ -237,8 +237,20 @@ fn read_all(view: &dyn View) -> Result<HoldMap, StoreError> {
     Ok(all)
 }
 
+/// Returns the position in the value of a key. One that is ahead of the key's own revision was copied
+/// from another store, and must not skip the changes of this one.
+pub(crate) fn stored_position(
+    source: &dyn Source,
+    key: &[u8],
+) -> Result<Option<Position>, StoreError> {
+    let Some(record) = source.live(key)? else { return Ok(None) };
+    let header = decode_live(key, &record)?;
+    let next = Position::at(header.revision.main + 1);
+    Ok(Position::parse(&header.value(&record)).map(|position| position.min(next)))
+}
+
 /// Returns the current value of a key.
-pub(crate) fn stored_value(source: &dyn Source, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+fn stored_value(source: &dyn Source, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
     let Some(record) = source.live(key)? else { return Ok(None) };
     Ok(Some(decode_live(key, &record)?.value(&record)))
 }

@@ -117,7 +117,7 @@ fn restores_that_are_in_flight_together_share_the_room() {
         Proposal::of_native(&NativeCommand::GuardedRestore(request), Caller::application())
     };
     let start = bootstrap(COMMANDS_VERSION).to_payload();
-    let payloads = [start, put("1"), put("2"), restore(2, 0), restore(3, 0), restore(3, 258)];
+    let payloads = [start, put("1"), put("2"), restore(2, 0), restore(3, 0), restore(3, 259)];
     let (outcomes, _) = play(&payloads, 1, ByteSize::mib(32));
     let refusals: Vec<_> = outcomes[3..].iter().map(|it| it.result.clone().err()).collect();
     assert_eq!(refusals, [None, Some(KvError::NoSpace), None]);

@@ -2,8 +2,8 @@
 //!
 //! They use only the public API of a [`Client`](crate::Client). So they run on every member and in
 //! the simulator, and an application can build its own in the same way. Only [`Delivery`] needs
-//! more: its hold on the history. A [restore](crate::Client::restore) changes the items of queues
-//! and the keys of barriers without a session, and leaves the other keys of recipes alone.
+//! more: its hold on the history. A [restore](crate::Client::restore) changes the items of queues,
+//! and leaves the other keys of recipes alone.
 //!
 //! Calls that take several requests return a [`LazyRequest`](crate::LazyRequest): nothing is sent
 //! until the handle is awaited or waited for, and dropping it halfway undoes what was written so

@@ -266,3 +266,13 @@ fn holds_are_limited_and_released_ones_make_room() {
     delivery(5).remove().wait().unwrap();
     delivery(1_024).create().wait().unwrap();
 }
+
+#[test]
+fn a_position_that_was_copied_from_another_store_skips_nothing() {
+    let node = open();
+    node.put("d/position", "200").wait().unwrap();
+    node.put("p/k", "").wait().unwrap();
+    let delivery = Delivery::new(&node, "d", "p/");
+    assert_eq!(delivery.lag().wait().unwrap().changes, 1);
+    assert_eq!(take(delivery, 1).unwrap(), ["p/k"]);
+}

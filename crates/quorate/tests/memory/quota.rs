@@ -121,3 +121,26 @@ fn a_tenant_that_rewrites_one_key_leaves_room_for_others() {
     assert_eq!(node.usage("a/").wait().unwrap().unwrap().old_bytes, 0);
     write(&node, "a/k", 0).unwrap();
 }
+
+#[test]
+fn restores_of_large_values_stay_within_the_quota() {
+    let node = Node::open(config(8)).unwrap();
+    let write =
+        |key| node.put(format!("k/{key}"), vec![1; 100_000]).wait().unwrap().header.revision;
+    let good = (0..25).map(write).max().unwrap();
+    let undo = || node.delete_prefix("k/").wait().and_then(|_| node.restore("k/", good).wait());
+    assert_eq!(refusal((0..10).try_for_each(|_| undo().map(drop))), KvError::NoSpace);
+    assert!(node.metrics().store.unwrap().size <= ByteSize::mib(8));
+}
+
+#[test]
+fn a_stopped_delivery_does_not_block_another_tenant() {
+    let config = config(4).keep_history(Duration::from_secs(3_600), ByteSize::kib(256));
+    let node = Node::open(config).unwrap();
+    Delivery::new(&node, "a/delivery", "a/").create().wait().unwrap();
+    node.put("a/waits", "").wait().unwrap();
+    node.set_limits("b/", PrefixLimits::default().bytes(20_000)).wait().unwrap();
+    for number in 0..1_000 {
+        eventually(|| write(&node, "b/k", number).ok());
+    }
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::auth::Access;
 use quorate::history::{At, Keys};
 use quorate::recipes::{
-    Delivery, DoubleBarrier, Election, Instance, Mutex, Queue, ServiceRegistry, Session,
+    Barrier, Delivery, DoubleBarrier, Election, Instance, Mutex, Queue, ServiceRegistry, Session,
 };
 use quorate::{Client, Range, put};
 
@@ -139,4 +139,16 @@ fn only_the_items_of_queues_are_restored() {
     let restored = node.restore(Keys::all(), before).wait().unwrap();
     assert_eq!((restored.put, restored.deleted, restored.skipped), (1, 0, 3));
     assert_eq!(queue.take().wait().unwrap(), "first");
+}
+
+#[test]
+fn a_barrier_stays_as_it_is() {
+    let node = open();
+    let barrier = Barrier::new(&node, "gate");
+    barrier.hold().wait().unwrap();
+    let closed = now(&node);
+    assert_eq!(node.restore(Keys::all(), 1).wait().unwrap().skipped, 1);
+    assert!(barrier.release().wait().unwrap());
+    assert_eq!(node.restore(Keys::all(), closed).wait().unwrap().skipped, 1);
+    assert!(!barrier.release().wait().unwrap());
 }

@@ -5,7 +5,7 @@ use prost::Message as _;
 use quorate_kv_api::delivery::Position;
 use quorate_storage::View;
 
-use super::{HOLD_PREFIX, stored_value};
+use super::{HOLD_PREFIX, stored_position};
 use crate::keys::source::{Source as _, ViewSource};
 use crate::store::meta::Head;
 use crate::{META, StoreError};
@@ -168,7 +168,7 @@ impl DeliveryState {
         key: &[u8],
     ) -> Result<Option<Self>, StoreError> {
         let Some(header) = source.live_header(key)? else { return Ok(None) };
-        let stored = stored_value(source, key)?.and_then(|value| Position::parse(&value));
+        let stored = stored_position(source, key)?;
         let hold = Hold::read(&*source.view, key)?.unwrap_or_default();
         let Progress { last_change, consumer, is_displaced, .. } = hold.progress;
         Ok(Some(Self {

@@ -39,8 +39,8 @@ impl Keys {
     /// gets its earlier lease again, which needs the permission of such a put; if that lease has
     /// ended, the key is left as it is.
     ///
-    /// Do not use this for the keys of locks and elections: a holder may lose its key, and a key
-    /// that comes back blocks all others until its lease ends.
+    /// Do not use this for the keys of locks, semaphores and elections: a holder may lose its key,
+    /// and a key that comes back blocks all others until its lease ends.
     ///
     /// ```
     /// use quorate::{history::Keys, put};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use quorate_kv_api::bookkeeping::marked;
 
 use super::changes::Changes;
 use super::limit::Limit;
@@ -93,7 +93,7 @@ impl Barrier {
 
     fn close(&self, client: &Client, lease: i64) -> Pending<bool> {
         let is_open = create_revision(self.name.clone()).equals(0);
-        let put = put(self.name.clone(), Bytes::new()).lease(lease);
+        let put = put(self.name.clone(), marked("")).lease(lease);
         client.txn().when(is_open).then(put).commit().then(|txn| Ok(txn.succeeded))
     }
 

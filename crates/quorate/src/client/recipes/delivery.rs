@@ -111,7 +111,7 @@ impl Delivery {
     ///
     /// Automatic compactions stop at the first waiting change, and others are refused with
     /// [`KvError::HistoryHeld`]. That holds while no consumer runs, until [`Self::remove`]. They
-    /// also overtake a delivery whose history is larger than the rest of the quota, or than 8 GiB.
+    /// also overtake a delivery that holds too much of the rest of the quota, or 8 GiB.
     #[must_use]
     pub fn held_revisions_max(self, held_revisions_max: u64) -> Self {
         Self { held_revisions_max, ..self }

@@ -175,16 +175,22 @@ impl HistoryMaintenance {
         Ok(work)
     }
 
-    /// Returns the release that is due if holds keep more history than there is space left.
+    /// Returns the release that is due if holds keep too much of the space that is left.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M258))]
     fn release(&self, last: &TimeMark) -> Result<Option<ReleaseRequest>, StoreError> {
         let room = self.quota.short_room(|| self.reader.size_bytes());
-        let size = room.map_or(HELD_SIZE_MAX, |room| room.max(self.step_size()).min(HELD_SIZE_MAX));
-        if last.size <= size || self.reader.members().version() < GUARDED_VERSION {
+        let share = |room: u64| {
+            (room / ROOM_PARTS).clamp(self.step_size().min(HELD_SIZE_MAX), HELD_SIZE_MAX)
+        };
+        let size = room.map_or(HELD_SIZE_MAX, share);
+        let space = |mark: &TimeMark| {
+            mark.size.saturating_add(mark.revision.unsigned_abs().saturating_mul(REVISION_OVERHEAD))
+        };
+        if space(last) <= size || self.reader.members().version() < GUARDED_VERSION {
             return Ok(None);
         }
         let Some(held) = self.reader.held_revision()? else { return Ok(None) };
-        let mark = self.reader.last_time_mark_with(|mark| mark.size <= last.size - size)?;
+        let mark = self.reader.last_time_mark_with(|mark| space(mark) <= space(last) - size)?;
         let revision = mark.map(|mark| mark.revision).filter(|revision| *revision > held);
         Ok(revision.map(|revision| ReleaseRequest { revision }))
     }
@@ -266,6 +272,13 @@ const AGE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 /// The leader looks at the history whenever one of so many parts of the quota was written.
 const QUOTA_PARTS: u64 = 32;
+
+/// In a store that is short of space, holds keep one of so many parts of the rest. An engine may need
+/// several times their size, and they must yield before the old versions of a tenant block it.
+const ROOM_PARTS: u64 = 4;
+
+/// The space of a revision besides its keys and values, as the quota counts it for a put.
+const REVISION_OVERHEAD: u64 = 256;
 
 /// The most history that holds keep, also without a quota.
 const HELD_SIZE_MAX: u64 = ByteSize::gib(8).bytes();

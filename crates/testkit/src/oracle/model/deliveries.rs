@@ -97,7 +97,7 @@ impl Model {
     fn follow(&mut self, key: &Bytes, prefix: &Bytes) {
         let revision = self.revision;
         let hold = &self.native.holds.last()[key];
-        let stored = self.versions.get(key, revision + 1).and_then(|kv| Position::parse(&kv.value));
+        let stored = self.versions.get(key, revision + 1).and_then(stored_position);
         let Some(position) = self.position(key, hold, revision).or(stored) else { return };
         if hold.prefix.as_ref().is_none_or(|(known, _)| known != prefix) {
             self.change_hold(key, |hold| {
@@ -232,7 +232,7 @@ impl Model {
         let head = self.head_at(moment);
         let stored = self.versions.get(key, head)?;
         let hold = self.hold_at(key, moment).cloned().unwrap_or_default();
-        let position = self.position(key, &hold, head).or(Position::parse(&stored.value));
+        let position = self.position(key, &hold, head).or(stored_position(stored));
         let is_alive = self.can_exist(&KeyValue { lease: hold.consumer, ..stored.clone() }, moment);
         Some((position, if is_alive { hold.consumer } else { 0 }, hold.is_displaced))
     }
@@ -248,4 +248,8 @@ impl Model {
             || self.hold_at(key, moment).is_some()
             || delivery::is_failed_key(key)
     }
+}
+
+fn stored_position(kv: &KeyValue) -> Option<Position> {
+    Some(Position::parse(&kv.value)?.min(Position::at(kv.mod_revision + 1)))
 }
