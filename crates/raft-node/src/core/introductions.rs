@@ -71,8 +71,10 @@ impl<T, R> Core<T, R> {
             silent.into_iter().map(|peer| (Some(peer.member), one_of(&peer.address, count)));
         let via = self.introductions.via.iter().filter(|_| !self.leads());
         let all: Vec<_> = silent.chain(via.map(|address| (None, address.clone()))).collect();
+        let has_contacts = !self.leads() || count.is_multiple_of(ROUNDS_OF_LEADER);
         for (to, address) in all {
             let contacts = self.peers.contacts_told(&self.membership_shown.members());
+            let contacts = contacts.filter(|_| has_contacts);
             self.send_introduction(to, address, Introduction { contacts, ..Default::default() });
         }
         if count > 0 {
@@ -249,3 +251,7 @@ pub(super) fn one_of(addresses: &str, count: usize) -> String {
 /// A leader, or a member without one, sends contact requests to peers that were silent for this
 /// many election timeouts, and repeats them after as many.
 const PAUSE: u32 = 2;
+
+/// A leader sends its contact list in one of so many rounds. It has its quorum, and silent peers
+/// may be gone for long.
+const ROUNDS_OF_LEADER: usize = 5;
