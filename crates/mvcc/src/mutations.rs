@@ -61,7 +61,9 @@ seed! { in admit:
 seed! { in check_holds: mutant!(M254, self.cluster.alarms.is_full(), false) }
 
 // commands/delivery.rs
-seed! { in advance: mutant!(M220, advance.position, delivery::Position::at(advance.position.revision + 1)) }
+seed! { in advance:
+    mutant!(M220, advance.position, delivery::Position::at(advance.position.revision + 1))
+}
 seed! { in claim:
     mutant!(M255, { self.cluster.alarms.check_write()? });
     self.hold(caller, hold)?;

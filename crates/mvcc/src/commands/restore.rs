@@ -119,8 +119,8 @@ impl Execution<'_, '_> {
     }
 }
 
-/// Returns the space of a put. A single one may count its value once, as in etcd. But most values are
-/// in two tables, and a restore may have as many as the store.
+/// Returns the space of a put. A single one may count its value once, as in etcd. But most values
+/// are in two tables, and a restore may have as many as the store.
 fn space_of(put: &PutRequest, is_new: bool) -> u64 {
     let copy = if is_new && is_stored_once(&put.value) { 0 } else { put.value.len() as u64 };
     put.space_cost() + copy

@@ -237,8 +237,8 @@ fn read_all(view: &dyn View) -> Result<HoldMap, StoreError> {
     Ok(all)
 }
 
-/// Returns the position in the value of a key. One that is ahead of the key's own revision was copied
-/// from another store, and must not skip the changes of this one.
+/// Returns the position in the value of a key. One that is ahead of the key's own revision was
+/// copied from another store, and must not skip the changes of this one.
 pub(crate) fn stored_position(
     source: &dyn Source,
     key: &[u8],

@@ -273,8 +273,8 @@ const AGE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 /// The leader looks at the history whenever one of so many parts of the quota was written.
 const QUOTA_PARTS: u64 = 32;
 
-/// In a store that is short of space, holds keep one of so many parts of the rest. An engine may need
-/// several times their size, and they must yield before the old versions of a tenant block it.
+/// In a store that is short of space, holds keep one of so many parts of the rest. An engine may
+/// need several times their size, and they must yield before the old versions of a tenant block it.
 const ROOM_PARTS: u64 = 4;
 
 /// The space of a revision besides its keys and values, as the quota counts it for a put.
