@@ -114,8 +114,38 @@ fn bootstrap_member_without_its_folder_is_stopped_by_those_that_joined_it() {
         if count == 3 {
             joined[0].remove_member(lost).wait().expect("two of three agree");
             wait_for("no problem", || joined[1].problems().is_empty().then_some(()));
+            check_second_loss(&site, &joined[0]);
         }
     }
+}
+
+/// The first member joins under a new id, loses its folder again, and bootstraps with the old id.
+fn check_second_loss(site: &Site, other: &Node) {
+    let lose = || std::fs::remove_dir_all(site.folder.path().join(NAMES[0])).expect("removed");
+    lose();
+    let successor = open(&site.config(0).join(&site.addresses[1]));
+    write(&successor);
+    let lost = successor.member_id();
+    drop(successor);
+    lose();
+    assert!(matches!(stop_cause(&site.open(0, 1)), CoreError::DataLost));
+    until_reported(other, |it| matches!(it, Problem::MemberLostData { member } if *member == lost));
+}
+
+#[test]
+fn new_cluster_outlasts_the_last_member_of_an_abandoned_one() {
+    let site = Site::new();
+    [0, 1, 2].map(|place| site.open(place, 3)).iter().for_each(write);
+    for name in &NAMES[..2] {
+        std::fs::remove_dir_all(site.folder.path().join(name)).expect("removed");
+    }
+    let nodes = [0, 1].map(|place| site.open(place, 2));
+    nodes.iter().for_each(write);
+    let stale = site.open(2, 3);
+    for node in nodes.iter().chain([&stale]) {
+        until_reported(node, |it| matches!(it, Problem::OtherCluster { .. }));
+    }
+    nodes.iter().for_each(write);
 }
 
 #[test]

@@ -57,10 +57,8 @@ impl<T, R> Core<T, R> {
     pub(super) fn introduce_itself(&mut self, now: Instant) {
         self.introductions.now = now;
         let timeout = self.tuning.election_timeout;
-        // A member without a vote starts no election, so it never forgets a leader that is gone.
-        let silence = self.leader().and_then(|leader| self.peers.silence(leader, now));
-        let follows = silence.is_some_and(|(silent, _)| silent < timeout * PAUSE);
-        if follows || self.copies.is_moving() || now < self.introductions.next {
+        if self.follows_live_leader(now) || self.copies.is_moving() || now < self.introductions.next
+        {
             return;
         }
         self.introductions.next = now + timeout * PAUSE;
@@ -80,6 +78,13 @@ impl<T, R> Core<T, R> {
         if count > 0 {
             self.ask_own_address(count);
         }
+    }
+
+    /// Returns whether this member has recently heard its leader. One without a vote starts no
+    /// election, so it never forgets a leader that is gone.
+    pub(super) fn follows_live_leader(&self, now: Instant) -> bool {
+        let silence = self.leader().and_then(|leader| self.peers.silence(leader, now));
+        silence.is_some_and(|(silent, _)| silent < self.tuning.election_timeout * PAUSE)
     }
 
     /// Completes a contact request for `to`, which may be unknown, and sends it. A member that
@@ -176,6 +181,8 @@ impl<T, R> Core<T, R> {
         let knows_other_data = request.receiver.is_some_and(|it| self.peers.is_other_than(it));
         if request.to == self.member.get() && knows_other_data {
             answer.birth = self.admit_loss(from, request, now);
+        } else if ![0, self.member.get()].contains(&request.to) {
+            answer.sender = self.peers.sender();
         }
         self.meet(from, request, now);
         // Unknown peers learn nothing about the members.
@@ -213,6 +220,9 @@ impl<T, R> Core<T, R> {
         self.meet(from, &answer, now);
         if let Some(birth) = answer.birth.filter(|_| to == Some(from)) {
             self.dismiss_lost(from, birth, now);
+        }
+        if let Some((meant, sender)) = to.filter(|to| *to != from).zip(answer.sender) {
+            self.dismiss_former(meant, (from, sender), now);
         }
         match answer.dismissal {
             // A process that listens at one address could otherwise speak for many members.

@@ -4,8 +4,8 @@
 //! - A bootstrap member that has lost its folder creates the cluster again, with the same ids. It
 //!   answers that it is not the incarnation that the caller knows, and is dismissed.
 //! - Lists of different members give different cluster ids, but a member that is in both has the
-//!   same id in both. The side that was created a moment ago stops. If both have run for long,
-//!   neither is better: they only report each other.
+//!   same id in both. The side that was created a moment ago stops, if the other one has a leader.
+//!   Otherwise neither is better: they only report each other.
 //!
 //! A dismissal names the boot id from an answer. So the caller has noted the conflict before the
 //! other side stops, and an old request stops no later incarnation.
@@ -18,7 +18,7 @@ use quorate_types::{ClusterId, Instant, MemberId};
 use super::health_report::MEMBERS_MAX;
 use super::peers::DismissalReason;
 use super::{Core, CoreError};
-use crate::wire::{Dismissal, Introduction, Seniority};
+use crate::wire::{Dismissal, Introduction, Sender, Seniority};
 
 /// A process that claims the place of a member.
 #[doc(hidden)]
@@ -112,7 +112,7 @@ impl<T, R> Core<T, R> {
         Seniority {
             age: age.and_then(|age| age.as_millis().try_into().ok()),
             is_formed: self.peers.roster().is_some(),
-            leads: self.leads(),
+            has_leader: self.leads() || self.follows_live_leader(now),
         }
     }
 
@@ -130,7 +130,7 @@ impl<T, R> Core<T, R> {
             self.rivals.note(Conflict::LostData { member: self.member }, now);
             // One member without a quorum does not outweigh the peers that accept this one.
             let is_alone = self.decides_alone() && !self.is_peer(from);
-            let has_quorum = request.seniority.is_some_and(|it| it.leads);
+            let has_quorum = request.seniority.is_some_and(|it| it.has_leader);
             if is_alone || has_quorum {
                 self.rivals.verdict = Some(CoreError::DataLost);
             }
@@ -142,7 +142,23 @@ impl<T, R> Core<T, R> {
     /// Handles the answer of a peer that is not the incarnation that this member knows.
     pub(super) fn dismiss_lost(&mut self, peer: MemberId, birth: u64, now: Instant) {
         self.rivals.note(Conflict::LostData { member: peer }, now);
-        self.send_dismissal(peer, Dismissal::new(birth, DismissalReason::DataLost as u32));
+        self.send_dismissal(peer, peer, Dismissal::new(birth, DismissalReason::DataLost as u32));
+    }
+
+    /// Handles an answer that another member gives at the address of `meant`. If that is a removed
+    /// one with other data, it has bootstrapped again where its successor was.
+    pub(super) fn dismiss_former(
+        &mut self,
+        meant: MemberId,
+        (from, sender): (MemberId, Sender),
+        now: Instant,
+    ) {
+        let known = self.peers.known_origin(from).filter(|_| !self.peers.is_listed(from));
+        if known.is_some_and(|known| known.data.get() != sender.data) {
+            self.rivals.note(Conflict::LostData { member: meant }, now);
+            let dismissal = Dismissal::new(sender.birth, DismissalReason::DataLost as u32);
+            self.send_dismissal(from, meant, dismissal);
+        }
     }
 
     /// Handles a contact request of another cluster, and returns the boot id for the answer.
@@ -186,14 +202,15 @@ impl<T, R> Core<T, R> {
             return Err(CoreError::SecondCluster { first: cluster });
         }
         if gives_way(other, own) {
-            self.send_dismissal(peer, Dismissal::new(birth, IS_SECOND_CLUSTER));
+            self.send_dismissal(peer, peer, Dismissal::new(birth, IS_SECOND_CLUSTER));
         }
         Ok(())
     }
 
-    /// Sends a dismissal to each address of a peer. Only the process with its boot id heeds it.
-    fn send_dismissal(&mut self, peer: MemberId, dismissal: Dismissal) {
-        for address in self.peers.address_of(peer).split(',') {
+    /// Sends a dismissal of `peer` to each address of `at`. Only the process with its boot id heeds
+    /// it.
+    fn send_dismissal(&mut self, peer: MemberId, at: MemberId, dismissal: Dismissal) {
+        for address in self.peers.address_of(at).split(',') {
             let request = Introduction { dismissal: Some(dismissal), ..Introduction::default() };
             self.send_introduction(Some(peer), address.to_owned(), request);
         }
@@ -203,7 +220,9 @@ impl<T, R> Core<T, R> {
 /// Returns whether a member stops for a member of another cluster.
 fn gives_way(own: Seniority, other: Seniority) -> bool {
     let young = own.age.filter(|age| Duration::from_millis(*age) < YOUNG_FOR);
-    other.is_formed && young.is_some_and(|own| other.age.is_none_or(|other| own < other))
+    // A member without a quorum may be all that is left of an abandoned cluster.
+    let is_working = other.is_formed && other.has_leader;
+    is_working && young.is_some_and(|own| other.age.is_none_or(|other| own < other))
 }
 
 /// The [`Dismissal`] reason for a member of a cluster that was created beside an older one.
@@ -223,13 +242,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_young_cluster_gives_way_and_only_to_an_older_one_that_has_formed() {
-        let side = |age, is_formed| Seniority { age, is_formed, leads: false };
+    fn only_a_young_cluster_gives_way_and_only_to_an_older_one_that_works() {
+        let side = |age, is_formed| Seniority { age, is_formed, has_leader: true };
         for (own, other, expected) in [
             (Some(5), side(None, true), true),
             (Some(5), side(Some(6), true), true),
             (Some(5), side(Some(5), true), false),
             (Some(5), side(None, false), false),
+            (Some(5), Seniority { has_leader: false, ..side(None, true) }, false),
             (Some(600_000), side(None, true), false),
             (None, side(None, true), false),
         ] {

@@ -20,7 +20,7 @@ pub(crate) struct Introduction {
     /// The current members; never sent to unknown peers.
     #[prost(message, optional, tag = "4")]
     pub(crate) contacts: Option<Contacts>,
-    /// Set in requests only.
+    /// Set in requests, and in the response of another member than the one that was meant.
     #[prost(message, optional, tag = "5")]
     pub(crate) sender: Option<Sender>,
     /// The receiver must stop.
@@ -65,8 +65,9 @@ pub(crate) struct Seniority {
     /// Whether its cluster has recorded its members.
     #[prost(bool, tag = "2")]
     pub(crate) is_formed: bool,
+    /// Whether it leads, or has recently heard its leader.
     #[prost(bool, tag = "3")]
-    pub(crate) leads: bool,
+    pub(crate) has_leader: bool,
 }
 
 impl Introduction {
