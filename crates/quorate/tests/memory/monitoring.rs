@@ -123,8 +123,9 @@ fn metrics_count_the_work_and_are_rendered_for_prometheus() {
     let watch = nodes[0].watch(quorate::Watch::key("k1")).wait().expect("it is allowed");
     let metrics = nodes[0].metrics();
     assert_eq!((metrics.answered("Put"), metrics.answered("read")), (20, 1 + 1));
-    // The data that the member has published count, too.
-    let own = metrics.answered("MemberPublish") + metrics.answered("MembersFound");
+    // The member's own commands count, too: its publication, and time marks if it leads.
+    let own = metrics.work.answered.iter().filter(|(kind, _)| !["Put", "read"].contains(kind));
+    let own: u64 = own.map(|(_, count)| count).sum();
     assert_eq!(metrics.work.commands.count(), 20 + own);
     assert!(metrics.work.log_written.bytes() > 20_000 && metrics.work.log_syncs.count() > 0);
     assert!(metrics.status.consensus.as_ref().is_ok_and(|it| it.log_size.bytes() > 20_000));
