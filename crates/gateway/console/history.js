@@ -133,9 +133,7 @@ async function showDifferences(view, content, from, to) {
     !isComplete && h("p", "muted", "More keys differ. Choose a longer prefix to see them."));
 }
 
-/**
- * @param {Difference & {isSkipped: boolean, isBookkeeping: boolean, hasLeaseEnded: boolean}} changed
- */
+/** @param {PlannedUndo} changed */
 function differenceCard({ key, before, after, isSkipped, isBookkeeping, hasLeaseEnded }) {
   const kind = !before ? "created" : after ? "updated" : "deleted";
   const cause = isBookkeeping ? "a recipe keeps its state here"

@@ -121,6 +121,13 @@ interface Difference {
   after: Excerpt | null;
 }
 
+/** A difference, and why an undo leaves its key alone. */
+interface PlannedUndo extends Difference {
+  isSkipped: boolean;
+  isBookkeeping: boolean;
+  hasLeaseEnded: boolean;
+}
+
 interface Change extends Difference {
   kind: Kind;
   revision: number;
@@ -163,7 +170,7 @@ interface Calls {
   ];
   diff: [
     Subject & { from: number; to: number | null },
-    { differences: (Difference & { hasLeaseEnded: boolean })[]; to: number; isComplete: boolean },
+    { differences: PlannedUndo[]; to: number; isComplete: boolean },
   ];
   restore: [
     Subject & { at: number; seen: number },
