@@ -49,6 +49,7 @@ pub(super) fn contend(me: &Actor, write: Write) -> Result<(), ActorError> {
             };
             let Some(locked) = forgive(&session, locked)? else { continue };
             let Some(guard) = locked else { continue };
+            me.note("session", format!("{} {}", session.lease(), guard.token()));
             let holder = Holder { me, session: &session, token: guard.token() };
             let done = holder.hold(&guard.held(), write);
             forgive_trouble(done)?;
@@ -161,6 +162,7 @@ impl Holder<'_> {
         let Some(place) = waiting.get(chosen) else { return Ok(()) };
         let evicted = format!("{LOCK} {}", place.create_revision);
         self.me.note("evicts", &evicted);
+        self.me.note("revokes", place.lease);
         db.lease_revoke(place.lease).wait()?;
         if commit(db, held, None)?.succeeded {
             self.me.note("evicted", evicted);

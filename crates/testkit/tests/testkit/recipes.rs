@@ -10,7 +10,7 @@ use quorate::recipes::{Instance, Mutex, Queue, RecipeError, ServiceRegistry, Ses
 use quorate::{Error, MemberId, Range};
 use quorate_testkit::check::Checker;
 use quorate_testkit::recipes::together;
-use quorate_testkit::{Counts, Faults, Options, RunHistory, Sim, ensure, recipes, secs};
+use quorate_testkit::{Counts, FaultKind, Faults, Options, RunHistory, Sim, ensure, recipes, secs};
 
 #[test]
 fn a_lock_has_one_holder_at_a_time_and_loses_no_write() {
@@ -201,6 +201,16 @@ fn all_features_keep_their_promises_together() {
     }
     let reached = [counts.refused_for_space, counts.member_changes_done, counts.locks_lost];
     assert!(!reached.contains(&0), "{reached:?}");
+}
+
+/// A stalled holder revokes the session of a waiter, which holds the lock with a later token by
+/// then.
+#[test]
+fn a_late_revocation_is_no_broken_lock() {
+    let options = Options::default();
+    let report = together::run(&together::plan(3_578, &options), &options);
+    let report = report.unwrap_or_else(|failure| panic!("{}", failure.report()));
+    assert!(report.counts.fault(FaultKind::ActorStalled) > 0);
 }
 
 /// Returns the text of a source file below `crates`.

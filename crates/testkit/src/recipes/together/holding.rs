@@ -1,6 +1,6 @@
 //! Locks, elections and registrations, whose keys others delete and restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::history::{At, Keys};
 use quorate::recipes::{Election, Instance, Mutex, ServiceRegistry, Session};
@@ -124,7 +124,7 @@ fn explained(history: &RunHistory, facts: &Facts<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     let mut newest: BTreeMap<&str, i64> = BTreeMap::new();
     let mut observed: BTreeMap<usize, i64> = BTreeMap::new();
-    for note in &history.notes {
+    for note in &with_evictions_of_sessions(&history.notes) {
         let mut words = note.value.split(' ');
         let name = words.next().unwrap_or_default();
         let mut number = || words.next().and_then(|word| word.parse().ok()).unwrap_or(0);
@@ -153,6 +153,28 @@ fn explained(history: &RunHistory, facts: &Facts<'_>) -> Vec<Note> {
         notes.push(note.clone());
     }
     notes
+}
+
+/// Adds an eviction for each token that a revocation may hit. A stalled actor revokes the session
+/// of a waiter so late that the session has taken the lock again, with another token.
+fn with_evictions_of_sessions(notes: &[Note]) -> Vec<Note> {
+    let mut all = Vec::new();
+    let mut tokens: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut revoked = BTreeSet::new();
+    for note in notes {
+        all.push(note.clone());
+        let (lease, token) = note.value.split_once(' ').unwrap_or((&note.value, ""));
+        match note.name.as_str() {
+            "session" => _ = tokens.insert(lease, token),
+            "revokes" => _ = revoked.insert(lease),
+            _ => continue,
+        }
+        if let Some(token) = tokens.get(lease).filter(|_| revoked.contains(lease)) {
+            let value = format!("{LOCK} {token}");
+            all.push(Note { name: "evicts".to_owned(), value, ..note.clone() });
+        }
+    }
+    all
 }
 
 /// Checks that each holder has counted on from the last holder, or from a restore since then.
