@@ -199,6 +199,7 @@ pub mod monitoring {
     pub use quorate_raft_node::driver::{
         DriverMetrics, Durations, PeerMetrics, RoundTrips, SnapshotProgress,
     };
+    pub use quorate_storage::{Remedy, Repair};
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
     pub use crate::client::known::Known;

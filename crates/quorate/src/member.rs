@@ -14,6 +14,7 @@ pub(crate) mod no_network;
 pub(crate) mod node;
 pub(crate) mod open_store;
 pub(crate) mod parked;
+pub(crate) mod repairs;
 pub(crate) mod requests;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
@@ -39,6 +40,7 @@ use crate::member::admission::PrefixAdmission;
 use crate::member::audit_log::AuditLog;
 use crate::member::foreign_tasks::ForeignTasks;
 use crate::member::open_store::OpenStore;
+use crate::member::repairs::Repairs;
 use crate::member::space_quota::SpaceQuota;
 use crate::member::tokens::Tokens;
 use crate::operation::problems::Problem;
@@ -66,6 +68,7 @@ pub(crate) struct Member {
     /// The configured addresses of members, in addition to those in the store.
     pub(crate) given: Arc<GivenAddresses>,
     pub(crate) store: OpenStore,
+    pub(crate) repairs: Repairs,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) limits: Limits,

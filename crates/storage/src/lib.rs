@@ -33,6 +33,7 @@ pub mod memory;
 mod mutations;
 #[cfg(feature = "durable")]
 pub mod raft_engine_log;
+mod repair;
 #[cfg(feature = "durable")]
 mod reserve;
 #[cfg(feature = "rocksdb")]
@@ -46,5 +47,6 @@ pub use batch::{WriteBatch, WriteOp};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
 pub use error::StorageError;
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, LogStore};
+pub use repair::{Remedy, Repair};
 #[cfg(feature = "durable")]
 pub use reserve::Reserve;

@@ -93,6 +93,7 @@ fn problem(problem: &Problem) -> Value {
              disarm\"."
         }
         Problem::Damage(_) => "Check the disk. Replace this member by one with an empty folder.",
+        Problem::Repaired(_) => "Check the disk. Replace it if this happens again.",
         Problem::DiskFull => "Reads still work. Other members accept writes if they have a quorum.",
         Problem::Behind { .. } => "Wait until it has caught up. If it does not, check its disk.",
         Problem::MemberDown { .. } => "Once it is replaced, it cannot return with its data.",
@@ -102,6 +103,7 @@ fn problem(problem: &Problem) -> Value {
         problem,
         Problem::Behind { .. }
             | Problem::MemberDown { .. }
+            | Problem::Repaired(_)
             | Problem::MemberCopied { .. }
             | Problem::ClockDiffers { .. }
     );

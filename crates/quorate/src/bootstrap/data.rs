@@ -27,6 +27,7 @@ use crate::bootstrap::data::memory::MemoryData;
 use crate::bootstrap::data::seal::{Seal, check_seal, check_seal_for_repair};
 use crate::bootstrap::identity::Identity;
 use crate::error::OpenError;
+use crate::member::repairs::Repairs;
 
 /// The opened stores of a member, and its identity.
 pub(crate) struct OpenData {
@@ -39,6 +40,8 @@ pub(crate) struct OpenData {
     pub(crate) is_disk_full: bool,
     /// The space quota of a member that is configured without one.
     pub(crate) quota_default: Option<ByteSize>,
+    /// The repairs of the member, beginning with those of the opening.
+    pub(crate) repairs: Repairs,
 }
 
 /// The location of the data, locked against other members until it is dropped.
@@ -278,7 +281,9 @@ fn open_memory(data: &MemoryData, place: HeldData, identity: Identity) -> OpenDa
     let log = Box::new(data.log.clone());
     let is_disk_full = false;
     let quota_default = None;
-    OpenData { identity, data_id: data.data_id, engine, log, place, is_disk_full, quota_default }
+    let data_id = data.data_id;
+    let repairs = Repairs::default();
+    OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default, repairs }
 }
 
 /// Returns an id that no other folder has.

@@ -96,6 +96,7 @@ impl Node {
         let data = OpenData::open(&config)?;
         let store = data.open_store()?.answering_only(data.identity.member_id);
         let store = store.with_tree_history(config.tree_history);
+        let repairs = data.repairs.clone();
         let OpenData { identity, data_id, log, place, is_disk_full, quota_default, .. } = data;
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
         let reader = store.reader();
@@ -141,6 +142,7 @@ impl Node {
             tcp,
             given,
             store: OpenStore::new(reader),
+            repairs,
             audit,
             tokens,
             recent_size: Mutex::default(),

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use quorate_kv_api::Usage;
 use quorate_mvcc::{NativeQuery, NativeResponse, StoreMetrics};
 use quorate_raft_node::driver::DriverMetrics;
+use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
 
 use crate::member::Member;
@@ -48,6 +49,10 @@ pub struct Metrics {
     pub descriptors_limit: Option<u64>,
     /// The usage of the [prefixes with limits](crate::Client::set_limits), in order.
     pub prefixes: Vec<Usage>,
+    /// The number of repairs of damaged files.
+    pub repairs_count: u64,
+    /// The last 16 of them, oldest first.
+    pub repairs: Vec<Repair>,
 }
 
 impl Metrics {
@@ -79,6 +84,8 @@ impl Member {
             descriptors_used: descriptors::used(),
             descriptors_limit: descriptors::limit(),
             prefixes: self.usage().unwrap_or_default(),
+            repairs_count: self.repairs.count(),
+            repairs: self.repairs.newest(),
         }
     }
 

@@ -7,6 +7,7 @@ use quorate_kv_api::{AlarmMember, AlarmType};
 use quorate_mvcc::StoreError;
 use quorate_raft_node::core::Conflict;
 use quorate_raft_node::driver::StopCause;
+use quorate_storage::Repair;
 use quorate_types::{ClusterId, MemberId};
 use tracing::{info, warn};
 
@@ -70,6 +71,9 @@ pub enum Problem {
         /// Whether its time is the later one.
         is_ahead: bool,
     },
+    /// The member has repaired damage on its disk within the last ten minutes. The disk may be
+    /// failing.
+    Repaired(Repair),
 }
 
 impl fmt::Display for Problem {
@@ -89,6 +93,7 @@ impl fmt::Display for Problem {
                 }
             }
             Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
+            Self::Repaired(repair) => repair.fmt(f),
             Self::DiskFull => f.write_str(
                 "the disk was full when the member was opened; free space and reopen it",
             ),
@@ -145,6 +150,7 @@ impl Member {
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
         problems.extend(self.members_down.lock().iter().cloned());
         problems.extend(self.disagreements());
+        problems.extend(self.repairs.problems());
         problems
     }
 

@@ -18,6 +18,7 @@ use crate::bootstrap::data::{HeldData, OpenData, draw_data_id};
 use crate::bootstrap::engine::Engine;
 use crate::bootstrap::identity::Identity;
 use crate::error::OpenError;
+use crate::member::repairs::Repairs;
 
 /// Opens the data of a member in the folder `path`, or creates them there.
 pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> {
@@ -137,6 +138,7 @@ fn open_stores(
 ) -> Result<OpenData, OpenError> {
     let path = place.path();
     let data_id = owner.data_id;
+    let repairs = Repairs::default();
     let state = path.join("state");
     let kind = Engine::choose(config, &state)?;
     let engine = kind.open(config, &state, data_id, is_disk_full)?;
@@ -144,7 +146,7 @@ fn open_stores(
     let log = RaftEngineLog::open(path.join("log"), options)?;
     let log = Box::new(log);
     let quota_default = kind.default_quota();
-    Ok(OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default })
+    Ok(OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default, repairs })
 }
 
 /// Durably records the reason why no member may open the folder, or removes it.
