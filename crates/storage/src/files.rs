@@ -12,6 +12,8 @@ use std::path::Path;
 use rustix::fs::OFlags;
 
 use crate::StorageError;
+#[doc(hidden)]
+pub use crate::bit_flip::correct_small_file;
 
 /// Makes the names in a folder durable: files that were created, renamed or removed in it.
 ///

@@ -16,6 +16,8 @@
 #![warn(missing_debug_implementations)]
 
 mod batch;
+#[cfg(feature = "durable")]
+mod bit_flip;
 pub mod buffer;
 #[cfg(feature = "durable")]
 pub mod checkpoint;

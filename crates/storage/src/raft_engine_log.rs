@@ -20,13 +20,17 @@
 //!
 //! `docs/disk_format.md` describes the files.
 
+mod correction;
 mod disk;
 mod file;
+mod items;
 mod meta;
 mod options;
 mod owner;
 mod reader;
+mod rebuild;
 mod record;
+mod salvage;
 mod store;
 mod tail_check;
 

@@ -149,15 +149,22 @@ fn a_missing_state_is_rebuilt_from_the_log() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_log_is_reported_with_file_and_position() {
+fn a_flipped_bit_in_the_log_or_the_identity_is_corrected_and_reported() {
     let folder = folder();
     let file = files(&folder.path().join("log"), ".raftlog").pop().expect("a log file");
     let said = complaint(Config::new(folder.path()));
     assert_eq!(said, "read 400 keys");
-    flip(&file, 20_000);
-    let said = complaint(Config::new(folder.path()));
-    let begin = format!("corrupt data in {} at byte ", file.display());
-    assert!(said.starts_with(&begin), "{said}");
+    for (file, place) in [(file, 20_000), (folder.path().join("IDENTITY"), 30)] {
+        flip(&file, place);
+        let node = Node::open(Config::new(folder.path())).expect("it is repaired");
+        let name = file.display().to_string();
+        let problems = node.problems();
+        assert!(problems.iter().any(|it| it.to_string().starts_with(&name)), "{problems:?}");
+        let metrics = node.metrics().render_prometheus();
+        assert!(metrics.contains("quorate_repairs_total 1\n") && metrics.contains(&name));
+        drop(node);
+        assert_eq!(complaint(Config::new(folder.path())), "read 400 keys");
+    }
 }
 
 #[cfg(feature = "rocksdb")]

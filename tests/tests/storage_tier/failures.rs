@@ -12,7 +12,6 @@ use quorate_types::SplitMix64;
 
 use super::disk::{Change, Failure, Loss, Outage, Recording, Tree, Watched, folder_in_memory};
 use super::life::{self, Life};
-use super::moments::is_of_rocksdb;
 use super::process::is_child;
 use super::solo::{self, Known};
 use super::stores::Held;
@@ -152,13 +151,7 @@ fn lose_power_at_the_end(
 ) -> Result<(), String> {
     let losses = [Loss::Everything, Loss::Scattered];
     let loss = losses[SplitMix64::new(seed).below(2) as usize];
-    let outage = Outage { after: recording.changes.len(), loss, seed };
-    match judge(outage) {
-        Err(finding) if is_of_rocksdb(outage, &finding) => {
-            judge(Outage { loss: Loss::Journaled, ..outage })
-        }
-        verdict => verdict,
-    }
+    judge(Outage { after: recording.changes.len(), loss, seed })
 }
 
 const STORES: &str =

@@ -66,7 +66,6 @@ impl<T: Send> Findings<T> {
                 let mut findings = findings.lock().expect("no worker panicked");
                 match found {
                     Ok(found) => findings.good.push((moment.phase, found)),
-                    Err(finding) if is_of_rocksdb(moment.outage, &finding) => {}
                     Err(finding) => {
                         let kept = match findings.bad.len() {
                             0..KEPT_MAX => keep(recording, moment),
@@ -88,15 +87,6 @@ impl<T: Send> Findings<T> {
             assert!(self.good.iter().any(|(met, _)| met == phase), "{phase} was not reached");
         }
     }
-}
-
-/// Returns whether a finding is a known weakness of RocksDB: it renames `CURRENT` before the name
-/// of the new `MANIFEST` in the same folder is persisted. File systems with a journal keep the
-/// order of such names; [`Loss::Scattered`] does not.
-pub(crate) fn is_of_rocksdb(outage: Outage, finding: &str) -> bool {
-    let by_rocksdb = finding.contains("/MANIFEST-") && finding.contains("No such file");
-    let by_us = finding.contains("the file does not name the recorded manifest");
-    outage.loss == Loss::Scattered && (by_rocksdb || by_us)
 }
 
 /// Returns the number of power failures to try: `count`, multiplied by `QUORATE_OUTAGES`.

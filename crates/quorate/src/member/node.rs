@@ -96,7 +96,6 @@ impl Node {
         let data = OpenData::open(&config)?;
         let store = data.open_store()?.answering_only(data.identity.member_id);
         let store = store.with_tree_history(config.tree_history);
-        let repairs = data.repairs.clone();
         let OpenData { identity, data_id, log, place, is_disk_full, quota_default, .. } = data;
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
         let reader = store.reader();
@@ -106,9 +105,8 @@ impl Node {
         let birth = draw_number();
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
         let maintenance = config.maintenance(&store, identity.member_id, space_quota);
-        let machine = KvMachine::new(store)
-            .bootstrapping(identity.founders())
-            .with_given_addresses(given.clone());
+        let machine = KvMachine::new(store).bootstrapping(identity.founders());
+        let machine = machine.with_given_addresses(given.clone());
         let audit = machine.audit.clone();
         let tokens = machine.tokens.clone();
         let growth = machine.growth.clone();
@@ -142,7 +140,7 @@ impl Node {
             tcp,
             given,
             store: OpenStore::new(reader),
-            repairs,
+            repairs: data.repairs,
             audit,
             tokens,
             recent_size: Mutex::default(),

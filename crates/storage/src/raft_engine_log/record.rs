@@ -21,6 +21,7 @@
 use std::io::{self, BufRead};
 
 use super::meta::{META_KEY, META_REGION, META_SIZE, META_SIZE_OLD, Meta};
+use crate::bit_flip::locate;
 
 /// A valid record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,7 +60,7 @@ impl Record {
         if entries > 0 && read_checked(source, entries, 0)?.is_none() {
             return Ok(Err("the checksum of the entries does not match"));
         }
-        let signature = u32::try_from(file_number & u64::from(u32::MAX)).unwrap_or(0);
+        let signature = signature(file_number);
         let Some(start) = read_checked(source, frame.size - frame.items, signature)? else {
             return Ok(Err("the checksum of the items does not match"));
         };
@@ -73,6 +74,26 @@ impl Record {
         let items = usize::try_from(frame.items).ok()?..usize::try_from(frame.size).ok()?;
         let meta = meta_in(&bytes[items])?;
         Self::is_at(bytes, file_number).then_some(meta)
+    }
+
+    /// Returns the size of the record at the start of `bytes`, and the offset of its items.
+    pub(super) fn layout(bytes: &[u8]) -> Option<(usize, usize)> {
+        let frame = Frame::parse(bytes.first_chunk()?, bytes.len() as u64).ok()?;
+        usize::try_from(frame.size).ok().zip(usize::try_from(frame.items).ok())
+    }
+
+    /// Returns the bits whose flip may have made the record at the start of `bytes` invalid. Parts
+    /// of more than `size_max` bytes are not searched.
+    pub(super) fn suspect_bits(bytes: &[u8], file_number: u64, size_max: usize) -> Vec<usize> {
+        let mut bits: Vec<usize> = (0..HEADER_SIZE.min(bytes.len()) * 8).collect();
+        let Some((size, items)) = Self::layout(bytes) else { return bits };
+        for (part, signature) in [(HEADER_SIZE..items, 0), (items..size, signature(file_number))] {
+            if part.len() <= size_max {
+                let first = part.start * 8;
+                bits.extend(locate(&bytes[part], signature).map(|bit| first + bit));
+            }
+        }
+        bits
     }
 
     /// Returns whether `bytes` begin with a valid record.
@@ -160,14 +181,24 @@ fn meta_in(mut items: &[u8]) -> Option<Meta> {
 
 /// Returns whether a file starts with the header of raft-engine.
 pub(super) fn file_header_is_good(start: &[u8; FILE_HEADER_SIZE]) -> bool {
-    start[..] == [MAGIC, &2_u64.to_be_bytes()[..], &0_u64.to_be_bytes()[..]].concat()
+    start[..] == file_header()
+}
+
+/// Returns the header of every file.
+pub(super) fn file_header() -> Vec<u8> {
+    [MAGIC, &2_u64.to_be_bytes()[..], &0_u64.to_be_bytes()[..]].concat()
+}
+
+/// Returns what the checksums of items are XORed with in a file.
+pub(super) fn signature(file_number: u64) -> u32 {
+    u32::try_from(file_number & u64::from(u32::MAX)).unwrap_or(0)
 }
 
 fn be_u64(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
+pub(super) fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
     let (taken, rest) = bytes.split_at_checked(count)?;
     *bytes = rest;
     Some(taken)
@@ -175,7 +206,7 @@ fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 
 /// Decodes a number of variable length: seven bits per byte, lowest first, with the top bit set in
 /// all but the last byte.
-fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+pub(super) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let byte = take(bytes, 1)?[0];
@@ -195,7 +226,7 @@ pub(super) const FILE_HEADER_SIZE: usize = MAGIC.len() + 8 + 8;
 const META_SPAN: usize = META_SIZE + 10 + 10 + 2 + 10 + META_KEY.len() + 10;
 
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
-const HEADER_SIZE: usize = 16;
-const CHECKSUM_SIZE: usize = 4;
-const KEY_VALUE: u8 = 3;
-const PUT: u8 = 1;
+pub(super) const HEADER_SIZE: usize = 16;
+pub(super) const CHECKSUM_SIZE: usize = 4;
+pub(super) const KEY_VALUE: u8 = 3;
+pub(super) const PUT: u8 = 1;

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "mutants")]
 mod mutations;
+mod repairing;
 
 use std::any::Any;
 use std::fs::File;
@@ -25,7 +26,7 @@ use crate::files::{create_folder, lock_file, refuse_links};
 use crate::latch::Latch;
 use crate::log::check_batch;
 use crate::threads::try_threads;
-use crate::{LogBatch, LogReader, LogState, LogStore, StorageError};
+use crate::{LogBatch, LogReader, LogState, LogStore, Repair, StorageError};
 
 /// A [`LogStore`] on raft-engine. The folder is unlocked when the store and all its readers are
 /// dropped.
@@ -95,7 +96,7 @@ impl RaftEngineLog {
         path: impl AsRef<Path>,
         options: RaftEngineLogOptions,
     ) -> Result<Self, StorageError> {
-        Self::open_with(path.as_ref(), &options, None)
+        Self::open_with(path.as_ref(), &options, None, None)
     }
 
     /// Does the same as [`RaftEngineLog::open`], with a hook that is called before each later
@@ -109,13 +110,14 @@ impl RaftEngineLog {
         options: RaftEngineLogOptions,
         hook: Arc<dyn DiskHook>,
     ) -> Result<Self, StorageError> {
-        Self::open_with(path.as_ref(), &options, Some(hook))
+        Self::open_with(path.as_ref(), &options, Some(hook), None)
     }
 
     fn open_with(
         path: &Path,
         options: &RaftEngineLogOptions,
         hook: Option<Arc<dyn DiskHook>>,
+        repairs: Option<&mut Vec<Repair>>,
     ) -> Result<Self, StorageError> {
         options.validate()?;
         let Some(name) = path.to_str() else {
@@ -126,7 +128,7 @@ impl RaftEngineLog {
         try_threads(path, RAFT_ENGINE_THREADS)?;
         let lock = lock_file(&path.join(LOCK_NAME))?;
         refuse_links(path)?;
-        let last = check_files(path, options.owner.as_ref())?;
+        let last = check_files(path, options.owner.as_ref(), repairs)?;
         let latch = Arc::new(Latch::default());
         let config = config(name, options);
         let patience = Patience::default();
@@ -414,10 +416,17 @@ pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
 }
 
 /// Checks the files in `path` and that they are the owner's newest log, then repairs the effects of
-/// a crash. Returns the meta of the last record.
-fn check_files(path: &Path, owner: Option<&LogOwner>) -> Result<Option<Meta>, StorageError> {
+/// a crash. Returns the meta of the last record. With `repairs`, it corrects flipped bits.
+fn check_files(
+    path: &Path,
+    owner: Option<&LogOwner>,
+    repairs: Option<&mut Vec<Repair>>,
+) -> Result<Option<Meta>, StorageError> {
     let noted = owner.map_or(Ok(None), LogOwner::noted)?;
-    let checked = tail_check::check(path, noted.unwrap_or(0))?;
+    let checked = match repairs {
+        Some(repairs) => repairing::check_correcting(path, noted.unwrap_or(0), repairs)?,
+        None => tail_check::check(path, noted.unwrap_or(0))?,
+    };
     if let Some(owner) = owner {
         owner.check(path, checked.last.as_ref(), noted)?;
     }

@@ -46,6 +46,12 @@ pub(super) fn check(folder: &Path, noted: u64) -> Result<Checked, StorageError> 
 }
 
 impl Checked {
+    /// Returns the files with torn tails, and where these begin.
+    pub(super) fn torn(&self) -> Vec<(LogFile, u64)> {
+        let torn = self.repairs.iter().filter(|repair| !repair.end.is_whole());
+        torn.map(|repair| (repair.file.clone(), repair.end.offset)).collect()
+    }
+
     /// Truncates torn tails. Afterwards everything in the files is durable, even if earlier syncs
     /// failed.
     ///
@@ -136,9 +142,10 @@ fn follows(last: &Meta, next: &Meta) -> Result<(), String> {
     Ok(())
 }
 
-struct LogFile {
-    path: PathBuf,
-    number: u64,
+#[derive(Clone)]
+pub(super) struct LogFile {
+    pub(super) path: PathBuf,
+    pub(super) number: u64,
 }
 
 /// The end of the valid records in a file, and its reason.
@@ -155,7 +162,18 @@ impl GoodEnd {
 }
 
 impl LogFile {
-    fn open(&self) -> Result<File, StorageError> {
+    /// Returns the file of appends with `number`.
+    pub(super) fn appended(folder: &Path, number: u64) -> Self {
+        Self { path: folder.join(format!("{number:016}{APPEND_SUFFIX}")), number }
+    }
+
+    /// Returns the file `path`, if it is an existing file of records.
+    pub(super) fn at(path: &Path) -> Option<Self> {
+        let number = path.file_stem()?.to_str()?.parse().ok()?;
+        path.is_file().then(|| Self { path: path.into(), number })
+    }
+
+    pub(super) fn open(&self) -> Result<File, StorageError> {
         // Opened for writing, too, so that a file that cannot be repaired is detected before any
         // change.
         let file = options().read(true).write(true).open(&self.path);
@@ -262,6 +280,21 @@ impl Repair {
 /// in their numbers: raft-engine ignores those before a gap, which are removed files that a crash
 /// has restored.
 fn files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, StorageError> {
+    let mut files = all_files(folder, suffix)?;
+    let gap = files.windows(2).rposition(|pair| pair[1].number != pair[0].number + 1);
+    Ok(files.split_off(gap.map_or(0, |gap| gap + 1)))
+}
+
+/// Returns the error for the last gap between the files of appends, if there is one.
+pub(super) fn missing_file(folder: &Path) -> Result<Option<StorageError>, StorageError> {
+    let files = all_files(folder, APPEND_SUFFIX)?;
+    let gap = files.windows(2).rfind(|pair| pair[1].number != pair[0].number + 1);
+    let missing = gap.map(|pair| LogFile::appended(folder, pair[1].number - 1));
+    Ok(missing.map(|file| file.corrupt(0, "the file is missing")))
+}
+
+/// Returns all files with names that end with `suffix`, oldest first.
+pub(super) fn all_files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, StorageError> {
     let failed = |error| StorageError::io("list", folder, error);
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
@@ -274,12 +307,11 @@ fn files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, StorageError> {
         }
     }
     files.sort_by_key(|file| file.number);
-    let gap = files.windows(2).rposition(|pair| pair[1].number != pair[0].number + 1);
-    Ok(files.split_off(gap.map_or(0, |gap| gap + 1)))
+    Ok(files)
 }
 
-const APPEND_SUFFIX: &str = ".raftlog";
-const REWRITE_SUFFIX: &str = ".rewrite";
+pub(super) const APPEND_SUFFIX: &str = ".raftlog";
+pub(super) const REWRITE_SUFFIX: &str = ".rewrite";
 const FILE_NUMBER_WIDTH: usize = 16;
 const FIRST_FILE_NUMBER: u64 = 1;
 

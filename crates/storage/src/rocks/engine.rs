@@ -242,6 +242,7 @@ fn open_generation(
         return Err(StorageError::Corrupt { path: folder.into(), offset: 0, detail });
     }
     if let Some(manifest) = manifest {
+        manifest.repair_current(folder)?;
         manifest.check(folder)?;
     }
     Generation::open(folder, tables, options, false)
@@ -267,7 +268,7 @@ fn create_first(
             });
         }
     }
-    let is_complete = first.join("CURRENT").exists();
+    let is_complete = Manifest::exists(first);
     if !is_complete {
         remove_folder(first)?;
     }

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use crate::StorageError;
-use crate::files::{options, read_file};
+use crate::files::{options, read_file, replace_file};
 
 /// The durable part of a manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +45,25 @@ impl Manifest {
             let (size, checksum) = checksum(file, size).map_err(failed)?;
             return Ok(Self { number, size, checksum });
         }
+    }
+
+    /// Makes `CURRENT` name the recorded manifest, if it names a lost one. RocksDB renames that
+    /// file before the name of a new manifest is durable, and removes the old one only afterwards.
+    pub(super) fn repair_current(&self, folder: &Path) -> Result<(), StorageError> {
+        let is_lost = match current(folder) {
+            Ok(number) => !path(folder, number).exists(),
+            Err(StorageError::Corrupt { .. }) => folder.join(CURRENT).exists(),
+            Err(error) => return Err(error),
+        };
+        if !is_lost || !path(folder, self.number).exists() {
+            return Ok(());
+        }
+        replace_file(folder, CURRENT, format!("{PREFIX}{:06}\n", self.number).as_bytes())
+    }
+
+    /// Returns whether `CURRENT` names a manifest that exists.
+    pub(super) fn exists(folder: &Path) -> bool {
+        current(folder).is_ok_and(|number| path(folder, number).exists())
     }
 
     /// Refuses the closed database in `folder` if its manifest does not begin with the recorded

@@ -184,3 +184,62 @@ pub(crate) fn damage_to_the_last_record_of_a_closed_log_is_no_torn_tail() {
         assert_eq!(fs::read(&file).unwrap(), damaged, "a refused log is left alone");
     }
 }
+
+/// Opens the log for a state that contains the entries up to `applied`; returns it with the damaged
+/// files.
+fn repair(member: &Member, applied: u64) -> Result<(RaftEngineLog, Vec<PathBuf>), StorageError> {
+    let options = RaftEngineLogOptions { owner: Some(member.owner()), ..small_files() };
+    let applied = || LogPosition::new(Term::new(1), LogIndex::new(applied));
+    let (log, repairs) = RaftEngineLog::open_repairing(&member.path(), &options, &applied)?;
+    Ok((log, repairs.into_iter().map(|repair| repair.path).collect()))
+}
+
+#[test]
+fn a_flipped_bit_in_the_log_or_the_watermark_is_corrected() {
+    let member = Member::found(1);
+    let state = member.live();
+    for file in [member.path().join("0000000000000001.raftlog"), member.owner().watermark] {
+        let whole = fs::read(&file).unwrap();
+        for place in (0..whole.len()).step_by(whole.len() / 40) {
+            let mut damaged = whole.clone();
+            damaged[place] ^= 1 << (place % 8);
+            fs::write(&file, damaged).unwrap();
+            let (log, repaired) = repair(&member, 0).unwrap();
+            assert_eq!((log.state(), repaired), (state, vec![file.clone()]), "byte {place}");
+            drop(log);
+            assert_eq!(fs::read(&file).unwrap(), whole);
+        }
+    }
+}
+
+#[test]
+fn lost_records_are_dropped_only_if_the_state_contains_their_entries() {
+    let member = Member::found(1);
+    let state = member.live();
+    let file = member.path().join("0000000000000001.raftlog");
+    let whole = fs::read(&file).unwrap();
+    let spoil = |entry: usize| {
+        let is_start = |bytes: &[u8]| bytes == [90, 7, 7];
+        let mut starts = whole.windows(3).enumerate().filter(|(_, bytes)| is_start(bytes));
+        let (place, _) = starts.nth(entry - 1).unwrap();
+        let mut damaged = whole.clone();
+        damaged[place..place + 120].fill(0);
+        fs::write(&file, damaged).unwrap();
+    };
+    // The last record is needed for the vote.
+    for (entry, applied) in [(10, 10), (4, 3), (1, 0)] {
+        spoil(entry);
+        let refused = repair(&member, applied).map(drop).unwrap_err();
+        assert_eq!(refused.corruption().unwrap().0, file, "entry {entry}");
+    }
+    spoil(4);
+    let (mut log, repaired) = repair(&member, 4).unwrap();
+    let start = LogPosition::new(Term::new(1), LogIndex::new(4));
+    assert_eq!((log.state(), repaired), (LogState { start, ..state }, vec![file.clone()]));
+    append(&mut log);
+    drop(log);
+    let log = member.open().unwrap();
+    let left = log.reader().entries(LogIndex::new(5), LogIndex::new(12), u64::MAX).unwrap();
+    assert_eq!(left.len(), 7);
+    assert!(left.iter().all(|entry| entry.data == vec![7; 90]) && !file.exists());
+}

@@ -173,6 +173,19 @@ fn a_store_belongs_to_one_data_folder() {
 }
 
 #[test]
+fn a_current_that_names_a_lost_manifest_is_repaired() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path()).unwrap();
+    put(&engine, "key", vec![]);
+    engine.flush().unwrap();
+    drop(engine);
+    for content in ["MANIFEST-009999\n", "MANIFEST-000001\n", "MANIFEWT-000005\n"] {
+        fs::write(folder.path().join("generation-0000000000000001/CURRENT"), content).unwrap();
+        assert!(open(folder.path()).unwrap().get(TABLES[0], b"key").unwrap().is_some());
+    }
+}
+
+#[test]
 fn a_truncated_manifest_is_corruption_and_not_an_older_state() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path()).unwrap();

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf, absolute};
 
+use quorate_mvcc::Store;
 use quorate_storage::files::{
     create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
 };
@@ -25,8 +26,11 @@ pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> 
     let (path, place) = hold(path, None)?;
     check_seal(read_seal(&path)?, &path)?;
     let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    let corrected = IdentityFile::correct(&path)?;
     let (identity, owner) = identify(config, &place)?;
-    open_stores(config, place, identity, owner, is_disk_full)
+    let data = open_stores(config, place, identity, owner, is_disk_full)?;
+    corrected.into_iter().for_each(|repair| data.repairs.note(repair));
+    Ok(data)
 }
 
 /// Opens the data in the folder `path` for repair, whatever member they belong to. Creates nothing.
@@ -143,7 +147,14 @@ fn open_stores(
     let kind = Engine::choose(config, &state)?;
     let engine = kind.open(config, &state, data_id, is_disk_full)?;
     let options = RaftEngineLogOptions { owner: Some(owner), ..RaftEngineLogOptions::default() };
-    let log = RaftEngineLog::open(path.join("log"), options)?;
+    // A state that cannot be read covers no entry.
+    let applied = || Store::open(engine.clone()).map(|store| store.applied()).unwrap_or_default();
+    let (log, repaired) = match config.is_shadow {
+        // An inspection reports the damage.
+        true => (RaftEngineLog::open(path.join("log"), options)?, Vec::new()),
+        false => RaftEngineLog::open_repairing(&path.join("log"), &options, &applied)?,
+    };
+    repaired.into_iter().for_each(|repair| repairs.note(repair));
     let log = Box::new(log);
     let quota_default = kind.default_quota();
     Ok(OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default, repairs })

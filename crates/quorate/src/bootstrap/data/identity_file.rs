@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use quorate_storage::StorageError;
-use quorate_storage::files::{read_file, replace_file};
+use quorate_storage::files::{correct_small_file, read_file, replace_file};
+use quorate_storage::{Repair, StorageError};
 use quorate_transport::PeerAddress;
 use quorate_types::{ClusterId, DataId, MemberId};
 
@@ -106,6 +106,14 @@ impl IdentityFile {
         let path = folder.join(NAME);
         let Some(bytes) = read_file(&path)? else { return Ok(None) };
         Self::from_text(&String::from_utf8_lossy(&bytes), &path).map(Some)
+    }
+
+    /// Corrects a single flipped bit in `folder/IDENTITY`. The folder must be locked.
+    pub(crate) fn correct(folder: &Path) -> Result<Option<Repair>, StorageError> {
+        correct_small_file(&folder.join(NAME), |text| {
+            let (body, sum) = text.split_at(text.len().saturating_sub("crc32c 00000000\n".len()));
+            sum == format!("crc32c {:08x}\n", crc32c::crc32c(body)).as_bytes()
+        })
     }
 
     /// Writes `folder/IDENTITY`. After a crash, the file is complete or does not exist.

@@ -1,0 +1,117 @@
+//! Repair of a log when it is opened.
+
+use std::path::Path;
+
+use quorate_types::LogPosition;
+
+use super::RaftEngineLog;
+use crate::bit_flip::correct_small_file;
+use crate::files::lock_file;
+use crate::raft_engine_log::correction::{CERTAIN_SIZE_MAX, LIKELY_SIZE_MAX, correct};
+use crate::raft_engine_log::rebuild::Draft;
+use crate::raft_engine_log::salvage::{Salvaged, salvage};
+use crate::raft_engine_log::tail_check::{Checked, LogFile, check, missing_file};
+use crate::raft_engine_log::{LogOwner, RaftEngineLogOptions};
+use crate::sealed::unseal;
+use crate::{Remedy, Repair, StorageError};
+
+impl RaftEngineLog {
+    /// Does the same as [`Self::open`] for a log with an owner, and repairs damage if no vote and
+    /// no entry after `applied` is lost by that. `applied` returns the durable position of the
+    /// state, and is called only if there is damage. Returns the repairs, too.
+    /// Applications must not use it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`], but some bits may have been corrected.
+    #[doc(hidden)]
+    pub fn open_repairing(
+        path: &Path,
+        options: &RaftEngineLogOptions,
+        applied: &dyn Fn() -> LogPosition,
+    ) -> Result<(Self, Vec<Repair>), StorageError> {
+        let Some(owner) = &options.owner else {
+            return Ok((Self::open_with(path, options, None, None)?, Vec::new()));
+        };
+        let mut repairs = Vec::new();
+        repairs.extend(correct_small_file(&owner.watermark, |line| unseal(line).is_some())?);
+        loop {
+            let error = match Self::open_with(path, options, None, Some(&mut repairs)) {
+                Ok(log) => return Ok((log, repairs)),
+                Err(error) => error,
+            };
+            let is_of_log = error.corruption().is_some_and(|(file, _)| file.starts_with(path));
+            let is_rebuilt = repairs.iter().any(|repair| repair.remedy == Remedy::LogRebuilt);
+            if !is_of_log || is_rebuilt || repairs.len() >= REPAIRS_MAX {
+                return Err(error);
+            }
+            repairs.push(repair_closed(path, owner, applied(), error)?);
+        }
+    }
+}
+
+/// Repairs the `damage` that opening has found, or returns it.
+fn repair_closed(
+    path: &Path,
+    owner: &LogOwner,
+    applied: LogPosition,
+    mut damage: StorageError,
+) -> Result<Repair, StorageError> {
+    let _lock = lock_file(&path.join(super::LOCK_NAME))?;
+    if damage.corruption().is_some_and(|(file, _)| file == path) {
+        damage = missing_file(path)?.unwrap_or(damage);
+    }
+    // Without a watermark, the last records could be missing, too.
+    let Some(noted) = owner.noted()? else { return Err(damage) };
+    if let Some(Salvaged { meta, entries }) = salvage(path, owner.data_id, noted, applied)? {
+        let mut draft = Draft::create(path, meta)?;
+        for some in entries.chunks(SALVAGED_ENTRIES_MAX) {
+            draft.append(some)?;
+        }
+        draft.finish()?;
+        draft.install()?;
+        let StorageError::Corrupt { path, detail, .. } = damage else { return Err(damage) };
+        return Ok(Repair::new(path, detail, Remedy::LogRebuilt));
+    }
+    let Some((file, offset)) = damage.corruption() else { return Err(damage) };
+    let Some(file) = LogFile::at(file) else {
+        return Err(damage);
+    };
+    correct(&file, offset, LIKELY_SIZE_MAX)?.ok_or(damage)
+}
+
+/// Checks the files, and corrects the flipped bits that are certain. That includes one in the last
+/// record before a crash, which would pass for a torn one.
+pub(super) fn check_correcting(
+    path: &Path,
+    noted: u64,
+    repairs: &mut Vec<Repair>,
+) -> Result<Checked, StorageError> {
+    loop {
+        let checked = check(path, noted);
+        let places = match &checked {
+            Ok(checked) => checked.torn(),
+            Err(error) => {
+                let place = error.corruption();
+                Vec::from_iter(place.and_then(|(file, offset)| Some((LogFile::at(file)?, offset))))
+            }
+        };
+        let before = repairs.len();
+        for (file, offset) in places {
+            repairs.extend(correct(&file, offset, CERTAIN_SIZE_MAX)?);
+        }
+        if repairs.len() == before {
+            return checked;
+        }
+        if repairs.len() > REPAIRS_MAX {
+            let detail = format!("more than {REPAIRS_MAX} bits are flipped");
+            return Err(StorageError::Corrupt { path: path.into(), offset: 0, detail });
+        }
+    }
+}
+
+/// All files are read again after each repair. A disk with more flipped bits is failing.
+const REPAIRS_MAX: usize = 64;
+
+/// Limits a record of the new file, which raft-engine reads as a whole.
+const SALVAGED_ENTRIES_MAX: usize = 16;
