@@ -13,6 +13,8 @@ mod suite;
 mod tcp;
 #[path = "transport/tcp_hostile.rs"]
 mod tcp_hostile;
+#[path = "transport/tcp_returns.rs"]
+mod tcp_returns;
 #[path = "transport/tcp_strangers.rs"]
 mod tcp_strangers;
 #[cfg(feature = "tls")]

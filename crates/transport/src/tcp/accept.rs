@@ -94,6 +94,8 @@ fn serve(
     let greeted = greet(shared, connection, &bytes)?;
     let Some(Hello { from, kind, .. }) = greeted else { return Ok(()) };
     drop(place);
+    let caller = shared.peer(from).filter(|_| kind == StreamKind::Message);
+    let _reading = caller.map(|peer| peer.note_caller(&shared.config));
     let registry = Arc::clone(&shared.registry);
     let id = connection.id();
     let turn = shared.turns.claim((from, kind), id, move || registry.close(id));

@@ -37,6 +37,10 @@ pub(super) struct Peer {
     served: AtomicBool,
     /// The number of failed connections since the last success.
     failures: AtomicU32,
+    /// The established connection for messages, and since when it exists.
+    link: Mutex<Option<(Arc<Link>, Instant)>>,
+    /// Cloned by each connection for messages from the peer, for as long as it is read.
+    readers: Arc<()>,
 }
 
 /// An established connection, shared by its writer and its monitor.
@@ -57,7 +61,26 @@ impl Peer {
             calls: Arc::default(),
             served: AtomicBool::new(false),
             failures: AtomicU32::new(0),
+            link: Mutex::default(),
+            readers: Arc::default(),
         }
+    }
+
+    /// Notes a connection for messages from the peer, until the result is dropped.
+    ///
+    /// If its former one still seems open, that has died silently: the peer has restarted, perhaps
+    /// elsewhere, or the network has lost it. The connection to the peer has then probably died as
+    /// well, and is replaced. A young one stays, or two members would replace theirs in turn.
+    pub(super) fn note_caller(&self, config: &TcpConfig) -> Arc<()> {
+        let is_replacement = Arc::strong_count(&self.readers) > 1;
+        if let Some((link, since)) = &*self.link.lock()
+            && is_replacement
+            && since.elapsed() > config.tuning.handshake_timeout
+        {
+            link.break_off();
+            self.mailbox.wake_reader();
+        }
+        Arc::clone(&self.readers)
     }
 
     /// Writes a message if that takes no waiting. Otherwise queues it and makes sure that there is
@@ -186,7 +209,9 @@ impl Peer {
         let address = self.addresses().next().map_or("", |(_, address)| address);
         info!(member = %own, peer = %self.member, address, "connected to a peer");
         let link = Arc::new(Link { connection, broken: AtomicBool::new(false) });
+        *self.link.lock() = Some((Arc::clone(&link), Instant::now()));
         let written = self.watch(shared, &link).and_then(|()| self.write(shared, &link));
+        *self.link.lock() = None;
         link.break_off();
         *self.shortcut.lock() = Shortcut::default();
         if let Err(error) = written

@@ -1,0 +1,69 @@
+//! TCP: peers that return after their connections have died silently.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_transport::Transport;
+use quorate_types::MemberId;
+
+use crate::tcp::{Member, WAIT_MAX, config_with_peers, wait_until};
+use crate::tcp_hostile::{MESSAGE, assert_closed, frame, welcome};
+
+const PEER: MemberId = MemberId::new(9);
+
+/// Starts a member that would not notice a silent connection during a test, and its peer's socket.
+fn start(handshake_timeout: Duration) -> (Member, TcpListener) {
+    let peer = TcpListener::bind("127.0.0.1:0").expect("loopback works");
+    let mut config = config_with_peers(MemberId::new(2), &[]);
+    config.peers.insert(PEER, peer.local_addr().expect("loopback works").to_string());
+    config.tuning.handshake_timeout = handshake_timeout;
+    config.tuning.keep_alive_interval = Duration::from_secs(300);
+    config.tuning.idle_timeout = Duration::from_secs(600);
+    (Member::start(config), peer)
+}
+
+/// Makes the member send a message, and returns the new connection on which it arrives.
+fn answer_call(member: &Member, peer: &TcpListener) -> TcpStream {
+    member.transport.send(PEER, Bytes::from_static(b"hello"));
+    let (mut stream, _) = peer.accept().expect("loopback works");
+    stream.set_read_timeout(Some(WAIT_MAX)).expect("loopback works");
+    let mut answer = b"QRTA\0\x02\0\0".to_vec();
+    answer.extend(crc32c::crc32c(&answer).to_be_bytes());
+    stream.read_exact(&mut [0; 40]).expect("loopback works");
+    stream.write_all(&answer).expect("loopback works");
+    assert_receives_hello(&mut stream);
+    stream
+}
+
+fn assert_receives_hello(stream: &mut TcpStream) {
+    let expected = frame(1, b"hello");
+    let mut found = vec![0; expected.len()];
+    stream.read_exact(&mut found).expect("loopback works");
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn connection_to_a_peer_that_connects_again_is_replaced() {
+    let young = Duration::from_secs(3);
+    let (member, peer) = start(young);
+    let mut dead = answer_call(&member, &peer);
+    std::thread::sleep(young);
+    let _first = welcome(&member, MESSAGE);
+    member.transport.send(PEER, Bytes::from_static(b"hello"));
+    assert_receives_hello(&mut dead);
+    let _second = welcome(&member, MESSAGE);
+    assert_closed(&mut dead);
+    wait_until("the loss", || member.transport.stats().connections_lost == 1);
+    answer_call(&member, &peer);
+}
+
+#[test]
+fn young_connection_stays_when_its_peer_connects_again() {
+    let (member, peer) = start(Duration::from_secs(300));
+    let mut stream = answer_call(&member, &peer);
+    let _both = [welcome(&member, MESSAGE), welcome(&member, MESSAGE)];
+    member.transport.send(PEER, Bytes::from_static(b"hello"));
+    assert_receives_hello(&mut stream);
+}
