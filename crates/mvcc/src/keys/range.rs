@@ -233,14 +233,16 @@ fn collect_at(
     let mut rest = None;
     visit_current(source, span, |key, record| {
         budget.spend(record.len());
-        while let Old::Found(old_key, revision) = &old
+        while let Old::Found(old_key, _) | Old::Reached(old_key) = &old
             && *old_key <= key
             && found.goes_on()
         {
-            found.add_old(source, old_key.clone(), *revision)?;
-            if reads && found.only_counts() {
-                rest = Some(following(old_key));
-                return Ok(false);
+            if let Old::Found(_, revision) = &old {
+                found.add_old(source, old_key.clone(), *revision)?;
+                if reads && found.only_counts() {
+                    rest = Some(following(old_key));
+                    return Ok(false);
+                }
             }
             old = old_versions.next(budget)?;
         }
@@ -271,6 +273,7 @@ fn collect_at(
                     return Ok(next.filter(|_| found.goes_on()));
                 }
             }
+            Old::Reached(_) => {}
             Old::Paused(unseen) => return Ok(Some(unseen)),
             Old::End => return Ok(None),
         }

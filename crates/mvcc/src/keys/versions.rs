@@ -29,6 +29,8 @@ pub(crate) struct OldVersions<'a> {
 pub(crate) enum Old {
     /// A key, and the revision of its version in `history`.
     Found(Bytes, Revision),
+    /// The keys before this one have been checked. A merge with other keys can catch up here.
+    Reached(Bytes),
     /// The budget is spent; this key and those after it have not been checked.
     Paused(Bytes),
     /// There are no more keys.
@@ -48,7 +50,8 @@ impl<'a> OldVersions<'a> {
         Ok(Self { source, at, end, scan, missed: 0, missed_key: Bytes::new(), found: None })
     }
 
-    /// Returns the next key with a version that was current at the revision.
+    /// Returns the next key with a version that was current at the revision, or one that was
+    /// reached on the way.
     pub(crate) fn next(&mut self, budget: &mut Budget) -> Result<Old, StoreError> {
         while let Some(row) = self.scan.next() {
             let (key, value) = row?;
@@ -70,6 +73,8 @@ impl<'a> OldVersions<'a> {
                 let start = self.jump(&key, &version).map_err(corrupt)?;
                 let range = KeyRange { start, end: self.end.clone() };
                 self.scan = self.source.versions_scan(&range)?;
+            } else if self.missed == 1 {
+                return Ok(Old::Reached(user_key(&key).map_err(corrupt)?));
             }
         }
         Ok(Old::End)

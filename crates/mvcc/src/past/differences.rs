@@ -141,6 +141,7 @@ impl Versions {
                         let version = Version { revision, current: None };
                         found.changed.entry(key).or_default()[side] = Some(version);
                     }
+                    Old::Reached(_) => {}
                     Old::Paused(next) => break found.next = Some(next),
                     Old::End => break,
                 }

@@ -62,6 +62,21 @@ fn incremental_ranges_equal_complete_ones() {
 }
 
 #[test]
+fn an_old_range_takes_as_many_steps_as_its_rows_need() {
+    let mut single = Single::new();
+    for number in 0..5 * 600 {
+        single.apply(PutRequest::new(format!("{:03}", number % 600), "v")).unwrap();
+    }
+    single.apply(PutRequest::new("other", "v")).unwrap();
+    let reader = single.store.reader();
+    let mut ranging = reader.ranging(&everything(reader.revision() - 1), false).unwrap();
+    let (found, steps) = to_end(|| ranging.step(100));
+    assert_eq!(found.kvs.len(), 600);
+    // Each key has five rows, and a step may read those of one key again.
+    assert!(steps <= 35, "{steps} steps");
+}
+
+#[test]
 fn incremental_transactions_equal_complete_ones() {
     at_every_revision(|reader, revision| {
         let holds = Compare::key("a", CompareResult::NotEqual, TargetUnion::Version(-1));
