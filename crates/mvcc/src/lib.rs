@@ -115,6 +115,8 @@ pub use past::holds::DeliveryState;
 pub use prefixes::LimitedPrefixes;
 pub use query::{NativeQuery, NativeResponse, QueryView};
 pub use snapshot::{SnapshotReader, StagedSnapshot};
+#[doc(hidden)]
+pub use store::census::Census;
 pub use store::metrics::StoreMetrics;
 pub use store::reader::Reader;
 pub use store::{Outcome, Store};

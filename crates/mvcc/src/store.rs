@@ -3,6 +3,7 @@
 #[cfg(feature = "mutants")]
 mod mutations;
 
+pub(crate) mod census;
 pub(crate) mod changeset;
 pub(crate) mod large_run;
 pub(crate) mod meta;

@@ -16,6 +16,7 @@ pub(crate) mod open_store;
 pub(crate) mod parked;
 pub(crate) mod repairs;
 pub(crate) mod requests;
+pub(crate) mod room;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
 pub(crate) mod tokens;
@@ -75,8 +76,7 @@ pub(crate) struct Member {
     pub(crate) space_quota: SpaceQuota,
     /// When the size of the state was last measured for the quota, and the result.
     pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
-    /// Whether the disk was full when the member was opened, so that it is read-only.
-    pub(crate) is_disk_full: bool,
+    pub(crate) room: Arc<room::Room>,
     pub(crate) timers: Arc<Timers>,
     pub(crate) foreign_tasks: ForeignTasks,
     /// The progress of the content hash that the background maintenance computes.
@@ -139,9 +139,10 @@ impl Member {
         self.driver.propose(name, command.encode_to_vec().into(), timeout)
     }
 
-    /// Returns whether the store has used so much of its quota that space must be reclaimed soon.
+    /// Returns whether the store has used so much of its quota or disk that space is needed soon.
     pub(crate) fn is_short_of_space(&self) -> bool {
-        self.space_quota.is_short(|| self.size())
+        let size = self.size();
+        self.space_limit(size).is_some_and(|limit| size >= limit / 2)
     }
 
     /// Returns the size of the state, or a recent one while that is far below the quota. RocksDB
@@ -154,7 +155,7 @@ impl Member {
         {
             return size;
         }
-        let size = self.size();
+        let size = self.lasting_size(self.size());
         *self.recent_size.lock() = Some((now, size));
         size
     }

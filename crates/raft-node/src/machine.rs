@@ -107,6 +107,13 @@ pub trait Flusher: Send + Sync {
     fn flush_size(&self) -> u64 {
         0
     }
+
+    /// Returns whether the disk has room for a flush. If not, flushes wait for one that is
+    /// requested later, and the log keeps the changes. Not for applications.
+    #[doc(hidden)]
+    fn has_room(&self) -> bool {
+        true
+    }
 }
 
 /// A consistent snapshot of the state, as a sequence of blocks.

@@ -16,6 +16,7 @@ use raft::eraftpb;
 
 pub(crate) use self::introduction::{Arrival, Introduction, Seniority};
 use self::scan::Fields;
+use crate::core::DiskRoom;
 
 /// Every message between two members on the message channel.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -328,6 +329,8 @@ pub(crate) struct WireResources {
     /// In microseconds; only set by the leader.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) round_trip: Option<u64>,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) room: Option<DiskRoom>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -130,6 +130,17 @@ impl WriteBatch {
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }
+
+    /// Appends changes.
+    pub(crate) fn append<'a>(&mut self, ops: impl Iterator<Item = WriteOp<'a>>) {
+        for op in ops {
+            match op {
+                WriteOp::Put { table, key, value } => self.put(table, key, value),
+                WriteOp::Delete { table, key } => self.delete(table, key),
+                WriteOp::DeleteRange { table, range } => self.delete_range(table, range.clone()),
+            }
+        }
+    }
 }
 
 #[cfg(test)]

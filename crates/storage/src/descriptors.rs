@@ -75,7 +75,11 @@ pub(crate) trait Refusal {
 impl Refusal for io::Error {
     fn is_lack(&self) -> bool {
         let lacks = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
-        self.raw_os_error().is_some_and(|code| lacks.contains(&code))
+        match self.raw_os_error() {
+            Some(code) => lacks.contains(&code),
+            // RocksDB passes on only the text.
+            None => self.get_ref().is_some_and(|inner| is_about_lack(&inner.to_string())),
+        }
     }
 }
 
@@ -85,8 +89,13 @@ impl Refusal for StorageError {
     }
 }
 
+/// Returns whether a message contains the system's text for a lack of file descriptors.
+pub(crate) fn is_about_lack(message: &str) -> bool {
+    message.contains("Too many open files") || message.contains("No file descriptors available")
+}
+
 /// The longest wait; after that the store stops with the error. Closing the process waits for it,
-/// too.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+/// too. It is a little more than the 30 s that a member must outlast.
+const WAIT_MAX: Duration = Duration::from_secs(35);
 /// The pause between attempts. File descriptors become free when connections end.
 const PAUSE: Duration = Duration::from_millis(10);

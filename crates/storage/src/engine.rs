@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::space::SpaceNeeds;
 use crate::{StorageError, WriteBatch, WriteOp};
 
 /// One ordered table of an engine, by name. Names are ASCII letters, digits and `_`.
@@ -165,13 +166,7 @@ pub trait Engine: Send + Sync {
     /// As [`Self::write`].
     fn write_sorted(&self, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
         let mut batch = WriteBatch::new();
-        for op in ops {
-            match *op {
-                WriteOp::Put { table, key, value } => batch.put(table, key, value),
-                WriteOp::Delete { table, key } => batch.delete(table, key),
-                WriteOp::DeleteRange { table, range } => batch.delete_range(table, range.clone()),
-            }
-        }
+        batch.append(ops.iter().copied());
         self.write(&batch)
     }
 
@@ -223,6 +218,17 @@ pub trait Engine: Send + Sync {
 
     /// Returns whether disk space of removed and flushed data is being reclaimed now.
     fn is_reclaiming(&self) -> bool;
+
+    /// Returns the free disk space that the engine needs. Not for applications.
+    #[doc(hidden)]
+    fn space_needs(&self) -> SpaceNeeds {
+        SpaceNeeds::default()
+    }
+
+    /// Returns when the disk space of removed and flushed data is free, which an engine may
+    /// otherwise put off. Not for applications.
+    #[doc(hidden)]
+    fn reclaim(&self) {}
 }
 
 /// New content for an engine, collected beside the current one. Dropping it discards it.

@@ -42,6 +42,8 @@ mod reserve;
 pub mod rocks;
 #[cfg(feature = "durable")]
 mod sealed;
+#[doc(hidden)]
+pub mod space;
 #[cfg(feature = "durable")]
 mod threads;
 

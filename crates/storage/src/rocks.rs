@@ -20,6 +20,7 @@ mod manifest;
 mod options;
 mod pointer;
 mod remover;
+mod reopening;
 mod restore;
 mod torn_end;
 

@@ -5,16 +5,23 @@
 
 use std::process::Command;
 
+use quorate::settings::Engine;
 use quorate::{Config, Error, Node};
 use tempfile::TempDir;
 
 const FOLDER: &str = "QUORATE_TEST_FULL_DISK";
+const ENGINE: &str = "QUORATE_TEST_ENGINE";
 
 #[test]
 fn a_full_disk_stops_the_member_and_loses_nothing_acknowledged() {
     if let Some(folder) = std::env::var_os(FOLDER) {
-        return fill(Config::new(folder));
+        let engine = std::env::var(ENGINE).expect("set").parse::<Engine>().expect("an engine");
+        return fill(Config::new(folder).engine(engine));
     }
+    ["rocksdb", "checkpoint"].into_iter().for_each(check);
+}
+
+fn check(engine: &str) {
     let folder = TempDir::new().expect("a temporary folder");
     let program = std::env::current_exe().expect("this program");
     // The signal of this limit is ignored, so that the write fails instead.
@@ -23,6 +30,7 @@ fn a_full_disk_stops_the_member_and_loses_nothing_acknowledged() {
     let child = Command::new("sh")
         .args(["-c", script, &program.to_string_lossy(), "--exact", name, "--nocapture"])
         .env(FOLDER, folder.path())
+        .env(ENGINE, engine)
         .output()
         .expect("a shell");
     let printed = String::from_utf8_lossy(&child.stdout).into_owned();

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate::settings::Engine;
 use quorate::{Config, Node, OpenError};
 use quorate_storage::StorageError;
 use quorate_types::SplitMix64;
@@ -13,13 +14,22 @@ use tempfile::TempDir;
 
 use super::process::{Child, Conditions, end_after, is_child, planned, say};
 use super::solo::{self, Known};
-use super::stores::{Held, open_engine, open_log};
+use super::stores::{Held, is_for_checkpoints, open_any_engine, open_log};
 use super::stream::{Member, Step};
 use super::verdict::judge;
 
 #[test]
 fn a_full_disk_stops_writers_and_loses_nothing_acknowledged() {
-    if is_child(NAME) {
+    check_full_disk(NAME);
+}
+
+#[test]
+fn a_full_disk_loses_nothing_with_the_checkpoint_engine() {
+    check_full_disk(NAME_FOR_CHECKPOINTS);
+}
+
+fn check_full_disk(name: &str) {
+    if is_child(name) {
         return match planned("PART").as_str() {
             "member" => solo::live(),
             _ => fill_again_and_again(&PathBuf::from(planned("FOLDER"))),
@@ -31,7 +41,7 @@ fn a_full_disk_stops_writers_and_loses_nothing_acknowledged() {
     let mount = format!("mount -t tmpfs -o size={DISK_SIZE} tmpfs {folder}");
     let mount = format!("exec unshare --mount sh -c '{mount} && exec \"$0\" \"$@\"' \"$0\" \"$@\"");
     let plan = [("PART", "all".to_owned()), ("FOLDER", folder)];
-    let mut child = Child::start(NAME, &plan, &Conditions::limited(mount));
+    let mut child = Child::start(name, &plan, &Conditions::limited(mount));
     let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
     lines.iter().for_each(|line| println!("{line}"));
     if lines.is_empty() {
@@ -70,14 +80,15 @@ fn fill_again_and_again(disk: &Path) {
 fn found(disk: &Path, free: u64) -> String {
     let folder = disk.join("founded");
     let ballast = Ballast::leaving(disk, free);
-    let opened = Node::open(Config::new(&folder)).map(|node| node.close().wait());
+    let config = Config::new(&folder).engine(is_for_checkpoints().then_some(Engine::Checkpoint));
+    let opened = Node::open(config.clone()).map(|node| node.close().wait());
     drop(ballast);
     let outcome = match opened {
         Ok(closed) => format!("opened, closed {closed:?}"),
         Err(OpenError::Storage(error)) => cause(&error),
         Err(other) => panic!("with {free} KiB free: {other:?}"),
     };
-    let node = Node::open(Config::new(&folder)).expect("there is space again");
+    let node = Node::open(config).expect("there is space again");
     node.put("key", "value").wait().expect("there is space again");
     node.close().wait().expect("there is space again");
     fs::remove_dir_all(folder).expect("removable");
@@ -109,13 +120,13 @@ fn live_until_full(
     full_at: usize,
 ) -> (usize, Option<StorageError>) {
     let mut log = open_log(folder, None).expect("there is space");
-    let engine = open_engine(folder).expect("there is space");
+    let engine = open_any_engine(folder).expect("there is space");
     let mut ballast = None;
     for (place, step) in steps.iter().enumerate() {
         if place == full_at {
             ballast = Some(fill());
         }
-        if let Err(error) = step.run(&mut log, &engine, &|| {}) {
+        if let Err(error) = step.run(&mut log, &*engine, &|| {}) {
             drop((log, engine, ballast));
             return (place, Some(error));
         }
@@ -128,7 +139,8 @@ fn fill_below_member(disk: &Path, free: u64) -> String {
     let mut plan = vec![("PART", "member".to_owned()), ("FOLDER", disk.display().to_string())];
     // It writes until the disk is full, however fast it is.
     plan.extend(solo::plan_until(Known::default(), u64::from(u32::MAX)));
-    let mut child = Child::start(NAME, &plan, &Conditions::default());
+    let name = if is_for_checkpoints() { NAME_FOR_CHECKPOINTS } else { NAME };
+    let mut child = Child::start(name, &plan, &Conditions::default());
     let mut known = Known::default();
     let mut ballast = None;
     let mut error = None;
@@ -144,7 +156,8 @@ fn fill_below_member(disk: &Path, free: u64) -> String {
     known.judge(disk).unwrap_or_else(|finding| panic!("{finding}"));
     fs::remove_dir_all(disk.join(solo::MEMBER)).expect("removable");
     let error = error.expect("the disk was full");
-    assert!(error.contains("Io {") && error.contains("StorageFull"), "{error}");
+    let has_stopped = error.contains("Io {") && error.contains("StorageFull");
+    assert!(has_stopped || error == "Refused(NoSpace)", "{error}");
     error
 }
 
@@ -184,6 +197,8 @@ impl Drop for Ballast {
 }
 
 const NAME: &str = "storage_tier::full::a_full_disk_stops_writers_and_loses_nothing_acknowledged";
+const NAME_FOR_CHECKPOINTS: &str =
+    "storage_tier::full::a_full_disk_loses_nothing_with_the_checkpoint_engine";
 const SEED: u64 = 0xf011;
 const DISK_SIZE: &str = "48m";
 const ROUNDS: usize = 4;

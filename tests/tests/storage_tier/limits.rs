@@ -6,6 +6,7 @@ use std::ops;
 use std::time::Duration;
 
 use quorate::{Config, Node, Range};
+use quorate_storage::{Engine as _, KeyRange, WriteBatch};
 use quorate_types::SplitMix64;
 use tempfile::TempDir;
 
@@ -14,7 +15,7 @@ use super::kills::Plan;
 use super::points::Point;
 use super::process::{Child, Conditions, end_after, is_child, planned, say};
 use super::solo::{self, Known};
-use super::stores::Held;
+use super::stores::{Held, LIVE, content_of, open_engine};
 
 /// A write is cut short at the limit, and the rest of it fails.
 #[test]
@@ -127,14 +128,17 @@ fn a_member_survives_an_application_that_uses_all_descriptors() {
     if is_child(CROWDED) {
         return live_crowded();
     }
-    let folder = TempDir::new().expect("a temporary folder");
-    let plan = [("FOLDER", folder.path().display().to_string())];
-    let mut child = Child::start(CROWDED, &plan, &Conditions::limited("ulimit -n 256"));
-    let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
-    assert!(lines.iter().any(|line| line == "end"), "{lines:#?}");
-    let node = Node::open(Config::new(folder.path())).expect("opens");
-    let found = node.range(Range::all().count_only()).wait().expect("read");
-    assert_eq!(found.count, CROWDED_PUTS);
+    for engine in ["rocksdb", "checkpoint"] {
+        let folder = TempDir::new().expect("a temporary folder");
+        let plan = [("FOLDER", folder.path().display().to_string()), ("ENGINE", engine.to_owned())];
+        let mut child = Child::start(CROWDED, &plan, &Conditions::limited("ulimit -n 256"));
+        let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
+        assert!(lines.iter().any(|line| line == "end"), "{engine}: {lines:#?}");
+        let patient = Config::new(folder.path()).request_timeout(Duration::from_secs(60));
+        let node = Node::open(patient).expect("opens");
+        let found = node.range(Range::all().count_only()).wait().expect("read");
+        assert_eq!(found.count, CROWDED_PUTS);
+    }
 }
 
 /// Writes more than two files of the log can contain, and more than the state keeps in memory,
@@ -142,6 +146,8 @@ fn a_member_survives_an_application_that_uses_all_descriptors() {
 fn live_crowded() {
     end_after(Duration::from_secs(120));
     let config = Config::new(planned("FOLDER")).request_timeout(Duration::from_secs(60));
+    let engine: quorate::settings::Engine = planned("ENGINE").parse().expect("an engine");
+    let config = config.engine(engine).write_buffer_size(quorate::ByteSize::mib(1));
     let node = Node::open(config).expect("opens");
     node.range(Range::all()).wait().expect("it leads");
     say("opened");
@@ -153,10 +159,57 @@ fn live_crowded() {
     assert!(answered.is_none(), "nothing needed a file: {answered:?}");
     drop(taken);
     puts.into_iter().for_each(|put| drop(put.wait().expect("written")));
+    // Short lacks that meet flushes, ingestions and compactions at any step.
+    for round in 0..12 {
+        let puts: Vec<_> = (0..4).map(put).collect();
+        std::thread::sleep(Duration::from_millis(round * 5));
+        let taken: Vec<File> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
+        std::thread::sleep(Duration::from_millis(100));
+        drop(taken);
+        puts.into_iter().for_each(|put| drop(put.wait().expect("written")));
+    }
     node.close().wait().expect("closes");
     say("end");
 }
 
+/// RocksDB's own flush finds no descriptor, after which the database refuses all writes.
+#[test]
+fn rocksdb_continues_after_its_threads_had_no_descriptor() {
+    if !is_child(STUCK) {
+        let mut child = Child::start(STUCK, &[], &Conditions::limited("ulimit -n 256"));
+        let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
+        println!("{lines:?}");
+        return assert!(lines.iter().any(|line| line == "end"), "{lines:#?}");
+    }
+    end_after(Duration::from_secs(120));
+    say("");
+    let folder = TempDir::new().expect("a temporary folder");
+    let engine = open_engine(folder.path()).expect("opens");
+    // Tiny rows fill the memtable long before the engine flushes them.
+    let write = |part: u32| {
+        let mut batch = WriteBatch::new();
+        (part * 1_000..(part + 1) * 1_000).for_each(|it| batch.put(LIVE, it.to_be_bytes(), ""));
+        engine.write(&batch).expect("written");
+    };
+    write(0);
+    engine.flush().expect("flushed");
+    let view = engine.view().expect("a view");
+    let taken: Vec<File> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
+    std::thread::scope(|scope| {
+        scope.spawn(|| (1..100).for_each(write));
+        std::thread::sleep(Duration::from_secs(2));
+        drop(taken);
+    });
+    engine.flush().expect("flushed");
+    assert_eq!(view.count(LIVE, &KeyRange::all(), usize::MAX).expect("read").count, 1_000);
+    drop((view, engine));
+    let engine = open_engine(folder.path()).expect("opens again");
+    assert_eq!(content_of(&engine).expect("read").len(), 100_000);
+    let pointer = std::fs::read_to_string(folder.path().join("state/CURRENT-GENERATION"));
+    say(&format!("{pointer:?}\nend"));
+}
+
+const STUCK: &str = "storage_tier::limits::rocksdb_continues_after_its_threads_had_no_descriptor";
 const CROWDED: &str =
     "storage_tier::limits::a_member_survives_an_application_that_uses_all_descriptors";
 const CROWDED_PUTS: i64 = 50;

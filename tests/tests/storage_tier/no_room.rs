@@ -1,13 +1,15 @@
 //! Test of a member on a really full disk: a small file system in memory.
 
-use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use quorate::error::KvError;
-use quorate::{Config, Error, Node, Range};
+use quorate::settings::Engine;
+use quorate::{ByteSize, Config, Error, Node, Range};
+use quorate_types::SplitMix64;
 use tempfile::TempDir;
 
 /// A small file system that exists as long as this value.
@@ -24,7 +26,10 @@ impl Disk {
             .args(["-t", "tmpfs", "-o", &options, "quorate-test"])
             .arg(folder.path())
             .output();
-        mount.is_ok_and(|output| output.status.success()).then_some(Self { folder })
+        let is_mounted = mount.is_ok_and(|output| output.status.success());
+        let is_required = std::env::var("QUORATE_REQUIRE_PEERS").is_ok_and(|value| value == "1");
+        assert!(is_mounted || !is_required, "no small file system can be mounted here");
+        is_mounted.then_some(Self { folder })
     }
 
     /// Uses all space that is left.
@@ -49,39 +54,87 @@ fn count(node: &Node) -> i64 {
     node.range(Range::all().count_only()).wait().expect("reads need no room").count
 }
 
+fn config(folder: &Path, engine: Engine) -> Config {
+    Config::new(folder.join("data")).engine(engine).request_timeout(PATIENCE)
+}
+
+/// Puts a value that cannot be compressed. Returns whether there was room.
+fn put(node: &Node, key: &str, size: usize, seed: u64) -> bool {
+    let mut random = SplitMix64::new(seed);
+    let value: Vec<u8> = (0..size / 8).flat_map(|_| random.draw().to_le_bytes()).collect();
+    match node.put(key.to_owned(), value).wait() {
+        Err(Error::Refused(KvError::NoSpace)) => false,
+        other => other.map(|_| true).expect("the member runs"),
+    }
+}
+
+fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_reached() {
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
 #[test]
 fn a_member_on_a_full_disk_opens_serves_reads_and_refuses_writes() {
-    let Some(disk) = Disk::mount("96m") else {
-        let is_required = std::env::var("QUORATE_REQUIRE_PEERS").is_ok_and(|value| value == "1");
-        assert!(!is_required, "no small file system can be mounted here");
-        return println!("skipped: no small file system can be mounted here");
-    };
-    let data = disk.folder.path().join("data");
-    let open = |data: &Path| Node::open(Config::new(data)).expect("opens on a full disk");
-    let node = open(&data);
-    let acknowledged = Cell::new(0);
-    let put = |node: &Node| {
-        let number = acknowledged.get();
-        let written = node.put(format!("key/{number}"), vec![7; 10_000]).wait();
-        written.map(|_| acknowledged.set(number + 1))
-    };
-    (0..100).for_each(|_| put(&node).expect("there is room"));
-    let ballast = disk.fill();
-    let error = (0..10_000).find_map(|_| put(&node).err()).expect("the disk is full");
-    assert!(matches!(error, Error::Stopped(_)), "{error}");
-    drop(node);
-    disk.fill();
-    for _ in 0..3 {
-        let node = open(&data);
-        assert!(count(&node) >= acknowledged.get(), "{} of {acknowledged:?}", count(&node));
-        let local = node.range(Range::all().count_only().local()).wait();
-        assert!(local.expect("reads need no room").count >= acknowledged.get());
-        let refused = node.put("key", "value").wait();
-        assert!(matches!(refused, Err(Error::Refused(KvError::NoSpace))), "{refused:?}");
-        drop(node);
+    for engine in ENGINES {
+        let Some(disk) = Disk::mount("96m") else { return println!("skipped: cannot mount") };
+        let open = || Node::open(config(disk.folder.path(), engine)).expect("opens");
+        let node = open();
+        (0..100).for_each(|number| assert!(put(&node, &format!("{number}"), 40_000, number)));
+        let ballast = disk.fill();
+        until("the refusal", || !node.problems().is_empty());
+        assert!(!put(&node, "key", 8, 0));
+        node.kill();
+        disk.fill();
+        for _ in 0..3 {
+            let node = open();
+            assert_eq!(count(&node), 100);
+            assert!(!put(&node, "key", 8, 0));
+            node.close().wait().expect("closes without room");
+        }
+        let node = open();
+        node.delete("0").wait().expect("deletions need no room");
+        fs::remove_file(ballast).expect("removable");
+        until("room", || put(&node, "key", 8, 0));
     }
-    fs::remove_file(ballast).expect("removable");
-    let node = open(&data);
-    put(&node).expect("there is room again");
-    assert!(count(&node) >= acknowledged.get());
 }
+
+#[test]
+fn keys_that_have_filled_the_disk_can_be_deleted() {
+    for (engine, size, count_min) in
+        [(Engine::RocksDb, "230m", 2_000), (Engine::Checkpoint, "96m", 200)]
+    {
+        let Some(disk) = Disk::mount(size) else { return println!("skipped: cannot mount") };
+        let node = Node::open(config(disk.folder.path(), engine)).expect("opens");
+        let fill = || (0..).take_while(|it| put(&node, &format!("k/{it:06}"), 40_000, *it)).count();
+        let filled = fill();
+        assert!(filled >= count_min, "{engine}: {filled}");
+        let revision = node.delete_prefix("k/").wait().expect("deleted").header.revision;
+        node.compact(revision).wait().expect("compacted");
+        until("room for as much again", || fill() >= count_min / 2);
+    }
+}
+
+#[test]
+fn a_growing_history_is_reported_or_compacted() {
+    for engine in ENGINES {
+        let folder = TempDir::new().expect("a temporary folder");
+        let plain = config(folder.path(), engine).space_quota(ByteSize::mib(32));
+        let node = Node::open(plain.clone()).expect("opens");
+        assert!((0..10_000).any(|seed| !put(&node, "key", 100_000, seed)));
+        let is_warning = |it: &str| it.contains("% of the store is history");
+        until("the warning", || node.problems().iter().any(|it| is_warning(&it.to_string())));
+        drop(node);
+        let kept = plain.clone().keep_history(Duration::from_secs(3_600), ByteSize::mib(4));
+        for config in [plain.compact_when_full(true), kept] {
+            let node = Node::open(config).expect("opens");
+            until("room", || put(&node, "key", 8, 0));
+            (0..700).for_each(|seed| assert!(put(&node, "key", 100_000, seed), "{engine} {seed}"));
+        }
+    }
+}
+
+const ENGINES: [Engine; 2] = [Engine::RocksDb, Engine::Checkpoint];
+const PATIENCE: Duration = Duration::from_secs(120);

@@ -76,6 +76,7 @@ pub(crate) fn live() {
         say(&format!("failed {error:?}"));
         match node.put("after", "a failure").wait() {
             Err(Error::Stopped(_)) => {}
+            Err(Error::Refused(_)) if matches!(error, Error::Refused(_)) => {}
             other => say(&format!("accepted {other:?}")),
         }
     }

@@ -94,7 +94,8 @@ fn problem(problem: &Problem) -> Value {
         }
         Problem::Damage(_) => "Check the disk. Replace this member by one with an empty folder.",
         Problem::Repaired(_) => "Check the disk. Replace it if this happens again.",
-        Problem::DiskFull => "Reads still work. Other members accept writes if they have a quorum.",
+        Problem::DiskFull => "Free disk space, or delete keys and compact the history.",
+        Problem::HistoryGrows { .. } => "Writes are refused when the space is used up.",
         Problem::Behind { .. } => "Wait until it has caught up. If it does not, check its disk.",
         Problem::MemberDown { .. } => "Once it is replaced, it cannot return with its data.",
         _ => "Read the log of the member.",
@@ -104,6 +105,7 @@ fn problem(problem: &Problem) -> Value {
         Problem::Behind { .. }
             | Problem::MemberDown { .. }
             | Problem::Repaired(_)
+            | Problem::HistoryGrows { .. }
             | Problem::MemberCopied { .. }
             | Problem::ClockDiffers { .. }
     );

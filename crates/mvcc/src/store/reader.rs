@@ -88,6 +88,12 @@ impl Reader {
         self.shared.engine().size_bytes()
     }
 
+    /// Returns the engine, to ask it about its space. Not for applications.
+    #[doc(hidden)]
+    pub fn engine(&self) -> &dyn quorate_storage::Engine {
+        &**self.shared.engine()
+    }
+
     /// Returns the engine's `is_reclaiming`: whether it is freeing disk space.
     pub fn is_reclaiming(&self) -> bool {
         self.shared.engine().is_reclaiming()

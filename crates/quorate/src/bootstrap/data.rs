@@ -36,8 +36,8 @@ pub(crate) struct OpenData {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Box<dyn LogStore>,
     pub(crate) place: HeldData,
-    /// Whether the disk has no space for new data.
-    pub(crate) is_disk_full: bool,
+    /// `None` for data in memory.
+    pub(crate) disk: Option<Arc<dyn quorate_storage::space::Disk>>,
     /// The space quota of a member that is configured without one.
     pub(crate) quota_default: Option<ByteSize>,
     /// The repairs of the member, beginning with those of the opening.
@@ -279,11 +279,10 @@ fn open_memory(data: &MemoryData, place: HeldData, identity: Identity) -> OpenDa
     data.log.reopen();
     let engine = Arc::new(data.engine.clone());
     let log = Box::new(data.log.clone());
-    let is_disk_full = false;
     let quota_default = None;
     let data_id = data.data_id;
     let repairs = Repairs::default();
-    OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default, repairs }
+    OpenData { identity, data_id, engine, log, place, disk: None, quota_default, repairs }
 }
 
 /// Returns an id that no other folder has.

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -25,6 +26,7 @@ use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::member::audit_log::AuditLog;
 use crate::member::maintenance::growth::GrowthSignal;
 use crate::member::maintenance::membership::registration;
+use crate::member::room::Room;
 use crate::member::tokens::Tokens;
 
 /// Connects two crates that do not depend on each other: the store and consensus.
@@ -39,6 +41,7 @@ pub struct KvMachine {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) growth: Arc<GrowthSignal>,
+    room: Arc<Room>,
 }
 
 impl std::fmt::Debug for KvMachine {
@@ -61,6 +64,7 @@ impl KvMachine {
             audit: Arc::default(),
             tokens: Arc::default(),
             growth: Arc::default(),
+            room: Arc::default(),
         };
         machine.look_at_members();
         machine
@@ -82,6 +86,11 @@ impl KvMachine {
         (self.given, self.roster) = (Some(given), None);
         self.look_at_members();
         self
+    }
+
+    /// Makes flushes and snapshots respect the room on the disk.
+    pub(crate) fn within(self, room: Arc<Room>) -> Self {
+        Self { room, ..self }
     }
 
     /// Updates the roster if the members have changed.
@@ -152,7 +161,7 @@ impl StateMachine for KvMachine {
     }
 
     fn flusher(&self) -> Arc<dyn Flusher> {
-        Arc::new(EngineHandle(self.store.engine().clone()))
+        Arc::new(EngineHandle(self.store.engine().clone(), self.room.clone()))
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
@@ -161,7 +170,7 @@ impl StateMachine for KvMachine {
     }
 
     fn stager(&self) -> Arc<dyn Stager> {
-        Arc::new(EngineHandle(self.store.engine().clone()))
+        Arc::new(EngineHandle(self.store.engine().clone(), self.room.clone()))
     }
 
     fn install(&mut self, staged: Box<dyn Staged>) -> Result<(), MachineError> {
@@ -229,12 +238,21 @@ fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembers
     }
 }
 
-struct EngineHandle(Arc<dyn Engine>);
+struct EngineHandle(Arc<dyn Engine>, Arc<Room>);
 
 impl Flusher for EngineHandle {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M59))]
     fn flush(&self) -> Result<(), StorageError> {
-        self.0.flush()
+        let reclaims = self.1.wants_reclaim.swap(false, Ordering::Relaxed);
+        let flushed = self.0.flush();
+        if reclaims && flushed.is_ok() {
+            self.0.reclaim();
+        }
+        flushed
+    }
+
+    fn has_room(&self) -> bool {
+        self.1.admits_flush(&*self.0)
     }
 
     fn flush_size(&self) -> u64 {
@@ -245,7 +263,7 @@ impl Flusher for EngineHandle {
 impl Stager for EngineHandle {
     fn begin(&self) -> Result<Box<dyn Staged>, MachineError> {
         let staged = StagedSnapshot::begin(&self.0).map_err(MachineError::new)?;
-        Ok(Box::new(StagedBlocks(staged)))
+        Ok(Box::new(StagedBlocks(staged, self.1.clone())))
     }
 }
 
@@ -277,10 +295,14 @@ impl SnapshotSource for Source {
     }
 }
 
-struct StagedBlocks(StagedSnapshot);
+struct StagedBlocks(StagedSnapshot, Arc<Room>);
 
 impl Staged for StagedBlocks {
     fn push(&mut self, block: &[u8]) -> Result<(), MachineError> {
+        if !self.1.fits(2 * block.len() as u64) {
+            let full = std::io::ErrorKind::StorageFull.into();
+            return Err(MachineError::new(StorageError::io("write", "a snapshot", full)));
+        }
         self.0.push_block(block).map_err(MachineError::new)
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod hash_check;
 pub(crate) mod history;
 pub(crate) mod membership;
 mod replacement;
+pub(crate) mod space;
 mod yielding;
 
 use std::sync::Arc;
@@ -51,6 +52,8 @@ pub struct Maintenance {
     replacement: Option<Replacement>,
     /// It needs the time of day, so only the thread of a member calls it.
     pub(crate) history: Option<HistoryMaintenance>,
+    /// It needs the disk, so only the thread of a member calls it.
+    pub(crate) space: space::SpaceMaintenance,
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
 }
@@ -116,6 +119,7 @@ impl Maintenance {
             membership: None,
             replacement: None,
             history: None,
+            space: space::SpaceMaintenance::default(),
             paused_until: None,
         }
     }
@@ -244,6 +248,8 @@ pub(crate) fn run(
         told_alarms.look(member);
         disagreements.look(member);
         certificate.look(member, now);
+        let next_look = (maintenance.space.step(member, &maintenance.reader, now))
+            .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
         resources.look(member, now);
         member.given.remember(place);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
@@ -266,7 +272,7 @@ pub(crate) fn run(
             // The result is ignored: a failed flush stops the member.
             let _abandoned = driver.flush();
         }
-        if timers.wait(timers.run_due(now).min(work.next)) {
+        if timers.wait(timers.run_due(now).min(work.next).min(next_look)) {
             break;
         }
     }

@@ -31,6 +31,7 @@ use crate::member::maintenance::membership::MemberFacts;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
 use crate::member::requests::MemberSeam;
+use crate::member::room::Room;
 use crate::member::shutdown::{self, Owner};
 use crate::member::space_quota::SpaceQuota;
 use crate::operation::operator::Operator;
@@ -96,19 +97,18 @@ impl Node {
         let data = OpenData::open(&config)?;
         let store = data.open_store()?.answering_only(data.identity.member_id);
         let store = store.with_tree_history(config.tree_history);
-        let OpenData { identity, data_id, log, place, is_disk_full, quota_default, .. } = data;
+        let OpenData { identity, data_id, log, place, disk, quota_default, .. } = data;
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
         let reader = store.reader();
         given.warn_of_unknown(&reader.members(), &identity);
         let peers = given.first_peers(&identity);
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
-        let birth = draw_number();
+        let (birth, room) = (draw_number(), Arc::new(Room::on(disk)));
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
         let maintenance = config.maintenance(&store, identity.member_id, space_quota);
         let machine = KvMachine::new(store).bootstrapping(identity.founders());
-        let machine = machine.with_given_addresses(given.clone());
-        let audit = machine.audit.clone();
-        let tokens = machine.tokens.clone();
+        let machine = machine.with_given_addresses(given.clone()).within(room.clone());
+        let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
         let driver_config = DriverConfig {
             slow_request: config.slow_request,
@@ -120,7 +120,7 @@ impl Node {
             contacts: given.with_own(peers),
             via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
             seed: birth,
-            tuning: config.tuning(),
+            tuning: config.tuning_on(room.disk.as_deref()),
         };
         let address = given.own(&config, &identity, &place);
         let driver = Driver::start_at(address, driver_config, log, machine, transport)?
@@ -145,7 +145,7 @@ impl Node {
             tokens,
             recent_size: Mutex::default(),
             space_quota,
-            is_disk_full,
+            room,
             foreign_tasks: ForeignTasks::default(),
             hashing: Mutex::default(),
             collection_due: Mutex::default(),

@@ -315,7 +315,7 @@ impl MemberSeam {
 
     fn check_write(&self, command: &Command, timeout: Duration) -> Result<(), Error> {
         let member = &self.member;
-        if member.is_disk_full && command.space_cost() > 0 {
+        if !member.has_room_for(command.space_cost()) {
             return Err(KvError::NoSpace.into());
         }
         let is_full = member.space_quota.refuses(command, || member.size_for_quota());

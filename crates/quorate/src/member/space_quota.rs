@@ -116,12 +116,6 @@ impl SpaceQuota {
         self.0.and_then(|_| self.room(size())).filter(|room| *room <= self.size() / 2)
     }
 
-    /// Returns whether a state of this size has used so much of the quota that space must be
-    /// reclaimed soon.
-    pub(crate) fn is_short(self, size: impl FnOnce() -> u64) -> bool {
-        self.0.is_some_and(|quota| size() >= quota.bytes() / 2)
-    }
-
     /// Returns the command that a member proposes after it has rejected another one: all members
     /// reject such commands from then on, until the alarm is cleared.
     pub fn alarm(member: MemberId) -> Command {

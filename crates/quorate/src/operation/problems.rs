@@ -27,7 +27,8 @@ pub enum Problem {
     Alarm(AlarmMember),
     /// A read found damage on the member's disk.
     Damage(StoreError),
-    /// The disk was full when the member was opened, so it accepts no writes.
+    /// The disk of this or another member is full. Writes that need space are refused until there
+    /// is room.
     DiskFull,
     /// The member has to apply many committed log entries. Local reads are stale.
     Behind {
@@ -74,6 +75,11 @@ pub enum Problem {
     /// The member has repaired damage on its disk within the last ten minutes. The disk may be
     /// failing.
     Repaired(Repair),
+    /// The store has used half of its quota or disk, and its history may fill the rest.
+    HistoryGrows {
+        /// The share of the history in the store.
+        percent: u8,
+    },
 }
 
 impl fmt::Display for Problem {
@@ -94,8 +100,11 @@ impl fmt::Display for Problem {
             }
             Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
             Self::Repaired(repair) => repair.fmt(f),
-            Self::DiskFull => f.write_str(
-                "the disk was full when the member was opened; free space and reopen it",
+            Self::DiskFull => f.write_str("a member's disk is full; free space to resume writes"),
+            Self::HistoryGrows { percent } => write!(
+                f,
+                "space is running out, and {percent} % of the store is history; compact it, or set \
+                 compact_when_full or keep_history"
             ),
             Self::Behind { entries } => write!(f, "the member is {entries} log entries behind"),
             Self::MemberDown { member, successor: Some(learner), replaced_in } => write!(
@@ -146,11 +155,14 @@ impl Member {
         let mut problems: Vec<Problem> = no_leader.into_iter().collect();
         problems.extend(damage.map(Problem::Damage));
         problems.extend(alarms.into_iter().map(Problem::Alarm));
-        problems.extend(self.is_disk_full.then_some(Problem::DiskFull));
+        problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
         problems.extend(self.members_down.lock().iter().cloned());
         problems.extend(self.disagreements());
         problems.extend(self.repairs.problems());
+        problems.extend(
+            self.room.history_share.lock().percent.map(|percent| Problem::HistoryGrows { percent }),
+        );
         problems
     }
 

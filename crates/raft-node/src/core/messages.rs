@@ -147,15 +147,17 @@ impl<T, R> Core<T, R> {
         Ok(())
     }
 
-    /// Removes the entries from an append message if too many committed entries wait to be applied.
-    /// The leader learns that they did not arrive, and sends them again later. Entries that
-    /// overwrite others are always accepted, or a log with a long conflicting suffix would never be
-    /// repaired. Uncommitted entries do not count towards the limit: they may need just these
-    /// entries to be committed, and the leader limits their size.
+    /// Removes the entries from an append message if too many committed entries wait to be applied,
+    /// or if the disk has no room for them. The leader learns that they did not arrive, and sends
+    /// them again later. Entries that overwrite others are always accepted, or a log with a long
+    /// conflicting suffix would never be repaired. Uncommitted entries do not count towards the
+    /// limit: they may need just these entries to be committed, and the leader limits their size.
     fn postpone_entries(&mut self, message: &mut Message) {
         let adds_only = message.index >= self.raw.raft.raft_log.last_index();
         let behind = self.raw.store().applicable_size() > self.tuning.unapplied_size_max.bytes();
-        if adds_only && !message.get_entries().is_empty() && behind {
+        let size = message.get_entries().iter().map(|entry| entry.data.len() as u64).sum();
+        let adds = adds_only && !message.get_entries().is_empty();
+        if adds && (behind || !self.resources.take_log_room(size)) {
             message.clear_entries();
             self.counters.appends_postponed += 1;
         }

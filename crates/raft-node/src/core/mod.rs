@@ -67,7 +67,7 @@ pub use self::outputs::{
     Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
 pub use self::proposals::IsUrgent;
-pub use self::resources::MemberResources;
+pub use self::resources::{DiskRoom, MemberResources};
 pub use self::rivals::Conflict;
 pub use self::role_change::{RoleCause, RoleChange};
 

@@ -1,5 +1,5 @@
-//! What each member uses. Members tell the leader, and its health report tells all. It is for
-//! people to read: no decision depends on it.
+//! What each member uses. Members tell the leader, and its health report tells all. Consensus
+//! depends only on the room for this member's log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +24,24 @@ pub struct MemberResources {
     pub memory: Option<ByteSize>,
     /// The leader's last round trip to it; `None` for the leader, and before the first one.
     pub round_trip: Option<Duration>,
+    /// The room on its disk; `None` if it has no disk, or does not report it. Not for applications.
+    #[doc(hidden)]
+    pub room: Option<DiskRoom>,
+}
+
+/// How much more a member can store. Not for applications.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DiskRoom {
+    /// The bytes of commands for which it had room at `revision`.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// The revision of its state at the measurement.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+    /// Whether the disk has lost even the space that the member keeps free.
+    #[prost(bool, tag = "3")]
+    pub is_exhausted: bool,
 }
 
 /// What this member knows about the resources of all.
@@ -31,6 +49,8 @@ pub struct MemberResources {
 pub(super) struct Resources {
     /// The size of its state and its memory. Until they are set, it sends no resources.
     own: Option<(ByteSize, Option<ByteSize>)>,
+    /// The room on its disk, and the bytes of entries that it accepts until the next measurement.
+    room: Option<(DiskRoom, u64)>,
     /// What the members, itself included, have told this member since it became the leader.
     told: BTreeMap<MemberId, WireResources>,
     /// The content of the last health report.
@@ -44,6 +64,12 @@ impl<T, R> Core<T, R> {
         self.resources.own = Some((state, memory));
     }
 
+    /// Sets the room on this member's disk, for later health reports. As a follower it accepts
+    /// `log_bytes` of further entries.
+    pub(crate) fn set_room(&mut self, room: DiskRoom, log_bytes: u64) {
+        self.resources.room = Some((room, log_bytes));
+    }
+
     /// Returns the resources in the last health report. It lacks the members that have told the
     /// present leader nothing.
     pub fn resources(&self) -> Vec<MemberResources> {
@@ -54,6 +80,7 @@ impl<T, R> Core<T, R> {
                 disk: ByteSize::new(told.disk),
                 memory: told.memory.map(ByteSize::new),
                 round_trip: told.round_trip.map(Duration::from_micros),
+                room: told.room,
             })
         };
         self.resources.reported.iter().filter_map(decode).collect()
@@ -101,12 +128,19 @@ impl<T, R> Core<T, R> {
             applied: self.applied.index.get(),
             disk: state.bytes().saturating_add(self.raw.store().kept().size()),
             memory: memory.map(ByteSize::bytes),
+            room: self.resources.room.map(|(room, _)| room),
             ..WireResources::default()
         })
     }
 }
 
 impl Resources {
+    /// Returns whether the log has room for entries of `size` bytes, and counts them if so.
+    pub(super) fn take_log_room(&mut self, size: u64) -> bool {
+        let Some((_, left)) = &mut self.room else { return true };
+        left.checked_sub(size).inspect(|rest| *left = *rest).is_some()
+    }
+
     /// Forgets what was told to this member as the leader of an earlier term.
     pub(super) fn forget_told(&mut self) {
         self.told.clear();

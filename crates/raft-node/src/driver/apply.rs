@@ -178,12 +178,19 @@ pub(super) fn run_flush<R>(
         }
     };
     report_size();
+    let mut waiting = Vec::new();
     while let Ok(job) = jobs.recv() {
+        waiting.push(job);
+        if !flusher.has_room() {
+            continue;
+        }
         flusher.flush().map_err(StopCause::Flush)?;
         report_size();
-        match job {
-            FlushJob::Ordered(position) => reports.report(Input::Flushed { position }),
-            FlushJob::Asked(done) => done.complete(()),
+        for job in waiting.drain(..) {
+            match job {
+                FlushJob::Ordered(position) => reports.report(Input::Flushed { position }),
+                FlushJob::Asked(done) => done.complete(()),
+            }
         }
     }
     Ok(())

@@ -146,6 +146,10 @@ impl<R: Send + 'static> Consensus<R> {
                 self.core.set_resources(state, memory);
                 return Ok(());
             }
+            Event::Room(room, log_bytes) => {
+                self.core.set_room(room, log_bytes);
+                return Ok(());
+            }
             Event::TimeOfDay(time, at) => {
                 self.core.set_time_of_day(time, at);
                 return Ok(());

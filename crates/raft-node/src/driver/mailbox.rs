@@ -31,6 +31,8 @@ pub(super) enum Event<R> {
     RequestHealthReport,
     /// The size of the state and the memory of the process.
     Resources(ByteSize, Option<ByteSize>),
+    /// The room on the disk, and the bytes that the log may take.
+    Room(crate::core::DiskRoom, u64),
     /// The time since 1970 at an instant.
     TimeOfDay(Duration, Instant),
     /// A caller wants the state to be durable now.

@@ -556,6 +556,7 @@ impl<R: Send + 'static> Driver<R> {
     pub fn stop(&self) -> Result<(), StopCause> {
         let Some(flusher) = self.join() else { return Ok(()) };
         match self.signal.cause() {
+            Some(StopCause::Closed) | None if !flusher.has_room() => Ok(()),
             Some(StopCause::Closed) | None => flusher.flush().map_err(StopCause::Flush),
             Some(cause) => Err(cause),
         }

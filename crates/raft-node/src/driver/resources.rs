@@ -6,7 +6,7 @@ use quorate_types::ByteSize;
 
 use super::Driver;
 use super::mailbox::Event;
-use crate::core::{MemberResources, Observations};
+use crate::core::{DiskRoom, MemberResources, Observations};
 
 impl<R: Send + 'static> Driver<R> {
     /// See [`Core::set_resources`](crate::core::Core::set_resources).
@@ -17,6 +17,19 @@ impl<R: Send + 'static> Driver<R> {
     /// See [`Core::resources`](crate::core::Core::resources). Never blocks.
     pub fn resources(&self) -> Vec<MemberResources> {
         self.monitor.resources.lock().clone()
+    }
+
+    /// Sets the room on the disk, which health reports pass on. As a follower, the member accepts
+    /// `log_bytes` of further entries.
+    #[doc(hidden)]
+    pub fn set_room(&self, room: DiskRoom, log_bytes: u64) {
+        self.mailbox.send(Event::Room(room, log_bytes));
+    }
+
+    /// Returns the bytes of the commands of this member's callers that have no response yet.
+    #[doc(hidden)]
+    pub fn pending_size(&self) -> u64 {
+        self.callers.read().1.bytes()
     }
 
     /// Sets the time since 1970 that the member's clock shows now.

@@ -11,6 +11,7 @@ use quorate_types::ByteSize;
 use super::layer::Layer;
 use super::view::Layers;
 use crate::latch::Latch;
+use crate::space::{Disk, SpaceNeeds, fits};
 use crate::{Engine, Restore, StorageError, Table, View, WriteBatch};
 
 /// An [`Engine`] that collects batches in memory, and writes them to another engine in bulk.
@@ -38,6 +39,7 @@ use crate::{Engine, Restore, StorageError, Table, View, WriteBatch};
 pub struct BufferedEngine {
     shared: Arc<Buffer>,
     options: BufferOptions,
+    disk: Option<Arc<dyn Disk>>,
 }
 
 /// Options of a [`BufferedEngine`].
@@ -103,7 +105,16 @@ impl BufferedEngine {
             below,
             latch: Latch::default(),
         };
-        Ok(Self { shared: Arc::new(buffer), options })
+        Ok(Self { shared: Arc::new(buffer), options, disk: None })
+    }
+
+    /// Makes changes stay in memory, unless they are flushed, while `disk` has no room for them.
+    /// Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_disk(mut self, disk: Option<Arc<dyn Disk>>) -> Self {
+        self.disk = disk;
+        self
     }
 
     /// Freezes the active layer if it is full, after a batch of `written` bytes.
@@ -116,6 +127,9 @@ impl BufferedEngine {
         let size = buffer.layers.read().active.memory_bytes();
         let layer_size = self.options.layer_size.bytes();
         if size < layer_size || size == 0 {
+            return Ok(());
+        }
+        if self.disk.as_ref().is_some_and(|disk| !fits(buffer.buffered_size(), disk.free())) {
             return Ok(());
         }
         // The writer of a large batch holds much memory itself.
@@ -143,6 +157,10 @@ impl BufferedEngine {
 impl Buffer {
     fn current(&self) -> Arc<Layers> {
         Arc::clone(&self.layers.read())
+    }
+
+    fn buffered_size(&self) -> u64 {
+        self.layers.read().all().map(|it| it.bound().bytes).sum()
     }
 
     /// Changes what new views show.
@@ -238,8 +256,7 @@ impl Engine for BufferedEngine {
     }
 
     fn size_bytes(&self) -> u64 {
-        let buffered: u64 = self.shared.layers.read().all().map(|it| it.bound().bytes).sum();
-        buffered + self.shared.below.size_bytes()
+        self.shared.buffered_size() + self.shared.below.size_bytes()
     }
 
     fn memory_bytes(&self) -> u64 {
@@ -249,6 +266,16 @@ impl Engine for BufferedEngine {
 
     fn is_reclaiming(&self) -> bool {
         self.shared.below.is_reclaiming()
+    }
+
+    fn space_needs(&self) -> SpaceNeeds {
+        let buffered = self.shared.buffered_size();
+        let SpaceNeeds { flush, total } = self.shared.below.space_needs();
+        SpaceNeeds { flush: flush + buffered, total: total + buffered }
+    }
+
+    fn reclaim(&self) {
+        self.shared.below.reclaim();
     }
 }
 

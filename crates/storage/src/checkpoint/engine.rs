@@ -17,6 +17,7 @@ use super::restore::CheckpointRestore;
 use crate::descriptors::Patience;
 use crate::files::{create_folder, lock_file, sync_folder};
 use crate::latch::Latch;
+use crate::space::SpaceNeeds;
 use crate::{
     ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
     WriteBatch, WriteOp,
@@ -75,6 +76,8 @@ pub(super) struct OpenEngine {
     saved: Mutex<Saved>,
     /// The number of the next checkpoint; never used twice while the engine is open.
     next_number: AtomicU64,
+    /// The number of the checkpoint that counts, for callers that cannot wait for `saved`.
+    saved_number: AtomicU64,
     latch: Latch,
     pub(super) patience: Patience,
     _lock: File,
@@ -133,6 +136,7 @@ impl CheckpointEngine {
             current: RwLock::new(Current { content, version: 0 }),
             saved: Mutex::new(Saved { label, version: 0 }),
             next_number: AtomicU64::new(newest + 1),
+            saved_number: AtomicU64::new(label.number),
             latch: Latch::default(),
             patience: Patience::default(),
             _lock: lock,
@@ -159,7 +163,9 @@ impl OpenEngine {
         }
         let label = self.next_label();
         let path = checkpoint_path(&self.path, label.number);
-        write_checkpoint(path, label, &current.content, &self.patience)?;
+        let written = write_checkpoint(path.clone(), label, &current.content, &self.patience);
+        // An incomplete file must not keep a disk full.
+        written.inspect_err(|_| remove(&path))?;
         self.replace_saved(&mut saved, Saved { label, version: current.version })
     }
 
@@ -169,6 +175,7 @@ impl OpenEngine {
         self.patience.repeat(replace)?;
         let old = std::mem::replace(saved, new);
         remove(&checkpoint_path(&self.path, old.label.number));
+        self.saved_number.store(saved.label.number, Ordering::Relaxed);
         Ok(())
     }
 
@@ -313,6 +320,20 @@ impl Engine for CheckpointEngine {
     fn is_reclaiming(&self) -> bool {
         false
     }
+
+    fn space_needs(&self) -> SpaceNeeds {
+        let shared = &self.shared;
+        let bound = shared.current.read().content.bound();
+        let flush = bound.bytes + bound.records * ROW_HEAD_SIZE;
+        // The checkpoint that counts, and the one that is being written.
+        let saved = shared.saved_number.load(Ordering::Relaxed);
+        let newest = shared.next_number.load(Ordering::Relaxed) - 1;
+        let size = |it| fs::metadata(checkpoint_path(&shared.path, it)).map_or(0, |it| it.len());
+        let written = if newest == saved { 0 } else { size(newest) };
+        // Each flush needs room for a second copy, also the one after the next.
+        let total = flush.max((2 * flush).saturating_sub(size(saved))).saturating_sub(written);
+        SpaceNeeds { flush, total }
+    }
 }
 
 struct CheckpointView(Content);
@@ -352,6 +373,9 @@ impl View for CheckpointView {
 }
 
 const FIRST_NUMBER: u64 = 1;
+
+/// Bytes of a row in a file besides its key and value.
+const ROW_HEAD_SIZE: u64 = 8;
 
 /// Batches with at most so many changes are applied in place while readers wait; for longer ones
 /// what changes is copied.

@@ -1,5 +1,7 @@
 //! The engine and its views.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -18,9 +20,10 @@ use super::pointer::{Pointer, folders, generation_path, is_without_data};
 use super::remover::{Outdated, Remover};
 use super::restore::RocksRestore;
 use crate::checkpoint::pointer::checkpoints;
-use crate::descriptors::Patience;
 use crate::files::{create_folder, remove_folder};
 use crate::latch::Latch;
+use crate::reserve::free_space;
+use crate::space::SpaceNeeds;
 use crate::threads::try_threads;
 use crate::{
     ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
@@ -62,6 +65,8 @@ pub(super) struct OpenEngine {
     /// The folder that contains the generations.
     pub(super) path: PathBuf,
     pub(super) options: DbOptions,
+    /// Held while the database is changed, flushed or replaced. It has the unflushed changes.
+    pub(super) writer: Mutex<WriteBatch>,
     /// The current generation.
     pub(super) current: RwLock<Arc<Generation>>,
     /// The content of the file that names the current generation.
@@ -70,7 +75,6 @@ pub(super) struct OpenEngine {
     pub(super) next_number: AtomicU64,
     pub(super) latch: Latch,
     pub(super) remover: Arc<Remover>,
-    patience: Patience,
 }
 
 impl RocksEngine {
@@ -87,7 +91,16 @@ impl RocksEngine {
         tables: &[Table],
         options: RocksOptions,
     ) -> Result<Self, StorageError> {
-        Self::open_folder(path.as_ref(), tables, options, false)
+        let path = path.as_ref();
+        match Self::open_folder(path, tables, options.clone(), false) {
+            // RocksDB locks the folder before it writes, so no other process uses it.
+            Err(StorageError::Io { cause, .. })
+                if cause.kind() == io::ErrorKind::StorageFull && remove_leftovers(path)? =>
+            {
+                Self::open_folder(path, tables, options, false)
+            }
+            opened => opened,
+        }
     }
 
     /// Opens a private, temporary copy whose table files are symbolic links to those of a closed
@@ -117,7 +130,8 @@ impl RocksEngine {
         let pointer = read_pointer(path, options.data_id)?;
         let data_id = options.data_id.or(pointer.and_then(|pointer| pointer.data_id));
         try_threads(path, options.background_jobs_max + OTHER_THREADS)?;
-        let options = DbOptions { has_links, ..DbOptions::new(&options) };
+        let capacity = free_space(path).map_or(u64::MAX, |(_, capacity)| capacity);
+        let options = DbOptions { has_links, ..DbOptions::new(&options, capacity) };
         let number = pointer.map_or(FIRST_GENERATION, |pointer| pointer.generation);
         let folder = generation_path(path, number);
         let generation = match pointer {
@@ -148,9 +162,9 @@ impl RocksEngine {
             next_number: AtomicU64::new(newest + 1),
             latch: Latch::default(),
             remover,
-            patience: Patience::default(),
+            writer: Mutex::default(),
         };
-        shared.patience.begin();
+        shared.options.patience.begin();
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -162,37 +176,66 @@ impl RocksEngine {
 }
 
 impl OpenEngine {
-    /// Waits until RocksDB can open some files. RocksDB treats a lack of file descriptors as a disk
-    /// failure, and stops writing.
-    pub(super) fn await_descriptors(&self) -> Result<(), StorageError> {
-        let spares = self.patience.spares(&self.path, FILES_OF_FLUSH);
-        spares.map(drop).map_err(|error| StorageError::io("open", &self.path, error))
+    /// Fails unless RocksDB can open some files. That is cheaper than a failure of its own.
+    pub(super) fn probe_descriptors(&self) -> Result<(), StorageError> {
+        let files: io::Result<Vec<File>> =
+            (0..FILES_OF_FLUSH).map(|_| File::open(&self.path)).collect();
+        files.map(drop).map_err(|error| StorageError::io("open", &self.path, error))
     }
 
-    /// Records the durable length of the manifest, if `generation` is still the current one.
-    fn note(&self, generation: &Arc<Generation>) -> Result<(), StorageError> {
-        // Locked so that a restore cannot switch to another generation meanwhile.
-        let current = self.current.read();
-        if !Arc::ptr_eq(&current, generation) {
-            return Ok(());
+    /// Runs a change with the lock of the writer. A failure stops the engine.
+    fn change(
+        &self,
+        change: impl FnOnce(&mut WriteBatch) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut unflushed = self.writer.lock();
+        self.latch.check()?;
+        change(&mut unflushed).map_err(|cause| self.latch.stop(cause))
+    }
+
+    /// Writes changes to the memtables, and notes them until they are flushed.
+    fn write<'a>(
+        &self,
+        unflushed: &mut WriteBatch,
+        ops: &(impl Iterator<Item = WriteOp<'a>> + Clone),
+    ) -> Result<(), StorageError> {
+        self.persist(unflushed, |current| current.write(ops))?;
+        unflushed.append(ops.clone());
+        if unflushed.size() > self.options.unflushed_size_max {
+            self.flush(unflushed)?;
         }
-        self.write_pointer(generation, None)
+        Ok(())
+    }
+
+    fn flush(&self, unflushed: &mut WriteBatch) -> Result<(), StorageError> {
+        self.persist(unflushed, |current| {
+            self.probe_descriptors()?;
+            current.allow_merges(&self.options);
+            current.flush()
+        })?;
+        *unflushed = WriteBatch::new();
+        Ok(())
     }
 
     /// Adds sorted changes to the current generation as files, durably.
-    fn ingest(&self, current: &Generation, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
-        current.wait_until_writable()?;
+    fn ingest(&self, unflushed: &mut WriteBatch, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
+        let patience = &self.options.patience;
+        self.persist(unflushed, Generation::wait_until_writable)?;
         // Earlier batches must not be lost in a crash that these changes survive.
-        self.await_descriptors()?;
-        current.flush()?;
+        self.flush(unflushed)?;
         let write = || Ingestion::write(&self.path, &self.options.table, ops);
-        let ingestion = self.patience.repeat(write)?;
-        self.patience.repeat(|| self.write_pointer(current, Some(ingestion.files_count())))?;
-        self.await_descriptors()?;
-        ingestion.ingest(current)?;
-        self.patience.repeat(|| self.write_pointer(current, Some(0)))?;
-        self.patience.repeat(|| Ingestion::remove(&self.path))?;
-        current.write(&ingest::repeated_deletions(ops))
+        // Incomplete files must not keep a disk full.
+        let ingestion =
+            patience.repeat(write).inspect_err(|_| _ = Ingestion::remove(&self.path))?;
+        let count = Some(ingestion.files_count());
+        self.persist(unflushed, |current| self.write_pointer(current, count))?;
+        self.persist(unflushed, |current| {
+            self.probe_descriptors()?;
+            ingestion.ingest(current)
+        })?;
+        self.persist(unflushed, |current| self.write_pointer(current, Some(0)))?;
+        patience.repeat(|| Ingestion::remove(&self.path))?;
+        self.write(unflushed, &ingest::repeated_deletions(ops))
     }
 
     /// Records the durable length of the manifest, and the number of ingested files if it is given.
@@ -217,6 +260,19 @@ impl Drop for OpenEngine {
     fn drop(&mut self) {
         self.remover.close();
     }
+}
+
+/// Removes the files of unfinished work. Returns whether the folder has a store.
+fn remove_leftovers(path: &Path) -> Result<bool, StorageError> {
+    let Some(pointer) = Pointer::read(path)? else { return Ok(false) };
+    if pointer.ingested_files == 0 {
+        Ingestion::remove(path)?;
+    }
+    let current = generation_path(path, pointer.generation);
+    for (_, folder) in folders(path)?.into_iter().filter(|(_, folder)| *folder != current) {
+        remove_folder(&folder)?;
+    }
+    Ok(true)
 }
 
 /// Reads the pointer in the folder `path`, and refuses that of another data folder.
@@ -277,20 +333,20 @@ fn create_first(
 
 impl Engine for RocksEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        // Locked so that a restore cannot replace the database during the write.
-        let current = self.shared.current.read();
-        self.shared.latch.check()?;
-        current.write(&batch.ops()).map_err(|cause| self.shared.latch.stop(cause))
+        self.shared.change(|unflushed| self.shared.write(unflushed, &batch.ops()))
     }
 
     fn write_sorted(&self, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
-        let current = self.shared.current.read();
-        self.shared.latch.check()?;
-        let written = match ingest::is_worthwhile(ops, self.shared.options.ingested_size_min) {
-            true => self.shared.ingest(&current, ops),
-            false => current.write(&ops.iter().copied()),
-        };
-        written.map_err(|cause| self.shared.latch.stop(cause))
+        let shared = &self.shared;
+        // RocksDB does not split an ingested file, so merging it may rewrite a whole table.
+        let has_room =
+            || free_space(&shared.path).map_or(true, |(free, _)| free / 2 >= self.size_bytes());
+        shared.change(|unflushed| {
+            match ingest::is_worthwhile(ops, shared.options.ingested_size_min) && has_room() {
+                true => shared.ingest(unflushed, ops),
+                false => shared.write(unflushed, &ops.iter().copied()),
+            }
+        })
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
@@ -304,13 +360,11 @@ impl Engine for RocksEngine {
     }
 
     fn flush(&self) -> Result<(), StorageError> {
-        let current = self.current()?;
-        let flush = || {
-            self.shared.await_descriptors()?;
-            current.flush()?;
-            self.shared.patience.repeat(|| self.shared.note(&current))
-        };
-        flush().map_err(|cause| self.shared.latch.stop(cause))
+        let shared = &self.shared;
+        shared.change(|unflushed| {
+            shared.flush(unflushed)?;
+            shared.persist(unflushed, |current| shared.write_pointer(current, None))
+        })
     }
 
     fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
@@ -329,6 +383,18 @@ impl Engine for RocksEngine {
     fn is_reclaiming(&self) -> bool {
         self.shared.current.read().is_merging()
     }
+
+    fn space_needs(&self) -> SpaceNeeds {
+        let current = Arc::clone(&self.shared.current.read());
+        let size = current.size_bytes();
+        let spare = size.min(self.shared.options.merge_size_max).max(size / DELETION_PARTS);
+        let flush = current.unflushed_size();
+        SpaceNeeds { flush, total: flush + spare }
+    }
+
+    fn reclaim(&self) {
+        self.current().iter().for_each(|current| current.merge_all());
+    }
 }
 
 self_cell!(
@@ -343,21 +409,21 @@ self_cell!(
 impl View for RocksView {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         let generation = self.borrow_owner();
-        let value = self.borrow_dependent().get_pinned_cf(generation.family(table), key);
-        let value = value.map_err(|error| generation.error("read", &error))?;
+        let family = generation.family(table);
+        let value = generation.read(|| self.borrow_dependent().get_pinned_cf(family, key))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        self.scan_with(range_options(range), table, range, direction)
+        self.scan_with(range_options, table, range, direction)
     }
 
     fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
-        self.scan_with(bulk_options(range), table, range, Direction::Forward)
+        self.scan_with(bulk_options, table, range, Direction::Forward)
     }
 
     fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
-        self.count_with(range_options(range), table, range, max)
+        self.borrow_owner().read(|| self.count_with(range_options(range), table, range, max))
     }
 
     fn bulk_count(
@@ -366,7 +432,7 @@ impl View for RocksView {
         range: &KeyRange,
         max: usize,
     ) -> Result<Counted, StorageError> {
-        self.count_with(bulk_options(range), table, range, max)
+        self.borrow_owner().read(|| self.count_with(bulk_options(range), table, range, max))
     }
 
     fn content_bound(&self) -> Result<ContentBound, StorageError> {
@@ -378,7 +444,7 @@ impl View for RocksView {
 impl RocksView {
     fn scan_with(
         &self,
-        options: ReadOptions,
+        options: fn(&KeyRange) -> ReadOptions,
         table: Table,
         range: &KeyRange,
         direction: Direction,
@@ -391,12 +457,28 @@ impl RocksView {
             Direction::Forward => IteratorMode::Start,
             Direction::Backward => IteratorMode::End,
         };
-        let family = generation.family(table);
-        let pairs = self.borrow_dependent().iterator_cf_opt(family, options, mode);
-        // RocksDB's iterator ends after an error.
-        Box::new(pairs.map(|pair| match pair {
-            Ok((key, value)) => Ok((Bytes::from(key), Bytes::from(value))),
-            Err(error) => Err(generation.error("read", &error)),
+        let snapshot = self.borrow_dependent();
+        let mut rest = range.clone();
+        let mut pairs = snapshot.iterator_cf_opt(generation.family(table), options(&rest), mode);
+        let mut last: Option<Vec<u8>> = None;
+        // RocksDB's iterator ends after an error, so a new one continues.
+        Box::new(std::iter::from_fn(move || {
+            let mut has_failed = false;
+            let next = generation.read(|| {
+                if std::mem::replace(&mut has_failed, true) {
+                    last.iter().for_each(|last| skip_past(&mut rest, last, direction));
+                    if rest.end.as_ref().is_some_and(|end| *end <= rest.start) {
+                        return Ok(None);
+                    }
+                    pairs =
+                        snapshot.iterator_cf_opt(generation.family(table), options(&rest), mode);
+                }
+                pairs.next().transpose()
+            });
+            Some(next.transpose()?.map(|(key, value)| {
+                key[..].clone_into(last.get_or_insert_default());
+                (Bytes::from(key), Bytes::from(value))
+            }))
         }))
     }
 
@@ -406,7 +488,7 @@ impl RocksView {
         table: Table,
         range: &KeyRange,
         max: usize,
-    ) -> Result<Counted, StorageError> {
+    ) -> Result<Counted, rocksdb::Error> {
         let generation = self.borrow_owner();
         let mut counted = Counted::default();
         if range.end.as_ref().is_some_and(|end| *end <= range.start) {
@@ -422,8 +504,16 @@ impl RocksView {
             }
             keys.next();
         }
-        keys.status().map_err(|error| generation.error("read", &error))?;
+        keys.status()?;
         Ok(counted)
+    }
+}
+
+/// Removes the keys up to `last` from a range that is read in `direction`.
+fn skip_past(range: &mut KeyRange, last: &[u8], direction: Direction) {
+    match direction {
+        Direction::Forward => range.start = [last, &[0]].concat().into(),
+        Direction::Backward => range.end = Some(Bytes::copy_from_slice(last)),
     }
 }
 
@@ -438,6 +528,9 @@ const OTHER_THREADS: u32 = 1;
 
 /// How many files a flush may open: it writes one file after another, and updates the manifest.
 const FILES_OF_FLUSH: usize = 8;
+
+/// The records of deleting all keys usually take less than one of so many parts of the content.
+const DELETION_PARTS: u64 = 8;
 
 /// The number of a new engine's first generation.
 const FIRST_GENERATION: u64 = 1;

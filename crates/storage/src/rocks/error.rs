@@ -6,11 +6,16 @@ use std::path::{Path, PathBuf};
 use rocksdb::ErrorKind;
 
 use crate::StorageError;
+use crate::descriptors::is_about_lack;
 
 /// Translates `error`, which occurred during `action` on the database in `path`.
 pub(super) fn translate(action: &'static str, path: &Path, error: &rocksdb::Error) -> StorageError {
     let message = error.as_ref();
     match error.kind() {
+        // RocksDB may call a file damaged that it cannot open.
+        _ if is_about_lack(message) => {
+            StorageError::io(action, path, io::Error::other(message.to_owned()))
+        }
         ErrorKind::Corruption => corrupt(path, message),
         ErrorKind::IOError if is_lock_conflict(message) => {
             StorageError::Locked { path: path.into() }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +17,10 @@ use super::error::translate;
 use super::options::DbOptions;
 use super::remover::{Outdated, Remover};
 use super::torn_end::cut_torn_end;
+use crate::descriptors::{Patience, Refusal as _};
 use crate::files::{create_folder, refuse_links};
+use crate::reserve::free_space;
+use crate::space::fits;
 use crate::{ContentBound, KeyRange, StorageError, Table, WriteOp};
 
 /// A database in a folder of its own. When a retired generation is dropped, its folder is removed.
@@ -27,6 +31,9 @@ pub(super) struct Generation {
     path: PathBuf,
     /// Removes the folder; set when another generation becomes current.
     remover: OnceLock<Arc<Remover>>,
+    /// Whether RocksDB may start compactions.
+    merges: AtomicBool,
+    pub(super) patience: Patience,
 }
 
 impl Generation {
@@ -55,6 +62,8 @@ impl Generation {
             let present = DB::list_cf(&options.database, path);
             names.extend(present.map_err(|error| translate("open", path, &error))?);
         }
+        let merges = options.may_merge && has_room_to_merge(path, options.merge_size_max);
+        options.table.set_disable_auto_compactions(!merges);
         names.sort();
         names.dedup();
         let families =
@@ -66,9 +75,51 @@ impl Generation {
             tables: tables.to_vec(),
             path: path.into(),
             remover: OnceLock::new(),
+            merges: AtomicBool::new(merges),
+            patience: options.patience.clone(),
         };
         generation.begin_to_count()?;
+        generation.allow_merges(&options);
         Ok(generation)
+    }
+
+    /// Allows compactions only while the disk has room for one: otherwise it would take the last
+    /// space from the log.
+    pub(super) fn allow_merges(&self, options: &DbOptions) {
+        let size = self.size_bytes().min(options.merge_size_max);
+        let merges = options.may_merge && has_room_to_merge(&self.path, size);
+        if self.merges.swap(merges, Ordering::Relaxed) != merges {
+            let option = [("disable_auto_compactions", if merges { "false" } else { "true" })];
+            for table in &self.tables {
+                // It takes effect even if RocksDB cannot write its list of options.
+                let _ = self.database().set_options_cf(self.family(*table), &option);
+            }
+        }
+    }
+
+    /// Merges all levels, so that deletions meet what they delete.
+    pub(super) fn merge_all(&self) {
+        for table in self.tables.iter().filter(|_| self.merges.load(Ordering::Relaxed)) {
+            self.database().compact_range_cf(self.family(*table), None::<&[u8]>, None::<&[u8]>);
+        }
+    }
+
+    /// Fails if RocksDB refuses writes because one of its threads had no file descriptor.
+    pub(super) fn check_descriptors(&self) -> Result<(), StorageError> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        options.set_no_slowdown(true);
+        let written = self.database().write_opt(rocksdb::WriteBatch::default(), &options);
+        match written.map_err(|error| self.error("write", &error)) {
+            Err(error) if error.is_lack() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends all changes of the files for good. The database can still be read.
+    pub(super) fn freeze_files(&self) -> Result<(), StorageError> {
+        self.database().cancel_all_background_work(true);
+        self.database().disable_file_deletions().map_err(|error| self.error("write", &error))
     }
 
     /// Makes sure that the sequence number is not 0. RocksDB treats a snapshot with number 0, taken
@@ -146,6 +197,7 @@ impl Generation {
             value.map_err(|error| self.error("write", &error)).map(|value| value != Some(0))
         };
         while is_set(properties::IS_WRITE_STOPPED)? {
+            self.check_descriptors()?;
             if started.elapsed() > STALL_AFTER_FAILURE_MAX && is_set(properties::BACKGROUND_ERRORS)?
             {
                 let cause =
@@ -213,13 +265,21 @@ impl Generation {
 
     /// Returns the newest value of `key`.
     pub(super) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        let value = self.database().get_pinned_cf(self.family(table), key);
-        let value = value.map_err(|error| self.error("read", &error))?;
+        let value = self.read(|| self.database().get_pinned_cf(self.family(table), key))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// Repeats a read while it cannot open a table file for lack of file descriptors.
+    pub(super) fn read<T>(
+        &self,
+        mut read: impl FnMut() -> Result<T, rocksdb::Error>,
+    ) -> Result<T, StorageError> {
+        self.patience.repeat(|| read().map_err(|error| self.error("read", &error)))
     }
 
     /// Flushes all tables atomically.
     pub(super) fn flush(&self) -> Result<(), StorageError> {
+        self.check_descriptors()?;
         let families: Vec<&ColumnFamily> =
             self.tables.iter().map(|table| self.family(*table)).collect();
         let mut options = FlushOptions::default();
@@ -231,6 +291,11 @@ impl Generation {
     /// Returns the size of live files and memtables in bytes, over all tables.
     pub(super) fn size_bytes(&self) -> u64 {
         self.sum(&["rocksdb.live-sst-files-size", "rocksdb.cur-size-all-mem-tables"])
+    }
+
+    /// Returns the size of the memtables in bytes.
+    pub(super) fn unflushed_size(&self) -> u64 {
+        self.sum(&["rocksdb.cur-size-all-mem-tables"])
     }
 
     /// Returns the size in bytes of memtables, of indexes outside the block cache, and of that
@@ -286,14 +351,26 @@ impl Generation {
             bound.bytes += number(properties::SIZE_ALL_MEM_TABLES)?;
             bound.records += number(properties::NUM_ENTRIES_ACTIVE_MEM_TABLE)?;
             bound.records += number(properties::NUM_ENTRIES_IMM_MEM_TABLES)?;
-            let files =
-                self.database().property_value_cf(family, properties::AGGREGATED_TABLE_PROPERTIES);
-            let files = files.map_err(|error| self.error("read", &error))?.unwrap_or_default();
+            let files = self.file_properties(family)?;
             let number = |name| table_property(&files, name).ok_or_else(|| self.unknown_size());
             bound.records += number("# entries")?;
             bound.bytes += number("raw key size")? + number("raw value size")?;
         }
         Ok(bound)
+    }
+
+    /// Returns the aggregated properties of table files; nothing if one is unreadable. RocksDB does
+    /// not say why, so it is asked again when file descriptors are free.
+    fn file_properties(&self, family: &ColumnFamily) -> Result<String, StorageError> {
+        let name = properties::AGGREGATED_TABLE_PROPERTIES;
+        for _ in 0..PROPERTY_ATTEMPTS {
+            if let Some(found) = self.read(|| self.database().property_value_cf(family, name))? {
+                return Ok(found);
+            }
+            let spares = self.patience.spares(&self.path, PROPERTY_ATTEMPTS);
+            spares.map_err(|error| StorageError::io("open", &self.path, error))?;
+        }
+        Ok(String::new())
     }
 
     /// Returns the error for a table file with unreadable properties.
@@ -306,6 +383,12 @@ impl Generation {
     pub(super) fn retire(&self, remover: Arc<Remover>) {
         assert!(self.remover.set(remover).is_ok(), "a generation retires once");
     }
+}
+
+/// Returns whether there is room for a compaction of up to `size` bytes. Members keep that much
+/// free, and deletions may use half of it.
+fn has_room_to_merge(path: &Path, size: u64) -> bool {
+    free_space(path).map_or(true, |(free, _)| fits(size / 2, free))
 }
 
 /// Returns one number of the aggregated properties of table files: `name=number; name=number`.
@@ -334,6 +417,8 @@ impl Drop for Generation {
     }
 }
 
+/// Another thread may take the file descriptors that were just free.
+const PROPERTY_ATTEMPTS: usize = 8;
 /// How long writes wait after a failed flush or compaction. It may succeed later, when disk space
 /// was freed.
 const STALL_AFTER_FAILURE_MAX: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
+use rocksdb::{ColumnFamily, IngestExternalFileOptions, Options, SstFileWriter};
 
 use super::error::translate;
 use super::generation::Generation;
@@ -99,16 +99,7 @@ impl Ingestion {
                 let detail = "the database has no such table".to_owned();
                 return Err(StorageError::Corrupt { path: file, offset: 0, detail });
             };
-            // RocksDB removes the name of a file that it moves, so it gets a second one. Without
-            // hard links it makes a copy.
-            let link = file.with_extension("link");
-            let _absent_unless_interrupted = fs::remove_file(&link);
-            let is_linked = fs::hard_link(&file, &link).is_ok();
-            let mut options = IngestExternalFileOptions::default();
-            options.set_move_files(is_linked);
-            let files = vec![if is_linked { link } else { file }];
-            let ingested = database.ingest_external_file_cf_opts(family, &options, files);
-            ingested.map_err(|error| generation.error("write", &error))?;
+            add_files(generation, family, &[file])?;
         }
         Ok(())
     }
@@ -121,6 +112,27 @@ impl Ingestion {
     fn file(&self, table: &str) -> PathBuf {
         self.folder.join(format!("{table}{SUFFIX}"))
     }
+}
+
+/// Adds sorted files to a table, durably. The files stay, so this may be repeated.
+pub(super) fn add_files(
+    generation: &Generation,
+    family: &ColumnFamily,
+    files: &[PathBuf],
+) -> Result<(), StorageError> {
+    // RocksDB removes the name of a file that it moves, so it gets a second one. Without hard links
+    // it makes a copy.
+    let link = |file: &PathBuf| {
+        let link = file.with_extension("link");
+        let _absent_unless_interrupted = fs::remove_file(&link);
+        fs::hard_link(file, &link).ok().map(|()| link)
+    };
+    let links: Option<Vec<PathBuf>> = files.iter().map(link).collect();
+    let mut options = IngestExternalFileOptions::default();
+    options.set_move_files(links.is_some());
+    let files = links.unwrap_or_else(|| files.to_vec());
+    let ingested = generation.database().ingest_external_file_cf_opts(family, &options, files);
+    ingested.map_err(|error| generation.error("write", &error))
 }
 
 /// Writes and syncs the file of one table.

@@ -6,6 +6,7 @@ use rocksdb::{
 };
 
 use crate::StorageError;
+use crate::descriptors::Patience;
 
 /// Options of a [`RocksEngine`](super::RocksEngine).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,11 +83,18 @@ pub(super) struct DbOptions {
     pub(super) ingested_size_min: usize,
     /// Whether the folder is a temporary copy with symbolic links to the original table files.
     pub(super) has_links: bool,
+    /// Unflushed changes of this size in bytes are flushed.
+    pub(super) unflushed_size_max: usize,
+    /// The size in bytes that a compaction usually writes at most, before it removes its input.
+    pub(super) merge_size_max: u64,
+    /// Whether compactions may ever run.
+    pub(super) may_merge: bool,
+    pub(super) patience: Patience,
 }
 
 impl DbOptions {
-    /// Derives the options. `options` must be valid.
-    pub(super) fn new(options: &RocksOptions) -> Self {
+    /// Derives the options for a disk of `capacity` bytes. `options` must be valid.
+    pub(super) fn new(options: &RocksOptions, capacity: u64) -> Self {
         let size = |size: ByteSize| usize::try_from(size.bytes()).unwrap_or(usize::MAX);
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         let cache = Cache::new_lru_cache(size(options.block_cache_size));
@@ -129,8 +137,21 @@ impl DbOptions {
         table.add_compact_on_deletion_collector_factory(0, 0, REMOVALS_RATIO);
         table.set_compression_type(DBCompressionType::Lz4);
         table.set_block_based_table_factory(&block_options(&cache));
-        let ingested_size_min = size(write_buffer_size) / INGESTED_SHARE;
-        Self { database, table, ingested_size_min, has_links: false }
+        // Small files keep compactions small. From 16 GiB on, these are RocksDB's defaults.
+        let file_size = (capacity / FILES_PER_DISK).clamp(FILE_SIZE_MIN, FILE_SIZE_MAX);
+        table.set_target_file_size_base(file_size);
+        table.set_max_bytes_for_level_base(4 * file_size);
+        table.set_max_compaction_bytes(FILES_PER_MERGE * file_size);
+        Self {
+            database,
+            table,
+            ingested_size_min: size(write_buffer_size) / INGESTED_SHARE,
+            has_links: false,
+            unflushed_size_max: size(write_buffer_size),
+            merge_size_max: FILES_PER_MERGE * file_size,
+            may_merge: !options.is_disk_full,
+            patience: Patience::default(),
+        }
     }
 }
 
@@ -171,6 +192,11 @@ const LEVEL_ZERO_FILES_MAX: i32 = 36;
 pub(super) const REMOVALS_RATIO: f64 = 0.75;
 /// Files are ingested from this fraction of the write buffer on: 512 KiB by default.
 const INGESTED_SHARE: usize = 128;
+const FILES_PER_DISK: u64 = 256;
+const FILE_SIZE_MIN: u64 = ByteSize::kib(256).bytes();
+const FILE_SIZE_MAX: u64 = ByteSize::mib(64).bytes();
+/// A file is merged with about ten of the next level.
+const FILES_PER_MERGE: u64 = 16;
 const WRITE_BUFFER_SIZE_MAX: ByteSize = ByteSize::gib(16);
 
 #[cfg(test)]

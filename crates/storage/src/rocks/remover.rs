@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 use parking_lot::Mutex;
 use rocksdb::DB;
 
+use crate::descriptors::Patience;
 use crate::files::remove_folder;
 
 /// Removes folders one after another on a thread that starts with the first of them.
@@ -35,7 +36,9 @@ impl Outdated {
     fn remove(self) {
         drop(self.database);
         // If this fails, the folder is removed when the engine is opened next time.
-        let _ = remove_folder(&self.path);
+        let patience = Patience::default();
+        patience.begin();
+        let _ = patience.repeat(|| remove_folder(&self.path));
     }
 }
 

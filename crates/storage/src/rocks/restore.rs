@@ -4,17 +4,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
+use rocksdb::{Options, SstFileWriter};
 use self_cell::self_cell;
 
 use super::engine::OpenEngine;
 use super::error::translate;
 use super::generation::Generation;
-use super::manifest::Manifest;
-use super::pointer::{Pointer, generation_path, restore_path};
+use super::ingest::add_files;
+use super::pointer::{generation_path, restore_path};
 use super::remover::Outdated;
-use crate::files::create_folder;
-use crate::{Restore, StorageError, Table};
+use crate::files::{create_folder, remove_folder};
+use crate::{Restore, StorageError, Table, WriteBatch};
 
 /// Writes pairs, as they arrive, to sorted files of a limited size.
 pub(super) struct RocksRestore {
@@ -50,7 +50,7 @@ impl RocksRestore {
         let tables = shared.current.read().tables().to_vec();
         let number = shared.next_number.fetch_add(1, Ordering::Relaxed);
         let folder = restore_path(&shared.path, number);
-        create_folder(&folder)?;
+        shared.options.patience.repeat(|| create_folder(&folder))?;
         Ok(Self {
             shared,
             number,
@@ -84,11 +84,11 @@ impl RocksRestore {
 
     /// Creates the next file of the current table.
     fn create_file(&mut self) -> Result<SortedFile, StorageError> {
-        self.shared.await_descriptors()?;
         let path = self.folder.join(format!("{:08}.sst", self.files_count));
         let file =
             SortedFile::new(self.shared.options.table.clone(), |it| SstFileWriter::create(it));
-        file.borrow_dependent().open(&path).map_err(|error| self.failed(&error))?;
+        let open = || file.borrow_dependent().open(&path).map_err(|error| self.failed(&error));
+        self.shared.options.patience.repeat(open)?;
         self.files.last_mut().expect("a table has begun").1.push(path);
         self.files_count += 1;
         self.file_size = 0;
@@ -105,21 +105,14 @@ impl RocksRestore {
     }
 
     /// Builds the new database, complete and durable, but not the current one yet.
-    fn build(&mut self) -> Result<Generation, StorageError> {
-        self.finish_file()?;
-        self.shared.await_descriptors()?;
+    fn build(&self) -> Result<Generation, StorageError> {
+        self.shared.probe_descriptors()?;
         let path = generation_path(&self.shared.path, self.number);
+        // An earlier attempt may have lacked file descriptors.
+        remove_folder(&path)?;
         let generation = Generation::open(&path, &self.tables, &self.shared.options, true)?;
-        for (table, files) in std::mem::take(&mut self.files) {
-            if files.is_empty() {
-                continue;
-            }
-            let mut options = IngestExternalFileOptions::default();
-            options.set_move_files(true);
-            let family = generation.family(table);
-            let database = generation.database();
-            let result = database.ingest_external_file_cf_opts(family, &options, files);
-            result.map_err(|error| generation.error("write", &error))?;
+        for (table, files) in self.files.iter().filter(|(_, files)| !files.is_empty()) {
+            add_files(&generation, generation.family(*table), files)?;
         }
         generation.flush()?;
         Ok(generation)
@@ -148,16 +141,12 @@ impl Restore for RocksRestore {
     fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
         self.shared.latch.check()?;
         let shared = Arc::clone(&self.shared);
-        let generation = self.build().map_err(|cause| shared.latch.stop(cause))?;
-        let manifest = Manifest::read(generation.path()).map_err(|c| shared.latch.stop(c))?;
-        let mut current = shared.current.write();
+        self.finish_file().map_err(|cause| shared.latch.stop(cause))?;
+        let mut unflushed = shared.writer.lock();
         shared.latch.check()?;
-        let mut noted = shared.pointer.lock();
-        let pointer = Pointer { generation: self.number, manifest: Some(manifest), ..*noted };
-        pointer.write(&shared.path).map_err(|cause| shared.latch.stop(cause))?;
-        *noted = pointer;
-        let old = std::mem::replace(&mut *current, Arc::new(generation));
-        old.retire(Arc::clone(&shared.remover));
+        let replace = || shared.switch_to(self.number, self.build()?);
+        shared.options.patience.repeat(replace).map_err(|cause| shared.latch.stop(cause))?;
+        *unflushed = WriteBatch::new();
         Ok(())
     }
 }

@@ -32,24 +32,17 @@ fn others_work_without_a_member_whose_disk_is_full() {
         for size in [1 << 20, 1 << 12] {
             while file.write_all(&vec![1; size]).is_ok() {}
         }
-        // The log has preallocated space, which must be used up first.
+        // More than the member's reserve: it falls behind, and keeps running.
         let mut client = cluster.client(1);
         let large = "large".repeat(100_000);
-        for _ in 0..LARGE_MAX {
-            if cluster.metric(0, "etcd_server_has_leader").is_none() {
-                break;
-            }
-            put(&mut client, "large", &large);
-        }
-        assert_eq!(cluster.wait(0), Some(6), "{}", text(&cluster.log(0)));
-        let said = text(&cluster.log(0));
-        assert!(said.contains("No space left on device"), "{said}");
         load.goes_on();
+        (0..LARGE_COUNT).for_each(|_| _ = put(&mut client, "large", &large));
+        load.goes_on();
+        assert!(cluster.metric(0, "etcd_server_has_leader").is_some(), "{}", text(&cluster.log(0)));
+        drop(file);
         fs::remove_file(ballast).expect("it is there");
-        cluster.start(0);
         cluster.until_served(0);
     });
 }
 
-/// Number of large values: together larger than the disk.
-const LARGE_MAX: usize = 250;
+const LARGE_COUNT: usize = 30;

@@ -73,6 +73,7 @@ struct Written {
     snapshot_rate_max: Option<Size>,
     auto_compaction: Option<WrittenCompaction>,
     keep_history: Option<WrittenKeptHistory>,
+    compact_when_full: Option<bool>,
     replace_dead_members: Option<Time>,
     space_quota: Option<Size>,
     lease_checkpoint_interval: Option<Time>,
@@ -281,6 +282,7 @@ impl Written {
         set!(config, written, bytes => cache_size, write_buffer_size, flush_after_size);
         set!(config, written, bytes => log_keep_size, snapshot_rate_max, space_quota);
         set!(config, written, WrittenCompaction::read => auto_compaction);
+        set!(config, written, same => compact_when_full);
         set!(config, written, time => replace_dead_members);
         if let Some(WrittenKeptHistory { duration, size }) = written.keep_history {
             config = config.keep_history(duration.0, size.0);

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use quorate_mvcc::{LessorTiming, Store};
+use quorate_raft_node::core::Tuning;
+use quorate_storage::space::{Disk, log_size};
 use quorate_types::{ByteSize, MemberId};
 
 use super::{Config, within, wrong};
 use crate::error::ConfigError;
 use crate::member::maintenance::auto_compaction::{AutoCompaction, REVISIONS_INTERVAL};
 use crate::member::maintenance::history::{HistoryMaintenance, KeptHistory};
+use crate::member::maintenance::space::SpaceMaintenance;
 use crate::member::maintenance::{Maintenance, MaintenanceConfig, SWEEP_RECORDS_MAX};
 use crate::member::space_quota::SpaceQuota;
 
@@ -35,6 +38,31 @@ impl Config {
     pub fn keep_history(mut self, duration: Duration, size: ByteSize) -> Self {
         self.kept_history = Some(KeptHistory { duration, size });
         self
+    }
+
+    /// Makes the leader compact the older half of the history, repeatedly, while the store has used
+    /// three quarters of its quota or of a disk. A member also clears its alarm `NoSpace` when it
+    /// is below that. Off by default. The setting should be equal on all members.
+    ///
+    /// ```
+    /// assert!(quorate::Config::new("data").compact_when_full(true).validate().is_ok());
+    /// ```
+    #[must_use]
+    pub fn compact_when_full(mut self, compact_when_full: bool) -> Self {
+        self.compact_when_full = compact_when_full;
+        self
+    }
+
+    /// Returns the tuning of consensus, with a log that is short enough for a small disk.
+    pub(crate) fn tuning_on(&self, disk: Option<&dyn Disk>) -> Tuning {
+        let mut tuning = self.tuning();
+        let size = disk.map(|disk| log_size(disk.capacity()));
+        if let Some(size) = size.filter(|size| *size < log_size(u64::MAX)) {
+            tuning.log_keep_size = tuning.log_keep_size.min(ByteSize::new(size / 2));
+            tuning.flush_after_size = tuning.flush_after_size.min(ByteSize::new(size / 4));
+            tuning.log_hold_size = tuning.log_hold_size.min(ByteSize::new(size * 2));
+        }
+        tuning
     }
 
     /// Makes the leader replace a voter that has not responded for `after` by a learner that has
@@ -79,6 +107,8 @@ impl Config {
         let mut maintenance = Maintenance::new(store, config);
         maintenance.history =
             Some(HistoryMaintenance::new(store.reader(), self.kept_history).within(quota));
+        let kept_size = self.kept_history.map(|kept| kept.size.bytes());
+        maintenance.space = SpaceMaintenance::new(self.compact_when_full, kept_size);
         maintenance.replacing_dead_members(self.replace_dead_members)
     }
 

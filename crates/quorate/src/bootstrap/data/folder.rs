@@ -2,12 +2,14 @@
 //! `docs/disk_format.md`.
 
 use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
 
 use quorate_mvcc::Store;
 use quorate_storage::files::{
     create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
 };
 use quorate_storage::raft_engine_log::{LogOwner, RaftEngineLog, RaftEngineLogOptions};
+use quorate_storage::space::{Disk, log_size};
 use quorate_storage::{Reserve, StorageError};
 use quorate_types::{ByteSize, DataId};
 
@@ -25,10 +27,10 @@ use crate::member::repairs::Repairs;
 pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> {
     let (path, place) = hold(path, None)?;
     check_seal(read_seal(&path)?, &path)?;
-    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
     let corrected = IdentityFile::correct(&path)?;
     let (identity, owner) = identify(config, &place)?;
-    let data = open_stores(config, place, identity, owner, is_disk_full)?;
+    let data = open_stores(config, place, identity, owner, disk)?;
     corrected.into_iter().for_each(|repair| data.repairs.note(repair));
     Ok(data)
 }
@@ -44,9 +46,9 @@ pub(crate) fn open_for_repair(config: &Config, path: &Path) -> Result<OpenData, 
     let found = found.ok_or_else(|| OpenError::NoData { path: path.clone() })?;
     // Data that were created before folders had ids get one, as they do when a member opens them.
     let config = &Config { name: found.identity.name, cluster: None, ..config.clone() };
-    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
+    let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
     let (identity, owner) = identify(config, &place)?;
-    open_stores(config, place, identity, owner, is_disk_full)
+    open_stores(config, place, identity, owner, disk)
 }
 
 /// Returns the member to which the folder belongs, and the reason why no member may open it.
@@ -75,8 +77,8 @@ pub(crate) fn begin_restore(
     let owner = LogOwner { data_id: draw_data_id(), watermark: path.join("WATERMARK") };
     owner.found()?;
     place.give_to(identity.clone(), owner.data_id)?;
-    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
-    open_stores(config, place, identity, owner, is_disk_full)
+    let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
+    open_stores(config, place, identity, owner, disk)
 }
 
 /// Opens the data of an interrupted restore in the folder `path`; `None` if it has no data.
@@ -96,8 +98,8 @@ pub(crate) fn resume_restore(config: &Config, path: &Path) -> Result<Option<Open
         return Ok(None);
     }
     let owner = LogOwner { data_id, watermark: path.join("WATERMARK") };
-    let is_disk_full = Reserve::in_folder(&path, RESERVE_SIZE).take()?;
-    open_stores(config, place, identity, owner, is_disk_full).map(Some)
+    let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
+    open_stores(config, place, identity, owner, disk).map(Some)
 }
 
 /// Locks the data folder of a stopped member, to convert its state. Returns its path, its id and
@@ -138,15 +140,20 @@ fn open_stores(
     place: HeldData,
     identity: Identity,
     owner: LogOwner,
-    is_disk_full: bool,
+    disk: Arc<dyn Disk>,
 ) -> Result<OpenData, OpenError> {
     let path = place.path();
     let data_id = owner.data_id;
     let repairs = Repairs::default();
     let state = path.join("state");
     let kind = Engine::choose(config, &state)?;
-    let engine = kind.open(config, &state, data_id, is_disk_full)?;
-    let options = RaftEngineLogOptions { owner: Some(owner), ..RaftEngineLogOptions::default() };
+    let engine = kind.open(config, &state, data_id, Some(disk.clone()))?;
+    let size = log_size(disk.capacity());
+    let options = RaftEngineLogOptions {
+        target_file_size: ByteSize::new(size / 8),
+        purge_threshold: ByteSize::new(size),
+        owner: Some(owner),
+    };
     // A state that cannot be read covers no entry.
     let applied = || Store::open(engine.clone()).map(|store| store.applied()).unwrap_or_default();
     let (log, repaired) = match config.is_shadow {
@@ -157,7 +164,7 @@ fn open_stores(
     repaired.into_iter().for_each(|repair| repairs.note(repair));
     let log = Box::new(log);
     let quota_default = kind.default_quota();
-    Ok(OpenData { identity, data_id, engine, log, place, is_disk_full, quota_default, repairs })
+    Ok(OpenData { identity, data_id, engine, log, place, disk: Some(disk), quota_default, repairs })
 }
 
 /// Durably records the reason why no member may open the folder, or removes it.

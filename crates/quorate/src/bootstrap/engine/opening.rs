@@ -10,6 +10,7 @@ use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
 #[cfg(feature = "rocksdb")]
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
+use quorate_storage::space::Disk;
 #[cfg(feature = "rocksdb")]
 use quorate_types::ByteSize;
 use quorate_types::DataId;
@@ -51,7 +52,7 @@ impl Engine {
         config: &Config,
         state: &Path,
         data_id: DataId,
-        is_disk_full: bool,
+        disk: Option<Arc<dyn Disk>>,
     ) -> Result<Arc<dyn quorate_storage::Engine>, OpenError> {
         match self {
             Self::Checkpoint => {
@@ -59,10 +60,10 @@ impl Engine {
                 Ok(Arc::new(CheckpointEngine::open(state, TABLES, options)?))
             }
             #[cfg(feature = "rocksdb")]
-            Self::RocksDb => open_rocksdb(config, state, data_id, is_disk_full),
+            Self::RocksDb => open_rocksdb(config, state, data_id, disk),
             #[cfg(not(feature = "rocksdb"))]
             Self::RocksDb => {
-                let _ = (config, is_disk_full);
+                let _ = (config, disk);
                 Err(OpenError::Config(ConfigError {
                     field: "engine",
                     found: format!("rocksdb in {}", state.display()),
@@ -79,25 +80,20 @@ fn open_rocksdb(
     config: &Config,
     state: &Path,
     data_id: DataId,
-    is_disk_full: bool,
+    disk: Option<Arc<dyn Disk>>,
 ) -> Result<Arc<dyn quorate_storage::Engine>, OpenError> {
     let options = RocksOptions {
         block_cache_size: config.cache_size,
         write_buffer_size: config.write_buffer_size,
         open_files_max: crate::member::descriptors::table_files_max(),
         data_id: Some(data_id),
-        is_disk_full,
         ..RocksOptions::default()
     };
     let rocksdb = Arc::new(match config.is_shadow {
         true => RocksEngine::open_shadow(state, TABLES, options)?,
         false => RocksEngine::open(state, TABLES, options)?,
     });
-    if is_disk_full {
-        // The buffer would write files.
-        return Ok(rocksdb);
-    }
     let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 2);
     let options = BufferOptions { layer_size, ..BufferOptions::default() };
-    Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?))
+    Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?.on_disk(disk)))
 }

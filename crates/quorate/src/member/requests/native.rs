@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use quorate_kv_api::{Command, CommandKind, KeySpan, KvError, NativeCommand, Proposal};
 use quorate_mvcc::{NativeQuery, NativeResponse, Operation};
-use quorate_types::ByteSize;
 
 use super::MemberSeam;
 use crate::client::pending::Pending;
 use crate::client::seam::{Response, Seam, WatchPermit};
 use crate::error::Error;
 use crate::member::admission::Rates;
-use crate::member::space_quota::SpaceQuota;
 
 impl MemberSeam {
     pub(super) fn write_native(
@@ -38,11 +36,14 @@ impl MemberSeam {
     /// Returns the write that a native command counts as for the quota and for rates.
     fn count_native(&self, command: &mut NativeCommand) -> Result<Option<Command>, Error> {
         let member = &self.member;
-        let quota = match member.is_disk_full {
-            true => SpaceQuota::new(Some(ByteSize::new(0))),
-            false => member.space_quota,
-        };
-        let counted = quota.count_native(&*member.reader()?, command);
+        let counted = member.space_quota.count_native(&*member.reader()?, command);
+        if let NativeCommand::GuardedRestore(request) = command {
+            member.measure_room();
+            // Counting a restore takes time, and one cannot be much larger than the state.
+            let room = member.room.measured.lock().bytes();
+            let room = room.filter(|room| room / 8 <= member.size());
+            request.room = request.room.into_iter().chain(room).min();
+        }
         counted.map_err(|error| member.read_error(error))
     }
 

@@ -47,8 +47,8 @@ pub fn convert_engine(folder: impl AsRef<Path>, engine: Engine) -> Result<(), Re
         return Ok(());
     };
     let config = Config::new(&folder);
-    let source = found.open(&config, &state, data_id, false)?;
-    let target = engine.open(&config, &new, data_id, false)?;
+    let source = found.open(&config, &state, data_id, None)?;
+    let target = engine.open(&config, &new, data_id, None)?;
     copy(&*source, &*target).map_err(|cause| RepairError::Store(cause.into()))?;
     drop((source, target));
     write_seal(&folder, Some(Seal::Conversion)).map_err(OpenError::from)?;

@@ -1,0 +1,185 @@
+//! What a member does when its quota or a disk fills: it frees the space of removed data, warns of
+//! a large history, and compacts if it is set to.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
+use quorate_mvcc::{Census, Reader, StoreError};
+use quorate_types::Instant;
+use tracing::warn;
+
+use super::{CHORE_TIMEOUT, SWEEP_PAUSE, SWEEP_RECORDS_MAX, compaction_up_to};
+use crate::member::Member;
+use crate::member::room::COPIES;
+use crate::operation::problems::Problem;
+
+/// What callers need to know of the history.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct HistoryShare {
+    /// The share of the history in the store, in percent, if that is worth a warning.
+    pub(crate) percent: Option<u8>,
+    /// The bytes that the cluster will not compact on its own, and the size of the changes then.
+    lasting: Option<(u64, u64)>,
+}
+
+/// Watches the space of the state.
+#[derive(Default)]
+pub(crate) struct SpaceMaintenance {
+    compacts_when_full: bool,
+    /// The size of the history that is kept, if that is limited.
+    kept_size: Option<u64>,
+    /// The count in progress, and its beginning with the size of the changes then.
+    census: Option<(Census, Instant, u64)>,
+    /// The revision and the size of the changes at the last count, and its earliest repetition.
+    counted: ((i64, i64), u64, Instant),
+    /// The bytes of the history at that count.
+    history: u64,
+    /// The collected revision and the size of the changes when space was last freed.
+    reclaimed: (i64, u64),
+    /// The earliest time of the next compaction, and the size of the changes at the last one.
+    compacted: (Instant, u64),
+    was_full: bool,
+}
+
+impl SpaceMaintenance {
+    pub(crate) fn new(compacts_when_full: bool, kept_size: Option<u64>) -> Self {
+        Self { compacts_when_full, kept_size, ..Self::default() }
+    }
+
+    /// Does what is due. Returns the latest time of the next call.
+    pub(super) fn step(
+        &mut self,
+        member: &Member,
+        reader: &Reader,
+        now: Instant,
+    ) -> Result<Instant, StoreError> {
+        member.attend_to_room();
+        let was_full = std::mem::replace(&mut self.was_full, member.is_disk_full());
+        if self.was_full && !was_full {
+            warn!(member = %member.member_id, problem = %Problem::DiskFull, "no room");
+        }
+        let size = reader.size_bytes();
+        let Some(limit) = member.space_limit(size) else { return Ok(Instant::MAX) };
+        if self.compacts_when_full {
+            self.compact(member, reader, now, (size, limit))?;
+        }
+        let changes = reader.changes_size();
+        if size < limit / 2 {
+            member.room.history_share.lock().percent = None;
+        } else if reader.swept() > self.reclaimed.0
+            && (changes - self.reclaimed.1 >= limit / 16
+                || size >= limit / 8 * 7 && reader.swept() >= reader.compact_revision())
+        {
+            self.reclaimed = (reader.swept(), changes);
+            member.room.wants_reclaim.store(true, Ordering::Relaxed);
+            let _abandoned = member.driver.flush();
+        }
+        let revisions = (reader.revision(), reader.swept());
+        let is_outdated = changes - self.counted.1 >= limit / 32
+            || revisions != self.counted.0 && now >= self.counted.2;
+        if self.census.is_none() && is_outdated && size >= limit / 2 {
+            self.counted.0 = revisions;
+            self.census = Some((Census::default(), now, changes));
+        }
+        self.count(member, reader, now, (size, limit));
+        Ok(if self.census.is_some() { now + SWEEP_PAUSE } else { Instant::MAX })
+    }
+
+    /// Continues the count of the current data, and publishes its result.
+    fn count(&mut self, member: &Member, reader: &Reader, now: Instant, space: (u64, u64)) {
+        let Some((mut census, begun, changes)) = self.census.take() else { return };
+        let step = census.step(reader, SWEEP_RECORDS_MAX).inspect_err(|it| reader.note(it));
+        if matches!(step, Ok(None)) {
+            self.census = Some((census, begun, changes));
+            return;
+        }
+        self.counted.1 = changes;
+        self.counted.2 = now + INTERVAL + now.saturating_since(begun) * COUNT_PAUSE_FACTOR;
+        let Ok(Some((current, all))) = step else { return };
+        let percent = all.saturating_sub(current) * 100 / all.max(1);
+        let (size, limit) = space;
+        self.history = size / 100 * percent;
+        let is_large = percent >= 10 && self.history >= limit.saturating_sub(size) / 2;
+        let kept = if self.compacts_when_full { Some(0) } else { self.kept_size };
+        let is_bounded = kept.is_some_and(|kept| kept < limit / 4);
+        let percent = u8::try_from(percent).ok().filter(|_| is_large && !is_bounded);
+        let lasting = kept.map(|kept| (current.saturating_add(kept), changes));
+        let share = HistoryShare { percent, lasting };
+        let before = std::mem::replace(&mut *member.room.history_share.lock(), share);
+        if let Some(percent) = percent.filter(|_| before.percent.is_none()) {
+            let problem = Problem::HistoryGrows { percent };
+            warn!(member = %member.member_id, %problem, "space is running out");
+        }
+    }
+
+    /// Compacts the older half of the history of a store that is nearly full, and clears the
+    /// member's alarm when there is room again.
+    fn compact(
+        &mut self,
+        member: &Member,
+        reader: &Reader,
+        now: Instant,
+        (size, limit): (u64, u64),
+    ) -> Result<(), StoreError> {
+        let changes = reader.changes_size();
+        if now < self.compacted.0 && changes - self.compacted.1 < limit / 32 {
+            return Ok(());
+        }
+        self.compacted = (now + INTERVAL, changes);
+        let (member_id, alarm) = (member.member_id.get(), AlarmType::NoSpace.into());
+        let alarms = reader.alarms();
+        let is_nearly_full = size >= limit / 4 * 3;
+        if !is_nearly_full && alarms.iter().any(|it| (it.member_id, it.alarm) == (member_id, alarm))
+        {
+            let clear = AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
+            let _abandoned = member.propose(&clear.into(), CHORE_TIMEOUT);
+        }
+        if is_nearly_full && self.history >= size / 16 && member.driver.leadership().leads {
+            let middle = (reader.compact_revision().max(0) + reader.revision() + 1) / 2;
+            if let Some(compaction) = compaction_up_to(reader, Some(middle))? {
+                let _abandoned = member.propose(&compaction.into(), CHORE_TIMEOUT);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Member {
+    /// Returns the size at which a state that has `size` bytes now reaches its quota or fills a
+    /// disk. A disk that other programs have exhausted is no reason to give up history.
+    pub(crate) fn space_limit(&self, size: u64) -> Option<u64> {
+        let measured = self.room.measured.lock();
+        let room = measured.common.filter(|_| !measured.own.is_exhausted);
+        let quota = Some(self.space_quota.size()).filter(|quota| *quota > 0);
+        quota.into_iter().chain(room.map(|room| size + COPIES * room)).min()
+    }
+
+    /// Returns whether writes are refused because a disk is full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.room.measured.lock().bytes().is_some_and(|bytes| bytes < FULL_BELOW)
+    }
+
+    /// Returns the part of a state of `size` bytes that counts against the quota. History that the
+    /// cluster compacts on its own does not, unless its removal is far behind.
+    pub(crate) fn lasting_size(&self, size: u64) -> u64 {
+        let Some((lasting, then)) = self.room.history_share.lock().lasting else { return size };
+        let Ok(reader) = self.reader() else { return size };
+        if self.room.disk.is_none() || size / 2 > self.space_quota.size().max(LAG_MIN) {
+            return size;
+        }
+        size.min(lasting.saturating_add(COPIES * (reader.changes_size() - then)))
+    }
+}
+
+/// The pause between counts and between compactions, unless much is written.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// After a count, so many times its duration pass before the next.
+const COUNT_PAUSE_FACTOR: u32 = 20;
+
+/// A disk with less room is reported as full, since large writes are refused.
+const FULL_BELOW: u64 = 1 << 20;
+
+/// What fast writers add while removed data is merged away, however small the quota is.
+const LAG_MIN: u64 = 128 << 20;

@@ -1,0 +1,202 @@
+//! The room on the disks of the members: which writes are admitted, and when the state is flushed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_mvcc::Reader;
+use quorate_raft_node::core::DiskRoom;
+use quorate_storage::Engine;
+use quorate_storage::space::{Disk, LEFT_FOR_LOG, fits, log_size};
+use quorate_types::Instant;
+
+use crate::member::Member;
+
+/// What the threads of a member know about its space.
+#[derive(Default)]
+pub(crate) struct Room {
+    /// `None` for data in memory.
+    pub(crate) disk: Option<Arc<dyn Disk>>,
+    pub(crate) measured: Mutex<Measured>,
+    pub(crate) history_share: Mutex<super::maintenance::space::HistoryShare>,
+    /// Whether a flush waits for room.
+    is_flush_waiting: AtomicBool,
+    /// Whether the next flush also frees the space of removed data.
+    pub(crate) wants_reclaim: AtomicBool,
+}
+
+/// The last measurement.
+#[derive(Default)]
+pub(crate) struct Measured {
+    pub(crate) own: DiskRoom,
+    /// The bytes of commands that fit on the disks of all members that take part; `None` without
+    /// a disk.
+    pub(crate) common: Option<u64>,
+    /// Whether this member or a quorum has lost even the space that is kept free.
+    is_exhausted: bool,
+    at: Instant,
+    /// The bytes of commands that were admitted since.
+    admitted: u64,
+    /// Recent revisions and the size of the changes up to them, oldest first.
+    growth: VecDeque<(Instant, i64, u64)>,
+}
+
+impl Measured {
+    /// Returns the bytes of commands that may be proposed.
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        self.common.map(|bytes| if self.is_exhausted { 0 } else { bytes })
+    }
+
+    /// Estimates the bytes of the commands between a revision and the last sample.
+    fn written_since(&self, revision: i64) -> u64 {
+        let Some(&(_, head, total)) = self.growth.back() else { return 0 };
+        let place = self.growth.partition_point(|(_, sampled, _)| *sampled < revision);
+        let Some(&(_, after, size)) = self.growth.get(place) else { return 0 };
+        let (_, before, size_before) = self.growth[place.saturating_sub(1)];
+        let each = (size - size_before) / after.abs_diff(before).max(1);
+        let from = revision.max(before);
+        total - size + each * after.abs_diff(from) + head.abs_diff(from) * REVISION_OVERHEAD
+    }
+
+    fn sample(&mut self, reader: &Reader, now: Instant) {
+        let is_recent = |(at, ..): &(Instant, i64, u64)| now < *at + SAMPLE_INTERVAL;
+        if self.growth.iter().rev().nth(1).is_some_and(is_recent) {
+            self.growth.pop_back();
+        }
+        if self.growth.len() == SAMPLES_MAX {
+            self.growth.pop_front();
+        }
+        self.growth.push_back((now, reader.revision(), reader.changes_size()));
+    }
+}
+
+impl Room {
+    pub(crate) fn on(disk: Option<Arc<dyn Disk>>) -> Self {
+        Self { disk, ..Self::default() }
+    }
+
+    /// Returns whether `size` bytes can be written without taking the last space from the log.
+    pub(crate) fn fits(&self, size: u64) -> bool {
+        self.disk.as_ref().is_none_or(|disk| fits(size, disk.free()))
+    }
+
+    /// Returns whether a flush fits. If not, it is requested again when it does.
+    pub(crate) fn admits_flush(&self, engine: &dyn Engine) -> bool {
+        let admits = self.disk.is_none() || self.fits(engine.space_needs().flush);
+        self.is_flush_waiting.store(!admits, Ordering::Relaxed);
+        admits
+    }
+}
+
+impl Member {
+    /// Returns whether the disks have room for a command of `cost` bytes, besides those in flight.
+    pub(crate) fn has_room_for(&self, cost: u64) -> bool {
+        if cost == 0 || self.room.disk.is_none() {
+            return true;
+        }
+        let cost_with_pending = cost + self.driver.pending_size();
+        let mut measured = self.room.measured.lock();
+        measured.admitted += cost;
+        let is_ample = measured.bytes().unwrap_or(0) / 4 > measured.admitted + cost_with_pending;
+        if is_ample && self.driver.now() < measured.at + MEASUREMENT_AGE_MAX {
+            return true;
+        }
+        drop(measured);
+        self.measure_room();
+        self.room.measured.lock().bytes().is_none_or(|bytes| cost_with_pending <= bytes)
+    }
+
+    /// Measures the own disk, and combines that with the reports of the others.
+    pub(crate) fn measure_room(&self) {
+        let (Some(disk), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
+        let probe = self.driver.probe();
+        let mut measured = self.room.measured.lock();
+        let is_low = disk.free() < FREE_MIN;
+        if is_low {
+            disk.shrink_reserve();
+        }
+        let revision = reader.revision();
+        let needs = reader.engine().space_needs();
+        // The log grows as large as a flush that writes everything.
+        let whole = reader.engine().flush_size();
+        let log = (log_size(disk.capacity()) / 2 * 3).max(whole);
+        let log = log.saturating_sub(probe.log_size.bytes());
+        let missing = disk.reserve_missing();
+        let copies = if whole > 0 { CHECKPOINT_COPIES } else { COPIES };
+        let bytes = disk.free().saturating_sub(needs.total + log + missing + 2 * FREE_MIN) / copies;
+        if bytes > 0 && missing > 0 {
+            disk.refill_reserve();
+        }
+        let is_exhausted = bytes == 0 && (is_low || missing > 0 || measured.own.is_exhausted);
+        measured.own = DiskRoom { bytes, revision, is_exhausted };
+        measured.at = self.driver.now();
+        measured.admitted = 0;
+        measured.sample(&reader, self.driver.now());
+
+        // Members that are silent or exhausted fall behind, and do not hold up the others.
+        let mut exhausted = Vec::new();
+        let mut common = bytes;
+        for used in self.driver.resources().iter().filter(|it| it.member != self.member_id) {
+            let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
+            let is_alive = report.is_some_and(|it| it.silent < 2 * self.election_timeout);
+            match used.room.filter(|_| is_alive) {
+                Some(room) if room.is_exhausted => exhausted.push(used.member),
+                Some(room) => {
+                    let since = measured.written_since(room.revision);
+                    common = common.min(room.bytes.saturating_sub(since));
+                }
+                None => {}
+            }
+        }
+        measured.common = Some(common);
+        let is_outvoted = !exhausted.is_empty()
+            && (probe.leader.is_some_and(|leader| exhausted.contains(&leader))
+                || !probe.membership.has_majority(|voter| !exhausted.contains(&voter)));
+        measured.is_exhausted = is_exhausted || is_outvoted;
+    }
+
+    /// Measures and reports the room, repeats a flush that had none, and gives up leadership if the
+    /// disk is exhausted.
+    pub(crate) fn attend_to_room(&self) {
+        let (Some(disk), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
+        self.measure_room();
+        let own = self.room.measured.lock().own;
+        self.driver.set_room(own, disk.free().saturating_sub(LEFT_FOR_LOG) / 2);
+        let is_waiting = self.room.is_flush_waiting.load(Ordering::Relaxed);
+        if is_waiting && self.room.fits(reader.engine().space_needs().flush) {
+            let _abandoned = self.driver.flush();
+        }
+        if own.is_exhausted && self.driver.leadership().leads {
+            let probe = self.driver.probe();
+            let successor = self.driver.resources().into_iter().find(|used| {
+                let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
+                used.member != self.member_id
+                    && used.room.is_some_and(|room| room.bytes > 0)
+                    && report.is_some_and(|it| it.silent < self.election_timeout)
+                    && probe.membership.has_voter(used.member)
+            });
+            successor.into_iter().for_each(|used| self.driver.transfer_leader(used.member));
+        }
+    }
+}
+
+/// A value is current and in the history.
+pub(crate) const COPIES: u64 = 2;
+
+/// Both copies are in two checkpoints, and the log grows as large as one.
+const CHECKPOINT_COPIES: u64 = 6;
+
+/// With less free space the disk is exhausted. Writes leave twice as much for deletions and leases.
+const FREE_MIN: u64 = 2 * LEFT_FOR_LOG;
+
+/// The space of a revision besides its keys and values, as the quota counts it for a put.
+const REVISION_OVERHEAD: u64 = 256;
+
+/// How long a measurement is used, since other programs fill the disk, too.
+const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(10);
+
+/// The samples reach further back than a report is old.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const SAMPLES_MAX: usize = 128;

@@ -1,0 +1,98 @@
+//! Outlasts a lack of file descriptors.
+//!
+//! If one of RocksDB's threads cannot open a file, the database refuses all writes for good. Its
+//! files are intact, though. They get second names in a new generation, which is opened in its
+//! place and receives the unflushed changes again. Views keep reading the old one.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::engine::OpenEngine;
+use super::generation::Generation;
+use super::manifest::Manifest;
+use super::pointer::{Pointer, entries, generation_path};
+use super::remover::Outdated;
+use crate::descriptors::Refusal as _;
+use crate::files::{create_folder, options, sync_folder};
+use crate::{StorageError, WriteBatch};
+
+impl OpenEngine {
+    /// Repeats a change of the database while there are no file descriptors. `unflushed` has all
+    /// changes since the last flush.
+    pub(super) fn persist(
+        &self,
+        unflushed: &WriteBatch,
+        change: impl Fn(&Generation) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut is_stuck = false;
+        self.options.patience.repeat(|| {
+            if is_stuck {
+                self.reopen(unflushed)?;
+            }
+            let current = Arc::clone(&self.current.read());
+            change(&current).inspect_err(|_| is_stuck = current.check_descriptors().is_err())
+        })
+    }
+
+    /// Replaces the current generation by one with the same content.
+    fn reopen(&self, unflushed: &WriteBatch) -> Result<(), StorageError> {
+        self.probe_descriptors()?;
+        let old = Arc::clone(&self.current.read());
+        old.freeze_files()?;
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let path = generation_path(&self.path, number);
+        let replace = || {
+            link_database(old.path(), &path)?;
+            let new = Generation::open(&path, old.tables(), &self.options, false)?;
+            new.write(&unflushed.ops())?;
+            self.switch_to(number, new)
+        };
+        // After any other failure, the pointer may name the folder.
+        replace().inspect_err(|error| {
+            if error.is_lack() {
+                self.remover.remove(Outdated { database: None, path: path.clone() });
+            }
+        })
+    }
+
+    /// Makes a complete generation the current one, durably. The writer's lock must be held.
+    pub(super) fn switch_to(&self, number: u64, new: Generation) -> Result<(), StorageError> {
+        let manifest = Some(Manifest::read(new.path())?);
+        let mut noted = self.pointer.lock();
+        let pointer = Pointer { generation: number, manifest, ..*noted };
+        pointer.write(&self.path)?;
+        *noted = pointer;
+        let old = std::mem::replace(&mut *self.current.write(), Arc::new(new));
+        old.retire(Arc::clone(&self.remover));
+        Ok(())
+    }
+}
+
+/// Creates a durable copy of a database that does not change. Table files are shared.
+fn link_database(from: &Path, to: &Path) -> Result<(), StorageError> {
+    create_folder(to)?;
+    for entry in entries(from)? {
+        let name = entry.file_name();
+        let (source, target) = (entry.path(), to.join(&name));
+        let name = name.to_string_lossy();
+        let is_done = name == "LOCK"
+            || name.starts_with("LOG")
+            || name.ends_with(".sst") && fs::hard_link(&source, &target).is_ok();
+        match if is_done { Ok(()) } else { copy(&source, &target) } {
+            // RocksDB was about to remove a file that it no longer needs.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result.map_err(|error| StorageError::io("copy", &source, error))?,
+        }
+    }
+    sync_folder(to)
+}
+
+fn copy(source: &Path, target: &Path) -> io::Result<()> {
+    let mut source = options().read(true).open(source)?;
+    let mut target = options().create_new(true).write(true).open(target)?;
+    io::copy(&mut source, &mut target)?;
+    target.sync_all()
+}

@@ -1,0 +1,46 @@
+//! The space on a disk, and what the stores need of it. Not for applications.
+
+use std::fmt::Debug;
+
+use quorate_types::ByteSize;
+
+/// The file system that contains a data folder.
+pub trait Disk: Debug + Send + Sync {
+    /// Returns its size in bytes.
+    fn capacity(&self) -> u64;
+
+    /// Returns the bytes that can be written now.
+    fn free(&self) -> u64;
+
+    /// Returns the bytes that the reserve has given away.
+    fn reserve_missing(&self) -> u64;
+
+    /// Frees half of the reserve for a member that runs. The rest is for its next opening.
+    fn shrink_reserve(&self);
+
+    /// Restores the reserve.
+    fn refill_reserve(&self);
+}
+
+/// The free space that an engine needs for the content that it has now, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SpaceNeeds {
+    /// What the next flush writes.
+    pub flush: u64,
+    /// What must stay free so that this flush and all later work succeed, also the deletion of the
+    /// content.
+    pub total: u64,
+}
+
+/// Returns whether a file of `size` bytes fits into `free` bytes, and leaves space for the log.
+pub fn fits(size: u64, free: u64) -> bool {
+    size == 0 || size.saturating_add(LEFT_FOR_LOG) <= free
+}
+
+/// Returns the size of the log's files above which some are removed, on a disk of this capacity.
+pub fn log_size(capacity: u64) -> u64 {
+    (capacity / 32).clamp(ByteSize::mib(2).bytes(), ByteSize::mib(128).bytes())
+}
+
+/// The log allocates this much at once.
+pub const LEFT_FOR_LOG: u64 = ByteSize::mib(2).bytes();
