@@ -13,13 +13,10 @@
 //!
 //! `docs/disk_format.md` describes the files.
 
-mod content;
 mod engine;
 mod file;
-mod keys;
 pub(crate) mod pointer;
 mod restore;
-mod tree;
 
 pub use engine::{CheckpointEngine, CheckpointOptions};
 pub use pointer::has_checkpoints;

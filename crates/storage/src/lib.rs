@@ -46,6 +46,7 @@ mod sealed;
 pub mod space;
 #[cfg(feature = "durable")]
 mod threads;
+mod tree;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};

@@ -29,11 +29,9 @@
 //! This module reads no clock, draws no random numbers and does not depend on hash order: the same
 //! calls give the same results on every machine.
 
-mod content;
 mod engine;
 mod fault;
 mod log;
-mod scan;
 
 pub use engine::MemoryEngine;
 pub use log::MemoryLog;

@@ -10,7 +10,13 @@ seed! { in commit:
 }
 
 // memory/engine.rs
-seed! { in with_content: Ok(read(&content, mutant!(M16, self.batch, content.newest))) }
+seed! { in shown:
+    Ok(mutant!(
+        M16,
+        &self.content,
+        &*Box::leak(Box::new(self.shared.current.read().content.clone()))
+    ))
+}
 
 // memory/log.rs
 seed! { in crash_tearing:

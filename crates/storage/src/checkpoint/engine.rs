@@ -10,7 +10,6 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_types::DataId;
 
-use super::content::Content;
 use super::file::{self, Label, Writer};
 use super::pointer::{self, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
@@ -18,10 +17,8 @@ use crate::descriptors::Patience;
 use crate::files::{create_folder, lock_file, sync_folder};
 use crate::latch::Latch;
 use crate::space::SpaceNeeds;
-use crate::{
-    ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
-    WriteBatch, WriteOp,
-};
+use crate::tree::Content;
+use crate::{Engine, Restore, StorageError, Table, View, WriteBatch, WriteOp};
 
 /// An [`Engine`] that keeps everything in memory and makes it durable with checkpoint files. A
 /// handle: clones share one content.
@@ -292,7 +289,7 @@ impl Engine for CheckpointEngine {
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
         self.shared.latch.check()?;
-        Ok(Arc::new(CheckpointView(self.shared.current.read().content.clone())))
+        Ok(Arc::new(self.shared.current.read().content.clone()))
     }
 
     fn flush(&self) -> Result<(), StorageError> {
@@ -333,42 +330,6 @@ impl Engine for CheckpointEngine {
         // Each flush needs room for a second copy, also the one after the next.
         let total = flush.max((2 * flush).saturating_sub(size(saved))).saturating_sub(written);
         SpaceNeeds { flush, total }
-    }
-}
-
-struct CheckpointView(Content);
-
-impl View for CheckpointView {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        Ok(self.0.tree(self.0.place_of(table)).get(key))
-    }
-
-    fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        let tree = self.0.tree(self.0.place_of(table));
-        let ranks = tree.rank_range(range);
-        let mut rows = match direction {
-            Direction::Forward => tree.rows(ranks),
-            Direction::Backward => tree.rows_backward(ranks),
-        };
-        Box::new(std::iter::from_fn(move || rows.next_shared().map(Ok)))
-    }
-
-    fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
-        let tree = self.0.tree(self.0.place_of(table));
-        let ranks = tree.rank_range(range);
-        let all = ranks.end - ranks.start;
-        let max = max as u64;
-        if all < max || max == 0 {
-            let count = usize::try_from(all.min(max)).expect("rows are in memory");
-            return Ok(Counted { count, last: None });
-        }
-        let last = tree.rows(ranks.start + max - 1..ranks.end).next();
-        let last = last.map(|(key, _)| Bytes::copy_from_slice(key));
-        Ok(Counted { count: usize::try_from(max).expect("it came from there"), last })
-    }
-
-    fn content_bound(&self) -> Result<ContentBound, StorageError> {
-        Ok(self.0.bound())
     }
 }
 

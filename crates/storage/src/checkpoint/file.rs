@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_types::DataId;
 
-use super::content::Content;
 use crate::descriptors::Patience;
 use crate::files::options;
+use crate::tree::Content;
 use crate::{StorageError, Table};
 
 /// What a checkpoint file says of itself.

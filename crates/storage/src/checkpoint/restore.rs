@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::content::Content;
 use super::engine::{OpenEngine, remove};
 use super::file::{Label, Writer};
 use super::pointer::checkpoint_path;
+use crate::tree::Content;
 use crate::{Restore, StorageError, Table};
 
 /// Collects rows. Until it is committed there are both contents in memory.

@@ -1,18 +1,18 @@
 //! The memory engine and its views.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
-use super::content::Content;
 use super::fault::{Faults, Operation};
-use super::scan::MemoryScan;
 use crate::latch::Latch;
+use crate::tree::Content;
 use crate::{
-    ContentBound, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View, WriteBatch,
+    ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
+    WriteBatch,
 };
 
 /// An [`Engine`] in memory. It is a handle: clones share one content.
@@ -26,42 +26,62 @@ pub struct MemoryEngine {
 
 #[derive(Debug)]
 struct EngineDisk {
+    tables: Vec<Table>,
     current: RwLock<Current>,
+    /// How often the engine crashed or was reopened; identifies views and restores that began
+    /// before that. Changes only while `current` is locked for writing.
+    lives: AtomicU64,
     latch: Latch,
     faults: Faults,
 }
 
 #[derive(Debug)]
 struct Current {
-    store: Arc<Store>,
-    /// How often the engine crashed or was reopened after a failure; identifies restores that began
-    /// before that.
-    lives: u64,
+    content: Content,
+    /// The content that survives a crash.
+    flushed: Content,
+    /// The batches that lead from `flushed` to `content`.
+    unflushed: Vec<WriteBatch>,
 }
 
-/// A content and its views. A restore or a crash creates a new store.
-#[derive(Debug)]
-struct Store {
-    content: RwLock<Content>,
-    /// For each batch number, how many views read the content as of that batch. Locked after
-    /// `content` where both are.
-    views: Mutex<BTreeMap<u64, usize>>,
+impl Current {
+    fn durable(content: Content) -> Self {
+        Self { flushed: content.clone(), content, unflushed: Vec::new() }
+    }
+}
+
+impl EngineDisk {
+    fn lives(&self) -> u64 {
+        self.lives.load(Ordering::Acquire)
+    }
+
+    /// Refuses an `action` of a view or a restore that began before a crash.
+    fn check_life(&self, lives: u64, action: &'static str) -> Result<(), StorageError> {
+        if self.lives() == lives {
+            return Ok(());
+        }
+        let source = io::Error::other("it began before a crash");
+        let cause = Arc::new(StorageError::io(action, ENGINE_PATH, source));
+        Err(StorageError::Stopped { cause })
+    }
 }
 
 impl MemoryEngine {
     /// Creates an empty engine with these tables.
     pub fn new(tables: &[Table]) -> Self {
-        let store = Arc::new(Store::new(Content::new(tables)));
-        let current = RwLock::new(Current { store, lives: 0 });
-        let shared = EngineDisk { current, latch: Latch::default(), faults: Faults::default() };
+        let shared = EngineDisk {
+            tables: tables.to_vec(),
+            current: RwLock::new(Current::durable(Content::new(tables))),
+            lives: AtomicU64::new(0),
+            latch: Latch::default(),
+            faults: Faults::default(),
+        };
         Self { shared: Arc::new(shared) }
     }
 
     /// Returns how many batches a crash could discard: those written since the last flush.
     pub fn unflushed_batches(&self) -> usize {
-        let current = self.shared.current.read();
-        let content = current.store.content.read();
-        usize::try_from(content.newest - content.flushed).expect("every batch takes up memory")
+        self.shared.current.read().unflushed.len()
     }
 
     /// Discards all batches that were not flushed, as a power failure would, and restarts the
@@ -78,13 +98,13 @@ impl MemoryEngine {
     /// from then on.
     pub fn crash_keeping(&self, batches: usize) {
         let mut current = self.shared.current.write();
-        // Older views keep the old store, which is now empty.
-        let mut content = std::mem::replace(&mut *current.store.content.write(), Content::lost());
-        let last = content.flushed.saturating_add(batches as u64).min(content.newest);
-        content.roll_back_to(last);
-        content.flushed = last;
-        let lives = current.lives + 1;
-        *current = Current { store: Arc::new(Store::new(content)), lives };
+        let mut content = current.content.clone();
+        if batches < current.unflushed.len() {
+            content = current.flushed.clone();
+            current.unflushed[..batches].iter().for_each(|batch| content.apply(batch));
+        }
+        *current = Current::durable(content);
+        self.shared.lives.fetch_add(1, Ordering::Release);
         self.shared.latch.clear();
     }
 
@@ -137,15 +157,12 @@ impl MemoryEngine {
 
 impl Engine for MemoryEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        let current = self.shared.current.read();
+        let mut current = self.shared.current.write();
         self.check(Operation::Write)?;
-        if batch.is_empty() {
-            return Ok(());
+        if !batch.is_empty() {
+            current.content.apply(batch);
+            current.unflushed.push(batch.clone());
         }
-        let mut content = current.store.content.write();
-        content.write(batch);
-        let horizon = current.store.horizon(&content);
-        content.collect_garbage(horizon, batch.ops().len() * 2 + GARBAGE_PER_WRITE);
         Ok(())
     }
 
@@ -153,43 +170,38 @@ impl Engine for MemoryEngine {
         let current = self.shared.current.read();
         self.shared.latch.check()?;
         self.shared.faults.check(Operation::Read, ENGINE_PATH)?;
-        let content = current.store.content.read();
-        Ok(content.get(table, key, content.newest).cloned())
+        current.content.get(table, key)
     }
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
         let current = self.shared.current.read();
         self.shared.latch.check()?;
-        let store = Arc::clone(&current.store);
-        let batch = store.register_view();
-        Ok(Arc::new(MemoryView { shared: Arc::clone(&self.shared), store, batch }))
+        let shared = Arc::clone(&self.shared);
+        Ok(Arc::new(MemoryView { lives: shared.lives(), shared, content: current.content.clone() }))
     }
 
     fn flush(&self) -> Result<(), StorageError> {
-        let current = self.shared.current.read();
+        let mut current = self.shared.current.write();
         self.check(Operation::Sync)?;
-        let mut content = current.store.content.write();
-        content.flushed = content.newest;
-        let horizon = current.store.horizon(&content);
-        content.collect_garbage(horizon, GARBAGE_PER_FLUSH);
+        let flushed = Current::durable(current.content.clone());
+        let _old = std::mem::replace(&mut *current, flushed);
+        // Readers do not wait while the old content is freed.
+        drop(current);
         Ok(())
     }
 
     fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
-        let current = self.shared.current.read();
         self.shared.latch.check()?;
-        let names = current.store.content.read().table_names();
         Ok(Box::new(MemoryRestore {
             engine: self.clone(),
-            lives: current.lives,
-            tables: names.into_iter().map(|table| (table, Vec::new())).collect(),
-            present: None,
-            done: Vec::new(),
+            lives: self.shared.lives(),
+            content: Content::new(&self.shared.tables),
+            begun: Vec::new(),
         }))
     }
 
     fn size_bytes(&self) -> u64 {
-        self.shared.current.read().store.content.read().bytes
+        self.shared.current.read().content.bound().bytes
     }
 
     fn memory_bytes(&self) -> u64 {
@@ -201,129 +213,84 @@ impl Engine for MemoryEngine {
     }
 }
 
-impl Store {
-    fn new(content: Content) -> Self {
-        Self { content: RwLock::new(content), views: Mutex::new(BTreeMap::new()) }
-    }
-
-    /// Registers a view of the current content; returns the number of the newest batch.
-    fn register_view(&self) -> u64 {
-        // Garbage collection needs the write lock, so it cannot run between these two lines.
-        let content = self.content.read();
-        *self.views.lock().entry(content.newest).or_insert(0) += 1;
-        content.newest
-    }
-
-    /// Returns the newest batch up to which old versions are no longer needed.
-    fn horizon(&self, content: &Content) -> u64 {
-        let oldest = self.views.lock().first_key_value().map(|(batch, _)| *batch);
-        oldest.map_or(content.flushed, |oldest| oldest.min(content.flushed))
-    }
-}
-
-/// A view of the content as of one batch.
+/// A copy of the content, whose reads can be made to fail.
 #[derive(Debug)]
-pub(super) struct MemoryView {
+struct MemoryView {
     shared: Arc<EngineDisk>,
-    store: Arc<Store>,
-    batch: u64,
+    lives: u64,
+    content: Content,
 }
 
 impl MemoryView {
-    /// Calls `read` under the lock, with the number of the view's batch.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M16))]
-    pub(super) fn with_content<T>(
-        &self,
-        read: impl FnOnce(&Content, u64) -> T,
-    ) -> Result<T, StorageError> {
+    fn check(&self) -> Result<(), StorageError> {
         self.shared.faults.check(Operation::Read, ENGINE_PATH)?;
-        let content = self.store.content.read();
-        if content.is_lost() {
-            let source = io::Error::other("the view was taken before a crash");
-            let cause = Arc::new(StorageError::io("read", ENGINE_PATH, source));
-            return Err(StorageError::Stopped { cause });
-        }
-        Ok(read(&content, self.batch))
+        self.shared.check_life(self.lives, "read")
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M16))]
+    fn shown(&self) -> Result<&Content, StorageError> {
+        self.check()?;
+        Ok(&self.content)
     }
 }
 
 impl View for MemoryView {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.with_content(|content, batch| content.get(table, key, batch).cloned())
+        self.shown()?.get(table, key)
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        Box::new(MemoryScan::new(self, table, range, direction))
+        let mut rows = match self.shown() {
+            Ok(content) => Some(content.scan(table, range, direction)),
+            Err(error) => return Box::new(std::iter::once(Err(error))),
+        };
+        Box::new(std::iter::from_fn(move || {
+            let row = rows.as_mut()?.next()?;
+            Some(self.check().inspect_err(|_| rows = None).and(row))
+        }))
+    }
+
+    fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
+        self.shown()?.count(table, range, max)
     }
 
     fn content_bound(&self) -> Result<ContentBound, StorageError> {
-        self.with_content(Content::size_at)
-    }
-}
-
-impl Drop for MemoryView {
-    fn drop(&mut self) {
-        let mut views = self.store.views.lock();
-        if let Some(count) = views.get_mut(&self.batch) {
-            *count -= 1;
-            if *count == 0 {
-                views.remove(&self.batch);
-            }
-        }
+        self.shown()?.content_bound()
     }
 }
 
 struct MemoryRestore {
     engine: MemoryEngine,
     lives: u64,
-    tables: Vec<(Table, Vec<(Bytes, Bytes)>)>,
-    /// The table that pairs are being added to, as an index into `tables`.
-    present: Option<usize>,
-    /// Tables that are complete; they must not occur again.
-    done: Vec<usize>,
-}
-
-impl MemoryRestore {
-    /// Selects `table` and returns its index.
-    fn turn_to(&mut self, table: Table) -> Result<usize, StorageError> {
-        if let Some(place) = self.present.filter(|place| self.tables[*place].0 == table) {
-            return Ok(place);
-        }
-        let Some(place) = self.tables.iter().position(|(known, _)| *known == table) else {
-            return Err(disorder(format!("unknown table {}", table.0)));
-        };
-        self.done.extend(self.present);
-        if self.done.contains(&place) {
-            return Err(disorder(format!("table {} occurs twice", table.0)));
-        }
-        self.present = Some(place);
-        Ok(place)
-    }
+    content: Content,
+    /// The tables begun so far, the present one last.
+    begun: Vec<Table>,
 }
 
 impl Restore for MemoryRestore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        let place = self.turn_to(table)?;
-        let pairs = &mut self.tables[place].1;
-        if pairs.last().is_some_and(|(last, _)| &last[..] >= key) {
+        if self.begun.last() != Some(&table) {
+            if !self.engine.shared.tables.contains(&table) {
+                return Err(disorder(format!("unknown table {}", table.0)));
+            }
+            if self.begun.contains(&table) {
+                return Err(disorder(format!("table {} occurs twice", table.0)));
+            }
+            self.begun.push(table);
+        }
+        if !self.content.append(self.content.place_of(table), key, value) {
             return Err(disorder(format!("keys of table {} are not ascending", table.0)));
         }
-        pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         Ok(())
     }
 
     fn commit(self: Box<Self>) -> Result<(), StorageError> {
-        let Self { engine, lives, tables, .. } = *self;
-        let content = Content::restored(tables);
+        let Self { engine, lives, content, .. } = *self;
         let mut current = engine.shared.current.write();
         engine.shared.latch.check()?;
-        if current.lives != lives {
-            let source = io::Error::other("the restore began before a crash");
-            let cause = Arc::new(StorageError::io("restore", ENGINE_PATH, source));
-            return Err(StorageError::Stopped { cause });
-        }
+        engine.shared.check_life(lives, "restore")?;
         engine.check(Operation::Sync)?;
-        current.store = Arc::new(Store::new(content));
+        *current = Current::durable(content);
         Ok(())
     }
 }
@@ -334,13 +301,6 @@ fn disorder(detail: String) -> StorageError {
 
 /// Stands for a path in errors.
 const ENGINE_PATH: &str = "memory-engine";
-
-/// How many old changes each write examines in addition to two for each of its own. With two for
-/// one, garbage shrinks as long as there is any; the constant lets small writes catch up.
-const GARBAGE_PER_WRITE: usize = 16;
-
-/// How many old changes a flush examines: limits how long readers wait to about a millisecond.
-const GARBAGE_PER_FLUSH: usize = 4_096;
 
 #[cfg(test)]
 mod tests {
@@ -355,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn old_versions_are_dropped_after_the_last_view() {
+    fn a_flush_drops_the_batches_and_leaves_views_unchanged() {
         let engine = MemoryEngine::new(&[LIVE]);
         put(&engine, "key", "old");
         let view = engine.view().unwrap();
@@ -364,12 +324,7 @@ mod tests {
         }
         engine.flush().unwrap();
         assert_eq!(view.get(LIVE, b"key").unwrap().unwrap(), "old");
-        let changes =
-            |engine: &MemoryEngine| engine.shared.current.read().store.content.read().changes();
-        assert!(changes(&engine) >= 100, "the view still needs the old version");
-        drop(view);
-        engine.flush().unwrap();
-        assert_eq!(changes(&engine), 0);
+        assert_eq!(engine.unflushed_batches(), 0);
         assert_eq!(engine.size_bytes(), 6);
     }
 

@@ -19,13 +19,13 @@ pub(crate) struct Rows<'a> {
 
 impl Tree {
     /// Returns rows by their number, counted from the first of the table, in ascending order.
-    pub(in crate::checkpoint) fn rows(&self, range: Range<u64>) -> Rows<'_> {
+    pub(crate) fn rows(&self, range: Range<u64>) -> Rows<'_> {
         let end = range.end.min(self.size().rows);
         Rows::new(self, range.start, end.saturating_sub(range.start), false)
     }
 
     /// Returns the same rows in descending order.
-    pub(in crate::checkpoint) fn rows_backward(&self, range: Range<u64>) -> Rows<'_> {
+    pub(crate) fn rows_backward(&self, range: Range<u64>) -> Rows<'_> {
         let end = range.end.min(self.size().rows);
         let count = end.saturating_sub(range.start);
         Rows::new(self, end.saturating_sub(1), count, true)
@@ -82,7 +82,7 @@ impl<'a> Rows<'a> {
     }
 
     /// Returns the next row for a reader that keeps it.
-    pub(in crate::checkpoint) fn next_shared(&mut self) -> Option<(Bytes, Bytes)> {
+    pub(crate) fn next_shared(&mut self) -> Option<(Bytes, Bytes)> {
         self.next().map(|(key, value)| (Bytes::copy_from_slice(key), shared(value)))
     }
 }

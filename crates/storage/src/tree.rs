@@ -4,27 +4,30 @@
 //! changed afterwards copies the nodes on its path, unless no other copy has them: without views a
 //! change is made in place.
 
+mod content;
+mod keys;
 mod rows;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::keys::Keys;
+pub(crate) use self::content::Content;
+use self::keys::Keys;
 use crate::KeyRange;
 
 /// A table: keys in order, with their values.
 #[derive(Clone, Debug)]
-pub(super) struct Tree {
+pub(crate) struct Tree {
     root: Child,
 }
 
 /// How much a table or a part of it holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Size {
-    pub(super) rows: u64,
+pub(crate) struct Size {
+    pub(crate) rows: u64,
     /// Bytes of keys and values.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// A value; short ones are copied to readers, long ones shared with them.
@@ -64,11 +67,11 @@ struct Split {
 }
 
 impl Tree {
-    pub(super) fn size(&self) -> Size {
+    pub(crate) fn size(&self) -> Size {
         self.root.size
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<Bytes> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
         let mut node = &self.root.node;
         loop {
             match &**node {
@@ -81,7 +84,7 @@ impl Tree {
         }
     }
 
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) {
         let Some(split) = self.root.put(key, value) else { return };
         // The tree grows by a root above both halves.
         let left = std::mem::replace(&mut self.root, Child::empty());
@@ -93,7 +96,7 @@ impl Tree {
     }
 
     /// Sets a value behind all others. Returns false if its key does not sort after them.
-    pub(super) fn append(&mut self, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn append(&mut self, key: &[u8], value: &[u8]) -> bool {
         let last = self.rows_backward(0..u64::MAX).next();
         if last.is_some_and(|(last, _)| last >= key) {
             return false;
@@ -102,7 +105,7 @@ impl Tree {
         true
     }
 
-    pub(super) fn delete(&mut self, key: &[u8]) {
+    pub(crate) fn delete(&mut self, key: &[u8]) {
         // Without a look first, deleting an absent key would copy nodes that views share.
         if self.contains(key) {
             self.root.delete(key);
@@ -111,7 +114,7 @@ impl Tree {
     }
 
     /// Removes all keys of `range`.
-    pub(super) fn delete_range(&mut self, range: &KeyRange) {
+    pub(crate) fn delete_range(&mut self, range: &KeyRange) {
         if self.rank_range(range).is_empty() {
             return;
         }
@@ -142,7 +145,7 @@ impl Tree {
     }
 
     /// Returns which rows belong to `range`, counted from the first of the table.
-    pub(super) fn rank_range(&self, range: &KeyRange) -> std::ops::Range<u64> {
+    pub(crate) fn rank_range(&self, range: &KeyRange) -> std::ops::Range<u64> {
         let start = if range.start.is_empty() { 0 } else { self.rank(&range.start) };
         let end = range.end.as_ref().map_or(self.size().rows, |end| self.rank(end));
         start..end.max(start)
