@@ -132,16 +132,16 @@ seed! { in quorum_answers: mutant!(M128, target.has_majority(is_alive), true) }
 
 // core/reads.rs
 seed! { in start_round: let context = mutant!(M17a, self.next_context, 1); }
-seed! { in next_request: mutant!(M19b, request.sent > before, true) }
-seed! { in confirm_request: mutant!(M81, request.id == response.id, true) }
+seed! { in next_request: mutant!(M19b, self.requested <= before, false) }
+seed! { in confirm_request: mutant!(M81, first.id <= response.id, true) }
 seed! { in confirm_request:
-    mutant!(M20, { assert!(current, "answers to reads come in order") });
-    if !current || response.incarnation != self.incarnation
+    mutant!(M20, { assert!(response.id + 1 == self.next_request, "responses come in order") });
+    if response.incarnation != self.incarnation
 }
 seed! { in confirm_request: mutant!(M163, last < committed, false) }
 seed! { in confirm_request: let index = LogIndex::new(mutant!(M57, response.index, 0)); }
 seed! { in take_ready: if *entry.key() > mutant!(M71, applied, applied.next()) }
-seed! { in expire: if mutant!(M19b, over, false) }
+seed! { in expire: mutant!(M19b, !request.reads.is_empty(), true) }
 
 // core/ready.rs
 seed! { in process_readies:

@@ -27,9 +27,12 @@ pub(super) struct Reads<T> {
     /// Rounds of this leader that no quorum has confirmed yet, by context.
     rounds: BTreeMap<u64, Round<T>>,
     next_context: u64,
-    /// The request that this follower has sent to the leader, with the reads that it covers.
-    request: Option<ReadRequest<T>>,
+    /// The requests that this follower has sent to the leader, oldest first, each with the reads
+    /// that it was the first to cover. None is without reads.
+    requests: VecDeque<ReadRequest<T>>,
     next_request: u64,
+    /// When the last request was sent.
+    requested: Instant,
     /// The start of the newest round that a quorum has confirmed in this term.
     last_confirmed: Option<Instant>,
     /// Reads that may be served once the index is applied.
@@ -53,7 +56,6 @@ struct Round<T> {
 
 struct ReadRequest<T> {
     id: u64,
-    sent: Instant,
     /// This member's commit index when it sent the request.
     committed: LogIndex,
     reads: Vec<Read<T>>,
@@ -67,8 +69,9 @@ impl<T> Reads<T> {
             remote: VecDeque::new(),
             rounds: BTreeMap::new(),
             next_context: 1,
-            request: None,
+            requests: VecDeque::new(),
             next_request: 1,
+            requested: Instant::ZERO,
             last_confirmed: None,
             confirmed: BTreeMap::new(),
             earliest: Instant::MAX,
@@ -161,14 +164,14 @@ impl<T> Reads<T> {
             self.waiting.extend(round.local);
         }
         self.remote.clear();
-        if let Some(request) = self.request.take() {
+        for request in self.requests.drain(..) {
             self.waiting.extend(request.reads);
         }
     }
 
     /// Returns the request that a follower should send now: if reads are waiting and no request is
-    /// in flight, or if the last one, sent at or before `before`, got no response. `committed` is
-    /// this member's commit index.
+    /// in flight, or if the last one, sent at or before `before`, got no response. Earlier
+    /// requests stay valid. `committed` is this member's commit index.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M19b))]
     pub(super) fn next_request(
         &mut self,
@@ -176,21 +179,25 @@ impl<T> Reads<T> {
         before: Instant,
         committed: LogIndex,
     ) -> Option<ReadIndexRequest> {
-        match &self.request {
-            Some(request) if request.sent > before => return None,
-            None if self.waiting.is_empty() => return None,
-            _ => {}
+        let is_due = match self.requests.is_empty() {
+            true => !self.waiting.is_empty(),
+            false => self.requested <= before,
+        };
+        if !is_due {
+            return None;
         }
-        let mut reads = self.request.take().map(|request| request.reads).unwrap_or_default();
-        reads.append(&mut self.waiting);
         let id = self.next_request;
         self.next_request += 1;
-        self.request = Some(ReadRequest { id, sent: now, committed, reads });
+        self.requested = now;
+        if !self.waiting.is_empty() {
+            let reads = std::mem::take(&mut self.waiting);
+            self.requests.push_back(ReadRequest { id, committed, reads });
+        }
         Some(ReadIndexRequest { incarnation: self.incarnation, id })
     }
 
-    /// Handles the leader's response to a read request. Only a response to the current request
-    /// counts.
+    /// Handles the leader's response to a read request. It confirms the reads of that request
+    /// and of all earlier ones, because they arrived before it was sent.
     ///
     /// # Errors
     ///
@@ -199,24 +206,24 @@ impl<T> Reads<T> {
     /// data, and the state of this member is not that of the cluster.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M81, M20, M163, M57))]
     pub(super) fn confirm_request(&mut self, response: ReadIndexResponse) -> Result<(), CoreError> {
-        let current = self.request.as_ref().is_some_and(|request| request.id == response.id);
-        if !current || response.incarnation != self.incarnation {
+        if response.incarnation != self.incarnation || response.id >= self.next_request {
             return Ok(());
         }
-        let request = self.request.take().expect("just seen");
-        let committed = request.committed;
-        let last = LogIndex::new(response.index);
-        if last < committed {
-            return Err(CoreError::HistoryLost { committed, last });
+        while let Some(request) = self.requests.pop_front_if(|first| first.id <= response.id) {
+            let committed = request.committed;
+            let last = LogIndex::new(response.index);
+            if last < committed {
+                return Err(CoreError::HistoryLost { committed, last });
+            }
+            let index = LogIndex::new(response.index);
+            self.confirmed.entry(index).or_default().extend(request.reads);
         }
-        let index = LogIndex::new(response.index);
-        self.confirmed.entry(index).or_default().extend(request.reads);
         Ok(())
     }
 
-    /// Returns when the request in flight was sent.
+    /// Returns when the last request was sent, if any is in flight.
     pub(super) fn request_sent(&self) -> Option<Instant> {
-        self.request.as_ref().map(|request| request.sent)
+        (!self.requests.is_empty()).then_some(self.requested)
     }
 
     /// Returns the reads that may be served now that everything up to `applied` is applied.
@@ -248,15 +255,10 @@ impl<T> Reads<T> {
         sift(&mut self.waiting);
         self.rounds.values_mut().for_each(|round| sift(&mut round.local));
         self.confirmed.values_mut().for_each(&mut sift);
-        if let Some(request) = &mut self.request {
-            sift(&mut request.reads);
-        }
+        self.requests.iter_mut().for_each(|request| sift(&mut request.reads));
         self.earliest = earliest;
         self.confirmed.retain(|_, reads| !reads.is_empty());
-        let over = self.request.as_ref().is_some_and(|request| request.reads.is_empty());
-        if over {
-            self.request = None;
-        }
+        self.requests.retain(|request| !request.reads.is_empty());
         expired
     }
 
@@ -290,19 +292,24 @@ mod tests {
     }
 
     #[test]
-    fn a_response_to_an_earlier_incarnation_or_request_is_ignored() {
+    fn a_response_confirms_the_reads_that_arrived_before_its_request() {
         let mut reads = Reads::new(2);
         reads.add("a", LATE, false);
         let first = reads.next_request(NOW, Instant::ZERO, NONE).expect("a read waits");
         assert_eq!(reads.next_request(NOW, Instant::ZERO, NONE), None);
-        let second = reads.next_request(NOW, NOW, NONE).expect("no answer in time");
-        assert_ne!(first, second);
-        let answer = |incarnation, id| ReadIndexResponse { incarnation, id, index: 0 };
-        reads.confirm_request(answer(2, first.id)).expect("ignored");
-        reads.confirm_request(answer(1, second.id)).expect("ignored");
-        assert!(reads.take_ready(LogIndex::new(9)).is_empty());
-        reads.confirm_request(answer(2, second.id)).expect("the present one");
-        assert_eq!(reads.take_ready(LogIndex::new(0)), ["a"]);
+        reads.add("b", LATE, false);
+        reads.next_request(NOW, NOW, NONE).expect("no response in time");
+        let third = reads.next_request(NOW, NOW, NONE).expect("still none");
+        reads.add("c", LATE, false);
+        let mut confirmed = |incarnation, id| {
+            reads.confirm_request(ReadIndexResponse { incarnation, id, index: 0 }).expect("valid");
+            reads.take_ready(NONE)
+        };
+        assert!(confirmed(1, third.id).is_empty(), "another incarnation");
+        assert!(confirmed(2, third.id + 1).is_empty(), "never sent");
+        assert_eq!(confirmed(2, first.id), ["a"]);
+        assert!(confirmed(2, first.id).is_empty());
+        assert_eq!(confirmed(2, third.id), ["b"]);
     }
 
     #[test]
