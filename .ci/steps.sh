@@ -6,6 +6,9 @@
 # appears with.
 SEED_FIRST=1000000
 
+# A log that is cut to its end should still have the cause of a failure.
+FAILURE_LINES=60
+
 RESULTS="$(mktemp -d)"
 trap 'rm -rf "$RESULTS"' EXIT
 trap 'stop 130' INT
@@ -17,9 +20,13 @@ run_steps() {
     for name in "$@"; do
         echo "== $name"
         # A trap interrupts `wait`, but not a command in the foreground.
-        in_background run_step "$name"
+        in_background run_step_with_log "$name"
         wait "$!"
     done
+}
+
+run_step_with_log() {
+    run_step "$1" &> >(tee "$RESULTS/$1.log")
 }
 
 # start_lane NICENESS STEP...: runs steps one after the other in the background. Shows the output of each at its end.
@@ -83,15 +90,20 @@ call_step() {
     )
 }
 
-# Waits for all lanes, and prints the table. Fails unless each of the steps has passed.
+# Waits for all lanes, and prints the table, after the last lines of each step that has failed. Fails unless each of the
+# steps has passed.
 finish() {
     local name failed=()
     wait
-    printf '\n%-16s %7s %7s   %s\n' step seconds CPU result
-    cat "$RESULTS/table"
     for name in "$@"; do
         grep -q "^$name .* passed$" "$RESULTS/table" || failed+=("$name")
     done
+    for name in "${failed[@]}"; do
+        echo "== the end of $name"
+        tail -n "$FAILURE_LINES" "$RESULTS/$name.log" || true
+    done
+    printf '\n%-16s %7s %7s   %s\n' step seconds CPU result
+    cat "$RESULTS/table"
     if ((${#failed[@]} > 0)); then
         echo "== FAILED after $SECONDS s: ${failed[*]}"
         return 1
