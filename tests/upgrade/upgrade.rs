@@ -16,6 +16,9 @@ use quorate::error::KvError;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
+/// The cluster version once all members run the present version.
+const PRESENT_VERSION: u32 = 6;
+
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// The version that bootstraps a cluster.
@@ -143,6 +146,22 @@ impl Cluster {
         }
     }
 
+    /// Waits until the first member knows all members and this cluster version. The leader records
+    /// both in the background, so no number of writes implies it.
+    fn wait_for_version(&self, version: u32) -> Outcome {
+        let started = Instant::now();
+        loop {
+            let known = self.present(0, |node| Ok(node.members().wait()?))?;
+            if known.members.len() == 3 && known.version >= version {
+                return Ok(());
+            }
+            if started.elapsed() > Duration::from_secs(60) {
+                return Err(format!("expected the version {version}, found {known:?}").into());
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
     fn second<T>(
         &self,
         place: usize,
@@ -208,10 +227,7 @@ fn update_first(cluster: &Cluster) -> Outcome {
     cluster.replace(1, || cluster.open_present(1), "the present version")?;
     cluster.replace(0, || cluster.open_start(0), "0.1.0 again")?;
     cluster.replace(0, || cluster.open_present(0), "the present version")?;
-    let known = cluster.present(0, |node| Ok(node.members().wait()?.members.len()))?;
-    if known != 3 {
-        return Err(format!("{known} members are known together with 0.1.0").into());
-    }
+    cluster.wait_for_version(1)?;
     cluster.present(0, |node| {
         let restricted = node.restricted_to("a", quorate::auth::Access::Write);
         assert!(restricted.put("b", "").wait().unwrap_err().is_permission_denied());
@@ -220,6 +236,7 @@ fn update_first(cluster: &Cluster) -> Outcome {
         Ok(restricted.put("a", "").wait()?)
     })?;
     cluster.replace(2, || cluster.open_present(2), "the present version")?;
+    cluster.wait_for_version(PRESENT_VERSION)?;
     cluster.present(0, |node| Ok(node.auth().add_user("root", None).wait()?))?;
     // New features may begin to be used now, and must work after a restart.
     cluster.replace(1, || cluster.open_present(1), "the present version again")?;
