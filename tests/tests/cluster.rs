@@ -5,6 +5,7 @@ mod ports;
 
 mod cluster {
     mod closing;
+    mod damage;
     mod failure;
     mod full_disk;
     mod golden;

@@ -22,6 +22,8 @@ pub(crate) fn status(error: Error) -> Status {
             "etcdserver: request timed out, waiting for the applied index took too long",
         ),
         Error::Stopped(_) => stopped(),
+        // The member repairs its state, and another one may serve the client.
+        error @ Error::Store(_) if error.is_retryable() => Status::unavailable(error.to_string()),
         Error::NoSuchMember { .. } => bad_transferee(),
         Error::NotTransferred { .. } => Status::unavailable(
             "etcdserver: request timed out, possibly due to previous leader failure",

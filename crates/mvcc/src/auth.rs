@@ -80,6 +80,13 @@ struct RoleRecord {
 }
 
 impl AuthState {
+    /// Returns a state that requires a user and has none.
+    pub(crate) fn locked() -> Self {
+        let head = RealmHead { is_enabled: true, ..RealmHead::default() };
+        let realm = Arc::new(Realm { head, ..Realm::default() });
+        Self { realms: [realm.clone(), realm] }
+    }
+
     /// Returns the users and roles of an API.
     pub fn realm(&self, api: Api) -> &Realm {
         &self.realms[api as usize]

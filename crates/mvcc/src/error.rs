@@ -8,7 +8,7 @@ use quorate_storage::StorageError;
 use thiserror::Error;
 
 /// A failure of the store itself. After one of these from [`Store::apply`] or [`Store::install`],
-/// the store refuses all writes until it is reopened.
+/// the store refuses all writes until it is reopened, or a snapshot has repaired damage.
 ///
 /// [`Store::apply`]: crate::Store::apply
 /// [`Store::install`]: crate::Store::install
@@ -87,6 +87,18 @@ pub enum StoreError {
         /// The reason why it is invalid.
         detail: &'static str,
     },
+    /// The hash of the content differs from the one that a majority of the members has.
+    #[error("the state at revision {revision} differs from that of most members")]
+    Diverged {
+        /// The revision at which the members were compared.
+        revision: i64,
+    },
+    /// The state is damaged or lost, and waits for a snapshot from another member.
+    #[error("the state is being replaced by a copy from another member: {cause}")]
+    Repairing {
+        /// The damage.
+        cause: Arc<StoreError>,
+    },
 }
 
 impl From<StorageError> for StoreError {
@@ -102,13 +114,22 @@ impl StoreError {
 
     /// Returns whether the data on this member's disk is damaged.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Corrupt { .. } | Self::Storage(StorageError::Corrupt { .. }))
+        match self {
+            Self::Corrupt { .. } | Self::Diverged { .. } => true,
+            Self::Storage(cause) => cause.corruption().is_some(),
+            _ => false,
+        }
     }
 
-    /// Returns whether the same call may succeed later without reopening the store. This is only
-    /// the case for a snapshot, which can be staged again from its first block.
+    /// Returns whether the same call may succeed later without reopening the store. This is the
+    /// case after a repair, and for a snapshot, which can be staged again from its first block.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::MalformedSnapshot { .. } | Self::IncompleteSnapshot { .. })
+        matches!(
+            self,
+            Self::MalformedSnapshot { .. }
+                | Self::IncompleteSnapshot { .. }
+                | Self::Repairing { .. }
+        )
     }
 
     /// Returns whether the data may have been written in spite of the error.

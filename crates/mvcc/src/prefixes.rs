@@ -112,6 +112,7 @@ impl Reader {
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn usage(&self, prefix: &[u8]) -> Result<Option<Usage>, StoreError> {
+        self.check_intact()?;
         accounts::usage_of(&*self.shared.view()?, prefix)
     }
 }

@@ -5,6 +5,7 @@ mod mutations;
 
 pub(crate) mod census;
 pub(crate) mod changeset;
+pub(crate) mod damage;
 pub(crate) mod large_run;
 pub(crate) mod meta;
 pub(crate) mod metrics;
@@ -235,7 +236,9 @@ impl Store {
     /// # Errors
     ///
     /// [`StoreError::Storage`] or [`StoreError::Corrupt`]. No outcome is then appended, and the
-    /// store refuses all later writes with [`StoreError::Stopped`].
+    /// store refuses all later writes with [`StoreError::Stopped`]. After damage in a cluster,
+    /// which includes [`StoreError::Diverged`], it refuses them with [`StoreError::Repairing`] until
+    /// [`Self::install`] has replaced the state.
     ///
     /// # Panics
     ///
@@ -245,6 +248,7 @@ impl Store {
         entries: &[CommittedEntry],
         outcomes: &mut Vec<Outcome>,
     ) -> Result<(), StoreError> {
+        self.shared.damage.check()?;
         self.check_running()?;
         let outcomes_before = outcomes.len();
         self.apply_run(entries, outcomes).map_err(|failure| {
@@ -285,6 +289,7 @@ impl Store {
         if head.applied == self.head.applied {
             return Ok(());
         }
+        self.cluster.comparison.check_outvoted(self.answers_to)?;
         head.check_after(&self.head);
         let mut batch = WriteBatch::new();
         // These rows come first. After the changes, they would make the batch grow and be copied.
@@ -357,14 +362,20 @@ impl Store {
     /// [`StoreError::Storage`], [`StoreError::Corrupt`]; the store then refuses all later writes.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M64, M86, M04, M65, M206))]
     pub fn install(&mut self, staged: StagedSnapshot) -> Result<(), StoreError> {
-        self.check_running()?;
+        let is_repair = self.shared.damage.awaits_repair();
+        if !is_repair {
+            self.check_running()?;
+        }
         let restore = staged.into_restore()?;
         let shared = self.shared.clone();
         let mut sweeping = shared.sweeping().lock();
         sweeping.end();
         self.shared.begin(i64::MAX);
         self.shared.key_counts.clear(i64::MAX);
-        self.shared.conceal().map_err(|failure| self.stop(failure.into()))?;
+        // A damaged state has no readers, and its engine may refuse a view.
+        if !is_repair {
+            self.shared.conceal().map_err(|failure| self.stop(failure.into()))?;
+        }
         restore.commit().map_err(|failure| self.stop(failure.into()))?;
         meta::upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
         let view = self.engine().view().map_err(|failure| self.stop(failure.into()))?;
@@ -387,6 +398,8 @@ impl Store {
         self.shared.begin(self.head.revision);
         self.shared.key_counts.clear(self.head.revision);
         self.shared.publish(&self.head);
+        self.failure = None;
+        self.shared.damage.clear();
         self.shared.announcer().reset(&self.head);
         self.shared.tree().replace(&self.tree);
         self.shared.announce_swept(derived.swept);
@@ -403,7 +416,11 @@ impl Store {
     fn stop(&mut self, failure: StoreError) -> StoreError {
         self.failure = Some(Arc::new(failure.clone()));
         self.headers.clear();
-        self.shared.close();
+        self.journal = Journal::default();
+        self.shared.note(&failure);
+        if !failure.is_damage() || !self.shared.damage.awaits_repair() {
+            self.shared.close();
+        }
         failure
     }
 }

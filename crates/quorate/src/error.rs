@@ -144,6 +144,11 @@ impl Error {
         }
     }
 
+    /// Returns whether the member waits for the repair of its state. The next read waits for it.
+    pub(crate) fn is_repairing(&self) -> bool {
+        matches!(self, Self::Store(quorate_mvcc::StoreError::Repairing { .. }))
+    }
+
     /// Returns whether the write was applied and its response was lost: [`Self::AnswerLost`].
     ///
     /// ```

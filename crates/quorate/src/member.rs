@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod audit_log;
+pub(crate) mod damage;
 pub mod descriptors;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
@@ -116,14 +117,11 @@ impl Member {
         response
     }
 
-    /// Converts the error of a read. Damage is also reported to the background maintenance, which
-    /// notifies all members.
+    /// Converts the error of a read. Damage begins the repair of the state.
     pub(crate) fn read_error(&self, error: RequestError) -> Error {
-        if let (RequestError::Failed(failure), Ok(reader)) = (&error, self.reader()) {
-            reader.note(failure);
-        }
         match error {
             RequestError::Failed(StoreError::Closed) => self.stopped(),
+            RequestError::Failed(failure) => Error::Store(self.note_failure(failure)),
             other => other.into(),
         }
     }

@@ -21,12 +21,12 @@ mod wire;
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
 pub use log_group::LogGroup;
 pub use machine::{
-    Flusher, MachineError, SnapshotSource, Staged, Stager, StateMachine, go_on_after,
+    DamageHandler, Flusher, MachineError, SnapshotSource, Staged, Stager, StateMachine, go_on_after,
 };
 pub use membership::Membership;
 pub use membership::target::{Origin, RemovedPeer, TargetMember, TargetMembership};
 pub use rate_limit::RateLimit;
-pub use recovery::{RecoveryError, begin, committed_entry, recover};
+pub use recovery::{RecoveryError, begin, committed_entry, recover, recover_machine};
 
 /// The former name of [`TargetMembership`].
 #[deprecated(since = "0.1.1", note = "use `TargetMembership`")]

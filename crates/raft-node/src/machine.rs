@@ -13,8 +13,8 @@ use crate::membership::target::TargetMembership;
 
 /// The replicated state machine: a pure function of the committed log.
 ///
-/// A single thread owns it. Every error is final for the member: consensus stops it and reports the
-/// cause.
+/// A single thread owns it. Every error but repairable damage is final for the member: consensus
+/// stops it and reports the cause.
 pub trait StateMachine: Send + 'static {
     /// The response that a command returns to its caller.
     type Response: Send + 'static;
@@ -90,6 +90,24 @@ pub trait StateMachine: Send + 'static {
     /// Whether the state shows that a command has been applied or never will be. Its response was
     /// already returned, or was produced on another member.
     fn is_over(&self, id: CommandId) -> bool;
+
+    /// Returns the handle that decides whether a snapshot replaces a state that has failed. By
+    /// default there is none, and every failure stops the member.
+    #[doc(hidden)]
+    fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
+        None
+    }
+}
+
+/// Decides about the repair of a state. Applications must not use it.
+#[doc(hidden)]
+pub trait DamageHandler: Send + Sync {
+    /// Returns whether a snapshot from a peer repairs this failure. If so, the state waits for one
+    /// from now on.
+    fn takes(&self, failure: &MachineError) -> bool;
+
+    /// Returns whether the state waits for a snapshot. [`StateMachine::install`] ends that.
+    fn awaits_repair(&self) -> bool;
 }
 
 /// Makes applied state durable.

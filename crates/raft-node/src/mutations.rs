@@ -57,7 +57,6 @@ seed! { in on_body:
 }
 
 // core/mod.rs
-seed! { in open: mutant!(M127, hard_state.commit.max(proven), hard_state.commit) }
 seed! { in open:
     mutant!(M60, Proposals::new(member, incarnation, first), Proposals::new(member, 1, 1))
 }
@@ -75,6 +74,7 @@ seed! { in notice_leadership: mutant!(M72, self.reads.restart(), ()) }
 seed! { in hear: mutant!(M119, part.name != Some(picture.name), false) }
 
 // core/opening.rs
+seed! { in first_hard_state: mutant!(M127, hard_state.commit.max(proven), hard_state.commit) }
 seed! { in first_number:
     // Random sequences would hide M74.
     mutant!(M74, { return 1 });
@@ -204,6 +204,10 @@ seed! { in propose_change:
     });
     self.after_raft();
 }
+
+// core/repair.rs
+seed! { in pump_repair: if mutant!(M391, is_due, false) && !self.appends.replacing() }
+seed! { in repairing_head: mutant!(M392, log.match_term(metadata.index, metadata.term), false) }
 
 // core/requests.rs
 seed! { in pump_reads:

@@ -9,6 +9,7 @@ use quorate_types::{CommandId, CommittedEntry, DataId, LogIndex, LogPosition, Sp
 use thiserror::Error;
 
 use crate::core::{Recovered, Tail, Tuning};
+use crate::machine::StateMachine;
 use crate::membership::{Membership, MembershipChange};
 use crate::wire::{decode_commands, from_log_entry};
 
@@ -102,7 +103,27 @@ pub fn recover(
                 .map_err(|detail| RecoveryError::CorruptMembership { detail })?,
         ),
     };
-    Ok(Recovered { log: log.state(), tail, applied, membership })
+    Ok(Recovered { log: log.state(), tail, applied, membership, has_state: true })
+}
+
+/// Does the same for a state machine. If its state is behind the log and waits for its repair, the
+/// member will ask its peers for a snapshot.
+///
+/// # Errors
+///
+/// As [`recover`].
+#[doc(hidden)]
+pub fn recover_machine(
+    log: &mut dyn LogStore,
+    machine: &impl StateMachine,
+    tuning: &Tuning,
+) -> Result<Recovered, RecoveryError> {
+    let start = log.state().start;
+    let awaits_repair = machine.damage_handler().is_some_and(|handler| handler.awaits_repair());
+    if awaits_repair && machine.applied().index < start.index {
+        return Ok(Recovered { has_state: false, ..recover(log, start, &Bytes::new(), tuning)? });
+    }
+    recover(log, machine.applied(), &machine.membership(), tuning)
 }
 
 /// Begins the next incarnation of a member on the data folder `data` and returns its number. The

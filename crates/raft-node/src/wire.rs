@@ -21,7 +21,7 @@ use crate::core::DiskRoom;
 /// Every message between two members on the message channel.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub(crate) kind: Option<PeerBody>,
     /// The sender. Members of the first release do not set it.
     #[prost(message, optional, tag = "15")]
@@ -89,6 +89,9 @@ pub(crate) enum PeerBody {
     /// The sender's time of day; its response to a health report that has clocks.
     #[prost(message, tag = "13")]
     Clock(WireClock),
+    /// Asks for a snapshot, because the sender's state is damaged.
+    #[prost(message, tag = "14")]
+    SnapshotRequest(SnapshotRequest),
 }
 
 /// A message of the Raft algorithm. Unlike the `raft` crate's own encoding, it is decoded by prost
@@ -148,6 +151,16 @@ pub(crate) struct WireSnapshot {
     /// cannot resume snapshots.
     #[prost(message, optional, tag = "4")]
     pub(crate) after: Option<ViewPart>,
+    /// Whether it answers a [`SnapshotRequest`]. The sender need not be the leader then.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_requested: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct SnapshotRequest {
+    /// The last log entry that the snapshot must contain.
+    #[prost(uint64, tag = "1")]
+    pub(crate) index: u64,
 }
 
 /// Identifies a snapshot of a member's state. It is unique among the snapshots that this member

@@ -201,7 +201,8 @@ pub trait Engine: Send + Sync {
         0
     }
 
-    /// Starts to collect a complete new content beside the current one.
+    /// Starts to collect a complete new content beside the current one. This also works after a
+    /// write or flush has failed with [`StorageError::Corrupt`], and the commit ends that failure.
     ///
     /// # Errors
     ///

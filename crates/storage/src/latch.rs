@@ -24,6 +24,19 @@ impl Latch {
         }
     }
 
+    /// Returns an error if the store has stopped for another cause than damage of its content. New
+    /// content repairs that.
+    pub(crate) fn check_restorable(&self) -> Result<(), StorageError> {
+        self.check().or_else(|stopped| stopped.corruption().map(drop).ok_or(stopped.clone()))
+    }
+
+    /// Lets the store work again if it has stopped because of damage in content that was replaced.
+    pub(crate) fn clear_damage(&self) {
+        if self.cause().is_some_and(|cause| cause.corruption().is_some()) {
+            self.clear();
+        }
+    }
+
     /// Stops the store because of `cause` and returns that. A later cause does not replace the
     /// first.
     pub(crate) fn stop(&self, cause: StorageError) -> StorageError {

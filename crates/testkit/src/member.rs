@@ -7,10 +7,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_raft_node::core::{Append, Core, Input, Install};
-use quorate_raft_node::{Flusher, LogGroup, RateLimit, SnapshotSource, Staged, Stager};
+use quorate_mvcc::StoreError;
+use quorate_raft_node::core::{Append, Core, Input, Install, Recovered, Tuning};
+use quorate_raft_node::{
+    Flusher, LogGroup, RateLimit, SnapshotSource, Staged, Stager, StateMachine, recover_machine,
+};
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
-use quorate_storage::{LogBatch, LogEntry};
+use quorate_storage::{LogBatch, LogEntry, LogStore};
 use quorate_types::{Instant, LogPosition, MemberId};
 
 use crate::member::enrollment::{Addresses, Enrollment};
@@ -59,6 +62,10 @@ pub(crate) struct Member {
     pub(crate) crash_at: Vec<(Step, Duration)>,
     /// Planned disk failures, with the downtime after each.
     pub(crate) disk_failures: Vec<(DiskOperation, Duration)>,
+    /// Whether its state is damaged or lost, and was not replaced yet.
+    pub(crate) lacks_state: bool,
+    /// Whether a fault has ever removed its state. A copy of its disk may be from that time.
+    pub(crate) has_lost_state: bool,
     /// Number of times that each thread began to work; selects the noise.
     pub(crate) noise: Noise,
     /// The newest revisions that clients of this member have observed.
@@ -118,6 +125,23 @@ pub(crate) struct Running {
     pub(crate) logged: Logged,
     /// Whether the core holds back its appends, because a snapshot replaces the state.
     pub(crate) replacing: bool,
+    pub(crate) repair: Repair,
+}
+
+/// The repair of a member's state, as its threads see it.
+pub(crate) struct Repair {
+    /// Whether the apply thread has reported that the state waits for its repair.
+    pub(crate) is_damage_known: bool,
+    /// The number of inputs in the inbox that precede this report, until the core has it.
+    pub(crate) damage_after: Option<usize>,
+    /// Reads that wait for the repair.
+    pub(crate) held_reads: Vec<Ticket>,
+}
+
+impl Repair {
+    pub(crate) fn new(is_damage_known: bool) -> Self {
+        Self { is_damage_known, damage_after: None, held_reads: Vec::new() }
+    }
 }
 
 /// A snapshot of a member's state that is open for a peer.
@@ -158,6 +182,7 @@ pub(crate) enum ApplyTask {
     Apply(Vec<LogEntry>),
     Install(Install),
     OpenSnapshot(MemberId),
+    CheckDamage,
 }
 
 impl Member {
@@ -181,6 +206,8 @@ impl Member {
             crash_loop: VecDeque::new(),
             crash_at: Vec::new(),
             disk_failures: Vec::new(),
+            lacks_state: false,
+            has_lost_state: false,
             noise: Noise::default(),
             seen: Seen::default(),
             enrollment: Enrollment::vacant(usize::try_from(id.get() - 1).unwrap_or(usize::MAX)),
@@ -240,6 +267,22 @@ impl Member {
     pub(crate) fn take_failure(&mut self, operation: DiskOperation) -> Option<Duration> {
         let place = self.disk_failures.iter().position(|(ordered, _)| *ordered == operation)?;
         Some(self.disk_failures.remove(place).1)
+    }
+
+    /// Reads the log for a state that is being opened. The state waits for a snapshot if a fault
+    /// has removed it, and the log cannot rebuild it.
+    pub(crate) fn recover(
+        &mut self,
+        machine: &Machine,
+        tuning: &Tuning,
+    ) -> Result<Recovered, String> {
+        let is_behind = machine.kv.applied().index < self.log.state().start.index;
+        self.lacks_state = self.has_lost_state && is_behind;
+        if self.lacks_state {
+            let cause = StoreError::Corrupt { table: "meta", key: "head".into(), detail: "lost" };
+            machine.kv.store().reader().mark_as_lost(&cause);
+        }
+        recover_machine(&mut self.log.clone(), &machine.kv, tuning).map_err(|e| e.to_string())
     }
 
     /// Returns whether there is planned corruption of the state that has not been read yet.

@@ -21,6 +21,7 @@ mod parked;
 mod permissions;
 mod process;
 pub(crate) mod queue;
+mod repairs;
 mod space;
 mod stalls;
 mod steps;

@@ -92,7 +92,10 @@ fn problem(problem: &Problem) -> Value {
             "Replace that member by one with an empty data folder, and then run \"etcdctl alarm \
              disarm\"."
         }
-        Problem::Damage(_) => "Check the disk. Replace this member by one with an empty folder.",
+        Problem::Damage(cause) if cause.is_retryable() => {
+            "Check the disk. The repair needs another member that is running and intact."
+        }
+        Problem::Damage(_) => "Check the disk. Restore the newest backup into an empty folder.",
         Problem::Repaired(_) => "Check the disk. Replace it if this happens again.",
         Problem::DiskFull => "Free disk space, or delete keys and compact the history.",
         Problem::HistoryGrows { .. } => "Writes are refused when the space is used up.",

@@ -38,6 +38,7 @@ impl Reader {
         caller: &Caller,
         operation: Operation<'_>,
     ) -> Result<(), RequestError> {
+        self.check_intact()?;
         let first = |rows: &KeyRange| first_attachment(&*self.shared.view()?, rows);
         state.authorize(caller, operation, &first)
     }

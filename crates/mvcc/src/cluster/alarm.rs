@@ -112,6 +112,12 @@ impl Alarms {
         self.has_changed |= self.raised.insert(alarm);
     }
 
+    /// Clears the `Corrupt` alarm for a member.
+    pub(crate) fn clear_corrupt(&mut self, member_id: u64) {
+        let alarm = AlarmMember { member_id, alarm: AlarmType::Corrupt.into() };
+        self.has_changed |= self.raised.remove(&alarm);
+    }
+
     fn is_raised(&self, kind: AlarmType) -> bool {
         self.raised.iter().any(|alarm| alarm.alarm == kind as i32)
     }

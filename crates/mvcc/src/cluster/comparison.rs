@@ -1,8 +1,9 @@
 //! Comparison of the members' hashes through the log.
 //!
 //! The leader proposes a mark. Every member hashes its store as of that log entry and proposes the
-//! hash as a report. All members see the same reports and come to the same result: the `Corrupt`
-//! alarm is raised for members that differ from the most frequent hash.
+//! hash as a report. All members see the same reports and come to the same result.
+
+mod majority;
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ use quorate_kv_api::HashReportRequest;
 use quorate_storage::WriteBatch;
 use quorate_types::MemberId;
 
+pub(crate) use self::majority::{UNKNOWN_MEMBER, Verdict};
 use crate::codec::{Decoder, Malformed, put_varint};
 use crate::{META, StoreError};
 
@@ -18,6 +20,9 @@ use crate::{META, StoreError};
 pub(crate) const COMPARISON_KEY: &[u8] = b"comparison";
 
 const COMPARISON_VERSION: u8 = 1;
+
+/// The last byte of the record while the hashes differ without a majority.
+const UNDECIDED: u8 = 1;
 
 /// The log position at which all members hash their stores.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +46,11 @@ pub(crate) struct Comparison {
     mark: Option<HashMark>,
     /// Keyed by member id.
     reports: BTreeMap<u64, Report>,
+    /// Whether a comparison has raised the alarm, and no later one has found a majority.
+    is_undecided: bool,
+    /// The members that the current run of entries has found to differ from a majority, each with
+    /// the revision of the comparison.
+    outvoted: Vec<(u64, i64)>,
     has_changed: bool,
 }
 
@@ -61,22 +71,29 @@ impl Comparison {
     pub(crate) fn begin(&mut self, mark: HashMark) {
         let before = self.mark.map_or(0, |before| before.index);
         assert!(mark.index >= before, "a mark at {} after {before}", mark.index);
-        *self = Self { mark: Some(mark), reports: BTreeMap::new(), has_changed: true };
+        self.mark = Some(mark);
+        self.reports.clear();
+        self.has_changed = true;
     }
 
-    /// Adds a report, unless it is for an earlier mark. Among the members with the same compact
-    /// revision, returns those that differ from the most frequent hash. If several hashes are
-    /// equally frequent, returns only 0, which is no member's id.
+    /// Adds a report by the rule of earlier cluster versions. Among the members with the same
+    /// compact revision, returns those that differ from the most frequent hash. If several hashes
+    /// are equally frequent, returns only [`UNKNOWN_MEMBER`].
     pub(crate) fn add(&mut self, report: &HashReportRequest) -> Vec<u64> {
+        if self.record(report) { self.suspects(report.compact_revision) } else { Vec::new() }
+    }
+
+    /// Stores a report, unless it is for an earlier mark. Returns whether it did.
+    fn record(&mut self, report: &HashReportRequest) -> bool {
         if self.mark.is_none_or(|mark| mark.index != report.mark)
             || self.reports.len() >= REPORTS_MAX
         {
-            return Vec::new();
+            return false;
         }
         let HashReportRequest { member_id, compact_revision, hash, .. } = *report;
         self.reports.insert(member_id, Report { compact_revision, hash });
         self.has_changed = true;
-        self.suspects(compact_revision)
+        true
     }
 
     fn suspects(&self, compact_revision: i64) -> Vec<u64> {
@@ -96,7 +113,7 @@ impl Comparison {
                 .filter(|(_, report)| report.hash != *trusted)
                 .map(|(member, _)| *member)
                 .collect(),
-            _ => vec![0],
+            _ => vec![UNKNOWN_MEMBER],
         }
     }
 
@@ -120,6 +137,7 @@ impl Comparison {
             out.extend_from_slice(&report.compact_revision.to_be_bytes());
             out.extend_from_slice(&report.hash.to_be_bytes());
         }
+        out.extend(self.is_undecided.then_some(UNDECIDED));
         out.into()
     }
 }
@@ -134,8 +152,12 @@ fn decode(record: &[u8]) -> Result<Comparison, Malformed> {
         let report = Report { compact_revision: decoder.i64()?, hash: decoder.u32()? };
         reports.insert(member, report);
     }
-    decoder.end()?;
-    Ok(Comparison { mark: Some(mark), reports, has_changed: false })
+    let is_undecided = match decoder.rest() {
+        [] => false,
+        [UNDECIDED] => true,
+        _ => return Err("unexpected bytes at the end"),
+    };
+    Ok(Comparison { mark: Some(mark), reports, is_undecided, ..Comparison::default() })
 }
 
 /// More than the largest number of members. Further reports cannot come from members.

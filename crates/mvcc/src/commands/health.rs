@@ -6,7 +6,7 @@ use quorate_kv_api::{
 };
 
 use crate::RequestError;
-use crate::cluster::comparison::HashMark;
+use crate::cluster::comparison::{HashMark, UNKNOWN_MEMBER, Verdict};
 use crate::commands::execute::{Execute, Execution};
 
 impl Execute for AlarmRequest {
@@ -25,6 +25,10 @@ impl Execute for HashMarkRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         let index = execution.head.applied.index.get();
         let revision = execution.head.revision;
+        let members = execution.cluster.members().clone();
+        if execution.is_guarded() && execution.cluster.comparison.end(&members) {
+            execution.cluster.alarms.raise_corrupt(UNKNOWN_MEMBER);
+        }
         execution.cluster.comparison.begin(HashMark { index, revision });
         Ok(ResponseHeader::at(revision).into())
     }
@@ -34,11 +38,23 @@ impl Execute for HashMarkRequest {
     }
 }
 
-/// Records a member's hash and raises the `Corrupt` alarm for members that differ.
+/// Records a member's hash. Members that differ from a majority repair themselves. Without a
+/// majority, and in clusters of earlier versions, a difference raises the `Corrupt` alarm.
 impl Execute for HashReportRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        for member in execution.cluster.comparison.add(self) {
-            execution.cluster.alarms.raise_corrupt(member);
+        let is_guarded = execution.is_guarded();
+        let cluster = &mut *execution.cluster;
+        let members = cluster.members().clone();
+        if is_guarded {
+            match cluster.comparison.vote(self, &members) {
+                Some(Verdict::Undecided) => cluster.alarms.raise_corrupt(UNKNOWN_MEMBER),
+                Some(Verdict::Decided) => cluster.alarms.clear_corrupt(UNKNOWN_MEMBER),
+                None => {}
+            }
+        } else {
+            for member in cluster.comparison.add(self) {
+                cluster.alarms.raise_corrupt(member);
+            }
         }
         Ok(ResponseHeader::at(execution.revision()).into())
     }

@@ -68,7 +68,7 @@ impl GarbageCollector {
         let mut sweeping = self.shared.sweeping().lock();
         let swept = self.shared.swept();
         let target = self.shared.compact_revision();
-        if sweeping.is_over || swept >= target {
+        if sweeping.is_over || self.shared.damage.awaits_repair() || swept >= target {
             return Ok(false);
         }
         let position = sweeping.position.filter(|position| position.target == target);

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_kv_api::{AlarmMember, RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use quorate_kv_api::{
+    AlarmMember, GUARDED_VERSION, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+};
 use quorate_types::{LogPosition, MemberId};
 
 use crate::budget::ReadLimits;
@@ -68,19 +70,6 @@ impl Reader {
     /// Returns the membership as of the last applied log entry.
     pub fn members(&self) -> Arc<Members> {
         self.shared.members.lock().clone()
-    }
-
-    /// Records an error returned by one of these methods if it means that data is damaged.
-    /// [`Self::damage`] then returns it.
-    pub fn note(&self, failure: &StoreError) {
-        if failure.is_damage() {
-            self.shared.damage.get_or_init(|| failure.clone());
-        }
-    }
-
-    /// Returns the first damage recorded since the store was opened.
-    pub fn damage(&self) -> Option<StoreError> {
-        self.shared.damage.get().cloned()
     }
 
     /// Returns the engine's `size_bytes`.
@@ -211,16 +200,27 @@ impl Reader {
         self.shared.comparison.lock().mark_for(member)
     }
 
+    /// Returns the members without a report, if the hashes of the others differ and neither a
+    /// majority nor an alarm has settled that.
+    #[doc(hidden)]
+    pub fn open_dispute(&self) -> Option<Vec<u64>> {
+        let members = self.members();
+        let comparison = self.shared.comparison.lock();
+        comparison.open_dispute(&members).filter(|_| members.version() >= GUARDED_VERSION)
+    }
+
     /// Returns a snapshot of the current state, to be sent to another member or kept as a backup.
     ///
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn snapshot(&self) -> Result<SnapshotReader, StoreError> {
+        self.check_intact()?;
         SnapshotReader::new(self.shared.view()?, self.limits.snapshot_block_size)
     }
 
     pub(crate) fn picture(&self) -> Result<(ViewSource, Head), StoreError> {
+        self.check_intact()?;
         let view = self.shared.view()?;
         let head = Head::read(|key| view.get(META, key))?;
         let key_counts = self.shared.key_counts.clone();
@@ -239,6 +239,7 @@ impl Reader {
         if !request.range_end.is_empty() || request.revision > 0 {
             return Ok(None);
         }
+        self.check_intact()?;
         // Held during the read from the engine, so that no run starts to be written in parts.
         let concealed = self.shared.concealed.read();
         if concealed.is_some() {

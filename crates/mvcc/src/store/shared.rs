@@ -1,13 +1,14 @@
 //! The state that the writer shares with readers and garbage collectors.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use quorate_kv_api::AlarmMember;
 use quorate_storage::{Engine, StorageError, View};
 use quorate_types::LogPosition;
 
+use crate::LimitedPrefixes;
 use crate::auth::AuthState;
 use crate::cluster::ClusterState;
 use crate::cluster::comparison::Comparison;
@@ -17,18 +18,17 @@ use crate::keys::garbage::index::GarbageIndex;
 use crate::keys::record::Revision;
 use crate::lease::Lessor;
 use crate::past::timeline::Trimming;
+use crate::store::damage::Damage;
 use crate::store::meta::Head;
 use crate::v2::TreeBoard;
 use crate::watch::Announcer;
-use crate::{LimitedPrefixes, StoreError};
 
 /// The state published by the writer.
 pub(crate) struct SharedState {
     engine: Arc<dyn Engine>,
     /// The view that readers use while the engine contains parts of an incomplete run.
     pub(crate) concealed: RwLock<Option<Arc<dyn View>>>,
-    /// The first damage found by a reader.
-    pub(crate) damage: OnceLock<StoreError>,
+    pub(crate) damage: Damage,
     /// The newest revision that is completely in the engine.
     pub(crate) published: AtomicI64,
     /// The newest revision that the engine may contain; set before each write.
@@ -70,7 +70,7 @@ impl SharedState {
         Self {
             engine,
             concealed: RwLock::new(None),
-            damage: OnceLock::new(),
+            damage: Damage::default(),
             published: AtomicI64::new(head.revision),
             begun: AtomicI64::new(head.revision),
             applied: Mutex::new(head.applied),

@@ -54,6 +54,7 @@ impl Reader {
     /// on may have been discarded; [`RequestError::Failed`].
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M144, M145))]
     pub fn tree_news(&self, wait: &TreeWait, records_max: usize) -> Result<TreeNews, RequestError> {
+        self.check_intact()?;
         let published = self.shared().tree().announcer.with_revision(|revision| revision as u64);
         if wait.index > published {
             return Ok(TreeNews { index: published, event: None, next: wait.index });

@@ -134,6 +134,7 @@ impl Reader {
         if query.span.is_empty() {
             return Err(KvError::EmptyWatchRange.into());
         }
+        self.check_intact()?;
         let from = WatchPosition { event: query.from.event.max(0), ..query.from };
         let Outlook { revision, compact_revision, supply } =
             self.shared().announcer().outlook(from, self.limits.watch_revisions_max.max(1));

@@ -6,9 +6,12 @@ pub(crate) mod advertised_file;
 pub(crate) mod folder;
 #[cfg(feature = "durable")]
 pub(crate) mod identity_file;
+pub(crate) mod lost_state;
 pub(crate) mod memory;
 #[cfg(feature = "durable")]
 mod ownership;
+#[cfg(feature = "durable")]
+mod peers_file;
 pub(crate) mod seal;
 
 use std::fs::File;

@@ -121,7 +121,15 @@ impl GivenAddresses {
     }
 
     /// Returns the peers of a member while its state has none, in the form of the transport.
-    pub(crate) fn first_peers(&self, identity: &Identity) -> Vec<PeerAddress> {
+    /// `recorded` are those of a state that is lost.
+    pub(crate) fn first_peers(
+        &self,
+        identity: &Identity,
+        recorded: Option<Vec<PeerAddress>>,
+    ) -> Vec<PeerAddress> {
+        if let Some(recorded) = recorded {
+            return recorded;
+        }
         let mut peers = identity.peers();
         for founder in identity.founders() {
             if let Some(peer) = peers.iter_mut().find(|peer| peer.member.get() == founder.id) {

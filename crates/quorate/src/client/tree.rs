@@ -462,6 +462,7 @@ impl TreeWatcher {
                 news.event.map(Ok)
             }
             Ok(_) => unreachable!("a request is answered in kind"),
+            Err(error) if error.is_repairing() => None,
             Err(error) => {
                 self.has_ended = true;
                 Some(Err(error))

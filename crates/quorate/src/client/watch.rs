@@ -304,6 +304,7 @@ impl Watcher {
         let WatchAnswer { header, batch } = match answer {
             Ok(Response::Watch(answer)) => answer,
             Ok(_) => unreachable!("a request is answered in kind"),
+            Err(error) if error.is_repairing() => return None,
             Err(error) => {
                 self.ended = true;
                 return Some(Err(error));

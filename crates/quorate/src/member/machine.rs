@@ -13,8 +13,8 @@ use quorate_kv_api::{
 use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
-    BootstrapCommand, BootstrapMember, Flusher, MachineError, Origin, RemovedPeer, SnapshotSource,
-    Staged, Stager, StateMachine, TargetMember, TargetMembership,
+    BootstrapCommand, BootstrapMember, DamageHandler, Flusher, MachineError, Origin, RemovedPeer,
+    SnapshotSource, Staged, Stager, StateMachine, TargetMember, TargetMembership,
 };
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{
@@ -24,6 +24,7 @@ use quorate_types::{
 use crate::address;
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::member::audit_log::AuditLog;
+use crate::member::damage::StoreDamage;
 use crate::member::maintenance::growth::GrowthSignal;
 use crate::member::maintenance::membership::registration;
 use crate::member::room::Room;
@@ -184,6 +185,10 @@ impl StateMachine for KvMachine {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M123))]
     fn is_over(&self, id: CommandId) -> bool {
         self.store.is_over(id)
+    }
+
+    fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
+        Some(Arc::new(StoreDamage(self.store.reader())))
     }
 }
 

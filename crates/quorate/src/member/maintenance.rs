@@ -10,6 +10,7 @@ pub(crate) mod history;
 pub(crate) mod membership;
 mod replacement;
 pub(crate) mod space;
+mod state_repair;
 mod yielding;
 
 use std::sync::Arc;
@@ -17,7 +18,6 @@ use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{Caller, Command, CompactionRequest, Proposal};
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
-use quorate_raft_node::MachineError;
 use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};
 use quorate_types::{Instant, MemberId};
@@ -100,6 +100,13 @@ pub struct MaintenanceWork {
     pub hashing: Option<(i64, i64)>,
 }
 
+impl MaintenanceWork {
+    fn none_until(next: Instant) -> Self {
+        let commands = Vec::new();
+        Self { commands, next, has_swept: false, has_looked_at_leases: false, hashing: None }
+    }
+}
+
 impl Maintenance {
     /// Creates the background maintenance of a member with this store.
     pub fn new(store: &Store, config: MaintenanceConfig) -> Self {
@@ -158,6 +165,10 @@ impl Maintenance {
         leadership: Leadership,
         survey: Option<&HealthReport>,
     ) -> Result<MaintenanceWork, StoreError> {
+        if self.reader.check_intact().is_err() {
+            self.comparer.cancel();
+            return Ok(MaintenanceWork::none_until(now + LEASE_TICK_INTERVAL));
+        }
         let mut commands = Vec::new();
         let has_looked_at_leases = now >= self.next_lease_tick;
         if has_looked_at_leases {
@@ -176,6 +187,10 @@ impl Maintenance {
             commands.extend(replacement.step(now, leadership.leads, &members, survey));
         }
         commands.extend(self.damage_alarm.step(now));
+        if leadership.leads {
+            commands.extend(self.damage_alarm.clear_for_removed(now));
+            commands.extend(self.comparer.end_dispute(now, survey));
+        }
         let next_comparison = match self.paused_until {
             Some(end) => end,
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
@@ -238,6 +253,7 @@ pub(crate) fn run(
     let mut yielding = yielding::Yielding::default();
     let mut certificate = ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
+    let mut repair = state_repair::StateRepair::default();
     while driver.stop_cause().is_none() {
         let now = driver.now();
         let known = maintenance.reader.life();
@@ -248,35 +264,49 @@ pub(crate) fn run(
         told_alarms.look(member);
         disagreements.look(member);
         certificate.look(member, now);
-        let next_look = (maintenance.space.step(member, &maintenance.reader, now))
-            .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
         resources.look(member, now);
         member.given.remember(place);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
-        let work = maintenance
-            .step(now, driver.leadership(), driver.probe().survey.as_deref())
-            .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
-        if let Some(history) = &mut maintenance.history {
-            keep_history(member, history, now)
-                .map_err(|error| StopCause::Machine(MachineError::new(error)))?;
-        }
-        if let Some(replacement) = &maintenance.replacement {
-            *member.members_down.lock() = replacement.problems().to_vec();
-        }
-        *member.hashing.lock() = work.hashing;
-        for command in work.commands {
-            // The response is ignored: a lost command is proposed again.
-            let _abandoned = member.propose(&command, CHORE_TIMEOUT);
-        }
-        if work.has_swept && member.is_short_of_space() {
-            // The result is ignored: a failed flush stops the member.
-            let _abandoned = driver.flush();
-        }
-        if timers.wait(timers.run_due(now).min(work.next).min(next_look)) {
+        let is_intact = repair.look(member, &maintenance.reader, place);
+        let next = match work_on_state(member, &mut maintenance, is_intact, now) {
+            Ok(next) => next,
+            Err(failure) => member.survive(failure).map(|()| now)?,
+        };
+        if timers.wait(timers.run_due(now).min(next)) {
             break;
         }
     }
     Ok(())
+}
+
+/// Carries out the work that reads the state. Returns the time of the next call.
+fn work_on_state(
+    member: &Member,
+    maintenance: &mut Maintenance,
+    is_intact: bool,
+    now: Instant,
+) -> Result<Instant, StoreError> {
+    let driver = &member.driver;
+    let work = maintenance.step(now, driver.leadership(), driver.probe().survey.as_deref())?;
+    *member.hashing.lock() = work.hashing;
+    for command in work.commands {
+        // The response is ignored: a lost command is proposed again.
+        let _abandoned = member.propose(&command, CHORE_TIMEOUT);
+    }
+    if !is_intact {
+        return Ok(work.next);
+    }
+    if let Some(history) = &mut maintenance.history {
+        keep_history(member, history, now)?;
+    }
+    if let Some(replacement) = &maintenance.replacement {
+        *member.members_down.lock() = replacement.problems().to_vec();
+    }
+    if work.has_swept && member.is_short_of_space() {
+        // The result is ignored: a failed flush stops the member.
+        let _abandoned = driver.flush();
+    }
+    Ok(maintenance.space.step(member, &maintenance.reader, now)?.min(work.next))
 }
 
 /// How often leases are checked. A lease expires late by at most this, plus the time that the

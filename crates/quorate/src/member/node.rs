@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use parking_lot::Mutex;
 use quorate_kv_api::{COMMANDS_VERSION, Member as MemberRecord};
-use quorate_mvcc::Members;
+use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::driver::{Driver, DriverConfig, Duty};
 use quorate_transport::tcp::{TcpConfig, TcpTransport};
 use quorate_transport::{PeerAddress, Transport};
@@ -94,14 +94,12 @@ impl Node {
     /// - [`OpenError::Start`] if the recovery or the start of a thread fails.
     pub fn open(config: Config) -> Result<Self, OpenError> {
         config.validate()?;
-        let data = OpenData::open(&config)?;
-        let store = data.open_store()?.answering_only(data.identity.member_id);
-        let store = store.with_tree_history(config.tree_history);
+        let (data, store) = OpenData::open_with_store(&config)?;
         let OpenData { identity, data_id, log, place, disk, quota_default, .. } = data;
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
         let reader = store.reader();
         given.warn_of_unknown(&reader.members(), &identity);
-        let peers = given.first_peers(&identity);
+        let peers = given.first_peers(&identity, place.peers().filter(|_| is_lost(&reader)));
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let (birth, room) = (draw_number(), Arc::new(Room::on(disk)));
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
@@ -323,6 +321,10 @@ impl std::fmt::Debug for Node {
 
 /// The transport to the other members; for TCP also in its own type, which has statistics.
 type Ways = (Arc<dyn Transport>, Option<Arc<TcpTransport>>);
+
+fn is_lost(state: &Reader) -> bool {
+    state.check_intact().is_err()
+}
 
 /// Returns the address at which the other members reach a member that is being opened: the
 /// configured one, else the one in its state, else the one with which it joined its cluster. If

@@ -217,6 +217,7 @@ impl MemberSeam {
     ) -> Pending<Response> {
         let request = match request {
             Request::Write(command) => return self.write(&command, timeout),
+            _ if self.member.awaits_repair() => return self.after_repair(usual, request, timeout),
             Request::Range(read) => return self.range(read, timeout),
             other => other,
         };

@@ -25,7 +25,8 @@ pub enum Problem {
     NoLeader,
     /// An alarm is active, which rejects writes on all members.
     Alarm(AlarmMember),
-    /// A read found damage on the member's disk.
+    /// The member's state is damaged. With [`StoreError::Repairing`] it waits for a snapshot from
+    /// another member; otherwise it is alone, and needs a backup.
     Damage(StoreError),
     /// The disk of this or another member is full. Writes that need space are refused until there
     /// is room.
@@ -98,7 +99,12 @@ impl fmt::Display for Problem {
                     None => write!(f, "an unknown member {what}; writes are rejected"),
                 }
             }
-            Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
+            Self::Damage(error @ StoreError::Repairing { .. }) => write!(f, "{error}"),
+            Self::Damage(error) => write!(
+                f,
+                "the member's disk is damaged: {error}; it has no peer to repair it, so restore \
+                 the newest backup of this cluster"
+            ),
             Self::Repaired(repair) => repair.fmt(f),
             Self::DiskFull => f.write_str("a member's disk is full; free space to resume writes"),
             Self::HistoryGrows { percent } => write!(
@@ -153,7 +159,8 @@ impl Member {
         let is_catching_up = progress.iter().any(|it| matches!(it, Progress::CatchingUp { .. }));
         let no_leader = consensus.leader.is_none().then_some(Problem::NoLeader);
         let mut problems: Vec<Problem> = no_leader.into_iter().collect();
-        problems.extend(damage.map(Problem::Damage));
+        let repairing = self.reader().ok().and_then(|reader| reader.check_intact().err());
+        problems.extend(repairing.or(damage).map(Problem::Damage));
         problems.extend(alarms.into_iter().map(Problem::Alarm));
         problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));

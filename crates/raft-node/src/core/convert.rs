@@ -43,6 +43,7 @@ fn snapshot_to_wire(snapshot: &Snapshot) -> WireSnapshot {
         index: metadata.index,
         membership: Membership::from_raft(metadata.get_conf_state()).encode(),
         after: None,
+        is_requested: false,
     }
 }
 

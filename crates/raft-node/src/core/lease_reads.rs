@@ -33,7 +33,7 @@ mod mutations;
 
 use std::time::Duration;
 
-use quorate_types::Instant;
+use quorate_types::{Instant, MemberId};
 use raft::eraftpb::{Message, MessageType};
 
 use super::Core;
@@ -89,6 +89,10 @@ impl<T, R> Core<T, R> {
     }
 
     pub(super) fn transfer_to(&mut self, to: u64) {
+        if MemberId::from_u64(to).is_some_and(|to| self.repairs.is_requested_by(to)) {
+            // A member with a damaged state would not take over.
+            return;
+        }
         self.raw.transfer_leader(to);
         if self.raw.raft.lead_transferee.is_some() {
             self.promises.transferred_in = self.raw.raft.term;

@@ -86,6 +86,7 @@ impl<T, R> Core<T, R> {
             }
             PeerBody::ViewPart(part) => self.on_picture_part(from, &part, now),
             PeerBody::PictureQuestion(name) => self.on_picture_question(from, name),
+            PeerBody::SnapshotRequest(request) => self.on_snapshot_request(from, request, now),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),
             PeerBody::Dismissal(_) => unreachable!("it is handled before"),
             PeerBody::HealthReport(survey) => self.on_health_report(from, &survey, now),
@@ -107,7 +108,8 @@ impl<T, R> Core<T, R> {
             return Ok(());
         }
         let kind = message.get_msg_type();
-        if kind == MessageType::MsgTimeoutNow && self.would_lead_too_early() {
+        let must_not_lead = self.would_lead_too_early() || self.repairs.is_damaged();
+        if kind == MessageType::MsgTimeoutNow && must_not_lead {
             return Ok(());
         }
         let term = message.term;
@@ -128,6 +130,7 @@ impl<T, R> Core<T, R> {
                     message.commit = check::proven_commit(&message, &self.raw);
                 }
                 self.postpone_entries(&mut message);
+                self.withhold_commit(&mut message);
                 // The crate returns errors only for proposals and for responses from unknown
                 // members.
                 if self.step_within_limit(message, now).is_err() {
@@ -154,7 +157,11 @@ impl<T, R> Core<T, R> {
     /// limit: they may need just these entries to be committed, and the leader limits their size.
     fn postpone_entries(&mut self, message: &mut Message) {
         let adds_only = message.index >= self.raw.raft.raft_log.last_index();
-        let behind = self.raw.store().applicable_size() > self.tuning.unapplied_size_max.bytes();
+        let waiting = match self.repairs.is_damaged() {
+            true => self.raw.store().unapplied_size(),
+            false => self.raw.store().applicable_size(),
+        };
+        let behind = waiting > self.tuning.unapplied_size_max.bytes();
         let size = message.get_entries().iter().map(|entry| entry.data.len() as u64).sum();
         let adds = adds_only && !message.get_entries().is_empty();
         if adds && (behind || !self.resources.take_log_room(size)) {

@@ -42,6 +42,7 @@ mod reads;
 mod ready;
 mod received_snapshots;
 mod reconfiguration;
+mod repair;
 mod requests;
 mod resources;
 mod retention;
@@ -83,13 +84,14 @@ use self::known_change::KnownChange;
 use self::lease_reads::Promises;
 use self::lost_majority::RefusedLeader;
 use self::observations::Clocks;
-use self::opening::{checked_hard_state, first_number, raft_config};
+use self::opening::{first_hard_state, first_number, raft_config};
 use self::pace::Pace;
 use self::peers::Peers;
 use self::proposals::Proposals;
 use self::quorum_check::QuorumCheck;
 use self::reads::Reads;
-use self::reconfiguration::{Reconfiguration, surely_committed};
+use self::reconfiguration::Reconfiguration;
+use self::repair::Repairs;
 use self::resources::Resources;
 use self::retention::Retention;
 use self::rivals::Rivals;
@@ -118,6 +120,8 @@ pub struct Recovered {
     pub applied: LogPosition,
     /// The membership at that position; `None` if none was applied.
     pub membership: Option<Membership>,
+    /// False if the state is lost. `applied` is then the start of the log.
+    pub(crate) has_state: bool,
 }
 
 /// The consensus core of one member. `T` is the driver's ticket for a caller, `R` a response of the
@@ -144,6 +148,7 @@ pub struct Core<T, R> {
     /// The hard state most recently handed to the log.
     noted: HardState,
     snapshots: SnapshotTransfers,
+    repairs: Repairs,
     retention: Retention,
     /// The last entry applied.
     applied: LogPosition,
@@ -184,22 +189,20 @@ impl<T, R> Core<T, R> {
     /// # Errors
     ///
     /// [`CoreError`] if the parts of that data contradict each other.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M127, M60, M17b))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M60, M17b))]
     pub fn open(config: CoreConfig, found: Recovered, now: Instant) -> Result<Self, CoreError> {
         let sender = config.sender();
         let CoreConfig { member, incarnation, initial_membership, .. } = config;
         let CoreConfig { cluster, contacts, via, roster, seed, tuning, .. } = config;
+        let (hard_state, repairs) = Repairs::open(first_hard_state(&found)?, &found, now);
         let membership = found.membership.unwrap_or(initial_membership);
-        let mut hard_state = checked_hard_state(&found.log, found.applied)?;
-        let proven = surely_committed(found.tail.after(found.applied.index));
-        hard_state.commit = hard_state.commit.max(proven);
         let term = hard_state.term;
         let mut tail = found.tail;
         tail.start_from(hard_state, membership.to_raft());
         let logger = config.logger.unwrap_or_else(|| slog::Logger::root(slog::Discard, slog::o!()));
         let raw = RawNode::new(&raft_config(member, &tuning, found.applied), tail, &logger)
             .map_err(|e| CoreError::Raft { detail: e.to_string() })?;
-        let alone = membership.members() == [member];
+        let alone = found.has_state && membership.members() == [member];
         let lived_before = found.log.hard_state.term > Term::new(0);
         let is_new = !lived_before && found.applied == LogPosition::default();
         let first = first_number(seed);
@@ -220,6 +223,7 @@ impl<T, R> Core<T, R> {
             appends: Appends::new(term),
             noted: found.log.hard_state,
             snapshots: SnapshotTransfers::new(first),
+            repairs,
             retention: Retention::default(),
             applied: found.applied,
             flushes: Flushes::new(found.applied.index),
@@ -336,6 +340,7 @@ impl<T, R> Core<T, R> {
         self.notice_leadership();
         self.pump_reads(now);
         self.pump_proposals(now);
+        self.pump_repair(now);
         self.pump_membership(now);
         self.spread_change(now);
         self.process_readies(now);
@@ -347,7 +352,9 @@ impl<T, R> Core<T, R> {
         self.limit_in_flight();
         self.serve_demand(now);
         self.order_flush();
-        self.outputs.readable.extend(self.reads.take_ready(self.applied.index));
+        if !self.repairs.is_damaged() {
+            self.outputs.readable.extend(self.reads.take_ready(self.applied.index));
+        }
         self.raw.mut_store().shrink(self.tuning.log_cache_size.bytes());
         self.report_health(now);
         self.ask_if_forgotten(now);
@@ -445,7 +452,7 @@ impl<T, R> Core<T, R> {
             // start an election: the crate would look for unapplied entries before the start of the
             // log.
             if !self.appends.replacing() && !self.would_lead_too_early() {
-                self.raw.tick();
+                self.tick();
                 self.after_raft();
             }
             self.next_tick += self.tuning.tick();
@@ -469,7 +476,11 @@ impl<T, R> Core<T, R> {
         let mut deadline = self.next_tick + self.tuning.tick() * ticks;
         let others =
             [self.proposals.next_deadline(), self.reads.next_deadline(), self.copies.deadline()];
-        deadline = others.into_iter().flatten().fold(deadline, Instant::min);
+        deadline = others
+            .into_iter()
+            .chain([self.repairs.deadline()])
+            .flatten()
+            .fold(deadline, Instant::min);
         if !self.leads() && self.proposals.has_sent() {
             deadline = deadline.min(self.next_resend);
         }
@@ -574,7 +585,7 @@ impl<T, R> Core<T, R> {
         if !self.leads() {
             self.forwarded.clear();
             self.retention.release_all();
-            self.give_up_snapshots();
+            self.give_up_snapshots(Repairs::is_requested_by);
             self.fetches.clear();
             self.raw.mut_store().forget_fetched();
         }

@@ -202,12 +202,18 @@ impl OpenSnapshots {
         self.stages.remove(&peer);
     }
 
-    /// Gives up all snapshots. Returns the peers with an open snapshot, which must be closed,
-    /// including those being sent.
-    pub(super) fn give_up_all(&mut self) -> Vec<MemberId> {
+    /// Forgets the snapshots that were ordered and will not be opened.
+    pub(super) fn forget_opening(&mut self) {
+        self.stages.retain(|_, stage| matches!(stage, Stage::Open(_)));
+    }
+
+    /// Gives up the snapshots of all peers but those that `keeps` selects. Returns the peers with
+    /// an open snapshot that must be closed, including those being sent.
+    pub(super) fn give_up_all(&mut self, keeps: impl Fn(MemberId) -> bool) -> Vec<MemberId> {
         let open = self.stages.iter().filter(|(_, stage)| matches!(stage, Stage::Open(_)));
-        let closed = open.map(|(peer, _)| *peer).collect();
-        self.stages.retain(|_, stage| match stage {
+        let closed = open.map(|(peer, _)| *peer).filter(|peer| !keeps(*peer)).collect();
+        self.stages.retain(|peer, stage| match stage {
+            _ if keeps(*peer) => true,
             Stage::Opening { is_wanted }
             | Stage::Open(OpenSnapshot { course: Course::Sending { is_wanted }, .. }) => {
                 *is_wanted = false;

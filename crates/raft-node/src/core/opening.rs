@@ -6,7 +6,8 @@ use raft::ReadOnlyOption;
 
 use crate::wire::NUMBER_MAX;
 
-use super::{CoreError, Tuning, config};
+use super::reconfiguration::surely_committed;
+use super::{CoreError, Recovered, Tuning, config};
 
 /// Returns the number of the first command of a member that was opened with `seed`. Its read
 /// requests and snapshots are numbered from there, too. An earlier incarnation that the disk has
@@ -16,10 +17,19 @@ pub(super) fn first_number(seed: u64) -> u64 {
     1 + SplitMix64::new(!seed).below(CommandId::FIRST_SEQUENCE_MAX)
 }
 
-/// Returns the hard state to start from, or an error if the log contradicts itself or the state.
+/// Returns the hard state to start from, with the commit index that the log proves.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M127))]
+pub(super) fn first_hard_state(found: &Recovered) -> Result<raft::eraftpb::HardState, CoreError> {
+    let mut hard_state = checked_hard_state(&found.log, found.applied)?;
+    let proven = surely_committed(found.tail.after(found.applied.index));
+    hard_state.commit = hard_state.commit.max(proven);
+    Ok(hard_state)
+}
+
+/// Returns the stored hard state, or an error if the log contradicts itself or the state.
 /// The stored commit index is only a hint and may be lower than the applied index.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M34, M18))]
-pub(super) fn checked_hard_state(
+fn checked_hard_state(
     log: &LogState,
     applied: LogPosition,
 ) -> Result<raft::eraftpb::HardState, CoreError> {

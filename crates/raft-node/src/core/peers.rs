@@ -193,6 +193,11 @@ impl Peers {
         self.heard.get(&peer).filter(|heard| heard.version > 0).map(|heard| heard.birth)
     }
 
+    /// Whether a peer has reported an earlier command version than `version`.
+    pub(super) fn is_older_than(&self, peer: MemberId, version: u32) -> bool {
+        self.heard.get(&peer).is_some_and(|heard| heard.version < version)
+    }
+
     /// Whether `birth` is the boot id of this member's current incarnation.
     pub(super) fn is_present_birth(&self, birth: u64) -> bool {
         self.sender.is_some_and(|sender| sender.birth == birth)

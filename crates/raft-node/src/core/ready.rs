@@ -68,6 +68,10 @@ impl<T, R> Core<T, R> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M26))]
     fn apply_later(&mut self, entries: Vec<eraftpb::Entry>) {
         for entry in &entries {
+            // The snapshot that repairs the state contains these entries.
+            if self.repairs.is_damaged() || entry.index <= self.applied.index.get() {
+                continue;
+            }
             self.flushes.committed(entry.data.len());
             self.reconfiguration.hand_out(entry);
             self.outputs.apply.push(to_log_entry(entry));
@@ -112,7 +116,7 @@ impl<T, R> Core<T, R> {
         // a restarted member would not know that membership changes are committed, would use old
         // addresses, and might never find its peers.
         let must_sync = ready.must_sync();
-        let present = hard_state(&self.raw.raft.hard_state());
+        let present = hard_state(&self.repairs.with_commit(self.raw.raft.hard_state()));
         let is_new = must_sync && present != self.noted;
         if is_new {
             self.noted = present;
@@ -163,8 +167,10 @@ impl<T, R> Core<T, R> {
         self.counters.snapshots_installed += 1;
         self.flushes.restart(position.index);
         self.dismiss_removed();
-        let held = self.appends.release();
-        self.outputs.appends.extend(held);
+        if !self.end_repair(position) {
+            let held = self.appends.release();
+            self.outputs.appends.extend(held);
+        }
     }
 
     pub(super) fn on_appended(&mut self, number: u64) {

@@ -125,6 +125,11 @@ impl Parts {
         self.collecting.remove(&from);
     }
 
+    /// Returns a peer whose stream is being received.
+    pub(super) fn sender(&self) -> Option<MemberId> {
+        self.collecting.keys().next().copied()
+    }
+
     /// Whether a snapshot waits to be installed.
     pub(super) fn has_staged(&self) -> bool {
         self.staged.is_some()

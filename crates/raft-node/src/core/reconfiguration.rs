@@ -61,6 +61,12 @@ impl Reconfiguration {
         }
     }
 
+    /// Lets the next leadership transfer begin at once, with the best voter.
+    pub(super) fn restart_transfers(&mut self, now: Instant) {
+        self.next_transfer = now;
+        self.transfers = 0;
+    }
+
     /// Whether a member that has left may still be needed.
     pub(super) fn may_need(&self, member: MemberId) -> bool {
         self.left.iter().any(|(_, left)| *left == member)
@@ -230,13 +236,14 @@ impl<T, R> Core<T, R> {
 
     /// Transfers leadership to a voter that stays: to each in turn, beginning with the most
     /// complete log.
-    fn hand_over_to(&mut self, present: &Membership, now: Instant) {
+    pub(super) fn hand_over_to(&mut self, present: &Membership, now: Instant) {
         if now < self.reconfiguration.next_transfer {
             return;
         }
         self.reconfiguration.next_transfer = now + self.tuning.election_timeout;
         let matched = |voter: &MemberId| self.raw.raft.prs().get(voter.get()).map(|it| it.matched);
         let mut staying: Vec<MemberId> = present.voters().collect();
+        staying.retain(|voter| *voter != self.member && !self.repairs.is_requested_by(*voter));
         staying.sort_by_key(|voter| std::cmp::Reverse(matched(voter)));
         let next = staying.get(self.reconfiguration.transfers % staying.len().max(1)).copied();
         self.reconfiguration.transfers += 1;

@@ -17,6 +17,10 @@ impl<T, R> Core<T, R> {
 
     /// Proposes waiting commands if this member leads, otherwise forwards them to the leader.
     pub(super) fn pump_proposals(&mut self, now: Instant) {
+        if self.repairs.is_damaged() {
+            // The responses would be lost with the snapshot that replaces the state.
+            return;
+        }
         if self.leads() {
             // While two appends wait for the disk, further commands are collected for the next one.
             let is_busy = self.appends.in_flight() >= APPENDS_IN_FLIGHT_MAX;

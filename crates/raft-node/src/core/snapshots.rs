@@ -9,6 +9,7 @@ use super::check::Verdict;
 use super::open_snapshots::{Heard, OpenSnapshots};
 use super::outputs::{OfferReply, ProposeError, SnapshotEnd, SnapshotOrder};
 use super::received_snapshots::Parts;
+use super::repair::Repairs;
 use super::{Core, CoreError, check, convert};
 use crate::membership::Membership;
 use crate::wire::{PeerBody, PeerMessage, RaftMessage, ViewName, ViewPart};
@@ -29,8 +30,9 @@ impl SnapshotTransfers {
 /// Snapshots sent to peers.
 impl<T, R> Core<T, R> {
     /// Opens snapshots for peers that need one, and gives up those that are no longer needed.
-    pub(super) fn serve_snapshots(&mut self, peers: &[MemberId], now: Instant) {
-        let wanted = self.snapshots.outgoing.want(peers);
+    pub(super) fn serve_snapshots(&mut self, behind: &[MemberId], now: Instant) {
+        let peers = self.snapshot_receivers(behind, now);
+        let wanted = self.snapshots.outgoing.want(&peers);
         let open = wanted.open.into_iter().map(|to| SnapshotOrder::Open { to });
         self.outputs.snapshots.extend(open);
         for (to, name) in wanted.ask {
@@ -39,21 +41,26 @@ impl<T, R> Core<T, R> {
         let start = self.raw.store().start().index;
         let progress = self.raw.raft.prs();
         let tuning = &self.tuning;
+        let leads = self.leads();
         let is_needed = |peer: MemberId, index: LogIndex| {
-            progress.get(peer.get()).is_some_and(|progress| progress.matched < index.get())
+            let is_behind = progress.get(peer.get()).is_some_and(|it| it.matched < index.get());
+            leads && is_behind || self.repairs.is_requested_by(peer)
         };
         let stale = self.snapshots.outgoing.give_up_stale(now, start, tuning, is_needed);
         self.close_snapshots(stale);
         let term = self.raw.raft.term;
-        let committed = self.raw.raft.raft_log.committed;
+        // A snapshot that ends at the commit index is of use for a damaged state.
+        let is_damaged = self.repairs.is_damaged();
+        let committed = self.raw.raft.raft_log.committed.saturating_sub(u64::from(is_damaged));
         let pause_max = self.tuning.snapshot_pause_max;
         let part = self.snapshots.incoming.give_up(term, committed, now, pause_max);
         self.outputs.discard.extend(part);
     }
 
-    /// Gives up all snapshots, because this member no longer leads. The next leader opens its own.
-    pub(super) fn give_up_snapshots(&mut self) {
-        let closed = self.snapshots.outgoing.give_up_all();
+    /// Gives up the snapshots of all peers but those that `keeps` selects. The next leader opens
+    /// its own.
+    pub(super) fn give_up_snapshots(&mut self, keeps: fn(&Repairs, MemberId) -> bool) {
+        let closed = self.snapshots.outgoing.give_up_all(|peer| keeps(&self.repairs, peer));
         self.close_snapshots(closed);
     }
 
@@ -80,7 +87,8 @@ impl<T, R> Core<T, R> {
     ) -> Result<(), CoreError> {
         // A snapshot that was ordered long ago may be older than the start of the log.
         let is_followed = position.index >= self.raw.store().start().index;
-        let is_wanted = self.snapshots.outgoing.opened(to) && self.leads() && self.is_peer(to);
+        let is_wanted =
+            self.snapshots.outgoing.opened(to) && self.may_send_to(to) && self.is_peer(to);
         if !is_wanted || !is_followed {
             self.close_snapshots(vec![to]);
             return Ok(());
@@ -89,7 +97,9 @@ impl<T, R> Core<T, R> {
             .map_err(|detail| CoreError::CorruptMembership { detail })?;
         let committed = self.raw.raft.raft_log.committed;
         assert!(position.index.get() <= committed, "a snapshot at {position} after {committed}");
-        self.retention.hold(to, position.index);
+        if self.leads() {
+            self.retention.hold(to, position.index);
+        }
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
         metadata.index = position.index.get();
@@ -100,11 +110,19 @@ impl<T, R> Core<T, R> {
         Ok(())
     }
 
+    /// Whether this member is the one that sends a snapshot to `peer`, if that needs one.
+    fn may_send_to(&self, peer: MemberId) -> bool {
+        self.leads() || self.repairs.is_requested_by(peer)
+    }
+
     /// Gives the `raft` crate the header of a snapshot, to be sent after the next message from the
     /// peer. A peer that was removed meanwhile gets nothing: the next call of `serve_snapshots`
     /// closes its snapshot.
     fn offer_snapshot(&mut self, to: MemberId, head: Snapshot) {
-        if self.raw.raft.prs().get(to.get()).is_none() {
+        if self.repairs.is_requested_by(to) && self.appends.is_durable(self.raw.raft.term) {
+            return self.send_requested_snapshot(to, head);
+        }
+        if !self.leads() || self.raw.raft.prs().get(to.get()).is_none() {
             return;
         }
         self.raw.mut_store().supply_snapshot(to, head);
@@ -126,8 +144,9 @@ impl<T, R> Core<T, R> {
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M120, M42b))]
     pub(super) fn on_snapshot_sent(&mut self, to: MemberId, end: SnapshotEnd, now: Instant) {
-        let pauses =
-            end == SnapshotEnd::Broken && self.leads() && self.snapshots.outgoing.pause(to, now);
+        let pauses = end == SnapshotEnd::Broken
+            && self.may_send_to(to)
+            && self.snapshots.outgoing.pause(to, now);
         if pauses {
         } else {
             self.snapshots.outgoing.end(to);
@@ -144,7 +163,7 @@ impl<T, R> Core<T, R> {
     pub(super) fn on_picture_part(&mut self, from: MemberId, part: &ViewPart, now: Instant) {
         let pause_max = self.tuning.snapshot_pause_max;
         match self.snapshots.outgoing.hear(from, part, now, pause_max) {
-            Heard::GoOn(head) if self.leads() => self.offer_snapshot(from, head),
+            Heard::GoOn(head) if self.may_send_to(from) => self.offer_snapshot(from, head),
             // A member that no longer leads gives up all snapshots shortly.
             Heard::Nothing | Heard::GoOn(_) => {}
             Heard::GivenUp => self.close_snapshots(vec![from]),
@@ -163,12 +182,23 @@ impl<T, R> Core<T, R> {
         head: Bytes,
         now: Instant,
     ) -> Result<OfferReply, CoreError> {
+        let is_busy = self.snapshots.incoming.has_staged() || self.appends.replacing();
+        if let Some((_, after)) = self.repairing_head(from, &head, now) {
+            // One copy is enough, but the leader's is never put off.
+            let other = self.snapshots.incoming.sender().filter(|sender| *sender != from);
+            if is_busy || other.is_some() && self.leader() != Some(from) {
+                return Ok(OfferReply::Refuse);
+            }
+            return Ok(self.accept_offer(from, self.raw.raft.term, after));
+        }
+        if self.is_obsolete_answer(from, &head) {
+            return Ok(OfferReply::Refuse);
+        }
         let Some((message, after)) = self.snapshot_message(from, head, now)? else {
             self.refuse("snapshot from an unknown member or with an invalid header");
             return Ok(OfferReply::Refuse);
         };
         let raft = &self.raw.raft;
-        let is_busy = self.snapshots.incoming.has_staged() || self.appends.replacing();
         if message.term < raft.term || is_busy {
             return Ok(OfferReply::Refuse);
         }
@@ -185,7 +215,11 @@ impl<T, R> Core<T, R> {
         if index <= log.committed {
             return Ok(OfferReply::Refuse);
         }
-        let (reply, replaced) = self.snapshots.incoming.accept(from, message.term, after.as_ref());
+        Ok(self.accept_offer(from, message.term, after))
+    }
+
+    fn accept_offer(&mut self, from: MemberId, term: u64, after: Option<ViewPart>) -> OfferReply {
+        let (reply, replaced) = self.snapshots.incoming.accept(from, term, after.as_ref());
         self.outputs.discard.extend(replaced);
         if reply != OfferReply::Refuse
             && let Some(after) = after
@@ -193,7 +227,18 @@ impl<T, R> Core<T, R> {
             // This tells the sender that it can resume the snapshot if the stream breaks.
             self.send(from, PeerBody::ViewPart(after));
         }
-        Ok(reply)
+        reply
+    }
+
+    /// Whether a snapshot was sent on request, and must not reach the `raft` crate: the state needs
+    /// no repair any more, or the crate would take the sender for the leader.
+    fn is_obsolete_answer(&self, from: MemberId, head: &Bytes) -> bool {
+        let Ok((PeerBody::Raft(wire), _)) = PeerMessage::from_bytes(head.clone()) else {
+            return false;
+        };
+        let is_of_leader = self.leader() == Some(from) && wire.term == self.raw.raft.term;
+        let is_requested = wire.snapshot.is_some_and(|snapshot| snapshot.is_requested);
+        is_requested && !(is_of_leader && self.repairs.is_damaged())
     }
 
     /// Decodes and checks the header of a snapshot from `from`. Returns the message and the part of
@@ -249,12 +294,20 @@ impl<T, R> Core<T, R> {
             let metadata = message.get_snapshot().get_metadata();
             (metadata.index, metadata.term) == (position.index.get(), position.term.get())
         };
+        let free = !self.snapshots.incoming.has_staged() && !self.appends.replacing();
+        let repairing = self.repairing_head(from, &head, now).filter(fits);
+        if repairing.is_some() || self.is_obsolete_answer(from, &head) {
+            match repairing.filter(|_| free) {
+                Some((message, _)) => self.stage_for_repair(id, message),
+                None => self.outputs.discard.push(id),
+            }
+            return Ok(());
+        }
         let Some((message, _)) = self.snapshot_message(from, head, now)?.filter(fits) else {
             self.refuse("snapshot header does not match its content");
             self.outputs.discard.push(id);
             return Ok(());
         };
-        let free = !self.snapshots.incoming.has_staged() && !self.appends.replacing();
         if !free {
             self.refuse("second snapshot while another one is being installed");
             self.outputs.discard.push(id);

@@ -9,13 +9,14 @@ use quorate_types::{CommittedEntry, LogPosition, MemberId};
 use super::actor::{Actor, Work};
 use super::clock::Deadline;
 use super::completion::Completer;
+use super::damage::Damage;
 use super::mailbox::{Event, Mailbox};
 use super::monitor::Monitor;
 use super::snapshot::SnapshotExchange;
 use super::stop::StopCause;
 use super::sync::channel::Receiver;
 use crate::core::{Input, Install};
-use crate::machine::{Flusher, StateMachine};
+use crate::machine::{Flusher, MachineError, StateMachine};
 use crate::membership::target::TargetMembership;
 use crate::recovery::committed_entry;
 
@@ -24,6 +25,8 @@ pub(super) enum ApplyJob {
     Apply(Vec<LogEntry>),
     Install(Install),
     OpenSnapshot(MemberId),
+    /// Another thread has found damage.
+    CheckDamage,
     End,
 }
 
@@ -40,6 +43,9 @@ pub(super) struct Applier<M: StateMachine> {
     run: Vec<CommittedEntry>,
     /// The members that were last reported to consensus.
     told: Option<Arc<TargetMembership>>,
+    damage: Damage<M::Response>,
+    /// Whether consensus knows that the state waits for its repair.
+    is_damaged: bool,
 }
 
 impl<M: StateMachine> Work<ApplyJob> for Applier<M> {
@@ -57,6 +63,10 @@ impl<M: StateMachine> Work<ApplyJob> for Applier<M> {
                 }
                 ApplyJob::Install(install) => self.install(install)?,
                 ApplyJob::OpenSnapshot(to) => self.open_snapshot(to)?,
+                ApplyJob::CheckDamage => {
+                    self.apply()?;
+                    self.report_damage();
+                }
                 ApplyJob::End => {
                     self.apply()?;
                     return Ok(None);
@@ -75,20 +85,44 @@ impl<M: StateMachine> Applier<M> {
         snapshots: Arc<SnapshotExchange<M::Response>>,
         reports: Mailbox<M::Response>,
         monitor: Monitor,
+        is_damaged: bool,
     ) -> Self {
         let told = machine.roster();
-        Self { machine, snapshots, reports, monitor, run: Vec::new(), told }
+        let damage = Damage::of(&machine, &reports);
+        Self { machine, snapshots, reports, monitor, run: Vec::new(), told, damage, is_damaged }
+    }
+
+    /// Notifies consensus if the state waits for its repair. Only this thread does, so that the
+    /// report is in order with those of applied entries and installed snapshots.
+    fn report_damage(&mut self) {
+        if !self.is_damaged && self.damage.awaits_repair() {
+            self.is_damaged = true;
+            self.reports.send(Event::StateDamaged);
+        }
+    }
+
+    /// Begins the repair after a failure, or returns the cause for which the member stops.
+    fn fail(&mut self, failure: MachineError) -> Result<(), StopCause> {
+        self.run.clear();
+        self.damage.check(failure).map_err(StopCause::Machine)?;
+        self.report_damage();
+        Ok(())
     }
 
     /// Applies the entries in `run`.
     fn apply(&mut self) -> Result<(), StopCause> {
+        if self.is_damaged {
+            self.run.clear();
+        }
         let Some(position) = self.run.last().map(|entry| entry.position) else { return Ok(()) };
         let before = self.machine.applied();
         let first = self.run[0].position;
         assert!(first.index == before.index.next(), "{first} is applied after {before}");
         let mut responses = Vec::new();
         let begun = self.monitor.clock.now();
-        self.machine.apply(&self.run, &mut responses).map_err(StopCause::Machine)?;
+        if let Err(failure) = self.machine.apply(&self.run, &mut responses) {
+            return self.fail(failure);
+        }
         self.monitor.applied(begun, self.run.len());
         self.run.clear();
         let are_few = responses.len() <= ANSWERS_HERE_MAX;
@@ -106,6 +140,7 @@ impl<M: StateMachine> Applier<M> {
         let Install { id, position, awaited } = install;
         let staged = self.snapshots.take_staged(id);
         self.machine.install(staged).map_err(StopCause::Machine)?;
+        self.is_damaged = false;
         assert_eq!(self.machine.applied(), position, "the installed state has another position");
         let applied = awaited.into_iter().filter(|id| self.machine.is_over(*id)).collect();
         let roster = self.news();
@@ -115,7 +150,13 @@ impl<M: StateMachine> Applier<M> {
 
     fn open_snapshot(&mut self, to: MemberId) -> Result<(), StopCause> {
         self.apply()?;
-        let source = self.machine.snapshot().map_err(StopCause::Machine)?;
+        if self.is_damaged {
+            return Ok(());
+        }
+        let source = match self.machine.snapshot() {
+            Ok(source) => source,
+            Err(failure) => return self.fail(failure),
+        };
         let position = source.position();
         let membership = source.membership();
         self.snapshots.open(to, source);
@@ -168,6 +209,7 @@ pub(super) fn run_flush<R>(
     flusher: &dyn Flusher,
     jobs: &Receiver<FlushJob>,
     reports: &Mailbox<R>,
+    damage: &Damage<R>,
 ) -> Result<(), StopCause> {
     let mut reported = 0;
     let mut report_size = || {
@@ -184,7 +226,12 @@ pub(super) fn run_flush<R>(
         if !flusher.has_room() {
             continue;
         }
-        flusher.flush().map_err(StopCause::Flush)?;
+        if let Err(failure) = flusher.flush() {
+            let damaged = MachineError::new(failure.clone());
+            damage.check(damaged).map_err(|_| StopCause::Flush(failure))?;
+            // The log must not be purged. Callers do not wait for a state that is discarded.
+            waiting.retain(|job| matches!(job, FlushJob::Asked(_)));
+        }
         report_size();
         for job in waiting.drain(..) {
             match job {

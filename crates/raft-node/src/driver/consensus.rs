@@ -160,6 +160,14 @@ impl<R: Send + 'static> Consensus<R> {
                 let _stopping = self.jobs.to_flush.send(FlushJob::Asked(done));
                 return Ok(());
             }
+            Event::DamageFound => {
+                self.jobs.to_apply.send(ApplyJob::CheckDamage);
+                return Ok(());
+            }
+            Event::StateDamaged => {
+                self.core.repair_state(self.monitor.clock.now());
+                return Ok(());
+            }
             Event::Stop => return Ok(()),
         };
         self.core.handle(input, self.monitor.clock.now()).map_err(StopCause::Core)

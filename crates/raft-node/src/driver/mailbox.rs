@@ -37,6 +37,10 @@ pub(super) enum Event<R> {
     TimeOfDay(Duration, Instant),
     /// A caller wants the state to be durable now.
     Flush(Completer<()>),
+    /// A thread has found damage in the state.
+    DamageFound,
+    /// The state machine has stopped applying entries until its state is replaced.
+    StateDamaged,
     Stop,
 }
 

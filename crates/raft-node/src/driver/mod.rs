@@ -20,6 +20,7 @@ mod apply;
 mod clock;
 mod completion;
 mod consensus;
+mod damage;
 mod durations;
 mod inbox;
 mod leadership;
@@ -65,6 +66,7 @@ pub use self::traffic::{PeerMetrics, RoundTrips};
 
 use self::admission::{Admission, Callers};
 use self::apply::{Applier, Applying};
+use self::damage::Damage;
 use self::mailbox::{Event, Mailbox, Ticket};
 use self::metered::Metered;
 use self::monitor::{Begun, Monitor};
@@ -78,7 +80,7 @@ use crate::core::{
 };
 use crate::machine::{Flusher, StateMachine};
 use crate::membership::Membership;
-use crate::recovery::{RecoveryError, begin, recover};
+use crate::recovery::{RecoveryError, begin, recover_machine};
 
 /// The former name of [`JoinHandler`].
 #[deprecated(since = "0.1.1", note = "use `JoinHandler`")]
@@ -189,9 +191,7 @@ impl<R: Send + 'static> Driver<R> {
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
         let clock = Clock::start();
-        let applied = machine.applied();
-        let membership = machine.membership();
-        let found = recover(log.as_mut(), applied, &membership, &config.tuning)
+        let found = recover_machine(log.as_mut(), &machine, &config.tuning)
             .map_err(StartError::Recovery)?;
         let incarnation = begin(log.as_mut(), config.data).map_err(StartError::Log)?;
         let tuning = &config.tuning;
@@ -206,7 +206,8 @@ impl<R: Send + 'static> Driver<R> {
             mailbox.clone(),
             monitor.clone(),
             tuning.snapshot_rate_max,
-        );
+        )
+        .with_damage(Damage::of(&machine, &mailbox));
         let core = CoreConfig {
             logger: Some(monitor.logger.raft_logger()),
             cluster: config.cluster,
@@ -275,14 +276,19 @@ impl<R: Send + 'static> Driver<R> {
         self.spawn("quorate-log", move || {
             log::run(log, &log_jobs, &*sends, &reports, &applies, &watch)
         })?;
-        let applier = Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor());
+        let damage = Damage::of(&machine, mailbox);
+        let is_damaged = core.is_state_damaged();
+        let applier =
+            Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor(), is_damaged);
         self.spawn(apply::THREAD, move || {
             drop(applying.run(Box::new(applier)));
             applying.close();
             Ok(())
         })?;
         let reports = mailbox.clone();
-        self.spawn("quorate-flush", move || apply::run_flush(&*flusher, &flush_jobs, &reports))?;
+        self.spawn("quorate-flush", move || {
+            apply::run_flush(&*flusher, &flush_jobs, &reports, &damage)
+        })?;
         let reports = mailbox.clone();
         self.spawn("quorate-fetch", move || log::run_fetch(&*reader, &fetch_jobs, &reports))?;
         let inbox = Arc::new(inbox::MemberInbox::new(

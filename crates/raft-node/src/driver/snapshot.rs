@@ -15,6 +15,7 @@ use quorate_types::{ByteSize, LogPosition, MemberId};
 
 use self::blocks::read_block;
 use super::completion::{Completer, completion};
+use super::damage::Damage;
 use super::mailbox::Mailbox;
 use super::metrics::Transit;
 use super::monitor::Monitor;
@@ -32,6 +33,7 @@ pub(super) struct SnapshotExchange<R> {
     /// Wakes the sender threads that wait for the rate limit, because a stream must end.
     ended: Condvar,
     monitor: Monitor,
+    damage: Damage<R>,
 }
 
 #[derive(Default)]
@@ -76,7 +78,13 @@ impl<R> SnapshotExchange<R> {
     ) -> Self {
         let limit = rate_max.map(|rate| RateLimit::new(rate, monitor.clock.now()));
         let shelf = Mutex::new(Shelf { limit, ..Shelf::default() });
-        Self { stager, mailbox, shelf, ended: Condvar::new(), monitor }
+        let damage = Damage::fatal(&mailbox);
+        Self { stager, mailbox, shelf, ended: Condvar::new(), monitor, damage }
+    }
+
+    /// Lets the senders begin a repair when they find damage.
+    pub(super) fn with_damage(self, damage: Damage<R>) -> Self {
+        Self { damage, ..self }
     }
 
     /// Keeps an open snapshot until it was sent or is closed.

@@ -250,7 +250,7 @@ impl Engine for BufferedEngine {
     }
 
     fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
-        self.shared.latch.check()?;
+        self.shared.latch.check_restorable()?;
         let below = self.shared.below.restore()?;
         Ok(Box::new(BufferedRestore { below, buffer: Arc::clone(&self.shared) }))
     }
@@ -295,11 +295,12 @@ impl Restore for BufferedRestore {
         let Self { below, buffer } = *self;
         let _writer = buffer.writer.lock();
         let _spilling = buffer.spilling.lock();
-        buffer.latch.check()?;
+        buffer.latch.check_restorable()?;
         let base = below.commit().and_then(|()| buffer.below.view());
         let base = base.map_err(|cause| buffer.latch.stop(cause))?;
         let active = buffer.current().active.successor();
         buffer.publish(|layers| *layers = Layers { active, frozen: None, base });
+        buffer.latch.clear_damage();
         Ok(())
     }
 }

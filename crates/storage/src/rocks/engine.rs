@@ -368,7 +368,7 @@ impl Engine for RocksEngine {
     }
 
     fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
-        self.shared.latch.check()?;
+        self.shared.latch.check_restorable()?;
         Ok(Box::new(RocksRestore::new(Arc::clone(&self.shared))?))
     }
 

@@ -62,7 +62,7 @@ impl OpenEngine {
     pub(super) fn switch_to(&self, number: u64, new: Generation) -> Result<(), StorageError> {
         let manifest = Some(Manifest::read(new.path())?);
         let mut noted = self.pointer.lock();
-        let pointer = Pointer { generation: number, manifest, ..*noted };
+        let pointer = Pointer { generation: number, manifest, ingested_files: 0, ..*noted };
         pointer.write(&self.path)?;
         *noted = pointer;
         let old = std::mem::replace(&mut *self.current.write(), Arc::new(new));

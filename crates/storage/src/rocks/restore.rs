@@ -139,14 +139,15 @@ impl Restore for RocksRestore {
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
-        self.shared.latch.check()?;
+        self.shared.latch.check_restorable()?;
         let shared = Arc::clone(&self.shared);
         self.finish_file().map_err(|cause| shared.latch.stop(cause))?;
         let mut unflushed = shared.writer.lock();
-        shared.latch.check()?;
+        shared.latch.check_restorable()?;
         let replace = || shared.switch_to(self.number, self.build()?);
         shared.options.patience.repeat(replace).map_err(|cause| shared.latch.stop(cause))?;
         *unflushed = WriteBatch::new();
+        shared.latch.clear_damage();
         Ok(())
     }
 }

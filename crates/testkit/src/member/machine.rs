@@ -69,6 +69,11 @@ impl Machine {
         Self { kv: self.kv.bootstrapping(members), ..self }
     }
 
+    /// Returns whether the state waits for a snapshot from a peer.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.kv.store().reader().check_intact().is_err()
+    }
+
     /// Returns the members, if consensus has not been notified of them.
     pub(crate) fn news(&mut self) -> Option<Arc<TargetMembership>> {
         let roster = self.kv.roster()?;

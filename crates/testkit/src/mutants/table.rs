@@ -133,7 +133,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M122, M, "an earlier bug of our own", "raft-node/src/core/snapshots.rs"),
     row(Mutant::M123, M, "", "quorate/src/member/machine.rs"),
     members(Mutant::M126, L, "Raft thesis, 6.4.1", "raft-node/src/core/reconfiguration.rs"),
-    members(Mutant::M127, L, "Raft thesis, 4.1", "raft-node/src/core/mod.rs"),
+    members(Mutant::M127, L, "Raft thesis, 4.1", "raft-node/src/core/opening.rs"),
     members(Mutant::M128, L, "an earlier bug of our own", "raft-node/src/core/quorum_check.rs"),
     members(Mutant::M129, L, "an earlier bug of our own", "raft-node/src/core/peers.rs"),
     members(Mutant::M130, M, "", "quorate/src/member/maintenance/membership.rs"),
@@ -216,6 +216,8 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M309, M, "", "quorate/src/member/maintenance/auto_compaction.rs"),
     row(Mutant::M310, M, "", "quorate/src/member/maintenance/hash_check.rs"),
     row(Mutant::M311, M, "", "quorate/src/member/maintenance/hash_check.rs"),
+    row(Mutant::M391, M, "", "raft-node/src/core/repair.rs"),
+    row(Mutant::M392, M, "", "raft-node/src/core/repair.rs"),
     row(Mutant::M312, S, "", "raft-node/src/recovery.rs"),
     row(Mutant::M313, M, "", "mvcc/src/store.rs"),
 ];

@@ -275,7 +275,7 @@ impl World<'_> {
             Ok(Some(block)) => block,
             Ok(None) => return Ok(Moved::Complete),
             Err(error) => {
-                self.storage_failed(from, &error.to_string())?;
+                self.state_failed(from, &error)?;
                 return Ok(Moved::Broken);
             }
         };

@@ -167,6 +167,10 @@ impl World<'_> {
     pub(super) fn serve(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
         #[cfg(feature = "mutants")]
         crate::mutants::run_as(Some(place));
+        if let Some(running) = self.running(place).filter(|it| it.machine.awaits_repair()) {
+            running.repair.held_reads.push(ticket);
+            return Ok(());
+        }
         if !self.admits(place, ticket)? {
             return Ok(());
         }

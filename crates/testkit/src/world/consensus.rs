@@ -1,8 +1,8 @@
 //! The consensus thread of a member: it runs the core and passes on its output.
 
 use quorate_raft_node::StateMachine;
-use quorate_raft_node::core::{Append, Input, Outbound, Outputs, SnapshotOrder};
-use quorate_types::{Instant, LogIndex};
+use quorate_raft_node::core::{Append, Input, Install, Outbound, Outputs, SnapshotOrder};
+use quorate_types::{Instant, LogIndex, LogPosition};
 
 use super::World;
 use crate::member::{ApplyTask, LogTask, Ticket};
@@ -49,8 +49,14 @@ impl World<'_> {
         let now = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
         running.wake_scheduled = false;
-        let inbox = std::mem::take(&mut running.inbox);
-        let handled = inbox.into_iter().try_for_each(|input| running.core.handle(input, now));
+        let mut inbox = std::mem::take(&mut running.inbox).into_iter();
+        let core = &mut running.core;
+        let mut handled = Ok(());
+        if let Some(count) = running.repair.damage_after.take() {
+            handled = inbox.by_ref().take(count).try_for_each(|input| core.handle(input, now));
+            core.repair_state(now);
+        }
+        let handled = handled.and_then(|()| inbox.try_for_each(|input| core.handle(input, now)));
         let outputs = match handled.and_then(|()| running.core.poll(now)) {
             Ok(outputs) => outputs,
             Err(error) => return self.core_stopped(place, &error),
@@ -158,8 +164,12 @@ impl World<'_> {
         let member = &mut self.members[place];
         let local = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
-        running.replacing |= outputs.install.is_some();
-        if let Some(install) = &outputs.install {
+        // A snapshot of entries that the log has repairs the state, and leaves the log alone.
+        let is_damaged = running.core.is_state_damaged();
+        let holds = |at: LogPosition| own.issued.holds(at.index.get(), at.term.get());
+        let resets = |install: &&Install| !is_damaged || !holds(install.position);
+        if let Some(install) = outputs.install.as_ref().filter(resets) {
+            running.replacing = true;
             let reset = quorate_storage::LogBatch {
                 reset: Some(install.position),
                 ..quorate_storage::LogBatch::default()
@@ -179,12 +189,14 @@ impl World<'_> {
         if !running.replacing {
             check_positions(id, &probe, &member.last)?;
             let applied = probe.applied.index.get();
-            self.consensus.memberships.check(id, applied, &probe.membership)?;
+            if !is_damaged {
+                self.consensus.memberships.check(id, applied, &probe.membership)?;
+            }
         } else {
             // Entries after the snapshot come with the appends that are held back.
             probe.commit = probe.commit.min(LogIndex::new(own.issued.last()));
         }
-        if !running.replacing {
+        if !running.replacing && (!is_damaged || outputs.flush.is_some()) {
             let ordered = outputs.flush;
             let applied = probe.applied.index.get();
             let entries_max = self.plan.limits.flush_after_entries;

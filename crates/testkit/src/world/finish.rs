@@ -68,6 +68,8 @@ impl World<'_> {
         for place in (1..order.len()).rev() {
             order.swap(place, noise.place(place + 1));
         }
+        // A member without its state may need any of the others.
+        order.sort_by_key(|place| self.members[*place].lacks_state);
         let decide = |count: &usize| self.can_decide(|place| order[..*count].contains(&place));
         order.truncate((1..order.len()).find(decide).unwrap_or(order.len()));
         let others = (0..self.members.len()).filter(|place| !order.contains(place));

@@ -100,6 +100,10 @@ impl World<'_> {
 
     /// Runs the maintenance of a member that is due.
     pub(super) fn chores(&mut self, place: usize) -> Result<(), Violation> {
+        if self.awaits_repair(place) {
+            self.next_chores(place, self.now + LATE_MAX);
+            return Ok(());
+        }
         let member = &mut self.members[place];
         let local = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
@@ -224,6 +228,9 @@ impl World<'_> {
     /// Returns maintenance work that is left after everything is healed; `None` if all is done:
     /// alarms are cleared, leases without renewals have expired, garbage collection is complete.
     pub(super) fn chores_left(&self) -> Option<String> {
+        if let Some(place) = self.present().into_iter().find(|place| self.awaits_repair(*place)) {
+            return Some(format!("member {} has not repaired its state", place + 1));
+        }
         let model = self.applied.model();
         if self.players.is_none() {
             if !model.alarms().is_empty() {
@@ -235,7 +242,8 @@ impl World<'_> {
             }
         }
         let store = |member: &crate::member::Member| {
-            let store = member.running.as_ref()?.machine.kv.store();
+            let running = member.running.as_ref().filter(|it| !it.machine.awaits_repair())?;
+            let store = running.machine.kv.store();
             Some((store.sweeper().swept(), store.reader().compact_revision()))
         };
         let behind = self.members.iter().filter_map(store).find(|(swept, target)| swept < target);

@@ -29,6 +29,9 @@ impl World<'_> {
             return Ok(Err(Error::Stopped(StopCause::Closed)));
         };
         let reader = running.machine.kv.store().reader();
+        if let Err(repairing) = reader.check_intact() {
+            return Ok(Err(Error::Store(repairing)));
+        }
         let read = || reader.query_view()?.query(query);
         let result = match reader.authorized(caller, Operation::NativeQuery(query), read) {
             Ok(response) => Ok(response),
@@ -49,7 +52,7 @@ impl World<'_> {
 
     /// Proposes the time mark and the compaction that are due at a member.
     pub(super) fn keep_history(&mut self, place: usize) -> Result<(), Violation> {
-        let kept = self.kept_history();
+        let kept = self.kept_history().filter(|_| !self.awaits_repair(place));
         let member = &mut self.members[place];
         let local = member.local_time(self.now);
         let (Some(running), Some(kept)) = (&mut member.running, kept) else { return Ok(()) };

@@ -51,6 +51,14 @@ struct PlacedTask {
     task: Box<dyn Task>,
 }
 
+impl Parked {
+    /// Returns the calls that wait at a member.
+    pub(super) fn tickets_of(&self, place: usize) -> Vec<Ticket> {
+        let calls = self.calls.iter().filter(|(_, parked)| parked.place == place);
+        calls.map(|(ticket, _)| *ticket).collect()
+    }
+}
+
 impl World<'_> {
     /// Begins the wait of a call.
     pub(super) fn park(
@@ -80,6 +88,9 @@ impl World<'_> {
     pub(super) fn try_parked(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
         #[cfg(feature = "mutants")]
         crate::mutants::run_as(Some(place));
+        if self.awaits_repair(place) {
+            return Ok(());
+        }
         let now = self.members[place].local_time(self.now);
         let is_watch = matches!(self.history[ticket].call, Call::Watch(_) | Call::TreeWait(_));
         if is_watch && !self.admits(place, ticket)? {
@@ -266,9 +277,7 @@ impl World<'_> {
 
     /// Drops all waiting calls and tasks of a member at the end of its incarnation.
     pub(super) fn drop_parked(&mut self, place: usize) {
-        let calls = self.parked.calls.iter().filter(|(_, parked)| parked.place == place);
-        let gone: Vec<Ticket> = calls.map(|(ticket, _)| *ticket).collect();
-        for ticket in gone {
+        for ticket in self.parked.tickets_of(place) {
             self.parked.calls.remove(&ticket);
             self.end_call(ticket, Ending::Failed);
         }

@@ -26,7 +26,9 @@ impl World<'_> {
         };
         let Some(running) = &self.members[place].running else { return Ok(true) };
         let reader = running.machine.kv.store().reader();
-        if matches!(request, Request::Write(_)) && reader.members().version() >= AUTH_VERSION {
+        let is_checked_later =
+            reader.members().version() >= AUTH_VERSION || running.machine.awaits_repair();
+        if matches!(request, Request::Write(_)) && is_checked_later {
             return Ok(true);
         }
         let found = match reader.authorized(caller, request.operation(), || Ok(())) {
@@ -61,6 +63,9 @@ impl World<'_> {
             return Ok(Err(Error::Stopped(StopCause::Closed)));
         };
         let reader = running.machine.kv.store().reader();
+        if let Err(repairing) = reader.check_intact() {
+            return Ok(Err(Error::Store(repairing)));
+        }
         let result = match reader.query_auth(caller, query) {
             Ok(info) => Ok(info),
             Err(RequestError::Refused(KvError::Auth(cause))) => Err(cause),

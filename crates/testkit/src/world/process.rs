@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use quorate_kv_api::COMMANDS_VERSION;
 use quorate_raft_node::core::{Core, CoreConfig, OwnAddress};
-use quorate_raft_node::{Membership, RateLimit, StateMachine, begin, recover};
+use quorate_raft_node::{Membership, RateLimit, StateMachine, begin};
 use quorate_storage::{LogBatch, LogStore};
 use quorate_types::{ClusterId, Instant, MemberId};
 
 use super::World;
 use super::faults::{failed_operation, kind_of_failure};
 use crate::counts::FaultKind;
-use crate::member::Running;
 use crate::member::machine::Machine;
+use crate::member::{Repair, Running};
 use crate::oracle::consensus::LastSeen;
 use crate::oracle::flush::Flushes;
 use crate::oracle::invariants::{check_log_kept, check_vote_kept};
@@ -105,13 +105,12 @@ impl World<'_> {
         let machine = Machine::open(&member.engine, place, limits, given.clone(), self.sabotage)
             .map_err(|e| e.to_string())?
             .bootstrapping(founders);
-        let mut log = member.log.clone();
         let tuning = limits.tuning();
         let rate_limit = tuning.snapshot_rate_max.map(|rate| RateLimit::new(rate, self.now));
-        let mut found = recover(&mut log, machine.kv.applied(), &machine.kv.membership(), &tuning)
-            .map_err(|e| e.to_string())?;
+        let mut found = member.recover(&machine, &tuning)?;
         let birth = rng(self.plan.seed, Purpose::Core, place as u64, member.life);
-        let incarnation = begin(&mut log, member.enrollment.data).map_err(|e| e.to_string())?;
+        let data = member.enrollment.data;
+        let incarnation = begin(&mut member.log, data).map_err(|e| e.to_string())?;
         if self.sabotage == Some(Sabotage::ForgetVote) {
             found.log.hard_state.vote = 0;
         }
@@ -125,7 +124,7 @@ impl World<'_> {
             contacts,
             via: member.enrollment.via.clone(),
             roster: machine.kv.roster(),
-            data: Some(member.enrollment.data),
+            data: Some(data),
             version: COMMANDS_VERSION,
             seed: birth,
             tuning,
@@ -139,6 +138,7 @@ impl World<'_> {
         core.set_own_address(address, member.local_time(self.now));
         let facts = self.facts(place, incarnation, birth);
         Ok(Running {
+            repair: Repair::new(core.is_state_damaged()),
             core,
             peers: self.first_peers(place),
             flushes: Flushes::opened(machine.kv.applied().index.get()),

@@ -55,6 +55,9 @@ impl World<'_> {
         else {
             return Ok(None);
         };
+        if running.machine.awaits_repair() {
+            return Ok(None);
+        }
         let reader = running.machine.kv.store().reader();
         let unreadable = |error: RequestError| Violation::new("state-readable", error.to_string());
         let counted = match request {

@@ -145,6 +145,7 @@ impl World<'_> {
     pub(super) fn finish_applies(&mut self, place: usize) -> Result<(), Violation> {
         let mut noise = Stream::new(self.plan.seed, Purpose::Apply, place as u64, u64::MAX);
         while self.crash_now.is_none()
+            && !self.awaits_repair(place)
             && let Some(running) = self.running(place)
             && let Some(ApplyTask::Apply(entries)) = running.apply_queue.pop_front()
         {
@@ -183,7 +184,12 @@ impl World<'_> {
         member.noise.applies += 1;
         let counter = member.noise.applies;
         let mut noise = Stream::new(self.plan.seed, Purpose::Apply, place as u64, counter);
+        if running.machine.awaits_repair() && !matches!(task, ApplyTask::Install(_)) {
+            self.report_damage(place);
+            return self.start_apply(place);
+        }
         let report = match task {
+            ApplyTask::CheckDamage => return self.start_apply(place),
             ApplyTask::Apply(entries) => self.apply(place, entries, &mut noise)?,
             ApplyTask::Install(install) => self.install(place, install)?,
             ApplyTask::OpenSnapshot(to) => self.open_snapshot(place, to)?,
@@ -248,10 +254,7 @@ impl World<'_> {
         member.engine.forget_damage();
         let answers = match applied {
             Ok(answers) => answers,
-            Err(error) => {
-                self.storage_failed(place, &error.to_string())?;
-                return Ok(None);
-            }
+            Err(error) => return self.state_failed(place, &error).map(|()| None),
         };
         let run: Vec<_> = committed.into_iter().zip(hashes).collect();
         let id = place as u64 + 1;
@@ -288,7 +291,8 @@ impl World<'_> {
         }
         let Some(running) = self.running(place) else { return Ok(None) };
         let before = running.machine.kv.applied();
-        Violation::unless(before.index < install.position.index, "install", || {
+        let is_repair = running.machine.awaits_repair() && before == install.position;
+        Violation::unless(before.index < install.position.index || is_repair, "install", || {
             format!("member {} is at {before} and goes back to {install:?}", place + 1)
         })?;
         let Some(received) = running.received.remove(&install.id) else {
@@ -317,6 +321,7 @@ impl World<'_> {
         let holdings = &mut self.holdings[place];
         holdings.durable_applied = holdings.durable_applied.max(stands.index.get());
         self.compare_running(place)?;
+        self.end_repair(place)?;
         if self.reached(place, Step::Installed) {
             return Ok(None);
         }

@@ -463,4 +463,8 @@ mutants! {
     M314,
     /// A state on RocksDB records its data folder only with its next flush.
     M315,
+    /// A member with a damaged state asks for no snapshot.
+    M391,
+    /// A member with a damaged state takes no snapshot of entries that its log has.
+    M392,
 }

@@ -275,9 +275,9 @@ impl Config {
     /// 10 years, or `None` for never. Default: 1 day. Each comparison reads the whole history on
     /// every member, in small steps.
     ///
-    /// A member that differs raises the alarm
-    /// [`AlarmType::Corrupt`](crate::api::AlarmType::Corrupt), which rejects writes on all members.
-    /// The alarm has the member id 0 if it is unknown which member is wrong.
+    /// A member that differs from a majority replaces its state. Without a majority, a difference
+    /// raises the alarm [`AlarmType::Corrupt`](crate::api::AlarmType::Corrupt) for the member id 0,
+    /// which rejects writes on all members.
     ///
     /// ```
     /// use std::time::Duration;

@@ -15,6 +15,7 @@ use quorate_types::{ByteSize, DataId};
 
 use crate::bootstrap::config::Config;
 use crate::bootstrap::data::identity_file::IdentityFile;
+use crate::bootstrap::data::lost_state::has_peers;
 use crate::bootstrap::data::ownership::{Handover, Owner};
 use crate::bootstrap::data::seal::{Seal, check_seal, check_seal_for_repair};
 use crate::bootstrap::data::{HeldData, OpenData, draw_data_id};
@@ -33,6 +34,28 @@ pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> 
     let data = open_stores(config, place, identity, owner, disk)?;
     corrected.into_iter().for_each(|repair| data.repairs.note(repair));
     Ok(data)
+}
+
+/// Moves a damaged state aside, unless the member is alone. It is kept until a good one has
+/// replaced it. Returns the configuration that creates a new state with the same engine.
+pub(super) fn set_aside(config: &Config, path: &Path) -> Result<Option<Config>, OpenError> {
+    let (path, place) = hold(path, None)?;
+    if !has_peers(config, &place, &owner(&path)?.0) {
+        return Ok(None);
+    }
+    let state = path.join("state");
+    let engine = config.engine.or(Engine::of(&state)?);
+    remove_damaged_state(&path)?;
+    std::fs::rename(&state, path.join(DAMAGED_STATE))
+        .map_err(|error| StorageError::io("rename", &state, error))?;
+    sync_folder(&path)?;
+    Ok(Some(Config { engine, ..config.clone() }))
+}
+
+/// Removes the state that [`set_aside`] has moved, if there is one.
+pub(super) fn remove_damaged_state(path: &Path) -> Result<(), StorageError> {
+    let damaged = path.join(DAMAGED_STATE);
+    if damaged.exists() { remove_folder(&damaged) } else { Ok(()) }
 }
 
 /// Opens the data in the folder `path` for repair, whatever member they belong to. Creates nothing.
@@ -259,6 +282,9 @@ pub(crate) fn is_of_member(name: &str) -> bool {
 
 /// The entries that make a folder the data of a member.
 const DATA: [&str; 4] = ["IDENTITY", "WATERMARK", "log", "state"];
+
+/// The folder of a state that could not be opened.
+const DAMAGED_STATE: &str = "state-damaged";
 
 /// The file that names an unfinished operation.
 const UNFINISHED: &str = "UNFINISHED";

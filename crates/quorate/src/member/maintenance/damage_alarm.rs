@@ -1,4 +1,4 @@
-//! The alarm for damage on the disk of this member.
+//! The alarm for damage on the disk of a member that has no peer to repair it.
 
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ impl DamageAlarm {
         if self.is_raised || now < self.next || self.reader.damage().is_none() {
             return None;
         }
+        self.reader.check_intact().ok()?;
         let member_id = self.member.get();
         let alarm = i32::from(AlarmType::Corrupt);
         let alarms = self.reader.alarms();
@@ -36,6 +37,18 @@ impl DamageAlarm {
         }
         self.next = now + RETRY_INTERVAL;
         Some(AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm }.into())
+    }
+
+    /// Returns the command that clears the alarm `Corrupt` of a member that was removed. Its data
+    /// are no longer the cluster's. Only the leader calls this.
+    pub(crate) fn clear_for_removed(&mut self, now: Instant) -> Option<Command> {
+        let alarm = i32::from(AlarmType::Corrupt);
+        let members = self.reader.members();
+        let is_removed = |id: u64| members.removed().iter().any(|removed| removed.id == id);
+        let mut alarms = self.reader.alarms().into_iter().filter(|_| now >= self.next);
+        let member_id = alarms.find(|it| it.alarm == alarm && is_removed(it.member_id))?.member_id;
+        self.next = now + RETRY_INTERVAL;
+        Some(AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm }.into())
     }
 }
 
@@ -53,35 +66,75 @@ mod tests {
     use quorate_types::{CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};
 
     use super::*;
-    use crate::{Cluster, Config, Error, MemoryData, Node, Range, error::KvError, hub::Hub};
+    use crate::{Cluster, Config, Error, MemoryData, Node, Range, Watch, error::KvError, hub::Hub};
 
-    #[test]
-    fn damage_found_by_one_member_raises_an_alarm_on_all() {
+    fn open(count: usize) -> (Vec<MemoryData>, Vec<Node>) {
         let hub = Hub::new();
-        let names = ["a", "b", "c"];
-        let cluster = Cluster::of_names("test", names);
-        let data = names.map(|_| MemoryData::new());
+        let names = ["a", "b", "c"].into_iter().take(count);
+        let cluster = Cluster::of_names("test", names.clone());
+        let data: Vec<_> = names.clone().map(|_| MemoryData::new()).collect();
         let open = |(name, data)| {
             let config = Config::in_memory(data).named(name).cluster(cluster.clone());
-            Node::open(config.in_process(&hub)).unwrap()
+            Node::open(config.in_process(&hub).request_timeout(Duration::from_secs(60))).unwrap()
         };
-        let nodes: Vec<Node> = names.into_iter().zip(&data).map(open).collect();
-        let revision = nodes[0].put("k", "v").wait().unwrap().header.revision;
-        let there = nodes[1].range(Range::key("k").at_least(revision)).wait().unwrap();
-        assert_eq!((there.count, nodes[1].status().wait().unwrap().damage.is_none()), (1, true));
+        let nodes: Vec<Node> = names.zip(&data).map(open).collect();
+        nodes[0].put("k", "v").wait().unwrap();
+        (data, nodes)
+    }
 
-        data[1].engine.corrupt_next_read();
-        let failed = nodes[1].range(Range::key("k").local()).wait();
-        assert!(matches!(failed, Err(Error::Store(_))), "{failed:?}");
-        assert!(nodes[1].status().wait().unwrap().damage.is_some_and(|damage| damage.is_damage()));
-        let expected =
-            AlarmMember { member_id: nodes[1].member_id().get(), alarm: AlarmType::Corrupt.into() };
-        let client = nodes[2].client();
-        while client.alarms().wait().unwrap().alarms != [expected] {
-            client.after(Duration::from_millis(5)).wait().unwrap();
+    fn until_alarms_are(node: &Node, expected: &[AlarmMember]) {
+        while node.alarms().wait().unwrap().alarms != expected {
+            node.after(Duration::from_millis(5)).wait().unwrap();
         }
-        let refused = nodes[0].put("k", "v").wait();
+    }
+
+    fn damage() -> StoreError {
+        StoreError::Corrupt { table: "live", key: "k".into(), detail: "?" }
+    }
+
+    #[test]
+    fn damage_of_a_lone_member_raises_the_alarm() {
+        let (_data, nodes) = open(1);
+        let node = &nodes[0];
+        assert!(node.member().note_failure(damage()).is_damage());
+        let alarm = AlarmType::Corrupt.into();
+        until_alarms_are(node, &[AlarmMember { member_id: node.member_id().get(), alarm }]);
+        let refused = node.put("k", "v").wait();
         assert!(matches!(refused, Err(Error::Refused(KvError::Corrupt))), "{refused:?}");
+        assert!(node.get("k").wait().unwrap().is_some());
+        assert!(node.problems().iter().any(|it| it.to_string().contains("newest backup")));
+    }
+
+    #[test]
+    fn each_member_of_a_cluster_repairs_its_damage_and_its_watches_go_on() {
+        for count in [2, 3] {
+            let (_data, nodes) = open(count);
+            for (place, node) in nodes.iter().enumerate() {
+                let mut events = node.watch(Watch::key("w")).wait().unwrap().into_events();
+                assert!(node.member().note_failure(damage()).is_retryable());
+                let other = &nodes[(place + 1) % count];
+                let revision = other.put("w", "").wait().unwrap().header.revision;
+                assert_eq!(node.range(Range::key("k").local()).wait().unwrap().count, 1);
+                assert_eq!(events.next().unwrap().unwrap().revision(), revision);
+                assert!(node.status().wait().unwrap().damage.is_none());
+                node.put("k", "v").wait().unwrap();
+                assert_eq!(node.alarms().wait().unwrap().alarms, []);
+            }
+        }
+    }
+
+    #[test]
+    fn the_alarm_of_a_member_ends_with_its_removal() {
+        let (_data, nodes) = open(3);
+        let member_id = nodes[2].member_id().get();
+        let alarm = AlarmType::Corrupt.into();
+        let raise = AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm };
+        let _abandoned = nodes[0].member().propose(&raise.into(), Duration::from_secs(60));
+        until_alarms_are(&nodes[0], &[AlarmMember { member_id, alarm }]);
+        while let Err(error) = nodes[0].remove_member(nodes[2].member_id()).wait() {
+            assert!(error.is_retryable(), "{error}");
+        }
+        until_alarms_are(&nodes[0], &[]);
     }
 
     #[test]
@@ -102,7 +155,7 @@ mod tests {
         assert_eq!(alarm.step(seconds(0)), None);
         alarm.reader.note(&StoreError::Closed);
         assert_eq!(alarm.step(seconds(0)), None);
-        let damage = StoreError::Corrupt { table: "live", key: "k".into(), detail: "?" };
+        let damage = damage();
         alarm.reader.note(&damage);
         let raised = alarm.step(seconds(1)).unwrap();
         assert_eq!(alarm.step(seconds(2)), None, "it is on its way");

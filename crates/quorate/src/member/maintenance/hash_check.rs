@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_kv_api::{Command, HashMarkRequest, HashReportRequest};
 use quorate_mvcc::{Hashing, Reader, RequestError, StoreError};
+use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId};
 
 use crate::member::long_reads::YIELDING_PART;
@@ -20,6 +21,8 @@ pub(crate) struct Comparer {
     /// When that hash began.
     begun: Instant,
     hashing: Option<Hashing>,
+    /// Since when the hashes have differed without a verdict.
+    disputed_since: Option<Instant>,
 }
 
 impl Comparer {
@@ -32,6 +35,7 @@ impl Comparer {
             mark: 0,
             begun: Instant::ZERO,
             hashing: None,
+            disputed_since: None,
         }
     }
 
@@ -70,6 +74,35 @@ impl Comparer {
         Ok(now + interval)
     }
 
+    /// Drops the hash in progress, because the state is being replaced.
+    pub(crate) fn cancel(&mut self) {
+        self.hashing = None;
+    }
+
+    /// Returns the mark of a new comparison, if the hashes of the last one differ and no member
+    /// that could decide responds. That mark raises the alarm, or repeats a comparison that a
+    /// compaction has disturbed. Only the leader calls this.
+    pub(crate) fn end_dispute(
+        &mut self,
+        now: Instant,
+        health: Option<&HealthReport>,
+    ) -> Option<Command> {
+        let Some(missing) = self.reader.open_dispute() else {
+            self.disputed_since = None;
+            return None;
+        };
+        let since = *self.disputed_since.get_or_insert(now);
+        let responds = |id: u64| {
+            let report = MemberId::from_u64(id).and_then(|member| health?.get(member));
+            id == self.member.get() || report.is_some_and(|it| it.silent < DISPUTE_WAIT)
+        };
+        if now < since + DISPUTE_WAIT || missing.into_iter().any(responds) {
+            return None;
+        }
+        self.disputed_since = Some(now);
+        Some(HashMarkRequest {}.into())
+    }
+
     /// Returns the progress of the current hash, if there is one.
     pub(crate) fn progress(&self) -> Option<(i64, i64)> {
         self.hashing.as_ref().map(Hashing::progress)
@@ -104,6 +137,10 @@ impl Comparer {
 /// The number of history records that are hashed in one step, which takes a few milliseconds.
 const RECORDS_MAX: usize = 2_000;
 
+/// How long writes go on while hashes differ and the deciding member is silent: enough for a
+/// restart.
+const DISPUTE_WAIT: Duration = Duration::from_secs(30);
+
 /// The pause between two steps, which leaves disk bandwidth to other work.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -111,49 +148,94 @@ const PAUSE: Duration = Duration::from_millis(5);
 mod tests {
     use std::time::Duration;
 
-    use quorate_kv_api::AlarmType;
-    use quorate_storage::{Engine as _, KeyRange, Table, WriteBatch};
+    use quorate_kv_api::{AlarmMember, AlarmType, GUARDED_VERSION};
+    use quorate_storage::{Engine as _, Table, WriteBatch};
 
     use crate::{Cluster, Config, Error, MemoryData, Node, error::KvError, hub::Hub};
 
-    #[test]
-    fn member_with_different_content_raises_an_alarm() {
-        let hub = Hub::new();
-        let names = ["a", "b", "c"];
-        let cluster = Cluster::of_names("test", names);
-        let data = names.map(|_| MemoryData::new());
-        let open = |(name, data)| {
-            let config = Config::in_memory(data).named(name).cluster(cluster.clone());
-            let config = config.in_process(&hub).hash_check_interval(Duration::from_secs(1));
-            Node::open(config).unwrap()
-        };
-        let nodes: Vec<Node> = names.into_iter().zip(&data).map(open).collect();
-        for i in 0..10 {
-            nodes[0].put(format!("k{i}"), "v").wait().unwrap();
+    /// Members that compare their hashes often.
+    struct Compared {
+        hub: Hub,
+        cluster: Cluster,
+        data: Vec<MemoryData>,
+        nodes: Vec<Node>,
+    }
+
+    const NAMES: [&str; 3] = ["a", "b", "c"];
+
+    impl Compared {
+        fn of(count: usize) -> Self {
+            let cluster = Cluster::of_names("test", NAMES.into_iter().take(count));
+            let data = (0..count).map(|_| MemoryData::new()).collect();
+            let mut all = Self { hub: Hub::new(), cluster, data, nodes: Vec::new() };
+            all.nodes = (0..count).map(|place| all.open(place)).collect();
+            all.nodes[0].put("k", "v").wait().unwrap();
+            all.until(|node| node.members().wait().unwrap().version >= GUARDED_VERSION);
+            all
         }
-        let revision = nodes[1].get("k0").wait().unwrap().unwrap().mod_revision;
-        let client = nodes[2].client();
-        // Nothing else detects records that are missing on the disk of one member.
-        let mut damage = WriteBatch::new();
-        let key = [revision.to_be_bytes(), 0i64.to_be_bytes()].concat();
-        damage
-            .delete_range(Table("history"), KeyRange::new(key.clone(), [&key[..], b"\0"].concat()));
-        data[1].engine.write(&damage).unwrap();
-        let hashes: Vec<u32> = nodes.iter().map(|node| node.hash(0).wait().unwrap().hash).collect();
-        assert!(hashes[0] == hashes[2] && hashes[0] != hashes[1]);
-        let alarm = loop {
-            // A difference between only two members does not show which one is right. The alarm
-            // then has the member id 0.
-            let alarms = client.alarms().wait().unwrap().alarms;
-            if let Some(alarm) = alarms.into_iter().find(|alarm| alarm.member_id != 0) {
-                break alarm;
+
+        fn open(&self, place: usize) -> Node {
+            let config = Config::in_memory(&self.data[place]).named(NAMES[place]);
+            let config = config.cluster(self.cluster.clone()).in_process(&self.hub);
+            let config = config.request_timeout(Duration::from_secs(60));
+            Node::open(config.hash_check_interval(Duration::from_secs(1))).unwrap()
+        }
+
+        /// Removes a record from the second member. No checksum detects that.
+        fn falsify(&self) {
+            let revision = self.nodes[1].get("k").wait().unwrap().unwrap().mod_revision;
+            let mut damage = WriteBatch::new();
+            damage.delete(Table("history"), [revision.to_be_bytes(), [0; 8]].concat());
+            self.data[1].engine.write(&damage).unwrap();
+        }
+
+        /// Waits until a condition holds for the second member.
+        fn until(&self, holds: impl Fn(&Node) -> bool) {
+            while !holds(&self.nodes[1]) {
+                self.nodes[1].after(Duration::from_millis(20)).wait().unwrap();
             }
-            client.after(Duration::from_millis(20)).wait().unwrap();
-        };
-        assert_eq!(alarm.alarm, AlarmType::Corrupt as i32);
-        assert_eq!(alarm.member_id, nodes[1].member_id().get());
-        let refused = nodes[0].put("k", "v").wait();
+        }
+
+        fn until_equal(&self) {
+            let right = self.nodes[0].hash(2).wait().unwrap().hash;
+            self.until(|node| node.hash(2).wait().is_ok_and(|found| found.hash == right));
+        }
+    }
+
+    #[test]
+    fn a_member_that_differs_from_the_majority_repairs_itself_without_an_alarm() {
+        let all = Compared::of(3);
+        all.falsify();
+        all.until(|node| {
+            all.nodes[0].put("other", "v").wait().unwrap();
+            node.member().repairs.count() > 0
+        });
+        all.until_equal();
+        assert!(all.nodes[1].member().repairs.newest()[0].damage.contains("differs"));
+        assert_eq!(all.nodes[0].alarms().wait().unwrap().alarms, []);
+        assert_eq!(all.nodes[0].member().repairs.count(), 0);
+    }
+
+    #[test]
+    fn two_members_that_differ_stop_writes() {
+        let all = Compared::of(2);
+        all.falsify();
+        let undecided = AlarmMember { member_id: 0, alarm: AlarmType::Corrupt.into() };
+        all.until(|node| node.alarms().wait().unwrap().alarms == [undecided]);
+        let refused = all.nodes[0].put("k", "v").wait();
         assert!(matches!(refused, Err(Error::Refused(KvError::Corrupt))), "{refused:?}");
-        assert!(nodes[0].get("k0").wait().unwrap().is_some());
+        assert!(all.nodes[0].get("k").wait().unwrap().is_some());
+    }
+
+    #[test]
+    fn writes_resume_when_the_deciding_member_returns() {
+        let mut all = Compared::of(3);
+        all.nodes.pop().unwrap().close().wait().unwrap();
+        all.falsify();
+        all.until(|node| !node.alarms().wait().unwrap().alarms.is_empty());
+        all.nodes.push(all.open(2));
+        all.until_equal();
+        all.until(|node| node.alarms().wait().unwrap().alarms.is_empty());
+        all.nodes[0].put("k", "v").wait().unwrap();
     }
 }

@@ -12,7 +12,7 @@ use quorate_raft_node::driver::{Abandoned, Signal};
 use super::{Freshness, MemberSeam};
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::client::seam::{Response, Seam, WatchAnswer};
+use crate::client::seam::{Request, Response, Seam, WatchAnswer};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::Guard;
@@ -20,6 +20,22 @@ use crate::member::long_reads::{STEP_RECORDS, YIELDING_PART};
 use crate::member::parked::{Attempt, Parked};
 
 impl MemberSeam {
+    /// Starts a read once the state is repaired.
+    pub(super) fn after_repair(
+        &self,
+        usual: Freshness,
+        request: Request,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        let seam = self.clone();
+        let deadline = self.now() + timeout;
+        let repaired = self.member.on_repair(timeout);
+        Pending::steps(Arc::new(self.clone()), async move {
+            repaired.await?;
+            seam.submit_with(usual, request, deadline.saturating_since(seam.now())).await
+        })
+    }
+
     /// Waits for the next events of a watch, or until the timeout.
     pub(super) fn watch(
         &self,

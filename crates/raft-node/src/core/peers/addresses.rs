@@ -49,7 +49,7 @@ impl Peers {
     }
 
     /// Returns the addresses of all other members, as far as this member knows them.
-    pub(super) fn addresses(&self) -> BTreeMap<MemberId, String> {
+    pub(in crate::core) fn addresses(&self) -> BTreeMap<MemberId, String> {
         let first = self.first_contacts.iter().filter(|_| self.roster.is_none());
         let members = self.roster.iter().flat_map(|roster| &roster.members);
         let told = |contact: &Contact| {

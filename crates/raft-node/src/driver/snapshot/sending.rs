@@ -14,7 +14,7 @@ use crate::driver::metrics::Transit;
 use crate::driver::pacer::Pacer;
 use crate::driver::stop::{StopCause, StopSignal};
 use crate::driver::threads::{Duty, spawn};
-use crate::machine::{SnapshotSource, go_on_after};
+use crate::machine::{MachineError, SnapshotSource, go_on_after};
 
 impl<R: Send + 'static> SnapshotExchange<R> {
     /// Sends the snapshot opened for `to` on a thread of its own, without the part that the peer
@@ -61,7 +61,10 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         let mut end = SnapshotEnd::Useless;
         signal.guard(SEND_THREAD, || {
             if let Some(opened) = &mut opened {
-                end = self.stream(opened, to, head, after, transport)?;
+                match self.stream(opened, to, head, after, transport) {
+                    Ok(ended) => end = ended,
+                    Err(failure) => self.damage.check(failure).map_err(StopCause::Machine)?,
+                }
             }
             Ok(())
         });
@@ -88,13 +91,13 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         head: Bytes,
         after: SnapshotPart,
         transport: &dyn Transport,
-    ) -> Result<SnapshotEnd, StopCause> {
+    ) -> Result<SnapshotEnd, MachineError> {
         let source = &mut *opened.source;
         let is_wanted = || self.shelf.lock().is_wanted(to);
-        if !go_on_after(source, &after, is_wanted).map_err(StopCause::Machine)? {
+        if !go_on_after(source, &after, is_wanted)? {
             return Ok(SnapshotEnd::Useless);
         }
-        let size_max = source.size_max().map_err(StopCause::Machine)?;
+        let size_max = source.size_max()?;
         let held = after.size + after.blocks * LENGTH_SIZE as u64;
         let Ok(mut sink) = transport.open_bulk(to, head, size_max.saturating_sub(held)) else {
             return Ok(SnapshotEnd::Broken);
@@ -116,13 +119,13 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         to: MemberId,
         transit: &Transit,
         size_max: u64,
-    ) -> Result<bool, StopCause> {
+    ) -> Result<bool, MachineError> {
         let mut pacer = Pacer::new(&self.monitor);
         let logged = || self.monitor.metrics.log_written.load(Ordering::Relaxed);
         let logged_before = logged();
         // A resumed stream has used an unknown part of the log, and a limited one pauses anyway.
         let yields = source.part().blocks == 0 && self.shelf.lock().limit.is_none();
-        while let Some(block) = source.next_block().map_err(StopCause::Machine)? {
+        while let Some(block) = source.next_block()? {
             if !self.write(sink, to, &block) {
                 return Ok(false);
             }

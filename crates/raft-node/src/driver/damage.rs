@@ -1,0 +1,45 @@
+//! Failures of the state that a snapshot from a peer repairs; see `core/repair.rs`.
+
+use std::sync::Arc;
+
+use super::Driver;
+use super::mailbox::{Event, Mailbox};
+use crate::machine::{DamageHandler, MachineError, StateMachine};
+
+/// Lets a thread begin the repair of the state instead of stopping the member.
+pub(super) struct Damage<R> {
+    handler: Option<Arc<dyn DamageHandler>>,
+    mailbox: Mailbox<R>,
+}
+
+impl<R> Damage<R> {
+    /// Creates one for a state that is never repaired.
+    pub(super) fn fatal(mailbox: &Mailbox<R>) -> Self {
+        Self { handler: None, mailbox: mailbox.clone() }
+    }
+
+    pub(super) fn of(machine: &impl StateMachine, mailbox: &Mailbox<R>) -> Self {
+        Self { handler: machine.damage_handler(), mailbox: mailbox.clone() }
+    }
+
+    pub(super) fn awaits_repair(&self) -> bool {
+        self.handler.as_ref().is_some_and(|handler| handler.awaits_repair())
+    }
+
+    /// Begins the repair after a failure. Returns the failure if the member must stop.
+    pub(super) fn check(&self, failure: MachineError) -> Result<(), MachineError> {
+        if !self.handler.as_ref().is_some_and(|handler| handler.takes(&failure)) {
+            return Err(failure);
+        }
+        self.mailbox.send(Event::DamageFound);
+        Ok(())
+    }
+}
+
+impl<R: Send + 'static> Driver<R> {
+    /// Begins the repair of the state if the state machine waits for one.
+    #[doc(hidden)]
+    pub fn check_damage(&self) {
+        self.mailbox.send(Event::DamageFound);
+    }
+}
