@@ -55,7 +55,7 @@ impl fmt::Display for Repair {
             Remedy::BitCorrected => "the bit was corrected",
             Remedy::Rewritten => "the file was written again",
             Remedy::LogRebuilt => "the log was rebuilt without the entries that the state contains",
-            Remedy::StateReplaced => "the state was discarded and is replaced by a good copy",
+            Remedy::StateReplaced => "a new state is needed, from the log or another member",
         };
         write!(f, "{} was damaged ({}); {done}", self.path.display(), self.damage)
     }

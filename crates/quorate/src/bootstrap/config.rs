@@ -62,7 +62,7 @@ pub struct Config {
     pub(crate) requests_pending_max: usize,
     pub(crate) engine: Option<Engine>,
     /// Whether the folder is a temporary copy, with links to the table files of the original.
-    #[cfg(feature = "rocksdb")]
+    #[cfg(feature = "durable")]
     pub(crate) is_shadow: bool,
     pub(crate) cache_size: ByteSize,
     pub(crate) write_buffer_size: ByteSize,
@@ -186,7 +186,7 @@ impl Config {
             limits: Limits::default(),
             requests_pending_max: 65_536,
             engine: None,
-            #[cfg(feature = "rocksdb")]
+            #[cfg(feature = "durable")]
             is_shadow: false,
             cache_size: ByteSize::mib(64),
             write_buffer_size: ByteSize::mib(64),

@@ -5,6 +5,9 @@ use std::time::Duration;
 use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
 use quorate_mvcc::Reader;
 use quorate_types::{Instant, MemberId};
+use tracing::error;
+
+use crate::operation::problems::Problem;
 
 /// Raises the alarm `Corrupt` after a read found damage, and repeats that until the alarm is
 /// active. It is not raised again after it was cleared, because the operator then knows of the
@@ -24,9 +27,10 @@ impl DamageAlarm {
 
     /// Returns the command to be proposed now.
     pub(crate) fn step(&mut self, now: Instant) -> Option<Command> {
-        if self.is_raised || now < self.next || self.reader.damage().is_none() {
+        if self.is_raised || now < self.next {
             return None;
         }
+        let damage = self.reader.damage()?;
         self.reader.check_intact().ok()?;
         let member_id = self.member.get();
         let alarm = i32::from(AlarmType::Corrupt);
@@ -35,6 +39,7 @@ impl DamageAlarm {
         if self.is_raised {
             return None;
         }
+        error!(member = %self.member, problem = %Problem::Damage(damage), "damage found");
         self.next = now + RETRY_INTERVAL;
         Some(AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm }.into())
     }

@@ -38,7 +38,7 @@ impl Survivor {
             let shadow = Shadow::of(path)?;
             let config = Config {
                 data: shadow.path().into(),
-                #[cfg(feature = "rocksdb")]
+                #[cfg(feature = "durable")]
                 is_shadow: true,
                 ..config.clone()
             };
