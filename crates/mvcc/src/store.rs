@@ -237,8 +237,8 @@ impl Store {
     ///
     /// [`StoreError::Storage`] or [`StoreError::Corrupt`]. No outcome is then appended, and the
     /// store refuses all later writes with [`StoreError::Stopped`]. After damage in a cluster,
-    /// which includes [`StoreError::Diverged`], it refuses them with [`StoreError::Repairing`] until
-    /// [`Self::install`] has replaced the state.
+    /// which includes [`StoreError::Diverged`], it refuses them with [`StoreError::Repairing`]
+    /// until [`Self::install`] has replaced the state.
     ///
     /// # Panics
     ///

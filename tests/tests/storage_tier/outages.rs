@@ -216,12 +216,12 @@ const LIES_ABOUT_CHECKPOINTS: &str =
 /// Returns whether a path belongs to a kind of file or folder.
 type IsPlace = fn(&str) -> bool;
 
-const SYNCED: [(&str, IsPlace); 8] = [
+/// RocksDB's `CURRENT` is not among them, because opening repairs it from `CURRENT-GENERATION`.
+const SYNCED: [(&str, IsPlace); 7] = [
     ("files of the log", |path| path.ends_with(".raftlog")),
     ("the folder of the log", |path| path == "/log"),
     ("table files", |path| path.ends_with(".sst")),
     ("manifests", |path| path.contains("/MANIFEST")),
-    ("names of manifests", |path| path.ends_with(".dbtmp")),
     ("folders of databases", |path| path.starts_with("/state/") && !path.contains('.')),
     ("the name of the generation", |path| path.contains("/CURRENT-GENERATION")),
     ("the folder of generations", |path| path == "/state"),

@@ -157,7 +157,10 @@ impl<T, R> Core<T, R> {
     /// limit: they may need just these entries to be committed, and the leader limits their size.
     fn postpone_entries(&mut self, message: &mut Message) {
         let adds_only = message.index >= self.raw.raft.raft_log.last_index();
-        let waiting = match self.repairs.is_damaged() {
+        // A damaged member withholds the commit index. It may refuse entries only if the leader is
+        // ahead of that, because only then the leader has a state that can repair it.
+        let is_withheld = message.commit > self.raw.raft.raft_log.committed;
+        let waiting = match self.repairs.is_damaged() && is_withheld {
             true => self.raw.store().unapplied_size(),
             false => self.raw.store().applicable_size(),
         };
