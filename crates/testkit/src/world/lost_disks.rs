@@ -64,7 +64,11 @@ impl World<'_> {
     /// - No change may be in progress that could give members without data a quorum.
     /// - No removed member may run that does not know about its removal: two such members could
     ///   elect a leader with outdated votes.
+    /// - No member may lack its state: this one may have the only state that can repair it.
     fn may_lose_disk(&self, place: usize, copy: bool) -> bool {
+        if self.members.iter().any(|member| member.lacks_state) {
+            return false;
+        }
         let cluster = self.applied.model().cluster();
         let id = place as u64 + 1;
         let Some(known) = cluster.members.iter().find(|member| member.id == id) else {

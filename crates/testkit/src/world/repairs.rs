@@ -26,7 +26,7 @@ impl World<'_> {
         failure: &MachineError,
     ) -> Result<(), Violation> {
         let id = self.members[place].id;
-        let has_source = self.members.iter().all(|member| !member.lacks_state)
+        let has_source = self.members.iter().all(|it| !it.lacks_state && !it.enrollment.is_lost)
             && self.consensus.memberships.last().voters().any(|voter| voter != id);
         let member = &mut self.members[place];
         let handler = member.running.as_ref().and_then(|it| it.machine.kv.damage_handler());
