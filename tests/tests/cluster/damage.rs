@@ -25,7 +25,7 @@ fn fill(node: &Node) {
         };
         node.put(format!("key/{number}"), (0..4_000).map(next).collect::<Vec<u8>>())
             .wait()
-            .unwrap();
+            .expect("the member serves");
     }
     until_purged(node);
 }
@@ -33,23 +33,25 @@ fn fill(node: &Node) {
 const KEYS: usize = 100;
 
 fn flip_bit(file: &Path) {
-    let mut content = std::fs::read(file).unwrap();
+    let mut content = std::fs::read(file).expect("readable");
     let middle = content.len() / 2;
     content[middle] ^= 4;
-    std::fs::write(file, content).unwrap();
+    std::fs::write(file, content).expect("writable");
 }
 
 /// Returns the largest file below a folder whose name contains `part`.
 fn largest(folder: &Path, part: &str) -> PathBuf {
-    let is_meant = |file: &PathBuf| file.file_name().unwrap().to_string_lossy().contains(part);
+    let is_meant =
+        |file: &PathBuf| file.file_name().expect("a file").to_string_lossy().contains(part);
     let all = files(folder, "").into_iter().filter(is_meant);
-    all.max_by_key(|file| file.metadata().unwrap().len()).unwrap_or_else(|| panic!("no {part}"))
+    all.max_by_key(|file| file.metadata().expect("readable").len())
+        .unwrap_or_else(|| panic!("no {part}"))
 }
 
 /// Waits until a member serves all keys, and has the same hash as another one.
 fn until_repaired(node: &Node, other: &Client) {
-    let revision = other.put("mark", "").wait().unwrap().header.revision;
-    let right = other.hash(revision).wait().unwrap().hash;
+    let revision = other.put("mark", "").wait().expect("the member serves").header.revision;
+    let right = other.hash(revision).wait().expect("the member serves").hash;
     let read = || -> Result<_, quorate::Error> {
         Ok((node.range(Range::prefix("key/")).wait()?.kvs.len(), node.hash(revision).wait()?.hash))
     };
@@ -67,20 +69,20 @@ fn damage_under_load(group: &mut Group, place: usize, damage: impl FnOnce(&Path)
         scope.spawn(|| {
             for other in others.iter().cycle().take_while(|_| !ends.load(Ordering::Relaxed)) {
                 other.put("load", "").wait().expect("the other members notice nothing");
-                other.after(Duration::from_millis(5)).wait().unwrap();
+                other.after(Duration::from_millis(5)).wait().expect("the member serves");
             }
         });
         let repair = std::panic::AssertUnwindSafe(|| {
-            group.take(place).close().wait().unwrap();
+            group.take(place).close().wait().expect("it closes");
             damage(&group.path(place));
             group.open(place);
             until_repaired(group.node(place), &others[0]);
         });
         let repaired = std::panic::catch_unwind(repair);
         ends.store(true, Ordering::Relaxed);
-        repaired.unwrap();
+        repaired.expect("the member is repaired");
     });
-    assert_eq!(group.node(place).alarms().wait().unwrap().alarms, []);
+    assert_eq!(group.node(place).alarms().wait().expect("the member serves").alarms, []);
 }
 
 /// Damages each kind of file in one member after the other. The first kind holds the keys.
@@ -93,7 +95,7 @@ fn check_repairs(mut group: Group, kinds: &[&str]) {
         damage_under_load(&mut group, place, |folder| {
             let file = largest(folder, kind);
             flip_bit(&file);
-            name = file.file_name().unwrap().to_string_lossy().into_owned();
+            name = file.file_name().expect("a file").to_string_lossy().into_owned();
         });
         if turn == 0 {
             let problems = || group.node(place).problems();
@@ -103,7 +105,9 @@ fn check_repairs(mut group: Group, kinds: &[&str]) {
         }
     }
     let leader = group.leader();
-    damage_under_load(&mut group, leader, |it| std::fs::remove_dir_all(it.join("state")).unwrap());
+    damage_under_load(&mut group, leader, |it| {
+        std::fs::remove_dir_all(it.join("state")).expect("removable")
+    });
     for place in 0..3 {
         let is_left = || group.path(place).join("state-damaged").exists();
         wait_for("the removal of the damaged state", || (!is_left()).then_some(()));
