@@ -160,8 +160,9 @@ impl<T, R> Core<T, R> {
         // A damaged member withholds the commit index. It may refuse entries only if the leader is
         // ahead of that, because only then the leader has a state that can repair it.
         let is_withheld = message.commit > self.raw.raft.raft_log.committed;
-        let waiting = match self.repairs.is_damaged() && is_withheld {
-            true => self.raw.store().unapplied_size(),
+        let waiting = match self.repairs.is_damaged() {
+            true if is_withheld => self.raw.store().unapplied_size(),
+            true => 0,
             false => self.raw.store().applicable_size(),
         };
         let behind = waiting > self.tuning.unapplied_size_max.bytes();
