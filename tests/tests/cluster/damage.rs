@@ -64,6 +64,10 @@ fn until_repaired(node: &Node, other: &Client) {
 /// Stops a member, damages its folder and opens it again, while the others write.
 fn damage_under_load(group: &mut Group, place: usize, damage: impl FnOnce(&Path)) {
     let others = [1, 2].map(|step| group.node((place + step) % 3).client());
+    for other in &others {
+        // A member that is behind may get its write in a snapshot, and lose the response.
+        other.get("load").wait().expect("the member catches up");
+    }
     let ends = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {

@@ -178,7 +178,8 @@ mod tests {
             let config = Config::in_memory(&self.data[place]).named(NAMES[place]);
             let config = config.cluster(self.cluster.clone()).in_process(&self.hub);
             let config = config.request_timeout(Duration::from_secs(60));
-            Node::open(config.hash_check_interval(Duration::from_secs(1))).unwrap()
+            // A member that has not reported by the next mark counts as missing.
+            Node::open(config.hash_check_interval(Duration::from_secs(5))).unwrap()
         }
 
         /// Removes a record from the second member. No checksum detects that.
