@@ -56,7 +56,7 @@ impl EngineDisk {
     }
 
     /// Refuses an `action` of a view or a restore that began before a crash.
-    fn check_life(&self, lives: u64, action: &'static str) -> Result<(), StorageError> {
+    fn check_incarnation(&self, lives: u64, action: &'static str) -> Result<(), StorageError> {
         if self.lives() == lives {
             return Ok(());
         }
@@ -224,7 +224,7 @@ struct MemoryView {
 impl MemoryView {
     fn check(&self) -> Result<(), StorageError> {
         self.shared.faults.check(Operation::Read, ENGINE_PATH)?;
-        self.shared.check_life(self.lives, "read")
+        self.shared.check_incarnation(self.lives, "read")
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M16))]
@@ -288,7 +288,7 @@ impl Restore for MemoryRestore {
         let Self { engine, lives, content, .. } = *self;
         let mut current = engine.shared.current.write();
         engine.shared.latch.check()?;
-        engine.shared.check_life(lives, "restore")?;
+        engine.shared.check_incarnation(lives, "restore")?;
         engine.check(Operation::Sync)?;
         *current = Current::durable(content);
         Ok(())
