@@ -317,7 +317,8 @@ impl Attack {
                 raft.entries.clear();
                 let index = index.apply(raft.index, raft.commit, &victim);
                 let membership = Bytes::from_static(membership);
-                raft.snapshot = Some(Snapshot { term: raft.term, index, membership, after: None });
+                raft.snapshot =
+                    Some(Snapshot { term: raft.term, index, membership, ..Snapshot::default() });
             }
         }
         for (which, value) in &self.numbers {

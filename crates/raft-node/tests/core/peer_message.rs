@@ -8,7 +8,7 @@ use prost::Message as _;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub(crate) kind: Option<PeerBody>,
     #[prost(message, optional, tag = "15")]
     pub(crate) sender: Option<Sender>,
@@ -52,6 +52,20 @@ pub(crate) enum PeerBody {
     HealthReport(HealthReport),
     #[prost(message, tag = "11")]
     HealthReportRequest(HealthReportRequest),
+    /// Not taken apart: no test changes its fields.
+    #[prost(bytes = "bytes", tag = "12")]
+    Resources(Bytes),
+    /// Not taken apart either.
+    #[prost(bytes = "bytes", tag = "13")]
+    Clock(Bytes),
+    #[prost(message, tag = "14")]
+    SnapshotRequest(SnapshotRequest),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct SnapshotRequest {
+    #[prost(uint64, tag = "1")]
+    pub(crate) index: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -91,6 +105,12 @@ pub(crate) struct HealthReport {
     pub(crate) members: Vec<MemberReport>,
     #[prost(uint64, optional, tag = "3")]
     pub(crate) known_change: Option<u64>,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub(crate) resources: Vec<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub(crate) clocks: Vec<Bytes>,
+    #[prost(fixed64, repeated, tag = "6")]
+    pub(crate) lost: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -157,6 +177,8 @@ pub(crate) struct Snapshot {
     pub(crate) membership: Bytes,
     #[prost(message, optional, tag = "4")]
     pub(crate) after: Option<ViewPart>,
+    #[prost(uint64, tag = "5")]
+    pub(crate) is_requested: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -253,6 +275,9 @@ impl PeerBody {
             | Self::Dismissal(_)
             | Self::HealthReport(_)
             | Self::HealthReportRequest(_)
+            | Self::Resources(_)
+            | Self::Clock(_)
+            | Self::SnapshotRequest(_)
             | Self::ViewPart(_)
             | Self::PictureQuestion(_) => {}
         }
@@ -281,7 +306,8 @@ impl PeerBody {
                 let members = survey.members.iter_mut();
                 members.flat_map(|it| [&mut it.member, &mut it.matched, &mut it.silent]).collect()
             }
-            Self::HealthReportRequest(HealthReportRequest {}) => Vec::new(),
+            Self::SnapshotRequest(request) => vec![&mut request.index],
+            Self::HealthReportRequest(_) | Self::Resources(_) | Self::Clock(_) => Vec::new(),
         }
     }
 }

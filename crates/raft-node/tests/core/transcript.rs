@@ -216,6 +216,9 @@ fn message(outbound: &Outbound) -> String {
         PeerBody::Dismissal(_) => "you take no part any more".to_owned(),
         PeerBody::HealthReport(_) => "this is how we are".to_owned(),
         PeerBody::HealthReportRequest(_) => "how are we?".to_owned(),
+        PeerBody::Resources(_) => "resources".to_owned(),
+        PeerBody::Clock(_) => "time of day".to_owned(),
+        PeerBody::SnapshotRequest(request) => format!("snapshot with {}, please", request.index),
     };
     format!("to {}: {text}", outbound.to.get())
 }
