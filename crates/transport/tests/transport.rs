@@ -5,6 +5,8 @@
 mod authority;
 #[path = "transport/hub.rs"]
 mod hub;
+#[path = "../../../tests/common/ports.rs"]
+mod ports;
 #[path = "transport/presence.rs"]
 mod presence;
 #[path = "transport/suite.rs"]

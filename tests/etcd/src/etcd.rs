@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -157,7 +156,7 @@ impl Etcd {
     fn spawn(binary: &Binary, flags: &[&str]) -> Result<Self, String> {
         let folder = TempDir::new().map_err(|error| format!("no temporary folder: {error}"))?;
         let [client_url, peer_url, other_url] =
-            free_urls().map_err(|error| format!("no port: {error}"))?;
+            [(); 3].map(|()| format!("http://127.0.0.1:{}", crate::ports::free_port()));
         let log = File::create(folder.path().join(LOG));
         let log = log.map_err(|error| format!("no log file: {error}"))?;
         let mut command = Command::new(&binary.path);
@@ -243,17 +242,6 @@ impl Drop for Etcd {
 fn is_setting_of_etcd(name: &OsString) -> bool {
     let name = name.to_string_lossy();
     name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH"
-}
-
-fn free_urls() -> std::io::Result<[String; 3]> {
-    // The ports are held until all are known, so that they differ.
-    let bind = || TcpListener::bind("127.0.0.1:0");
-    let [client, peer, other] = &[bind()?, bind()?, bind()?];
-    Ok([url(client)?, url(peer)?, url(other)?])
-}
-
-fn url(listener: &TcpListener) -> std::io::Result<String> {
-    Ok(format!("http://{}", listener.local_addr()?))
 }
 
 const LOG: &str = "log";

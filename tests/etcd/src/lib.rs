@@ -19,6 +19,8 @@ pub mod gateway;
 pub mod generate;
 pub mod json;
 pub mod operation;
+#[path = "../../common/ports.rs"]
+mod ports;
 pub mod quorate;
 pub mod run;
 pub mod tree;

@@ -22,6 +22,8 @@ mod namespace;
 #[path = "../../../raft-node/tests/core/peer_message.rs"]
 mod peer_message;
 mod permissions;
+#[path = "../../../../tests/common/ports.rs"]
+mod ports;
 mod prefix_limits;
 mod queues;
 mod quota;

@@ -1,27 +1,17 @@
 //! Members that encrypt their messages.
 
-use std::net::TcpListener;
-
 use quorate::error::TransportError;
 use quorate::security::TlsFault;
 use quorate::{Cluster, Config, MemoryData, Node, OpenError, Range, Security};
 
-/// Returns an address of this machine that was free a moment ago.
 fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    format!("https://{}", listener.local_addr().expect("bound"))
+    format!("https://127.0.0.1:{}", crate::ports::free_port())
 }
 
-/// Opens a member at an address that is still free.
+/// Opens a member at a free address.
 fn open(config: impl Fn(&str) -> Config) -> (Node, String) {
-    for _ in 0..100 {
-        let address = free_address();
-        match Node::open(config(&address)) {
-            Err(OpenError::Transport(TransportError::Listen { .. })) => {}
-            opened => return (opened.expect("opens"), address),
-        }
-    }
-    panic!("all ports are taken")
+    let address = free_address();
+    (Node::open(config(&address)).expect("opens"), address)
 }
 
 #[test]

@@ -490,8 +490,7 @@ fn a_bulk_header_that_is_too_long_is_refused() {
 
 #[test]
 fn a_member_listens_on_all_its_addresses() {
-    let taken = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").expect("loopback has ports"));
-    let addresses = taken.map(|it| it.local_addr().expect("it is bound").to_string());
+    let addresses = [0, 1].map(|_| format!("127.0.0.1:{}", crate::ports::free_port()));
     let mut config = config(MemberId::new(1));
     config.listen = addresses.join(",");
     let transport = bind(config);
