@@ -71,7 +71,7 @@ seed! { in claim:
 
 // commands/restore.rs
 seed! { in restores: mutant!(M250, !difference.is_skipped(), !difference.is_bookkeeping) }
-seed! { in check_restore: mutant!(M252, space_of(&put, is_new), 0) }
+seed! { in check_restore: mutant!(M252, space_of(&put), 0) }
 seed! { in check_restore: mutant!(M256, put.lease != 0, false) }
 
 // commands/keys.rs

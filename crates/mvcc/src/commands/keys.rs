@@ -13,7 +13,6 @@ use crate::commands::execute::{Execute, Execution};
 use crate::keys::range::range;
 use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
 use crate::keys::response::{answer_size, starting_at, visit_current};
-use crate::keys::single_copy::{SINGLE_COPY_VERSION, is_stored_once};
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
 use crate::store::meta::Head;
@@ -90,14 +89,8 @@ impl Execution<'_, '_> {
         let superseded = old.map(|old| old.revision).unwrap_or_default();
         assert!(superseded.main <= revision.main, "{revision:?} supersedes {superseded:?}");
         assert!(attributes.version >= 1, "versions count from 1: {attributes:?}");
-        let mut live = LiveRecord::new(revision, attributes, value);
-        live.header.is_single_copy = old.is_none()
-            && is_stored_once(&live.value)
-            && self.cluster.members().version() >= SINGLE_COPY_VERSION;
-        let history = match live.header.is_single_copy {
-            true => HistoryRecord::first_put(key, attributes, &live.value),
-            false => HistoryRecord::put(key, superseded, attributes, &live.value),
-        };
+        let live = LiveRecord::new(revision, attributes, value);
+        let history = HistoryRecord::put(key, superseded, attributes, &live.value);
         let old_size = old.map(|old| old.value_size);
         self.count(key, old_size, Some(live.header.value_size));
         self.changeset.add_history(revision, history);

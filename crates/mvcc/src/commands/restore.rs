@@ -6,7 +6,6 @@ use quorate_kv_api::{
 };
 
 use crate::commands::execute::Execution;
-use crate::keys::single_copy::is_stored_once;
 use crate::past::check_readable;
 use crate::past::differences::{DiffQuery, has_other_version, read_page};
 use crate::{Operation, RequestError};
@@ -59,10 +58,9 @@ impl Execution<'_, '_> {
         let mut cost = 0;
         self.visit_differences(request, |execution, difference| {
             let is_restored = execution.restores(request, &difference);
-            let is_new = difference.before.is_none();
             let Some(old) = difference.after.filter(|_| is_restored) else { return Ok(()) };
             let put = PutRequest::new(old.key, old.value).lease(old.lease);
-            cost += space_of(&put, is_new);
+            cost += space_of(&put);
             if put.lease != 0 {
                 execution.authorize(caller, Operation::Command(&CommandKind::Put(put)))?;
             }
@@ -119,11 +117,10 @@ impl Execution<'_, '_> {
     }
 }
 
-/// Returns the space of a put. A single one may count its value once, as in etcd. But most values
-/// are in two tables, and a restore may have as many as the store.
-fn space_of(put: &PutRequest, is_new: bool) -> u64 {
-    let copy = if is_new && is_stored_once(&put.value) { 0 } else { put.value.len() as u64 };
-    put.space_cost() + copy
+/// Returns the space of a put. A single one may count its value once, as in etcd. But each value
+/// is in two tables, and a restore may have as many as the store.
+fn space_of(put: &PutRequest) -> u64 {
+    put.space_cost() + put.value.len() as u64
 }
 
 /// The number of keys that a restore compares before it changes them.

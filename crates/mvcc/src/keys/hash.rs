@@ -10,11 +10,12 @@ use crate::codec::put_varint;
 use crate::keys::bump;
 use crate::keys::range::Walk;
 use crate::keys::record::{
-    Change, HistoryRecord, OldVersion, REVISION_LEN, Revision, encode_version_key, key_value,
+    Attributes, Change, HistoryRecord, OldVersion, REVISION_LEN, Revision, decode_live,
+    encode_version_key, key_value,
 };
 use crate::keys::source::ViewSource;
 use crate::store::meta::Head;
-use crate::{HISTORY, RequestError, StoreError, VERSIONS};
+use crate::{HISTORY, LIVE, RequestError, StoreError, VERSIONS};
 
 /// A hash of the store's history. If two stores have different hashes at the same revision and
 /// compact revision, their data differs.
@@ -25,7 +26,8 @@ use crate::{HISTORY, RequestError, StoreError, VERSIONS};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoreHash {
     /// CRC-32C over the table name `key` and, for each change in order, the row of etcd's table of
-    /// that name: the revision as key and the marshalled `KeyValue` as value.
+    /// that name: the revision as key and the marshalled `KeyValue` as value. A store
+    /// whose current values differ from its history has another hash.
     pub hash: u32,
     /// The last revision included.
     pub revision: i64,
@@ -48,6 +50,11 @@ pub struct Hashing {
     /// The record of a [`bump`], until it is included.
     bump: Option<Revision>,
     hash: u32,
+    /// The next key of `live` to read, once `history` has been read.
+    next_key: Option<Bytes>,
+    /// The sum of the checksums of the current versions in `history`, less those in `live`, which
+    /// is what reads return. It ends as zero in an intact store, whose hash thus is etcd's.
+    imbalance: u32,
 }
 
 impl Hashing {
@@ -71,7 +78,18 @@ impl Hashing {
         let at = revision;
         let next = Revision::default();
         let hash = crc32c::crc32c(b"key");
-        Ok(Self { source, revision, compact_revision, search, at, next, bump, hash })
+        Ok(Self {
+            source,
+            revision,
+            compact_revision,
+            search,
+            at,
+            next,
+            bump,
+            hash,
+            next_key: None,
+            imbalance: 0,
+        })
     }
 
     /// Returns the revision reached so far and the one to reach.
@@ -94,6 +112,17 @@ impl Hashing {
             }
             return Ok(None);
         }
+        if self.next_key.is_none() && !self.read_history(&mut budget)?
+            || !self.read_live(&mut budget)?
+        {
+            return Ok(None);
+        }
+        let Self { hash, imbalance, revision, compact_revision, .. } = *self;
+        Ok(Some(StoreHash { hash: hash ^ imbalance, revision, compact_revision }))
+    }
+
+    /// Continues with `history`. Returns whether it is finished.
+    fn read_history(&mut self, budget: &mut Budget) -> Result<bool, StoreError> {
         // Negative revisions include no changes.
         let end = Revision::new(self.revision.max(0).saturating_add(1), 0).to_key();
         let range = KeyRange::new(self.next.to_key().to_vec(), end.to_vec());
@@ -105,19 +134,51 @@ impl Hashing {
             let revision = Revision::from_key(&key).map_err(corrupt)?;
             if budget.is_spent() {
                 self.next = revision;
-                return Ok(None);
+                return Ok(false);
             }
             let record = HistoryRecord::decode(record).map_err(corrupt)?;
             let in_live = record.value().err().map_or(0, |digest| digest.size as usize);
             budget.spend(record.encoded().len() + in_live);
             self.add_bump_before(revision);
-            if self.counts(revision, &record)? {
+            let mut counts = revision.main > self.compact_revision;
+            if let Change::Put(attributes) = record.change {
+                // Of the other changes, garbage collection may already have removed some.
+                let old = self.old_version(record.key(), revision)?;
+                counts |= old.as_ref().is_none_or(|old| old.was_current_at(self.at));
+                if old.is_none() {
+                    let head = checksum_of_head(record.key(), revision, attributes);
+                    self.imbalance = self.imbalance.wrapping_add(match record.value() {
+                        Ok(value) => crc32c::crc32c_append(head, &value),
+                        Err(digest) => digest.append_to(head),
+                    });
+                }
+            }
+            if counts {
                 self.add(revision, &record, &mut value);
             }
         }
         self.add_bump_before(Revision::new(i64::MAX, 0));
-        let Self { hash, revision, compact_revision, .. } = *self;
-        Ok(Some(StoreHash { hash, revision, compact_revision }))
+        Ok(true)
+    }
+
+    /// Continues with `live`. Returns whether it is finished.
+    fn read_live(&mut self, budget: &mut Budget) -> Result<bool, StoreError> {
+        let range = KeyRange { start: self.next_key.clone().unwrap_or_default(), end: None };
+        for row in self.source.view.bulk_scan(LIVE, &range) {
+            let (key, record) = row?;
+            if budget.is_spent() {
+                self.next_key = Some(key);
+                return Ok(false);
+            }
+            budget.spend(record.len());
+            let header = decode_live(&key, &record)?;
+            if header.revision.main <= self.revision {
+                let head = checksum_of_head(&key, header.revision, header.attributes);
+                let checksum = crc32c::crc32c_append(head, &header.value(&record));
+                self.imbalance = self.imbalance.wrapping_sub(checksum);
+            }
+        }
+        Ok(true)
     }
 
     fn add_bump_before(&mut self, next: Revision) {
@@ -147,22 +208,20 @@ impl Hashing {
         self.hash = crc32c::crc32c_append(self.hash, value);
     }
 
-    /// Returns whether a change is included. Garbage collection may already have removed some of
-    /// the changes up to the compact revision that are not included.
-    fn counts(&self, revision: Revision, record: &HistoryRecord) -> Result<bool, StoreError> {
-        if revision.main > self.compact_revision {
-            return Ok(true);
-        }
-        if matches!(record.change, Change::Delete) {
-            return Ok(false);
-        }
-        let key = encode_version_key(record.key(), revision);
-        // Without a row in `versions`, the change is the key's current version.
-        let Some(value) = self.source.view.get(VERSIONS, &key)? else { return Ok(true) };
-        let version = OldVersion::decode(&key, &value)
-            .map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?;
-        Ok(version.was_current_at(self.at))
+    /// Returns the row of a put in `versions`; `None` if it is the key's current version.
+    fn old_version(&self, key: &[u8], at: Revision) -> Result<Option<OldVersion>, StoreError> {
+        let key = encode_version_key(key, at);
+        let Some(value) = self.source.view.get(VERSIONS, &key)? else { return Ok(None) };
+        let version = OldVersion::decode(&key, &value);
+        version.map(Some).map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))
     }
+}
+
+/// Returns the CRC-32C of a version without its value.
+fn checksum_of_head(key: &[u8], at: Revision, attributes: Attributes) -> u32 {
+    let Attributes { create_revision, version, lease } = attributes;
+    let numbers = [at.main, at.sub, create_revision, version, lease, key.len() as i64];
+    crc32c::crc32c_append(crc32c::crc32c(numbers.map(i64::to_be_bytes).as_flattened()), key)
 }
 
 /// The protobuf key of the field `value` of a `KeyValue`: number 5, with a length.

@@ -1,22 +1,20 @@
-//! Values that are stored once.
+//! Values that version 0.1.1 has stored once. No new ones are written.
 //!
-//! Most large data sets consist of keys that are written once. So the value of a key's first
-//! version is only in `live`, and its record in `history` has a digest instead. The change that
-//! supersedes this version completes that record.
-//!
-//! Later versions have their value in both tables. Otherwise every overwrite would have to read the
-//! old value and change an old part of `history`, which RocksDB then compacts again and again.
+//! The value of such a key's first version is only in `live`, and its record in `history` has a
+//! digest instead. The change that supersedes this version completes that record.
 
 use bytes::Bytes;
+use quorate_kv_api::{CommandKind, KeySpan, OpRequest, TxnRequest};
 
 use crate::keys::record::{Revision, decode_live};
+use crate::keys::response::visit_current;
 use crate::keys::source::Source;
-use crate::{HISTORY, StoreError};
+use crate::{HISTORY, Reader, StoreError};
 
 /// The cluster version from which on all members can read such records in a snapshot.
 pub(crate) const SINGLE_COPY_VERSION: u32 = 4;
 
-/// What a record of `history` has instead of a value. It is enough to hash the history.
+/// What a record of `history` has instead of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ValueDigest {
     pub(crate) size: u32,
@@ -27,13 +25,55 @@ pub(crate) struct ValueDigest {
 /// The size of an encoded digest.
 pub(crate) const DIGEST_LEN: usize = 8;
 
-/// Larger values are in both tables. This limits what the deletion of a key has to copy, while all
-/// other commands wait.
+/// Larger values are always in both tables.
 const VALUE_SIZE_MAX: usize = 16 << 10;
 
-/// Returns whether a value that creates a key is stored once.
-pub(crate) fn is_stored_once(value: &[u8]) -> bool {
-    (DIGEST_LEN + 1..=VALUE_SIZE_MAX).contains(&value.len())
+impl Reader {
+    /// Returns whether a command would copy more than `size_max` bytes of values that are stored
+    /// once. All branches of a transaction count. Not for applications.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    #[doc(hidden)]
+    pub fn copies_more_than(
+        &self,
+        command: &CommandKind,
+        size_max: u64,
+    ) -> Result<bool, StoreError> {
+        let mut spans = Vec::new();
+        match command {
+            CommandKind::Put(put) => spans.push(KeySpan::Key(put.key.clone())),
+            CommandKind::DeleteRange(delete) => spans.push(delete.span()),
+            CommandKind::Txn(txn) => add_changed_spans(txn, &mut spans),
+            _ => {}
+        }
+        let are_keys = spans.iter().all(|span| matches!(span, KeySpan::Key(_)));
+        if are_keys && (spans.len() * VALUE_SIZE_MAX) as u64 <= size_max {
+            return Ok(false);
+        }
+        let (source, _) = self.picture()?;
+        let mut size = 0;
+        for span in &spans {
+            visit_current(&source, span, |key, record| {
+                let header = decode_live(&key, &record)?;
+                size += if header.is_single_copy { u64::from(header.value_size) } else { 0 };
+                Ok(size <= size_max)
+            })?;
+        }
+        Ok(size > size_max)
+    }
+}
+
+fn add_changed_spans(txn: &TxnRequest, spans: &mut Vec<KeySpan>) {
+    for op in txn.success.iter().chain(&txn.failure) {
+        match &op.request {
+            Some(OpRequest::Put(put)) => spans.push(KeySpan::Key(put.key.clone())),
+            Some(OpRequest::DeleteRange(delete)) => spans.push(delete.span()),
+            Some(OpRequest::Txn(nested)) => add_changed_spans(nested, spans),
+            Some(OpRequest::Range(_)) | None => {}
+        }
+    }
 }
 
 impl ValueDigest {

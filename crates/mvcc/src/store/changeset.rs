@@ -134,14 +134,11 @@ impl<'a> Changeset<'a> {
         }
     }
 
-    /// Writes the record of a first put again if it is already written, because it gains or loses
-    /// its value.
+    /// Writes the record of a first put again, because it gains or loses its value.
     pub(crate) fn rewrite(&mut self, at: Revision, put: HistoryRecord) {
-        if self.history.first().is_none_or(|(first, _)| at < *first) {
-            self.count(put.encoded().len());
-            self.copied_bytes += put.encoded().len();
-            self.rewritten.insert(at, put);
-        }
+        self.count(put.encoded().len());
+        self.copied_bytes += put.encoded().len();
+        self.rewritten.insert(at, put);
     }
 
     /// Returns whether a change is a first put that is current, so that `live` has its value.

@@ -18,7 +18,6 @@ use crate::keys::record::{
     Attributes, Change, HistoryRecord, LiveRecord, Revision, decode_live, encode_version_key,
 };
 use crate::keys::rows::{Ended, Row as _};
-use crate::keys::single_copy::is_stored_once;
 use crate::lease::{Lease, attached_key, attachment, attachments, lease_key};
 use crate::past::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::prefixes::accounts::{LIMIT_PREFIX, without_usage};
@@ -265,17 +264,9 @@ impl Loader {
             return Ok(());
         }
         let attributes = Attributes { create_revision, version, lease };
-        let mut live = LiveRecord::new(at, attributes, value);
-        live.header.is_single_copy = superseded.is_none() && is_stored_once(&live.value);
-        if live.header.is_single_copy {
-            let mut record = Vec::new();
-            HistoryRecord::first_put(&key, attributes, &live.value).encode_with_digest(&mut record);
-            batch.put(HISTORY, at.to_key(), record);
-        } else {
-            let put =
-                HistoryRecord::put(&key, superseded.unwrap_or_default(), attributes, &live.value);
-            batch.put(HISTORY, at.to_key(), put.encoded());
-        }
+        let put = HistoryRecord::put(&key, superseded.unwrap_or_default(), attributes, &value);
+        batch.put(HISTORY, at.to_key(), put.encoded());
+        let live = LiveRecord::new(at, attributes, value);
         batch.put(LIVE, &key, live.encode());
         if lease != 0 {
             batch.put(LEASE_KEYS, attached_key(lease, &key), attachment());

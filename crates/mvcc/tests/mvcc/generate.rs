@@ -171,8 +171,8 @@ fn compaction() -> impl Strategy<Value = CompactionRequest> {
         .prop_map(|(revision, physical)| CompactionRequest { revision, physical })
 }
 
-/// Returns any command, including those that validation would refuse, and the one after which
-/// values are stored once.
+/// Returns any command, including those that validation would refuse, and the one that sets the
+/// cluster version.
 pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     prop_oneof![7 => any_command_with(UNKNOWN), 1 => Just(bootstrap(COMMANDS_VERSION))]
 }

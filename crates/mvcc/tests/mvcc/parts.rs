@@ -7,8 +7,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, CommandResponse, DeleteRangeRequest, KeySpan, KvError,
-    LeaseGrantRequest, LeaseRevokeRequest, Limits, PutRequest, RangeRequest, TxnRequest,
+    Command, CommandResponse, DeleteRangeRequest, KeySpan, KvError, LeaseGrantRequest,
+    LeaseRevokeRequest, Limits, PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{Outcome, Reader, Store, WatchQuery, Watching};
 use quorate_storage::memory::MemoryEngine;
@@ -16,7 +16,7 @@ use quorate_storage::{Engine, Restore, StorageError, Table, View, WriteBatch};
 use quorate_types::{ByteSize, MemberId};
 
 use crate::generate::{any_command, config};
-use crate::harness::{Row, bootstrap, dump, engine, entry, hash, id, numbered, open};
+use crate::harness::{Row, dump, engine, entry, hash, id, numbered, open};
 use crate::properties::pack;
 
 /// An engine that calls `tell` after each write.
@@ -166,23 +166,24 @@ fn revocation_in_parts_deletes_all_keys() {
 #[test]
 fn transactions_with_too_large_responses_change_nothing() {
     let value = Bytes::from(vec![7; 1 << 20]);
-    // Values are stored twice, once, or some of them once.
-    for (part_size, raised_at) in [(0, 9), (1 << 30, 9), (0, 0), (1 << 30, 0), (0, 3)] {
+    for (part_size, is_stored_once) in [(0, false), (1 << 30, false), (0, true), (1 << 30, true)] {
         let engine = engine();
-        let mut store = open(&engine).with_part_size(ByteSize::new(part_size));
-        // No caller on this member waits for the response, so it takes no memory.
-        store = store.answering_only(MemberId::new(99));
+        let mut store = open(&engine);
         apply(&mut store, 1, LeaseGrantRequest { id: 7, ttl: 9 });
         for i in 0..9 {
-            if i == raised_at {
-                apply(&mut store, 2 * i as u64 + 2, bootstrap(COMMANDS_VERSION));
-            }
             let put = PutRequest {
                 lease: 7 * (i % 2),
                 ..PutRequest::new(format!("k{i}"), value.clone())
             };
             apply(&mut store, 2 * i as u64 + 3, put);
         }
+        apply(&mut store, 30, PutRequest::new("k3-small", "a value of the size to store once"));
+        if is_stored_once {
+            crate::values::store_once(&engine);
+        }
+        store = open(&engine).with_part_size(ByteSize::new(part_size));
+        // No caller on this member waits for the response, so it takes no memory.
+        store = store.answering_only(MemberId::new(99));
         let before = dump(&engine);
         let all = RangeRequest { range_end: "l".into(), ..RangeRequest::key("k") };
         let mut success = vec![
@@ -203,7 +204,7 @@ fn transactions_with_too_large_responses_change_nothing() {
         let Ok(CommandResponse::Txn(done)) = apply(&mut store, 101, small).result else {
             panic!("fits")
         };
-        assert_eq!(done.header.revision, 11);
+        assert_eq!(done.header.revision, 12);
     }
 }
 

@@ -1,18 +1,55 @@
-//! Values are stored once, which changes no result.
+//! Values that version 0.1.1 has stored once change no result, and hashes cover current values.
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::{
-    AUTH_VERSION, COMMANDS_VERSION, Command, DeleteRangeRequest, Event, KeySpan, KeyValue,
-    LeaseGrantRequest, PutRequest, RangeRequest,
+    COMMANDS_VERSION, Command, DeleteRangeRequest, Event, KeySpan, KeyValue, LeaseGrantRequest,
+    PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{RequestError, Store, StoreError, WatchQuery};
+use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Engine, Table, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::generate::{command, config, leased_command};
 use crate::harness::{Single, bootstrap, dump, engine, hash, open};
 use crate::properties::pack;
+
+const LIVE: Table = Table("live");
+const HISTORY: Table = Table("history");
+
+/// Changes the records of a store that is not open to those that version 0.1.1 writes.
+pub(crate) fn store_once(engine: &MemoryEngine) {
+    let mut batch = WriteBatch::new();
+    for (_, key, record) in dump(engine).into_iter().filter(|row| row.0 == "live") {
+        let mut value = &record[1..];
+        let [main, sub, _created, version, _lease] =
+            [(); 5].map(|()| prost::encoding::decode_varint(&mut value).expect("a number"));
+        if record[0] == 2 || version != 1 || !(9..=16 << 10).contains(&value.len()) {
+            continue;
+        }
+        let at = [main.to_be_bytes(), sub.to_be_bytes()].concat();
+        let put = engine.get(HISTORY, &at).expect("readable").expect("it is current");
+        let digest = [value.len() as u32, crc32c::crc32c(value)].map(u32::to_be_bytes);
+        let head = &put[2..put.len() - value.len()];
+        batch.put(HISTORY, at, [&[1, 2], head, digest.as_flattened()].concat());
+        batch.put(LIVE, key, [&[2], &record[1..]].concat());
+    }
+    engine.write(&batch).expect("memory does not fail");
+}
+
+/// Returns a store with the keys `k` and `other`, whose values may be stored once.
+fn two_keys(is_stored_once: bool) -> Single {
+    let mut single = Single::new();
+    single.apply(bootstrap(COMMANDS_VERSION)).expect("recorded");
+    single.apply(PutRequest::new("k", "the first value")).expect("put");
+    single.apply(PutRequest::new("other", "the other value")).expect("put");
+    if is_stored_once {
+        store_once(&single.engine);
+        single.store = open(&single.engine);
+    }
+    single
+}
 
 /// Returns the names of the tables that contain `value`, once for each row.
 fn copies(single: &Single, value: &str) -> Vec<&'static str> {
@@ -38,47 +75,72 @@ pub(crate) fn revisions(store: &Store) -> Vec<(Vec<KeyValue>, u32)> {
 }
 
 #[test]
-fn a_first_value_moves_to_the_history_when_it_is_superseded() {
-    let mut single = Single::new();
-    single.apply(bootstrap(COMMANDS_VERSION)).unwrap();
-    single.apply(PutRequest::new("k", "the first value")).unwrap();
+fn values_are_stored_twice() {
+    assert_eq!(copies(&two_keys(false), "the first value"), ["live", "history"]);
+}
+
+// Detects the seeded bug M216, which no simulated run can reach.
+#[test]
+fn a_value_that_is_stored_once_moves_to_the_history_when_it_is_superseded() {
+    let mut single = two_keys(true);
     assert_eq!(copies(&single, "the first value"), ["live"]);
     single.apply(PutRequest::new("k", "the second value")).unwrap();
     assert_eq!(copies(&single, "the first value"), ["history"]);
     assert_eq!(copies(&single, "the second value"), ["live", "history"]);
-    single.apply(PutRequest::new("other", "the third value")).unwrap();
     single.apply(DeleteRangeRequest { key: "other".into(), ..Default::default() }).unwrap();
-    assert_eq!(copies(&single, "the third value"), ["history"]);
+    assert_eq!(copies(&single, "the other value"), ["history"]);
 }
 
 #[test]
-fn a_large_value_is_stored_twice_so_that_its_deletion_copies_nothing() {
-    let mut single = Single::new();
-    single.apply(bootstrap(COMMANDS_VERSION)).unwrap();
-    let [small, large] = ["s".repeat(16 << 10), "l".repeat((16 << 10) + 1)];
-    single.apply(PutRequest::new("small", small.clone())).unwrap();
-    single.apply(PutRequest::new("large", large.clone())).unwrap();
-    assert_eq!(copies(&single, &small), ["live"]);
-    assert_eq!(copies(&single, &large), ["live", "history"]);
+fn the_values_that_a_command_copies_are_counted() {
+    let all = DeleteRangeRequest { key: "a".into(), range_end: "z".into(), prev_kv: false };
+    let nested = TxnRequest { success: vec![all.clone().into()], ..TxnRequest::default() };
+    let txn = TxnRequest { failure: vec![nested.into()], ..TxnRequest::default() };
+    let put = PutRequest::new("k", "");
+    for (command, size) in [(Command::from(all), 30), (txn.into(), 30), (put.into(), 15)] {
+        let exceeds = |is_stored_once, size_max| {
+            let single = two_keys(is_stored_once);
+            single.store.reader().copies_more_than(command.kind.as_ref().unwrap(), size_max)
+        };
+        assert!(exceeds(true, size - 1).unwrap());
+        assert!(!exceeds(true, size).unwrap());
+        assert!(!exceeds(false, 0).unwrap());
+    }
 }
 
 #[test]
-fn values_are_stored_twice_while_members_of_earlier_versions_may_run() {
-    let mut single = Single::new();
-    single.apply(bootstrap(AUTH_VERSION)).unwrap();
-    single.apply(PutRequest::new("k", "the first value")).unwrap();
-    assert_eq!(copies(&single, "the first value"), ["live", "history"]);
+fn the_hash_changes_with_each_bit_that_is_served() {
+    let intact = hash(&two_keys(false).store, 0);
+    for is_stored_once in [false, true] {
+        let single = two_keys(is_stored_once);
+        assert_eq!(hash(&single.store, 0), intact);
+        let record = single.engine.get(LIVE, b"k").unwrap().unwrap();
+        let differs = |key: &str, record: Option<&[u8]>| {
+            let single = two_keys(is_stored_once);
+            let mut batch = WriteBatch::new();
+            match record {
+                Some(record) => batch.put(LIVE, key, record),
+                None => batch.delete(LIVE, key),
+            };
+            single.engine.write(&batch).unwrap();
+            !single.store.reader().hash(0).is_ok_and(|found| found.hash == intact)
+        };
+        assert!(!differs("k", Some(&record)));
+        assert!(differs("k", None) && differs("more", Some(&record)));
+        for bit in 0..record.len() * 8 {
+            let mut damaged = record.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(differs("k", Some(&damaged)), "bit {bit}");
+        }
+    }
 }
 
 #[test]
 fn a_value_that_differs_from_its_digest_is_damage() {
-    let mut single = Single::new();
-    single.apply(bootstrap(COMMANDS_VERSION)).unwrap();
-    single.apply(PutRequest::new("k", "the first value")).unwrap();
-    let live = Table("live");
-    let record = single.engine.get(live, b"k").unwrap().unwrap();
+    let single = two_keys(true);
+    let record = single.engine.get(LIVE, b"k").unwrap().unwrap();
     let mut batch = WriteBatch::new();
-    batch.put(live, "k", [&record[..record.len() - 1], b"?"].concat());
+    batch.put(LIVE, "k", [&record[..record.len() - 1], b"?"].concat());
     single.engine.write(&batch).unwrap();
     let read = events(&open(&single.engine));
     assert!(matches!(read, Err(RequestError::Failed(StoreError::Corrupt { .. }))), "{read:?}");
@@ -90,21 +152,25 @@ proptest! {
     #[test]
     fn storing_values_once_does_not_change_results(
         commands in prop::collection::vec(prop_oneof![command(), leased_command()], 1..40),
-        raised_at in 0..10_usize,
+        old_runs in 0..10_usize,
         per_run in 1..8_usize,
         part_size in prop_oneof![0..2_000_u64, Just(1 << 30)],
     ) {
         let mut results = Vec::new();
-        for version in [AUTH_VERSION, COMMANDS_VERSION] {
+        for old_runs in [0, old_runs] {
             let mut all = commands.clone();
-            all.insert(raised_at.min(commands.len()), bootstrap(version));
+            all.insert(0, bootstrap(COMMANDS_VERSION));
             all.splice(..0, (1..3).map(|id| Command::from(LeaseGrantRequest { id, ttl: 9 })));
             let engine = engine();
             let mut store = open(&engine).with_part_size(ByteSize::new(part_size));
             let mut outcomes = Vec::new();
-            for run in pack(&all, &[2, 1]).chunks(per_run) {
+            for (number, run) in pack(&all, &[2, 1]).chunks(per_run).enumerate() {
                 store.apply(run, &mut outcomes).expect("memory does not fail");
                 store.sweeper().step(3).expect("memory does not fail");
+                if number < old_runs {
+                    store_once(&engine);
+                    store = open(&engine).with_part_size(ByteSize::new(part_size));
+                }
             }
             // A store that was just opened has no events in memory.
             let store = open(&engine);

@@ -316,7 +316,7 @@ impl MemberSeam {
 
     fn check_write(&self, command: &Command, timeout: Duration) -> Result<(), Error> {
         let member = &self.member;
-        if !member.has_room_for(command.space_cost()) {
+        if !member.has_room_for(command.space_cost()) || !member.has_room_for_copies(command)? {
             return Err(KvError::NoSpace.into());
         }
         let is_full = member.space_quota.refuses(command, || member.size_for_quota());

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_kv_api::{Command, CommandKind};
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::DiskRoom;
 use quorate_storage::Engine;
 use quorate_storage::space::{Disk, LEFT_FOR_LOG, fits, log_size};
 use quorate_types::Instant;
 
+use crate::Error;
 use crate::member::Member;
 
 /// What the threads of a member know about its space.
@@ -34,6 +36,8 @@ pub(crate) struct Measured {
     /// The bytes of commands that fit on the disks of all members that take part; `None` without
     /// a disk.
     pub(crate) common: Option<u64>,
+    /// The bytes of values that a command may copy; `None` if all would fit.
+    for_copies: Option<u64>,
     /// Whether this member or a quorum has lost even the space that is kept free.
     is_exhausted: bool,
     at: Instant,
@@ -108,6 +112,19 @@ impl Member {
         self.room.measured.lock().bytes().is_none_or(|bytes| cost_with_pending <= bytes)
     }
 
+    /// Returns whether the disks have room for the values that a command copies to the history,
+    /// because an earlier version has stored them once. A few always fit, so that the keys that
+    /// have filled a disk can be deleted in parts.
+    pub(crate) fn has_room_for_copies(&self, command: &Command) -> Result<bool, Error> {
+        let Some(kind @ (CommandKind::DeleteRange(_) | CommandKind::Txn(_))) = &command.kind else {
+            return Ok(true);
+        };
+        let Some(room) = self.room.measured.lock().for_copies else { return Ok(true) };
+        let reader = self.reader()?;
+        let exceeds = reader.copies_more_than(kind, room);
+        Ok(!exceeds.map_err(|error| self.read_error(error.into()))?)
+    }
+
     /// Measures the own disk, and combines that with the reports of the others.
     pub(crate) fn measure_room(&self) {
         let (Some(disk), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
@@ -151,6 +168,9 @@ impl Member {
             }
         }
         measured.common = Some(common);
+        // In a checkpoint such a value only moves to another table.
+        let for_copies = Some(COPIES * common + COPIED_MIN);
+        measured.for_copies = for_copies.filter(|room| whole == 0 && *room < reader.size_bytes());
         let is_outvoted = !exhausted.is_empty()
             && (probe.leader.is_some_and(|leader| exhausted.contains(&leader))
                 || !probe.membership.has_majority(|voter| !exhausted.contains(&voter)));
@@ -190,6 +210,9 @@ const CHECKPOINT_COPIES: u64 = 6;
 
 /// With less free space the disk is exhausted. Writes leave twice as much for deletions and leases.
 const FREE_MIN: u64 = 2 * LEFT_FOR_LOG;
+
+/// The bytes of values that any command may copy.
+const COPIED_MIN: u64 = LEFT_FOR_LOG;
 
 /// The space of a revision besides its keys and values, as the quota counts it for a put.
 const REVISION_OVERHEAD: u64 = 256;

@@ -147,13 +147,10 @@ impl Model {
         let room = limit.map(|limit| limit.saturating_sub(self.native.restored_size));
         let room = if self.check_space().is_err() { Some(0) } else { room };
         let mut cost = 0;
-        for (now, old) in wanted.iter().filter_map(|(_, now, old)| Some((now, old.as_ref()?))) {
+        for old in wanted.iter().filter_map(|(_, _, old)| old.as_ref()) {
             let put = PutRequest::new(old.key.clone(), "").lease(old.lease);
             self.check_caller(caller, &CommandKind::Put(put))?;
-            let is_stored_once =
-                now.is_none() && (DIGEST_SIZE + 1..=16 << 10).contains(&old.value.len());
-            let copies = if is_stored_once { 1 } else { 2 };
-            cost += (256 + old.key.len() + copies * old.value.len()) as u64;
+            cost += (256 + old.key.len() + 2 * old.value.len()) as u64;
             if room.is_some_and(|room| cost > room) {
                 return Err(KvError::NoSpace);
             }
@@ -268,6 +265,3 @@ pub(super) fn check_readable(requested: i64, head: i64, compacted: i64) -> Resul
 const SINCE: u32 = 5;
 
 const GUARDED_SINCE: u32 = 6;
-
-/// The bytes that stand for a value that is stored once.
-const DIGEST_SIZE: usize = 8;
