@@ -16,8 +16,10 @@ mod arena;
 mod engine;
 mod layer;
 mod order;
-mod ranges;
 mod rows;
+mod tombstones;
 mod view;
 
 pub use engine::{BufferOptions, BufferedEngine};
+#[doc(hidden)]
+pub use tombstones::skipped_rows;

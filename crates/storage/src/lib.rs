@@ -35,6 +35,7 @@ pub mod memory;
 mod mutations;
 #[cfg(feature = "durable")]
 pub mod raft_engine_log;
+mod ranges;
 mod repair;
 #[cfg(feature = "durable")]
 mod reserve;

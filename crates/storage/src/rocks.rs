@@ -23,6 +23,9 @@ mod remover;
 mod reopening;
 mod restore;
 mod torn_end;
+mod view;
 
 pub use engine::RocksEngine;
 pub use options::RocksOptions;
+#[doc(hidden)]
+pub use view::skipped_rows;

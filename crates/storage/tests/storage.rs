@@ -47,3 +47,6 @@ mod raft_engine_log;
 #[cfg(feature = "rocksdb")]
 #[path = "storage/rocks.rs"]
 mod rocks;
+#[cfg(test)]
+#[path = "storage/tombstones.rs"]
+mod tombstones;

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::order::{Cursor, Order};
-use super::ranges::Ranges;
 use super::rows::{BatchNumber, RowNumber, Rows};
+use super::tombstones::{EmptyRanges, LayerState};
+use crate::ranges::Ranges;
 use crate::{ContentBound, Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
 
 /// The changes of all tables up to some batch.
@@ -20,15 +21,18 @@ pub(super) struct Layer {
     /// The deleted ranges of each table. They hide rows of older layers only.
     deleted: Arc<Vec<Ranges>>,
     last: BatchNumber,
+    /// The last batch that deleted a range.
+    range_deletion: BatchNumber,
     bound: ContentBound,
     /// The memory besides the bytes of `bound`.
     overhead: u64,
 }
 
-/// The changed rows of one table. Lock `order` before `rows`.
+/// The changed rows of one table. Lock `order` or `empty` before `rows`.
 struct Changes {
     table: Table,
     order: Mutex<Order>,
+    empty: Mutex<EmptyRanges>,
     rows: RwLock<Rows>,
 }
 
@@ -38,10 +42,22 @@ pub(super) type ChangedRow = (Bytes, Option<Bytes>);
 impl Layer {
     /// Creates a layer without changes.
     pub(super) fn new(tables: impl Iterator<Item = Table>) -> Self {
-        let new = |table| Changes { table, order: Mutex::default(), rows: RwLock::default() };
+        let new = |table| Changes {
+            table,
+            order: Mutex::default(),
+            empty: Mutex::default(),
+            rows: RwLock::default(),
+        };
         let tables: Arc<[Changes]> = tables.map(new).collect();
         let deleted = Arc::new(vec![Ranges::default(); tables.len()]);
-        Self { tables, deleted, last: 0, bound: ContentBound::default(), overhead: 0 }
+        Self {
+            tables,
+            deleted,
+            last: 0,
+            range_deletion: 0,
+            bound: ContentBound::default(),
+            overhead: 0,
+        }
     }
 
     /// Creates a layer of the same tables without changes.
@@ -99,6 +115,7 @@ impl Layer {
             }
         }
         Arc::make_mut(&mut self.deleted)[place].add(range);
+        self.range_deletion = self.last;
         let keys = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
         self.overhead += keys as u64 + RANGE_OVERHEAD;
     }
@@ -133,6 +150,22 @@ impl Layer {
         let rows = self.tables[place].rows.read();
         let value = rows.change(row, self.last)?.map(Bytes::copy_from_slice);
         Some((Bytes::copy_from_slice(rows.key(row)), value))
+    }
+
+    /// Returns the end of a stretch after `key` with no rows here or below, if one is known.
+    pub(super) fn empty_until(&self, place: usize, key: &[u8]) -> Option<Bytes> {
+        let Changes { empty, rows, .. } = &self.tables[place];
+        empty.lock().end_after(rows, self.state(), key)
+    }
+
+    /// Records that a range has no rows here or below.
+    pub(super) fn note_empty(&self, place: usize, range: &KeyRange) {
+        let Changes { empty, rows, .. } = &self.tables[place];
+        empty.lock().add(rows, self.state(), range);
+    }
+
+    fn state(&self) -> LayerState {
+        LayerState { batch: self.last, range_deletion: self.range_deletion }
     }
 
     pub(super) fn deleted(&self, place: usize) -> &Ranges {
@@ -179,8 +212,8 @@ impl Layer {
 /// Readers of a table wait while at most so many rows are added to it.
 const LOCKED_MAX: usize = 256;
 
-/// The memory of a row besides its bytes: its version, and its entries in index and order.
-const ROW_OVERHEAD: u64 = 80;
+/// The memory of a row besides its bytes: its version, and its entries in three lists.
+const ROW_OVERHEAD: u64 = 88;
 
 /// A deleted range counts as this many bytes, so that a layer has only hundreds. Their list is
 /// copied for each new one, and RocksDB sorts them again for reads.

@@ -1,6 +1,7 @@
 //! The rows of one table in a layer, with all their versions.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::ops::Range;
 
 use hashbrown::HashTable;
 
@@ -24,6 +25,8 @@ pub(super) struct Rows {
     rows: Vec<Row>,
     /// Versions that later batches have replaced. Older views still need them.
     replaced: Vec<Version>,
+    /// The batch and the row of each change, in order.
+    changes: Vec<(BatchNumber, RowNumber)>,
     /// The number of each row, with a part of its key's hash.
     index: HashTable<(u32, RowNumber)>,
     /// It has a secret seed, because users choose the keys.
@@ -53,8 +56,10 @@ impl Rows {
             let row = &mut self.rows[number as usize];
             newest.previous = Some(self.replaced.len() as u32);
             self.replaced.push(std::mem::replace(&mut row.newest, newest));
+            self.changes.push((batch, number));
             return;
         }
+        self.changes.push((batch, self.len()));
         let entry = (hash, self.len());
         self.index.insert_unique(widen(hash), entry, |(hash, _)| widen(*hash));
         self.rows.push(Row { key: self.keys.push(key), newest });
@@ -80,6 +85,16 @@ impl Rows {
             version = &self.replaced[version.previous? as usize];
         }
         Some(version.value.map(|value| self.values.get(value)))
+    }
+
+    /// Returns the numbers of the changes that the batches after `after` up to `last` have made.
+    pub(super) fn changes_between(&self, after: BatchNumber, last: BatchNumber) -> Range<usize> {
+        let end_of = |last| self.changes.partition_point(|(batch, _)| *batch <= last);
+        end_of(after)..end_of(last)
+    }
+
+    pub(super) fn changed_key(&self, change: usize) -> &[u8] {
+        self.key(self.changes[change].1)
     }
 
     fn find_hashed(&self, hash: u32, key: &[u8]) -> Option<RowNumber> {

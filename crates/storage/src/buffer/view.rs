@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::layer::{ChangedRow, Layer};
+use super::order::Cursor;
+use super::tombstones::Stretch;
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
 
 /// The whole content at one moment.
@@ -69,15 +71,37 @@ impl Layers {
         if cursor.is_empty() && layer.deleted(place).overlapping(range).next().is_none() {
             return self.scan_from(skipped + 1, table, range, reading);
         }
-        let above = cursor.filter_map(move |row| layer.row(place, row));
-        let mut gaps = layer.deleted(place).gaps(range);
-        if is_backward {
-            gaps.reverse();
-        }
-        // The rows of deleted ranges are never read, because there may be millions.
-        let scan_gap = move |gap| self.scan_from(skipped + 1, table, &gap, reading);
-        let below = gaps.into_iter().flat_map(scan_gap).peekable();
-        Box::new(Merged { above: above.peekable(), below, is_backward, has_failed: false })
+        let merge = move |cursor: Cursor, range: &KeyRange| {
+            let above = cursor.filter_map(move |row| layer.row(place, row));
+            let mut gaps = layer.deleted(place).gaps(range);
+            if is_backward {
+                gaps.reverse();
+            }
+            // The rows of deleted ranges are never read, because there may be millions.
+            let scan_gap = move |gap| self.scan_from(skipped + 1, table, &gap, reading);
+            let below = gaps.into_iter().flat_map(scan_gap).peekable();
+            Merged { above: above.peekable(), below, is_backward, has_failed: false }
+        };
+        let mut rows = merge(cursor, range);
+        let end = range.end.clone();
+        Box::new(std::iter::from_fn(move || {
+            let mut stretch = Stretch::default();
+            let row = loop {
+                let deleted = match rows.next() {
+                    Some(Ok((key, None))) => key,
+                    Some(Ok((key, Some(value)))) => break Some(Ok((key, value))),
+                    Some(Err(error)) => return Some(Err(error)),
+                    None => break None,
+                };
+                if !is_backward && let Some(next) = stretch.step(layer, place, deleted) {
+                    let start = end.clone().filter(|end| *end < next).unwrap_or(next);
+                    let rest = KeyRange { start, end: end.clone() };
+                    rows = merge(layer.cursor(place, &rest, direction), &rest);
+                }
+            };
+            stretch.finish(layer, place, end.as_ref().filter(|_| row.is_none()));
+            row
+        }))
     }
 }
 
@@ -126,7 +150,8 @@ impl View for Layers {
 /// A key and its value, as a scan returns them.
 type Row = Result<(Bytes, Bytes), StorageError>;
 
-/// Merges two sorted streams; a key in `above` replaces the same key in `below`.
+/// Merges two sorted streams; a key in `above` replaces the same key in `below`, even if it is
+/// deleted.
 struct Merged<Above: Iterator, Below: Iterator> {
     above: Peekable<Above>,
     below: Peekable<Below>,
@@ -139,28 +164,28 @@ where
     Above: Iterator<Item = ChangedRow>,
     Below: Iterator<Item = Row>,
 {
-    type Item = Row;
+    type Item = Result<ChangedRow, StorageError>;
 
-    fn next(&mut self) -> Option<Row> {
-        while !self.has_failed {
-            let below_is = match (self.below.peek(), self.above.peek()) {
-                (None, _) => Ordering::Greater,
-                (Some(Ok((below, _))), Some((above, _))) if self.is_backward => above.cmp(below),
-                (Some(Ok((below, _))), Some((above, _))) => below.cmp(above),
-                (Some(below), _) => {
-                    self.has_failed = below.is_err();
-                    Ordering::Less
-                }
-            };
-            match below_is {
-                Ordering::Less => return self.below.next(),
-                Ordering::Equal => drop(self.below.next()),
-                Ordering::Greater => {}
-            }
-            if let (key, Some(value)) = self.above.next()? {
-                return Some(Ok((key, value)));
-            }
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.has_failed {
+            return None;
         }
-        None
+        let below_is = match (self.below.peek(), self.above.peek()) {
+            (None, _) => Ordering::Greater,
+            (Some(Ok((below, _))), Some((above, _))) if self.is_backward => above.cmp(below),
+            (Some(Ok((below, _))), Some((above, _))) => below.cmp(above),
+            (Some(below), _) => {
+                self.has_failed = below.is_err();
+                Ordering::Less
+            }
+        };
+        match below_is {
+            Ordering::Less => {
+                return Some(self.below.next()?.map(|(key, value)| (key, Some(value))));
+            }
+            Ordering::Equal => drop(self.below.next()),
+            Ordering::Greater => {}
+        }
+        self.above.next().map(Ok)
     }
 }

@@ -1,4 +1,4 @@
-//! The engine and its views.
+//! The engine.
 
 use std::fs::File;
 use std::io;
@@ -9,26 +9,22 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_types::DataId;
-use rocksdb::{IteratorMode, ReadOptions, Snapshot};
-use self_cell::self_cell;
 
-use super::generation::{Generation, range_options};
+use super::generation::Generation;
 use super::ingest::{self, Ingestion};
 use super::manifest::Manifest;
 use super::options::{DbOptions, RocksOptions};
 use super::pointer::{Pointer, folders, generation_path, is_without_data};
 use super::remover::{Outdated, Remover};
 use super::restore::RocksRestore;
+use super::view::RocksView;
 use crate::checkpoint::pointer::checkpoints;
 use crate::files::{create_folder, remove_folder};
 use crate::latch::Latch;
 use crate::reserve::free_space;
 use crate::space::SpaceNeeds;
 use crate::threads::try_threads;
-use crate::{
-    ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
-    WriteBatch, WriteOp,
-};
+use crate::{Engine, Restore, StorageError, Table, View, WriteBatch, WriteOp};
 
 /// An [`Engine`] on RocksDB. It is a handle: clones share one database, which is closed when the
 /// last clone and the last view are dropped.
@@ -354,9 +350,7 @@ impl Engine for RocksEngine {
     }
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
-        let snapshot =
-            RocksView::new(self.current()?, |generation| generation.database().snapshot());
-        Ok(Arc::new(snapshot))
+        Ok(Arc::new(RocksView::new(self.current()?)))
     }
 
     fn flush(&self) -> Result<(), StorageError> {
@@ -395,132 +389,6 @@ impl Engine for RocksEngine {
     fn reclaim(&self) {
         self.current().iter().for_each(|current| current.merge_all());
     }
-}
-
-self_cell!(
-    /// A snapshot together with its database.
-    struct RocksView {
-        owner: Arc<Generation>,
-        #[covariant]
-        dependent: Snapshot,
-    }
-);
-
-impl View for RocksView {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        let generation = self.borrow_owner();
-        let family = generation.family(table);
-        let value = generation.read(|| self.borrow_dependent().get_pinned_cf(family, key))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
-    }
-
-    fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        self.scan_with(range_options, table, range, direction)
-    }
-
-    fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
-        self.scan_with(bulk_options, table, range, Direction::Forward)
-    }
-
-    fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
-        self.borrow_owner().read(|| self.count_with(range_options(range), table, range, max))
-    }
-
-    fn bulk_count(
-        &self,
-        table: Table,
-        range: &KeyRange,
-        max: usize,
-    ) -> Result<Counted, StorageError> {
-        self.borrow_owner().read(|| self.count_with(bulk_options(range), table, range, max))
-    }
-
-    fn content_bound(&self) -> Result<ContentBound, StorageError> {
-        // Everything that the snapshot shows stays in the database as long as the snapshot exists.
-        self.borrow_owner().content_bound()
-    }
-}
-
-impl RocksView {
-    fn scan_with(
-        &self,
-        options: fn(&KeyRange) -> ReadOptions,
-        table: Table,
-        range: &KeyRange,
-        direction: Direction,
-    ) -> Scan<'_> {
-        if range.end.as_ref().is_some_and(|end| *end <= range.start) {
-            return Box::new(std::iter::empty());
-        }
-        let generation = self.borrow_owner();
-        let mode = match direction {
-            Direction::Forward => IteratorMode::Start,
-            Direction::Backward => IteratorMode::End,
-        };
-        let snapshot = self.borrow_dependent();
-        let mut rest = range.clone();
-        let mut pairs = snapshot.iterator_cf_opt(generation.family(table), options(&rest), mode);
-        let mut last: Option<Vec<u8>> = None;
-        // RocksDB's iterator ends after an error, so a new one continues.
-        Box::new(std::iter::from_fn(move || {
-            let mut has_failed = false;
-            let next = generation.read(|| {
-                if std::mem::replace(&mut has_failed, true) {
-                    last.iter().for_each(|last| skip_past(&mut rest, last, direction));
-                    if rest.end.as_ref().is_some_and(|end| *end <= rest.start) {
-                        return Ok(None);
-                    }
-                    pairs =
-                        snapshot.iterator_cf_opt(generation.family(table), options(&rest), mode);
-                }
-                pairs.next().transpose()
-            });
-            Some(next.transpose()?.map(|(key, value)| {
-                key[..].clone_into(last.get_or_insert_default());
-                (Bytes::from(key), Bytes::from(value))
-            }))
-        }))
-    }
-
-    fn count_with(
-        &self,
-        options: ReadOptions,
-        table: Table,
-        range: &KeyRange,
-        max: usize,
-    ) -> Result<Counted, rocksdb::Error> {
-        let generation = self.borrow_owner();
-        let mut counted = Counted::default();
-        if range.end.as_ref().is_some_and(|end| *end <= range.start) {
-            return Ok(counted);
-        }
-        let family = generation.family(table);
-        let mut keys = self.borrow_dependent().raw_iterator_cf_opt(family, options);
-        keys.seek_to_first();
-        while counted.count < max && keys.valid() {
-            counted.count += 1;
-            if counted.count == max {
-                counted.last = keys.key().map(Bytes::copy_from_slice);
-            }
-            keys.next();
-        }
-        keys.status()?;
-        Ok(counted)
-    }
-}
-
-/// Removes the keys up to `last` from a range that is read in `direction`.
-fn skip_past(range: &mut KeyRange, last: &[u8], direction: Direction) {
-    match direction {
-        Direction::Forward => range.start = [last, &[0]].concat().into(),
-        Direction::Backward => range.end = Some(Bytes::copy_from_slice(last)),
-    }
-}
-
-fn bulk_options(range: &KeyRange) -> ReadOptions {
-    let mut options = range_options(range);
-    options.fill_cache(false);
-    options
 }
 
 /// Threads that RocksDB starts besides those for background jobs: one for periodic tasks.

@@ -1,22 +1,48 @@
 //! Sets of key ranges.
 
+use bytes::Bytes;
+
 use crate::KeyRange;
 
 /// Ranges in ascending order that are not empty, and neither overlap nor touch.
 #[derive(Clone, Default)]
-pub(super) struct Ranges(Vec<KeyRange>);
+pub(crate) struct Ranges(Vec<KeyRange>);
 
 impl Ranges {
-    pub(super) fn list(&self) -> &[KeyRange] {
+    pub(crate) fn list(&self) -> &[KeyRange] {
         &self.0
     }
 
-    pub(super) fn contains(&self, key: &[u8]) -> bool {
-        self.0.get(self.first_ending_after(key)).is_some_and(|range| range.contains(key))
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        self.around(key).is_some()
+    }
+
+    /// Returns the range that contains a key.
+    pub(crate) fn around(&self, key: &[u8]) -> Option<&KeyRange> {
+        self.0.get(self.first_ending_after(key)).filter(|range| range.contains(key))
+    }
+
+    /// Adds a range to a set that serves as a cache. To bound its memory, it may lose ranges.
+    pub(crate) fn remember(&mut self, range: &KeyRange) {
+        if self.0.len() >= REMEMBERED_MAX {
+            self.0.clear();
+        }
+        if range.start.len() + range.end.as_ref().map_or(0, Bytes::len) <= REMEMBERED_SIZE_MAX {
+            self.add(range);
+        }
+    }
+
+    /// Removes a key from such a set.
+    pub(crate) fn forget(&mut self, key: &[u8]) {
+        if self.contains(key) {
+            let KeyRange { start, end } = self.0.remove(self.first_ending_after(key));
+            self.remember(&KeyRange::new(start, Bytes::copy_from_slice(key)));
+            self.remember(&KeyRange { start: following(key), end });
+        }
     }
 
     /// Adds a range, and joins it with those that it overlaps or touches.
-    pub(super) fn add(&mut self, range: &KeyRange) {
+    pub(crate) fn add(&mut self, range: &KeyRange) {
         if is_empty(range) {
             return;
         }
@@ -32,7 +58,7 @@ impl Ranges {
     }
 
     /// Returns the parts of `range` that are not in the set, in ascending order.
-    pub(super) fn gaps(&self, range: &KeyRange) -> Vec<KeyRange> {
+    pub(crate) fn gaps(&self, range: &KeyRange) -> Vec<KeyRange> {
         let mut gaps = Vec::new();
         let mut rest = range.clone();
         for other in self.overlapping(range) {
@@ -47,8 +73,17 @@ impl Ranges {
         gaps
     }
 
+    /// Returns the first of [`Self::gaps`].
+    #[cfg(any(test, feature = "rocksdb"))]
+    pub(crate) fn first_gap(&self, range: &KeyRange) -> Option<KeyRange> {
+        let start = self.around(&range.start).map_or(Some(&range.start), |it| it.end.as_ref())?;
+        let rest = KeyRange { start: start.clone(), end: range.end.clone() };
+        let next = self.overlapping(&rest).next().map(|next| next.start.clone());
+        Some(KeyRange { start: rest.start, end: next.or(rest.end) }).filter(|gap| !is_empty(gap))
+    }
+
     /// Returns the ranges of the set that share keys with `range`.
-    pub(super) fn overlapping<'a>(
+    pub(crate) fn overlapping<'a>(
         &'a self,
         range: &'a KeyRange,
     ) -> impl Iterator<Item = &'a KeyRange> {
@@ -61,9 +96,20 @@ impl Ranges {
     }
 }
 
-fn is_empty(range: &KeyRange) -> bool {
+pub(crate) fn is_empty(range: &KeyRange) -> bool {
     range.end.as_ref().is_some_and(|end| *end <= range.start)
 }
+
+/// Returns the first key after `key`.
+pub(crate) fn following(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
+/// The most ranges in a cache. A change moves up to so many.
+const REMEMBERED_MAX: usize = 1_024;
+
+/// The largest size of both keys of a range in a cache, in bytes.
+const REMEMBERED_SIZE_MAX: usize = 8 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -90,6 +136,7 @@ mod tests {
                 |a: &KeyRange, b: &KeyRange| a.end.as_ref().is_some_and(|end| *end < b.start);
             let gaps = ranges.gaps(&searched);
             prop_assert!(ranges.list().is_sorted_by(is_before) && gaps.is_sorted_by(is_before));
+            prop_assert_eq!(ranges.first_gap(&searched), gaps.first().cloned());
             for key in (0..22).map(|key| [key]) {
                 let is_added = added.iter().any(|range| range.contains(&key));
                 prop_assert_eq!(ranges.contains(&key), is_added);
