@@ -69,6 +69,18 @@ impl Budget {
         self.0 = self.0.saturating_sub(count);
     }
 
+    /// Lets `work` spend `part`, and subtracts what it has spent. Returns that as well.
+    pub(crate) fn lend<T>(
+        &mut self,
+        mut part: Self,
+        work: impl FnOnce(&mut Self) -> T,
+    ) -> (T, usize) {
+        let before = part.0;
+        let result = work(&mut part);
+        self.spend_keys(before - part.0);
+        (result, before - part.0)
+    }
+
     /// Returns how many more records may be read.
     pub(crate) fn left(&self) -> usize {
         self.0

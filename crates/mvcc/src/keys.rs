@@ -5,6 +5,8 @@ pub(crate) mod counts;
 pub(crate) mod garbage;
 pub(crate) mod hash;
 pub(crate) mod metadata_cache;
+pub(crate) mod net_changes;
+pub(crate) mod old_range;
 pub(crate) mod range;
 pub(crate) mod read_only_txn;
 pub(crate) mod record;

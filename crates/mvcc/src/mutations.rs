@@ -106,8 +106,15 @@ seed! { in add:
     let mut kv
 }
 
-// keys/range.rs
-seed! { in collect_at: let was_there = mutant!(M38f, since <= at, since < at); }
+// keys/net_changes.rs
+seed! { in add:
+    mutant!(M355, { known.before = before });
+    known.after = after;
+}
+
+// keys/old_range.rs
+seed! { in was_there: mutant!(M38f, since <= at, since < at) }
+seed! { in count_before: mutant!(M356, change.after.is_some(), true) }
 
 // keys/response.rs
 seed! { in new: mutant!(M38g, !request.keys_only || is_sorted_by_value, true) }

@@ -1,4 +1,4 @@
-//! Range reads: current revisions are read from `live`, older ones from all tables.
+//! Range reads: current revisions are read from `live`; see `old_range.rs` for older ones.
 
 use bytes::Bytes;
 use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse};
@@ -6,10 +6,9 @@ use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
 use crate::codec::following;
-use crate::keys::record::decode_live;
+use crate::keys::old_range::{Shortcut, collect_at, collect_before, collect_key_at};
 use crate::keys::response::{Found, Room, live_range, respond, starting_at, visit_current};
 use crate::keys::source::{Source, ViewSource};
-use crate::keys::versions::{Old, OldVersions};
 use crate::store::meta::Head;
 use crate::{RequestError, StoreError};
 
@@ -80,22 +79,28 @@ pub(crate) struct Walk {
     at: Option<i64>,
     /// The main revision to read at, even if it is the current one.
     revision: i64,
+    /// Present while the changes since an older revision may be the cheaper way to read it.
+    shortcut: Option<Shortcut>,
     found: Found,
 }
 
 impl Walk {
     pub(crate) fn new(head: &Head, request: &RangeRequest, found: Found) -> Result<Self, KvError> {
         let at = revision_of(head, request)?;
-        let is_old = at != head.revision;
-        Ok(Self { span: request.span(), at: is_old.then_some(at), revision: at, found })
+        Ok(Self::of(head, request.span(), at, found))
+    }
+
+    fn of(head: &Head, span: KeySpan, revision: i64, found: Found) -> Self {
+        let at = (revision != head.revision).then_some(revision);
+        let shortcut = at.filter(|_| !span.is_key()).map(|at| Shortcut::new(at, head.revision));
+        Self { span, at, revision, shortcut, found }
     }
 
     /// Creates a search for any key that exists at a revision.
     pub(crate) fn to_first_key(head: &Head, at: i64) -> Self {
         let request = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
         let found = Found::new(&request, Room::new(false)).stopping_when_full();
-        let span = KeySpan::From(Bytes::new());
-        Self { span, at: (at != head.revision).then_some(at), revision: at, found }
+        Self::of(head, KeySpan::From(Bytes::new()), at, found)
     }
 
     /// Returns the result of a finished read.
@@ -114,28 +119,63 @@ impl Walk {
         source: &dyn Source,
         budget: &mut Budget,
     ) -> Result<bool, StoreError> {
+        if self.span.is_empty() {
+            return Ok(true);
+        }
+        if let (KeySpan::Key(key), Some(at)) = (&self.span, self.at) {
+            collect_key_at(source, key, at, &mut self.found, budget)?;
+            return Ok(true);
+        }
         loop {
-            let span = &self.span;
-            let found = &mut self.found;
-            let rest = match self.at {
-                _ if found.only_counts() && !span.is_key() => self.count(source, budget)?,
-                None => collect_current(source, span, found, budget)?,
-                Some(at) => collect_at(source, span, at, found, budget)?,
+            let rest = match self.shortcut.take() {
+                Some(shortcut) => self.turn_with(shortcut, source, budget)?,
+                None => self.turn(source, budget)?,
             };
-            let Some(next) = rest else { return Ok(true) };
-            if let KeySpan::Key(key) = &self.span {
-                // The key was returned, or the next step reads it again.
-                return Ok(next > *key);
-            }
+            let Some(next) = rest.filter(|_| !self.span.is_key()) else { return Ok(true) };
             self.span = starting_at(&self.span, next);
             if budget.is_spent() {
                 return Ok(false);
             }
         }
     }
-}
 
-impl Walk {
+    /// Reads or counts some keys. Returns the key to continue from, unless the range is finished.
+    fn turn(
+        &mut self,
+        source: &dyn Source,
+        budget: &mut Budget,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let span = &self.span;
+        let found = &mut self.found;
+        match self.at {
+            _ if found.only_counts() && !span.is_key() => self.count(source, budget),
+            None => collect_current(source, span, found, budget),
+            Some(at) => collect_at(source, span, at, found, budget),
+        }
+    }
+
+    /// Does the same with the help of the later changes, once all of them are read.
+    fn turn_with(
+        &mut self,
+        mut shortcut: Shortcut,
+        source: &dyn Source,
+        budget: &mut Budget,
+    ) -> Result<Option<Bytes>, StoreError> {
+        shortcut.advance(source, &self.span, budget)?;
+        let rest = match shortcut.changes() {
+            Some(_) if self.found.only_counts() => {
+                self.found.correct_count(shortcut.count_before(&self.span));
+                self.revision = shortcut.current();
+                self.at = None;
+                return self.count(source, budget);
+            }
+            Some(changes) => collect_before(source, &self.span, changes, &mut self.found, budget)?,
+            None => shortcut.pay(budget, |budget| self.turn(source, budget))?,
+        };
+        self.shortcut = Some(shortcut).filter(Shortcut::is_usable);
+        Ok(rest)
+    }
+
     /// Counts some of the remaining keys. Returns the key to continue from, unless the range is
     /// finished.
     fn count(
@@ -209,76 +249,6 @@ fn collect_current(
         found.add_live(key, &record)?;
         Ok(found.goes_on() && rest.is_none())
     })?;
-    Ok(rest.filter(|_| found.goes_on()))
-}
-
-/// Merges the keys that have not changed since `at` with the versions that were current at `at` and
-/// are not any more. The two sets are disjoint, because a key has one version at a revision.
-/// Returns the key to continue from, if the budget was spent before the end or the remaining keys
-/// only need to be counted.
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M38f))]
-fn collect_at(
-    source: &dyn Source,
-    span: &KeySpan,
-    at: i64,
-    found: &mut Found,
-    budget: &mut Budget,
-) -> Result<Option<Bytes>, StoreError> {
-    if span.is_empty() {
-        return Ok(None);
-    }
-    let reads = !found.only_counts();
-    let mut old_versions = OldVersions::new(source, span, at)?;
-    let mut old = old_versions.next(budget)?;
-    let mut rest = None;
-    visit_current(source, span, |key, record| {
-        budget.spend(record.len());
-        while let Old::Found(old_key, _) | Old::Reached(old_key) = &old
-            && *old_key <= key
-            && found.goes_on()
-        {
-            if let Old::Found(_, revision) = &old {
-                found.add_old(source, old_key.clone(), *revision)?;
-                if reads && found.only_counts() {
-                    rest = Some(following(old_key));
-                    return Ok(false);
-                }
-            }
-            old = old_versions.next(budget)?;
-        }
-        if let Old::Paused(unseen) = &old
-            && *unseen <= key
-        {
-            rest = Some(unseen.clone());
-            return Ok(false);
-        }
-        if budget.is_spent() {
-            rest = Some(following(&key));
-        }
-        let since = decode_live(&key, &record)?.revision.main;
-        let was_there = since <= at;
-        if found.goes_on() && was_there {
-            let next = (reads && found.takes_one_more()).then(|| following(&key));
-            found.add_live(key, &record)?;
-            rest = rest.take().or(next);
-        }
-        Ok(found.goes_on() && rest.is_none())
-    })?;
-    while rest.is_none() && found.goes_on() {
-        match old {
-            Old::Found(key, revision) => {
-                let next = (reads && found.takes_one_more()).then(|| following(&key));
-                found.add_old(source, key, revision)?;
-                if next.is_some() {
-                    return Ok(next.filter(|_| found.goes_on()));
-                }
-            }
-            Old::Reached(_) => {}
-            Old::Paused(unseen) => return Ok(Some(unseen)),
-            Old::End => return Ok(None),
-        }
-        old = old_versions.next(budget)?;
-    }
     Ok(rest.filter(|_| found.goes_on()))
 }
 

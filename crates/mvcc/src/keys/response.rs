@@ -108,6 +108,11 @@ impl Found {
         self.count += count as i64;
     }
 
+    /// Adds a number of keys, which may be negative, that the rest of the count will lack.
+    pub(crate) fn correct_count(&mut self, count: i64) {
+        self.count += count;
+    }
+
     /// Returns the number of keys so far.
     pub(crate) fn count(&self) -> i64 {
         self.count

@@ -1,5 +1,6 @@
 //! Sources of records: a view of the engine, or the engine with uncommitted changes.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,11 +41,19 @@ pub(crate) trait Source {
     /// Returns a record of `history`.
     fn history(&self, revision: Revision) -> Result<Option<Bytes>, StorageError>;
 
+    /// Returns the records of a range of `history` in order.
+    fn history_scan(&self, range: Range<Revision>) -> Result<Scan<'_>, StorageError>;
+
     /// Returns the records of a range of `versions` in key order.
     fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError>;
 
     /// Returns whether the lease exists.
     fn has_lease(&self, id: i64) -> Result<bool, StorageError>;
+}
+
+/// Returns the keys of some revisions in `history`.
+pub(crate) fn history_range(range: &Range<Revision>) -> KeyRange {
+    KeyRange::new(range.start.to_key().to_vec(), range.end.to_key().to_vec())
 }
 
 /// Reads from a view.
@@ -76,6 +85,10 @@ impl Source for ViewSource {
 
     fn history(&self, revision: Revision) -> Result<Option<Bytes>, StorageError> {
         self.view.get(HISTORY, &revision.to_key())
+    }
+
+    fn history_scan(&self, range: Range<Revision>) -> Result<Scan<'_>, StorageError> {
+        Ok(self.view.scan(HISTORY, &history_range(&range), Direction::Forward))
     }
 
     fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {

@@ -112,6 +112,20 @@ impl<'a> OldVersions<'a> {
     }
 }
 
+/// Returns the put of one key that was current at `at` and is not any more, if there is one.
+pub(crate) fn old_version(
+    source: &dyn Source,
+    key: &Bytes,
+    at: i64,
+) -> Result<Option<Revision>, StoreError> {
+    // The first row is the newest version that is not newer than the revision.
+    let mut scan = source.versions_scan(&rows(&KeySpan::Key(key.clone()), at.max(0)))?;
+    let Some((key, value)) = scan.next().transpose()? else { return Ok(None) };
+    let version = OldVersion::decode(&key, &value);
+    let version = version.map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?;
+    Ok(version.was_current_at(at).then_some(version.revision))
+}
+
 /// Returns the rows of `versions` that can contain a version of a key of `span` at `at`.
 fn rows(span: &KeySpan, at: i64) -> KeyRange {
     match span {

@@ -1,6 +1,7 @@
 //! Pages of the changes of some keys, in the order of their revisions.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_kv_api::{Change, KeySpan, KvError};
@@ -40,6 +41,8 @@ pub struct HistoryCursor {
     /// Its number among all changes of that revision.
     pub event: i64,
     /// Whether the keys have too many versions to list their revisions first.
+    has_many_versions: bool,
+    /// Whether so many changes were those of the keys that such a list would save little.
     is_dense: bool,
 }
 
@@ -60,9 +63,7 @@ pub(crate) fn read_page(
     records_max: usize,
 ) -> Result<HistoryPage, RequestError> {
     let (start, end) = bounds(head, query)?;
-    let is_dense = query.from.is_some_and(|from| from.is_dense);
-    let revisions = if is_dense { None } else { revisions_of(source, &query.span, records_max)? };
-    let is_dense = revisions.is_none();
+    let (revisions, has_many_versions) = list_revisions(source, query, start..end, records_max)?;
     let mut stretches = match revisions {
         Some(revisions) => revisions
             .into_iter()
@@ -77,7 +78,7 @@ pub(crate) fn read_page(
     }
     let mut lookup = Lookup::new(&*source.view);
     let mut budget = Budget::exactly(records_max);
-    let mut changes = Vec::new();
+    let mut changes: Vec<Change> = Vec::new();
     let mut size = 0;
     for (start, end) in stretches {
         let key = |at: Revision| Bytes::copy_from_slice(&at.to_key());
@@ -86,7 +87,11 @@ pub(crate) fn read_page(
             let at = Revision::from_key(&key);
             let at = at.map_err(|detail| StoreError::corrupt(HISTORY, &key, detail))?;
             if budget.is_spent() || changes.len() == CHANGES_MAX || size >= PAGE_SIZE {
-                let next = HistoryCursor { revision: at.main, event: at.sub, is_dense };
+                let distance = changes.first().map_or(0, |first| first.revision.abs_diff(at.main));
+                let passed = distance.max(records_max.saturating_sub(budget.left()) as u64);
+                let is_dense = passed <= DENSE_PART * changes.len() as u64;
+                let Revision { main: revision, sub: event } = at;
+                let next = HistoryCursor { revision, event, has_many_versions, is_dense };
                 return Ok(HistoryPage { changes, next: Some(next) });
             }
             budget.spend(record.len());
@@ -122,6 +127,31 @@ fn bounds(head: &Head, query: &HistoryQuery) -> Result<(Revision, Revision), KvE
     let after = query.after.unwrap_or(head.compact_revision).max(1);
     check_readable(head, after)?;
     Ok((Revision::new(after + 1, 0), end))
+}
+
+/// Lists the revisions of the keys, if that is cheaper than reading all `records`. Also returns
+/// whether the keys have too many versions for any page.
+fn list_revisions(
+    source: &ViewSource,
+    query: &HistoryQuery,
+    records: Range<Revision>,
+    records_max: usize,
+) -> Result<(Option<BTreeSet<i64>>, bool), StoreError> {
+    let mut rows_max = records_max;
+    match query.from {
+        Some(from) if from.has_many_versions || from.is_dense => {
+            return Ok((None, from.has_many_versions));
+        }
+        // The page before has passed many changes of other keys.
+        Some(_) => {}
+        None => {
+            let count = usize::try_from(records.end.main - records.start.main).unwrap_or(0);
+            rows_max = rows_max.min(count.saturating_add(LISTED_MIN));
+        }
+    }
+    let revisions = revisions_of(source, &query.span, rows_max)?;
+    let has_many_versions = revisions.is_none() && rows_max == records_max;
+    Ok((revisions, has_many_versions))
 }
 
 /// Returns the main revisions at which the keys changed, unless they have too many versions. A few
@@ -176,3 +206,9 @@ fn change_of(
 
 /// The largest number of changes in a page. Each costs up to three lookups.
 const CHANGES_MAX: usize = 500;
+
+/// Changes are dense if at least one of so many records is among them.
+const DENSE_PART: u64 = 4;
+
+/// So many versions are listed even for a single revision, which may have any number of changes.
+const LISTED_MIN: usize = 16;

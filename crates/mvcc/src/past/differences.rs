@@ -10,6 +10,7 @@ use super::PAGE_SIZE;
 use crate::StoreError;
 use crate::budget::Budget;
 use crate::codec::following;
+use crate::keys::net_changes::NetChanges;
 use crate::keys::record::{Revision, decode_live, key_value};
 use crate::keys::response::{put_at, starting_at, visit_current};
 use crate::keys::source::Source;
@@ -117,14 +118,49 @@ struct Versions {
 #[derive(Clone)]
 struct Version {
     revision: Revision,
-    /// The record in `live`, if this version is the current one.
-    current: Option<Bytes>,
+    place: Place,
+}
+
+/// The table from which a version is loaded.
+#[derive(Clone)]
+enum Place {
+    /// The version is current, and this is its record.
+    Live(Bytes),
+    /// The version is superseded.
+    History,
+    /// The version may be current.
+    Unknown,
 }
 
 impl Versions {
+    /// Reads the changes between the revisions if they are few, and else the keys.
+    fn read(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
+        let DiffQuery { span, from, to } = query;
+        let mut changes = NetChanges::new(*from.min(to), *from.max(to));
+        // A few keys in a busy store are cheaper than the changes of all other keys.
+        let share = changes.revisions_left() / SCANS;
+        if share >= SHARE_MIN || span.is_key() {
+            let found = Self::read_keys(source, query, share.min(max))?;
+            if found.next.is_none() || share >= max {
+                return Ok(found);
+            }
+        }
+        if !changes.read_if_few(source, span, max.saturating_mul(SCANS))? {
+            return Self::read_keys(source, query, max);
+        }
+        let mut changed = BTreeMap::new();
+        for (key, change) in changes.of(span).filter(|(_, it)| it.before != it.after) {
+            let earlier = change.before.map(|revision| Version { revision, place: Place::History });
+            let later = change.after.map(|revision| Version { revision, place: Place::Unknown });
+            let sides = if from < to { [earlier, later] } else { [later, earlier] };
+            changed.insert(key.clone(), sides);
+        }
+        Ok(Self { changed, next: None })
+    }
+
     /// Reads the old versions at each revision, then the current ones. Each of the three scans may
     /// pause, which ends the span for all of them.
-    fn read(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
+    fn read_keys(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
         let whole = as_range(&query.span);
         let revisions = [query.from, query.to];
         let mut found = Self { changed: BTreeMap::new(), next: None };
@@ -138,7 +174,7 @@ impl Versions {
                 match old.next(&mut budget)? {
                     Old::Found(key, revision) => {
                         budget.spend_keys(key.len() / 1024);
-                        let version = Version { revision, current: None };
+                        let version = Version { revision, place: Place::History };
                         found.changed.entry(key).or_default()[side] = Some(version);
                     }
                     Old::Reached(_) => {}
@@ -157,7 +193,7 @@ impl Versions {
             let revision = decode_live(&key, &record)?.revision;
             let sides = revisions.map(|at| revision.main <= at);
             if let [true, false] | [false, true] = sides {
-                let version = Version { revision, current: Some(record) };
+                let version = Version { revision, place: Place::Live(record) };
                 found.changed.entry(key).or_default()[usize::from(sides[1])] = Some(version);
             }
             Ok(true)
@@ -182,8 +218,17 @@ impl Versions {
 
 impl Version {
     fn load(self, source: &dyn Source, key: &Bytes) -> Result<KeyValue, StoreError> {
-        if let Some(record) = self.current {
-            return Ok(decode_live(key, &record)?.key_value(key.clone(), &record));
+        // A current value may be missing from `history`.
+        let current = match self.place {
+            Place::Live(record) => Some(record),
+            Place::History => None,
+            Place::Unknown => source.live(key)?,
+        };
+        if let Some(record) = current {
+            let header = decode_live(key, &record)?;
+            if header.revision == self.revision {
+                return Ok(header.key_value(key.clone(), &record));
+            }
         }
         let (attributes, value) = put_at(source, self.revision)?;
         Ok(key_value(key.clone(), self.revision.main, attributes, value))
@@ -197,3 +242,9 @@ fn as_range(span: &KeySpan) -> KeySpan {
         other => other.clone(),
     }
 }
+
+/// The number of scans for a page of keys. The changes may take as many records as all of them.
+const SCANS: usize = 3;
+
+/// The keys are tried first if each scan may read so many records. Fewer changes are cheap anyway.
+const SHARE_MIN: usize = 32;

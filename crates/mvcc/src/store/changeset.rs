@@ -2,6 +2,7 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,7 +15,7 @@ use crate::keys::record::{
     HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision, decode_live, encode_version_key,
 };
 use crate::keys::rows::{Attached, Ended, Row, Rows};
-use crate::keys::source::Source;
+use crate::keys::source::{Source, history_range};
 use crate::lease::{Leases, attached_key};
 use crate::store::large_run::LATER_PART_SIZE;
 use crate::store::shared::SharedState;
@@ -293,6 +294,17 @@ impl Source for Changeset<'_> {
             Ok(found) => Ok(Some(self.history[found].1.encoded().clone())),
             Err(_) => self.shared.engine().get(HISTORY, &revision.to_key()),
         }
+    }
+
+    fn history_scan(&self, range: Range<Revision>) -> Result<Scan<'_>, StorageError> {
+        assert!(self.erased.is_empty(), "a rollback writes its changes before the next read");
+        let written = self.view()?.scan(HISTORY, &history_range(&range), Direction::Forward);
+        let first = self.history.partition_point(|(at, _)| *at < range.start);
+        let unwritten = self.history[first..].iter().take_while(move |(at, _)| *at < range.end);
+        let row = |(at, record): &(Revision, HistoryRecord)| {
+            Ok((Bytes::copy_from_slice(&at.to_key()), record.encoded().clone()))
+        };
+        Ok(Box::new(written.chain(unwritten.map(row))))
     }
 
     fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {

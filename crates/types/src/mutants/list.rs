@@ -463,6 +463,10 @@ mutants! {
     M314,
     /// A state on RocksDB records its data folder only with its next flush.
     M315,
+    /// The net change of a key starts from its last change, and not from its first.
+    M355,
+    /// A count at an older revision lacks the keys that were deleted since.
+    M356,
     /// A member with a damaged state asks for no snapshot.
     M391,
     /// A member with a damaged state takes no snapshot of entries that its log has.
