@@ -25,6 +25,7 @@
 //! - `damage`: truncated and corrupted files are reported, and never read as less data.
 //! - `matrix`: each kind of file in a member's folder, damaged in each way.
 //! - `surroundings`: a process that changes its working folder and starts others.
+//! - `costs`: the rows that each kind of call makes both engines read, skip and write.
 //! - `members`: three whole members in a child process that is killed repeatedly.
 //!
 //! A kill does not lose data that is in the memory of the operating system, so `kills` proves that
@@ -34,6 +35,7 @@
 //! moment of a kill depends on the machine.
 
 mod storage_tier {
+    mod costs;
     mod damage;
     mod differential;
     mod disk;
