@@ -60,8 +60,8 @@ pub enum Error {
         /// The member that was requested.
         member: MemberId,
     },
-    /// Leadership did not move within an election timeout. It may still move.
-    #[error("leadership was not transferred to member {to} within an election timeout")]
+    /// Leadership did not move in time. It may still move.
+    #[error("leadership was not transferred to member {to} in time")]
     NotTransferred {
         /// The member that was to become the leader.
         to: MemberId,

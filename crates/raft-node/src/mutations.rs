@@ -26,6 +26,9 @@ seed! { in from_wire:
 }
 seed! { in from_wire: mutant!(M17b, message.term == 0, false) }
 
+// core/elections.rs
+seed! { in awaits_votes: mutant!(M322, is_in_flight, false) && self.leader().is_none() }
+
 // core/flushes.rs
 seed! { in finish: self.is_under_way = mutant!(M42a, false, true); }
 seed! { in on_flushed: let through = self.purgeable(mutant!(M58, position, self.applied)); }
@@ -63,10 +66,6 @@ seed! { in open:
 seed! { in open:
     mutant!(M17b, { core.reads.count_contexts_from(member.get() << 48 | incarnation << 32) });
     core.draw_election_timeout();
-}
-seed! { in advance_clock: mutant!(M77, !self.appends.replacing(), true) }
-seed! { in yield_if_stalled:
-    if mutant!(M94, stalled, false) && self.leads() && !self.decides_alone()
 }
 seed! { in notice_leadership: mutant!(M72, self.reads.restart(), ()) }
 
@@ -137,6 +136,9 @@ seed! { in confirm_request: mutant!(M81, first.id <= response.id, true) }
 seed! { in confirm_request:
     mutant!(M20, { assert!(response.id + 1 == self.next_request, "responses come in order") });
     if response.incarnation != self.incarnation
+}
+seed! { in confirm_request:
+    mutant!(M320, response.id >= self.next_request, response.id + 1 != self.next_request)
 }
 seed! { in confirm_request: mutant!(M163, last < committed, false) }
 seed! { in confirm_request: let index = LogIndex::new(mutant!(M57, response.index, 0)); }
@@ -248,6 +250,13 @@ seed! { in end_answered_elsewhere: for id in mutant!(M122, applied, Vec::new()) 
 // core/tail.rs
 seed! { in append: mutant!(M76, drop(self.terms.split_off(&first)), ()) }
 seed! { in shrink: mutant!(M75, self.unapplied.index, u64::MAX) }
+
+// core/ticks.rs
+seed! { in advance_clock: mutant!(M77, !self.appends.replacing(), true) }
+
+// core/transfers.rs
+seed! { in yield_if_stalled: if !mutant!(M94, stalled, false) || !self.leads() }
+seed! { in yield_if_stalled: mutant!(M321, is_ahead && lag * BETTER_FACTOR <= writing, true) }
 
 // machine.rs
 seed! { in go_on_after: mutant!(M119, source.part() == *part, true) }

@@ -8,6 +8,7 @@
 mod classes;
 mod clocks;
 mod concrete;
+pub(crate) mod conditions;
 pub(crate) mod draw;
 mod fault;
 mod faults;

@@ -20,6 +20,8 @@ mod reading;
 mod semaphores;
 mod sessions;
 #[doc(hidden)]
+pub mod steady;
+#[doc(hidden)]
 pub mod together;
 mod undo;
 

@@ -24,6 +24,7 @@ pub(crate) mod queue;
 mod repairs;
 mod space;
 mod stalls;
+mod steady;
 mod steps;
 mod storage;
 mod tree_waits;
@@ -50,6 +51,7 @@ use crate::oracle::applied::AppliedLog;
 use crate::oracle::consensus::{Consensus, Holdings, hash_bytes};
 use crate::oracle::history::Record;
 use crate::oracle::invariants::{ReadFloors, Revisions};
+use crate::plan::conditions::Conditions;
 use crate::plan::{ClockRate, Plan, Step, Work};
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::sabotage::Sabotage;
@@ -105,6 +107,7 @@ pub(crate) struct World<'a> {
     restricted: BTreeMap<Ticket, permissions::Restricted>,
     holders: holders::Holders,
     stalls: stalls::Stalls,
+    steady: Option<steady::Steady>,
     administration: Administration,
     /// The last membership change that the world has processed.
     members_changed: u64,
@@ -153,6 +156,7 @@ impl<'a> World<'a> {
             restricted: BTreeMap::new(),
             holders: holders::Holders::default(),
             stalls: stalls::Stalls::default(),
+            steady: Conditions::of(plan).map(steady::Steady::new),
             administration: Administration::default(),
             members_changed: 0,
             introductions: 0,
@@ -331,7 +335,7 @@ impl<'a> World<'a> {
                 Ok(())
             }
             Event::Restart { member, life } => self.restart(member, life),
-            Event::Heal => self.heal(),
+            Event::Heal => self.heal_when_due(),
             Event::Progress => self.progress(),
             Event::Parked { member, ticket, .. } => self.try_parked(member, ticket),
             Event::Task { member, number, .. } => self.step_task(member, number),
@@ -369,7 +373,8 @@ impl<'a> World<'a> {
             let at = self.now + Duration::from_millis(1);
             self.queue.push(at, Event::Unreachable { member: from, peer: to });
         }
-        let delay = self.members[to].receive_delay;
+        let steady = self.conditions().map_or(Duration::ZERO, |it| it.delay(from, to));
+        let delay = self.members[to].receive_delay + steady;
         let [first, copy] = fate.arrivals;
         if let Some(at) = copy {
             let bytes = bytes.clone();

@@ -271,8 +271,9 @@ fn joined(first: &str, more: &[String]) -> String {
     address::joined([first].into_iter().chain(more.iter().map(String::as_str)))
 }
 
-/// How long a new member waits for the response: twice as long as its cluster has to decide.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a new member waits for the response: twice as long as its cluster has to decide, which
+/// takes three commits in a row, also on slow disks.
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Longer than bootstrap members that all run this version need to record their cluster.
 const FOUNDED_WITHIN: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@ use crate::client::pending::Pending;
 use crate::client::seam::Task;
 use crate::error::Error;
 use crate::member::Member;
+use crate::operation::liveness::Liveness;
 
 /// Starts a transfer of leadership to `to`, and waits until there is a new leader; see
 /// [`Node::transfer_leader`](crate::Node::transfer_leader).
@@ -22,7 +23,8 @@ pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> P
         return Pending::ready(Ok(to));
     }
     member.driver.transfer_leader(to);
-    let deadline = client.now() + member.election_timeout;
+    let earliest = client.now() + member.election_timeout;
+    let deadline = earliest.max(client.now() + client.timeout());
     let member = member.clone();
     let client = client.clone();
     Pending::steps(client.seam(), async move {
@@ -30,9 +32,17 @@ pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> P
             if let Some(cause) = member.driver.stop_cause() {
                 return Err(Error::Stopped(cause));
             }
-            match member.driver.probe().leader {
+            let probe = member.driver.probe();
+            let now = client.now();
+            // On slow disks and links, a transfer takes longer than an election timeout.
+            let health = probe.survey.as_deref().map(|survey| Liveness::of(survey, now));
+            let can_lead = probe.membership.voters().any(|voter| voter == to)
+                && health.is_some_and(|health| health.is_alive(to));
+            let goes_on = can_lead || probe.term > before.term;
+            let is_over = now >= if goes_on { deadline } else { earliest };
+            match probe.leader {
                 Some(leader) if before.leader != Some(leader) => return Ok(leader),
-                _ if client.now() >= deadline => return Err(Error::NotTransferred { to }),
+                _ if is_over => return Err(Error::NotTransferred { to }),
                 _ => client.after(POLL_INTERVAL).await?,
             }
         }
@@ -42,7 +52,8 @@ pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> P
 /// Transfers leadership to any other member if this one is the leader, and then stops this member.
 ///
 /// Each candidate has an equal share of an election timeout to take over, so that members that are
-/// offline do not delay the shutdown for long.
+/// offline do not delay the shutdown for long. It also has the time for the fsyncs of a transfer,
+/// because asking the next one would split the votes.
 pub(crate) struct HandOver {
     member: Arc<Member>,
     /// The candidates that were not tried yet.
@@ -61,6 +72,8 @@ impl HandOver {
         let others: Vec<_> =
             probe.membership.voters().filter(|voter| leads && *voter != me).collect();
         let part = member.election_timeout / u32::try_from(others.len().max(1)).unwrap_or(u32::MAX);
+        let sync = member.driver.last_sync().min(member.election_timeout * SYNC_TIMEOUTS_MAX);
+        let part = part + sync * TRANSFER_SYNCS;
         Self { member, others, part, next: Instant::ZERO }
     }
 }
@@ -86,6 +99,12 @@ impl Task for HandOver {
         }
     }
 }
+
+/// The target catches up, which may take two, and writes its term; the others write their votes.
+const TRANSFER_SYNCS: u32 = 4;
+
+/// Limits the assumed time of an fsync, in election timeouts.
+const SYNC_TIMEOUTS_MAX: u32 = 2;
 
 /// A transfer takes a few round trips.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -239,9 +239,8 @@ impl Node {
     /// # Errors
     ///
     /// - [`Error::NoSuchMember`](crate::Error::NoSuchMember) if `to` is not a member.
-    /// - [`Error::NotTransferred`](crate::Error::NotTransferred) if there is no new leader after an
-    ///   election timeout: `to` is offline or too far behind, or this member knows no leader that
-    ///   it could ask.
+    /// - [`Error::NotTransferred`](crate::Error::NotTransferred) if there is no new leader within
+    ///   the request timeout, or sooner if `to` has no vote or has been silent for three seconds.
     /// - [`Error::Stopped`](crate::Error::Stopped) if this member has stopped.
     pub fn transfer_leader(&self, to: MemberId) -> Pending<MemberId> {
         self.operator.transfer_leader(to)

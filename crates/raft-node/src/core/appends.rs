@@ -36,6 +36,11 @@ impl Appends {
         self.in_flight.front().map(|(_, since)| *since)
     }
 
+    /// Returns when the newest append in flight was started.
+    pub(super) fn newest(&self) -> Option<Instant> {
+        self.in_flight.back().map(|(_, since)| *since)
+    }
+
     /// Whether this member will still know `term` if it crashes now.
     pub(super) fn is_durable(&self, term: u64) -> bool {
         self.term.1.is_none() && term <= self.term.0

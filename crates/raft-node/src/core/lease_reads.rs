@@ -33,7 +33,7 @@ mod mutations;
 
 use std::time::Duration;
 
-use quorate_types::{Instant, MemberId};
+use quorate_types::Instant;
 use raft::eraftpb::{Message, MessageType};
 
 use super::Core;
@@ -55,6 +55,11 @@ impl Promises {
         let owed = if promises { tuning.election_time() } else { Duration::ZERO };
         let promised_until = now + owed;
         Self { promised_until, transferred_in: 0 }
+    }
+
+    /// Notes that this member has begun a leadership transfer in `term`.
+    pub(super) fn note_transfer(&mut self, term: u64) {
+        self.transferred_in = term;
     }
 }
 
@@ -86,17 +91,6 @@ impl<T, R> Core<T, R> {
             && asks.contains(&message.get_msg_type())
             && message.term >= self.raw.raft.term
             && message.context != raft::CAMPAIGN_TRANSFER
-    }
-
-    pub(super) fn transfer_to(&mut self, to: u64) {
-        if MemberId::from_u64(to).is_some_and(|to| self.repairs.is_requested_by(to)) {
-            // A member with a damaged state would not take over.
-            return;
-        }
-        self.raw.transfer_leader(to);
-        if self.raw.raft.lead_transferee.is_some() {
-            self.promises.transferred_in = self.raw.raft.term;
-        }
     }
 }
 

@@ -112,6 +112,9 @@ impl<T, R> Core<T, R> {
         if kind == MessageType::MsgTimeoutNow && must_not_lead {
             return Ok(());
         }
+        if kind == MessageType::MsgRequestPreVote && self.awaits_votes(now) {
+            return Ok(());
+        }
         let term = message.term;
         let note = |id| self.proposals.note_logged(id);
         let horizon = self.horizon.at(self.raw.raft.term, now);
@@ -131,6 +134,7 @@ impl<T, R> Core<T, R> {
                 }
                 self.postpone_entries(&mut message);
                 self.withhold_commit(&mut message);
+                self.note_vote(&message);
                 // The crate returns errors only for proposals and for responses from unknown
                 // members.
                 if self.step_within_limit(message, now).is_err() {

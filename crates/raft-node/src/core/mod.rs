@@ -14,6 +14,7 @@ mod check;
 mod config;
 mod convert;
 mod copies;
+mod elections;
 mod error;
 mod fetches;
 mod flushes;
@@ -51,6 +52,8 @@ mod role_change;
 mod round_trips;
 mod snapshots;
 mod tail;
+mod ticks;
+mod transfers;
 
 use std::sync::Arc;
 
@@ -75,6 +78,7 @@ pub use self::role_change::{RoleCause, RoleChange};
 use self::appends::Appends;
 use self::bootstrap::Bootstrap;
 use self::copies::Copies;
+use self::elections::Election;
 use self::fetches::Fetches;
 use self::flushes::Flushes;
 use self::forwarded::Forwarded;
@@ -99,6 +103,7 @@ use self::role_change::{Hints, Standing};
 use self::round_trips::RoundTrips;
 use self::snapshots::SnapshotTransfers;
 pub(crate) use self::tail::Tail;
+use self::transfers::Transfers;
 use crate::membership::Membership;
 use crate::wire::PeerBody;
 
@@ -144,6 +149,8 @@ pub struct Core<T, R> {
     next_resend: Instant,
     reads: Reads<T>,
     promises: Promises,
+    election: Election,
+    transfers: Transfers,
     appends: Appends,
     /// The hard state most recently handed to the log.
     noted: HardState,
@@ -220,6 +227,8 @@ impl<T, R> Core<T, R> {
             next_resend: now,
             reads: Reads::new(first),
             promises: Promises::new(lived_before && !alone, now, &tuning),
+            election: Election::default(),
+            transfers: Transfers::default(),
             appends: Appends::new(term),
             noted: found.log.hard_state,
             snapshots: SnapshotTransfers::new(first),
@@ -286,7 +295,7 @@ impl<T, R> Core<T, R> {
             Input::Read { ticket, deadline, by_clock } => {
                 self.reads.add(ticket, deadline, by_clock);
             }
-            Input::Appended { number } => self.on_appended(number),
+            Input::Appended { number } => self.on_appended(number, now),
             Input::Applied { position, responses, roster } => {
                 self.learn_members(roster)?;
                 self.on_applied(position, responses, now)?;
@@ -336,8 +345,9 @@ impl<T, R> Core<T, R> {
         }
         self.advance_clock(now);
         self.expire(now);
-        self.yield_if_stalled(now);
         self.notice_leadership();
+        self.measure_lags(now);
+        self.yield_if_stalled(now);
         self.pump_reads(now);
         self.pump_proposals(now);
         self.pump_repair(now);
@@ -349,6 +359,7 @@ impl<T, R> Core<T, R> {
         self.pump_reads(now);
         self.process_readies(now);
         self.notice_leadership();
+        self.measure_lags(now);
         self.limit_in_flight();
         self.serve_demand(now);
         self.order_flush();
@@ -440,65 +451,6 @@ impl<T, R> Core<T, R> {
         self.outputs.messages.push(Outbound { to, message });
     }
 
-    // Time.
-
-    /// Advances Raft's logical clock to `now`. After a long pause it catches up on at most one
-    /// election timeout.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M77))]
-    fn advance_clock(&mut self, now: Instant) {
-        let mut budget = self.tuning.election_ticks();
-        while self.next_tick <= now && budget > 0 {
-            // While the state is being replaced this member handles no messages, and it must not
-            // start an election: the crate would look for unapplied entries before the start of the
-            // log.
-            if !self.appends.replacing() && !self.would_lead_too_early() {
-                self.tick();
-                self.after_raft();
-            }
-            self.next_tick += self.tuning.tick();
-            budget -= 1;
-        }
-        if self.next_tick <= now {
-            self.next_tick = now + self.tuning.tick();
-        }
-    }
-
-    /// Returns when to poll again: at the first relevant tick or the first deadline of a caller.
-    fn next_deadline(&self, now: Instant) -> Instant {
-        let raft = &self.raw.raft;
-        let ticks = if self.leads() {
-            let heartbeat = raft.heartbeat_timeout().saturating_sub(raft.heartbeat_elapsed());
-            heartbeat.min(raft.election_timeout().saturating_sub(raft.election_elapsed))
-        } else {
-            raft.randomized_election_timeout().saturating_sub(raft.election_elapsed)
-        };
-        let ticks = u32::try_from(ticks.max(1) - 1).unwrap_or(u32::MAX);
-        let mut deadline = self.next_tick + self.tuning.tick() * ticks;
-        let others =
-            [self.proposals.next_deadline(), self.reads.next_deadline(), self.copies.deadline()];
-        deadline = others
-            .into_iter()
-            .chain([self.repairs.deadline()])
-            .flatten()
-            .fold(deadline, Instant::min);
-        if !self.leads() && self.proposals.has_sent() {
-            deadline = deadline.min(self.next_resend);
-        }
-        if let Some(sent) = self.reads.request_sent() {
-            deadline = deadline.min(sent + self.tuning.heartbeat_interval);
-        }
-        deadline.max(now)
-    }
-
-    fn expire(&mut self, now: Instant) {
-        for (ticket, error) in self.proposals.expire(now) {
-            self.outputs.answers.push((ticket, Err(error)));
-        }
-        for ticket in self.reads.expire(now) {
-            self.outputs.answers.push((ticket, Err(ProposeError::TimedOut)));
-        }
-    }
-
     /// Whether entries are committed as soon as this member has made them durable.
     pub(crate) fn decides_alone(&self) -> bool {
         self.reconfiguration.decides_alone
@@ -512,35 +464,13 @@ impl<T, R> Core<T, R> {
         self.decides_alone() && !self.leads() && log.persisted < log.last_index()
     }
 
-    /// Steps down if the disk has stalled. A leader that cannot write commits nothing, and its
-    /// heartbeats would keep other members from taking over. A member that is a quorum by itself
-    /// keeps leading, as no other could take over.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M94))]
-    fn yield_if_stalled(&mut self, now: Instant) {
-        let writing = self.appends.oldest();
-        let stalled = writing.is_some_and(|since| now - since >= self.tuning.election_timeout);
-        if stalled && self.leads() && !self.decides_alone() {
-            self.counters.stalled_leaderships += 1;
-            self.hints.has_stalled = true;
-            self.raw.raft.become_follower(self.raw.raft.term, raft::INVALID_ID);
-            self.after_raft();
-        }
-    }
-
     /// Must follow every call that may change the `raft` crate's state.
     fn after_raft(&mut self) {
         if self.raw.raft.randomized_election_timeout() >= 2 * self.tuning.election_ticks() {
             self.draw_election_timeout();
         }
+        self.election.note_state(self.raw.raft.state, self.raw.raft.term);
         self.repair_progress();
-    }
-
-    /// Replaces the election timeout that the crate drew from its own generator; see
-    /// [`raft_config`].
-    fn draw_election_timeout(&mut self) {
-        let base = self.tuning.election_ticks();
-        let extra = self.random.below(base as u64) as usize;
-        self.raw.raft.set_randomized_election_timeout(base + extra);
     }
 
     /// Restores the order of a peer's indexes. The `raft` crate 0.7.0 may set a peer's next index
@@ -571,6 +501,7 @@ impl<T, R> Core<T, R> {
             return;
         }
         let before = std::mem::replace(&mut self.standing, now);
+        self.end_transfers();
         let change = now.change_since(before, std::mem::take(&mut self.hints));
         let is_elected = change.is_some_and(|change| change.cause == RoleCause::Elected);
         self.counters.elections_won += u64::from(is_elected);

@@ -184,12 +184,15 @@ impl<T> Proposals<T> {
         self.queue_again(|_| true);
     }
 
-    /// Returns commands to their queues that were forwarded long ago and may be lost. The wait
-    /// doubles with each attempt, so that retries do not add load to a slow cluster. Commands known
-    /// to be in the leader's log are not lost.
+    /// Returns commands to their queues that were forwarded long ago and may be lost. Unless they
+    /// are few and small, the wait doubles with each attempt, so that retries do not add load to a
+    /// slow cluster. Commands known to be in the leader's log are not lost.
     pub(super) fn take_lost_back(&mut self, now: Instant, timeout: Duration) {
+        let are_few = self.pending.len() <= CHEAP_COUNT_MAX;
         self.queue_again(|pending| {
-            let doublings = pending.sent_count.saturating_sub(1).min(RESEND_DOUBLINGS_MAX);
+            let is_cheap = are_few && pending.payload.len() <= CHEAP_SIZE_MAX;
+            let doublings_max = if is_cheap { 0 } else { RESEND_DOUBLINGS_MAX };
+            let doublings = pending.sent_count.saturating_sub(1).min(doublings_max);
             let overdue = pending.sent.is_some_and(|sent| now >= sent + timeout * (1 << doublings));
             overdue && !pending.logged
         });
@@ -294,6 +297,10 @@ impl<T> Proposals<T> {
 /// from then on eight.
 const RESEND_DOUBLINGS_MAX: u32 = 3;
 
+/// So many commands of so many bytes each are no load worth a longer wait.
+const CHEAP_COUNT_MAX: usize = 64;
+const CHEAP_SIZE_MAX: usize = 1_024;
+
 /// Splits commands into batches of at most `size_max` bytes, but at least one command each.
 pub(super) fn split(commands: Vec<WireCommand>, size_max: u64) -> Vec<CommandBatch> {
     let mut batches: Vec<CommandBatch> = Vec::new();
@@ -374,20 +381,25 @@ mod tests {
     }
 
     #[test]
-    fn commands_without_a_response_are_sent_again_with_backoff() {
-        let mut proposals = proposals();
-        ["a", "b", "c"].into_iter().for_each(|name| add(&mut proposals, name));
-        assert_eq!(take(&mut proposals, 0), [1, 2, 3]);
-        assert!(!proposals.has_queued() && proposals.has_sent());
-        let mut sent = vec![0];
-        for now in 1..120 {
-            proposals.take_lost_back(Instant::from_nanos(now), TIMEOUT);
-            if proposals.has_queued() {
-                assert_eq!(take(&mut proposals, now), [1, 2, 3]);
-                sent.push(now);
+    fn commands_without_a_response_are_sent_again_with_backoff_unless_they_are_cheap() {
+        let times = |count: usize, size: usize| {
+            let mut proposals = proposals();
+            for _ in 0..count {
+                proposals.add("", vec![0; size].into(), LATE, &Tuning::default()).expect("room");
             }
-        }
-        assert_eq!(sent, [0, 10, 30, 70]);
+            let mut sent = Vec::new();
+            for now in 0..80 {
+                proposals.take_lost_back(Instant::from_nanos(now), TIMEOUT);
+                if proposals.has_queued() {
+                    assert_eq!(take(&mut proposals, now).len(), count);
+                    sent.push(now);
+                }
+            }
+            sent
+        };
+        assert_eq!(times(3, CHEAP_SIZE_MAX + 1), [0, 10, 30, 70]);
+        assert_eq!(times(CHEAP_COUNT_MAX + 1, 1), [0, 10, 30, 70]);
+        assert_eq!(times(3, 1), [0, 10, 20, 30, 40, 50, 60, 70]);
     }
 
     #[test]

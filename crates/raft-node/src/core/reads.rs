@@ -204,7 +204,7 @@ impl<T> Reads<T> {
     /// [`CoreError::HistoryLost`] if the leader has committed less than this member had when it
     /// sent the request. Every leader has all committed entries, so a majority of members lost its
     /// data, and the state of this member is not that of the cluster.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M81, M20, M163, M57))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M81, M20, M163, M57, M320))]
     pub(super) fn confirm_request(&mut self, response: ReadIndexResponse) -> Result<(), CoreError> {
         if response.incarnation != self.incarnation || response.id >= self.next_request {
             return Ok(());

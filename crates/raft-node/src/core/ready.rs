@@ -119,6 +119,9 @@ impl<T, R> Core<T, R> {
         let present = hard_state(&self.repairs.with_commit(self.raw.raft.hard_state()));
         let is_new = must_sync && present != self.noted;
         if is_new {
+            if (present.term, present.vote) != (self.noted.term, self.noted.vote) {
+                self.election.begin_write(number, now);
+            }
             self.noted = present;
         }
         batch.hard_state = is_new.then_some(present);
@@ -173,7 +176,8 @@ impl<T, R> Core<T, R> {
         }
     }
 
-    pub(super) fn on_appended(&mut self, number: u64) {
+    pub(super) fn on_appended(&mut self, number: u64, now: Instant) {
+        self.end_vote_write(number, now);
         let persisted = self.appends.finish(number);
         self.raw.on_persist_ready(persisted);
         if let Some(index) = self.appends.take_reset(number) {

@@ -141,7 +141,7 @@ impl<T, R> Core<T, R> {
         let may_campaign = self.may_campaign();
         let raft = &mut self.raw.raft;
         let Some(repair) = self.repairs.own.as_mut().filter(|_| !may_campaign) else {
-            self.raw.tick();
+            self.tick_raft();
             return;
         };
         if raft.leader_id != raft::INVALID_ID {

@@ -23,7 +23,10 @@ impl<T, R> Core<T, R> {
         }
         if self.leads() {
             // While two appends wait for the disk, further commands are collected for the next one.
-            let is_busy = self.appends.in_flight() >= APPENDS_IN_FLIGHT_MAX;
+            // But not for long: on a slow disk they would miss a whole sync.
+            let is_recent = |since| now < since + self.tuning.tick();
+            let is_busy = self.appends.in_flight() >= APPENDS_IN_FLIGHT_MAX
+                && self.appends.newest().is_some_and(is_recent);
             if !is_busy && self.raw.raft.lead_transferee.is_none() {
                 self.propose(now);
             }

@@ -40,7 +40,8 @@ pub enum RoleCause {
     LaterTerm,
     /// It was leader, and received nothing from a quorum for an election timeout.
     NoMajority,
-    /// It was leader, and its disk did not finish a write for an election timeout.
+    /// It was leader, its disk did not finish a write for an election timeout, and a voter did
+    /// better.
     StalledDisk,
 }
 

@@ -32,6 +32,8 @@ pub(super) struct Monitor {
     pub(super) resources: Arc<Mutex<Vec<MemberResources>>>,
     /// What the core has seen of the other members.
     pub(super) observations: Arc<Mutex<Observations>>,
+    /// The duration of the last log sync.
+    pub(super) last_sync: Arc<Mutex<Duration>>,
     /// Samples in order of time.
     samples: Arc<Mutex<VecDeque<Effort>>>,
     /// The time of the next sample in nanoseconds.
@@ -84,6 +86,7 @@ impl Monitor {
             cluster_waiters: Arc::default(),
             observations: Arc::default(),
             resources: Arc::default(),
+            last_sync: Arc::default(),
             samples: Arc::default(),
             next_sample: Arc::default(),
             leaderless_since: Arc::new(AtomicU64::new(clock.now().as_nanos())),
@@ -151,6 +154,7 @@ impl Monitor {
     pub(super) fn synced(&self, begun: Instant, size: u64) {
         let now = self.clock.now();
         let took = now.saturating_since(begun);
+        *self.last_sync.lock() = took;
         self.metrics.log_syncs.add(took);
         self.metrics.log_written.fetch_add(size, Ordering::Relaxed);
         self.logger.sync(took, size, now);

@@ -9,6 +9,12 @@ use super::mailbox::Event;
 use crate::core::{DiskRoom, MemberResources, Observations};
 
 impl<R: Send + 'static> Driver<R> {
+    /// Returns how long the last log sync took.
+    #[doc(hidden)]
+    pub fn last_sync(&self) -> std::time::Duration {
+        *self.monitor.last_sync.lock()
+    }
+
     /// See [`Core::set_resources`](crate::core::Core::set_resources).
     pub fn set_resources(&self, state: ByteSize, memory: Option<ByteSize>) {
         self.mailbox.send(Event::Resources(state, memory));

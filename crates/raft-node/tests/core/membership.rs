@@ -357,10 +357,13 @@ fn a_voter_that_becomes_the_only_one_waits_for_its_disk_before_it_leads() {
     cluster.settle();
     cluster.hold_disk(0);
     cluster.propose(0, "hangs");
+    cluster.cut(learner);
     cluster.run_for(LONG);
     assert_ne!(cluster.role(0), Role::Leader);
     cluster.release_apply(0);
     cluster.run_for(LONG);
+    assert_ne!(cluster.role(0), Role::Leader);
+    cluster.heal();
     assert_eq!(cluster.membership(0), "1, 2 listens");
     cluster.release_disk(0);
     cluster.run_for(LONG);

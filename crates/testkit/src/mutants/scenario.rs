@@ -43,6 +43,8 @@ pub enum Scenario {
     Deliveries,
     /// The actors of all features at once.
     Together,
+    /// Calls under conditions that are bad but constant.
+    Steady,
 }
 
 /// A run that has not begun.
@@ -64,6 +66,9 @@ impl Scenario {
             }
             Self::Together => {
                 return Prepared { plan: recipes::together::plan(seed, options), sim: None };
+            }
+            Self::Steady => {
+                return Prepared { plan: recipes::steady::plan(seed, options), sim: None };
             }
             Self::Permissions => recipes::permissions(),
             Self::Undo => recipes::undo(),
@@ -91,6 +96,9 @@ impl Prepared {
 
     pub(super) fn run(&self, options: &Options) -> Result<Report, Box<Failure>> {
         match &self.sim {
+            None if recipes::steady::is_steady(&self.plan) => {
+                recipes::steady::run(&self.plan, options)
+            }
             None if self.plan.actors.is_some() => recipes::together::run(&self.plan, options),
             None => run_plan(&self.plan, options),
             Some(sim) => sim.play(&self.plan, false).0,

@@ -3,7 +3,7 @@
 use super::Class::{L, M, S};
 use super::Scenario::{
     Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, Members, Permissions, Plan,
-    Queues, ReadLocks, Semaphores, Sessions, Together, Transactions, Undo,
+    Queues, ReadLocks, Semaphores, Sessions, Steady, Together, Transactions, Undo,
 };
 use super::{Class, Excluded, Mutant, Row, Scenario};
 
@@ -86,7 +86,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M74, M, "", "raft-node/src/core/proposals.rs"),
     row(Mutant::M75, M, "", "raft-node/src/core/tail.rs"),
     row(Mutant::M76, L, "", "raft-node/src/core/tail.rs"),
-    row(Mutant::M77, L, "an earlier bug of our own", "raft-node/src/core/mod.rs"),
+    row(Mutant::M77, L, "an earlier bug of our own", "raft-node/src/core/ticks.rs"),
     row(Mutant::M79, S, "", "mvcc/src/store/changeset.rs"),
     row(Mutant::M80, M, "", "raft-node/src/core/ready.rs"),
     row(Mutant::M81, L, "etcd #20418, its kin", "raft-node/src/core/reads.rs"),
@@ -102,7 +102,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M91, M, "Raft thesis, 6.4.1", "raft-node/src/core/lease_reads.rs"),
     row(Mutant::M92, M, "", "raft-node/src/core/lease_reads.rs"),
     row(Mutant::M93, L, "Raft thesis, 6.4.1", "raft-node/src/core/lease_reads.rs"),
-    row(Mutant::M94, M, "an earlier bug of our own", "raft-node/src/core/mod.rs"),
+    steady(Mutant::M94, "raft-node/src/core/transfers.rs"),
     row(Mutant::M95, M, "an earlier bug of our own", "raft-node/src/core/forwarded.rs"),
     row(Mutant::M96, M, "an earlier bug of our own", "raft-node/src/core/snapshots.rs"),
     row(Mutant::M97, S, "", "mvcc/src/lease/timing.rs"),
@@ -221,6 +221,9 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M392, M, "", "raft-node/src/core/repair.rs"),
     row(Mutant::M312, S, "", "raft-node/src/recovery.rs"),
     row(Mutant::M313, M, "", "mvcc/src/store.rs"),
+    steady(Mutant::M320, "raft-node/src/core/reads.rs"),
+    steady(Mutant::M321, "raft-node/src/core/transfers.rs"),
+    steady(Mutant::M322, "raft-node/src/core/elections.rs"),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.
@@ -270,6 +273,11 @@ const fn row(mutant: Mutant, class: Class, source: &'static str, place: &'static
 /// Creates the row of a bug that only shows up with membership changes.
 const fn members(mutant: Mutant, class: Class, source: &'static str, place: &'static str) -> Row {
     recipe(mutant, class, source, place, Members)
+}
+
+/// Creates the row of a bug that only shows up under steady conditions.
+const fn steady(mutant: Mutant, place: &'static str) -> Row {
+    recipe(mutant, M, "an earlier bug of our own", place, Steady)
 }
 
 /// Creates the row of a bug that only shows up in one of the recipe scenarios.

@@ -4,11 +4,10 @@
 //! Those that involve several members are in [`super::consensus`].
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use quorate_raft_node::core::{Probe, Role};
 use quorate_storage::{HardState, LogBatch};
-use quorate_types::{Instant, LogPosition};
+use quorate_types::LogPosition;
 
 use super::consensus::LastSeen;
 use crate::oracle::log_terms::LogTerms;
@@ -42,22 +41,6 @@ pub(crate) fn check_bounds(
     let commands_max = 2 * commands_max;
     Violation::unless(pending <= commands_max, "queue-bounds", || {
         format!("{pending} commands wait at member {member}, the limit is {commands_max}")
-    })
-}
-
-/// Checks that a leader steps down if its disk completes no write for an election timeout, unless
-/// it is the only voter. Times are those of its own clock.
-pub(crate) fn check_stalled(
-    member: u64,
-    probe: &Probe,
-    now: Instant,
-    election_timeout: Duration,
-) -> Result<(), Violation> {
-    let writing = probe.writing_since.map_or(Duration::ZERO, |since| now - since);
-    let stalled = probe.role == Role::Leader && writing >= election_timeout;
-    let decides_alone = probe.membership.has_majority(|voter| voter.get() == member);
-    Violation::unless(!stalled || decides_alone, "stalled-leader", || {
-        format!("member {member} leads, and has been writing for {writing:?}")
     })
 }
 

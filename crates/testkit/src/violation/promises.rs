@@ -118,6 +118,8 @@ const BROKEN: &[(&str, &str)] = &[
     ("leader-elected", "A member led without the votes of a quorum."),
     ("leader-append-only", "A leader replaced entries of its own log."),
     ("stalled-leader", "A leader with a stalled disk did not step down."),
+    ("steady-calls", "Calls did not end under steady conditions."),
+    ("steady-term", "Under steady conditions, a leader was replaced by one that does no better."),
     ("membership", "A member has a wrong list of members."),
     ("message-honest", "A member sent a message with the id of another one."),
     ("stopped-silent", "A member sent messages although it does not run."),

@@ -9,7 +9,6 @@ use crate::member::{ApplyTask, LogTask, Ticket};
 use crate::oracle::consensus::Holdings;
 use crate::oracle::invariants::{
     check_append_only, check_bounds, check_open, check_positions, check_purge, check_runs,
-    check_stalled,
 };
 use crate::plan::Step;
 use crate::response::Answer;
@@ -162,7 +161,6 @@ impl World<'_> {
         let id = place as u64 + 1;
         let own = &mut self.holdings[place];
         let member = &mut self.members[place];
-        let local = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
         // A snapshot of entries that the log has repairs the state, and leaves the log alone.
         let is_damaged = running.core.is_state_damaged();
@@ -184,7 +182,6 @@ impl World<'_> {
             running.logged.look(id, &probe, &append.batch)?;
             own.issued.append(&append.batch);
         }
-        check_stalled(id, &probe, local, self.plan.limits.election_timeout)?;
         check_bounds(id, &probe, self.plan.limits.commands_pending_max)?;
         if !running.replacing {
             check_positions(id, &probe, &member.last)?;

@@ -29,6 +29,7 @@ impl World<'_> {
     /// Writes the queued entries, or some of them, as one group; the log is synced when the group
     /// is done.
     pub(super) fn start_log(&mut self, place: usize) -> Result<(), Violation> {
+        let steady = self.conditions().map(|conditions| conditions.sync(place));
         let member = &mut self.members[place];
         let Some(running) = &mut member.running else { return Ok(()) };
         if running.writing.is_some() || running.log_queue.is_empty() {
@@ -37,7 +38,9 @@ impl World<'_> {
         member.noise.logs += 1;
         let counter = member.noise.logs;
         let mut noise = Stream::new(self.plan.seed, Purpose::Log, place as u64, counter);
-        let count = noise.between(1, running.log_queue.len() as u64) as usize;
+        let queued = running.log_queue.len() as u64;
+        // Where times are checked, the thread takes all, as the real one does.
+        let count = if steady.is_some() { queued } else { noise.between(1, queued) };
         let mut appends = Vec::new();
         let mut purge = None;
         for _ in 0..count {
@@ -59,9 +62,10 @@ impl World<'_> {
         }
         let work = &self.work;
         let member = &self.members[place];
-        let delay = match sync {
-            true => member.slowed(noise.long_tail(work.sync, work.sync_max)),
-            false => noise.duration(Duration::ZERO, work.sync / 10),
+        let delay = match (sync, steady) {
+            (true, Some(most)) => work.sync + noise.duration(most / 4 * 3, most),
+            (true, None) => member.slowed(noise.long_tail(work.sync, work.sync_max)),
+            (false, _) => noise.duration(Duration::ZERO, work.sync / 10),
         };
         self.queue.push(self.now + delay, Event::LogDone { member: place, life: member.life });
         Ok(())
@@ -195,11 +199,12 @@ impl World<'_> {
             ApplyTask::OpenSnapshot(to) => self.open_snapshot(place, to)?,
         };
         let (Some(report), None) = (report, self.crash_now) else { return Ok(()) };
+        let busy = self.conditions().map_or(Duration::ZERO, |conditions| conditions.apply);
         let work = &self.work;
         let member = &mut self.members[place];
         let Some(running) = &mut member.running else { return Ok(()) };
         running.apply_report = Some(report);
-        let delay = member.slowed(noise.long_tail(work.apply, work.apply_max));
+        let delay = busy + member.slowed(noise.long_tail(work.apply, work.apply_max));
         self.queue.push(self.now + delay, Event::ApplyDone { member: place, life: member.life });
         Ok(())
     }
@@ -219,10 +224,11 @@ impl World<'_> {
         mut entries: Vec<LogEntry>,
         noise: &mut Stream,
     ) -> Result<Option<Input<Ticket, Answer>>, Violation> {
+        let takes_all = self.conditions().is_some();
         let member = &mut self.members[place];
         let damaged = member.has_damage();
         let Some(running) = &mut member.running else { return Ok(None) };
-        while noise.chance(MILLION / 2)
+        while (takes_all || noise.chance(MILLION / 2))
             && let Some(ApplyTask::Apply(more)) =
                 running.apply_queue.pop_front_if(|task| matches!(task, ApplyTask::Apply(_)))
         {

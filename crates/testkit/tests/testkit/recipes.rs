@@ -190,6 +190,16 @@ fn keys_that_are_dropped_without_the_permission_are_removed_when_it_returns() {
     .run();
 }
 
+#[test]
+fn every_call_completes_in_time_under_steady_conditions() {
+    let options = Options::default();
+    for seed in 0..8 {
+        let report = recipes::steady::run(&recipes::steady::plan(seed, &options), &options);
+        let report = report.unwrap_or_else(|failure| panic!("{}", failure.report()));
+        assert!(report.counts.operations > 40, "{:?}", report.counts);
+    }
+}
+
 /// The program `simulate` runs many more seeds.
 #[test]
 fn all_features_keep_their_promises_together() {

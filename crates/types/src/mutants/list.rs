@@ -467,6 +467,12 @@ mutants! {
     M355,
     /// A count at an older revision lacks the keys that were deleted since.
     M356,
+    /// A follower drops the response to a read request once it has repeated the request.
+    M320,
+    /// A leader with a slow disk transfers leadership to a member that does no better.
+    M321,
+    /// The election timeout runs while votes are being written.
+    M322,
     /// A member with a damaged state asks for no snapshot.
     M391,
     /// A member with a damaged state takes no snapshot of entries that its log has.

@@ -5,6 +5,7 @@ use std::panic;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use quorate_testkit::recipes::steady;
 use quorate_testkit::shrink::{Budget, Shrunk, shrink};
 use quorate_testkit::{Failure, Options, Plan};
 
@@ -74,6 +75,8 @@ pub(crate) fn shrink_quietly(
     budget: Budget,
 ) -> Shrunk {
     let options = Options { timeline: false, lines_max: 0, ..options.clone() };
+    // A steady plan has no faults to remove, and its limits follow from its conditions.
+    let budget = if steady::is_steady(plan) { Budget { runs_max: 0, ..budget } } else { budget };
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
     let shrunk = shrink(plan, failure, &|plan| run_plan(plan, &options), budget);

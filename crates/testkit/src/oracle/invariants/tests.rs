@@ -67,20 +67,6 @@ fn log_positions_out_of_order_are_found() {
 }
 
 #[test]
-fn a_leader_that_cannot_write_must_step_down() {
-    let check = |role, voters: u64, since| {
-        let membership = Membership::of_voters((1..=voters).map(MemberId::new)).into();
-        let writing_since = Some(Instant::from_nanos(since));
-        let probe = Probe { role, membership, writing_since, ..probe([0, 0, 0, 0]) };
-        found(check_stalled(1, &probe, Instant::from_nanos(100), Duration::from_nanos(10)))
-    };
-    assert_eq!(check(Role::Leader, 3, 91), None);
-    assert_eq!(check(Role::Leader, 3, 90), Some("stalled-leader"));
-    assert_eq!(check(Role::Follower, 3, 0), None);
-    assert_eq!(check(Role::Leader, 1, 0), None);
-}
-
-#[test]
 fn exceeded_limits_are_found() {
     let check = |commands| found(check_bounds(1, &probe([0, 0, 0, 0]), commands));
     assert_eq!(check(2), None);
