@@ -132,6 +132,8 @@ impl<T, R> Core<T, R> {
                 if kind == MessageType::MsgHeartbeat {
                     message.commit = check::proven_commit(&message, &self.raw);
                 }
+                self.note_probe_answer(&message);
+                self.skip_known_entries(&mut message);
                 self.postpone_entries(&mut message);
                 self.withhold_commit(&mut message);
                 self.note_vote(&message);

@@ -37,6 +37,7 @@ mod order;
 mod outputs;
 mod pace;
 mod peers;
+mod probes;
 mod proposals;
 mod quorum_check;
 mod reads;
@@ -70,6 +71,7 @@ pub use self::outputs::{
     Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundIntroduction, Outputs,
     Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
+use self::probes::Probes;
 pub use self::proposals::IsUrgent;
 pub use self::resources::{DiskRoom, MemberResources};
 pub use self::rivals::Conflict;
@@ -151,6 +153,7 @@ pub struct Core<T, R> {
     promises: Promises,
     election: Election,
     transfers: Transfers,
+    probes: Probes,
     appends: Appends,
     /// The hard state most recently handed to the log.
     noted: HardState,
@@ -229,6 +232,7 @@ impl<T, R> Core<T, R> {
             promises: Promises::new(lived_before && !alone, now, &tuning),
             election: Election::default(),
             transfers: Transfers::default(),
+            probes: Probes::default(),
             appends: Appends::new(term),
             noted: found.log.hard_state,
             snapshots: SnapshotTransfers::new(first),

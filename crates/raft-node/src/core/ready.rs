@@ -55,6 +55,7 @@ impl<T, R> Core<T, R> {
             // The receiver compares it with its own entry. Earlier versions ignore it.
             message.commit_term = self.raw.raft.raft_log.term(message.commit).unwrap_or(0);
         }
+        self.empty_repeated_probe(&mut message);
         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
         let message = convert::to_wire(message);
         if is_snapshot {

@@ -288,3 +288,24 @@ fn reads_do_not_send_more_to_a_follower_with_a_slow_disk() {
     cluster.settle();
     assert_eq!(cluster.applied(slow), cluster.applied(leader));
 }
+
+#[test]
+fn a_follower_with_a_slow_disk_gets_the_entries_that_it_missed_at_most_twice() {
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.elect();
+    let (slow, _) = others(leader);
+    let large = "x".repeat(100_000);
+    cluster.cut(slow);
+    cluster.propose(leader, &large);
+    cluster.settle();
+    let before = cluster.sent().len();
+    cluster.hold_disk(slow);
+    cluster.heal();
+    cluster.run_for(LONG);
+    cluster.propose(leader, "later");
+    cluster.release_disk(slow);
+    cluster.run_for(LONG);
+    assert_eq!(cluster.applied(slow), cluster.applied(leader));
+    let copies = cluster.sent()[before..].iter().filter(|it| it.message.len() > large.len());
+    assert!((1..=2).contains(&copies.count()));
+}
