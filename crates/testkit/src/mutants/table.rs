@@ -277,7 +277,7 @@ const fn members(mutant: Mutant, class: Class, source: &'static str, place: &'st
 
 /// Creates the row of a bug that only shows up under steady conditions.
 const fn steady(mutant: Mutant, place: &'static str) -> Row {
-    recipe(mutant, M, "an earlier bug of our own", place, Steady)
+    recipe(mutant, S, "an earlier bug of our own", place, Steady)
 }
 
 /// Creates the row of a bug that only shows up in one of the recipe scenarios.
