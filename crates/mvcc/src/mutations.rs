@@ -113,6 +113,7 @@ seed! { in add:
 }
 
 // keys/old_range.rs
+seed! { in new: NetChanges::new(mutant!(M38f, at, at - 1), current) }
 seed! { in was_there: mutant!(M38f, since <= at, since < at) }
 seed! { in count_before: mutant!(M356, change.after.is_some(), true) }
 

@@ -44,6 +44,22 @@ fn one_revision_back_costs_as_much_as_the_current_one() {
 }
 
 #[test]
+fn an_old_page_does_not_read_the_keys_that_it_only_counts() {
+    let mut subject = Subject::new(Kind::Checkpoint);
+    let put_all = |subject: &mut Subject| subject.put((0..3_000).map(|number| key("p/", number)));
+    put_all(&mut subject);
+    let page = RangeRequest { revision: subject.revision(), limit: 10, ..prefix("p/") };
+    put_all(&mut subject);
+    subject.range(&RangeRequest { count_only: true, ..prefix("p/") }, false);
+    subject.delete(key("p/", 100), key("p/", 130));
+    subject.put([key("p/", 105), key("p/", 5_000), "other".into()].into_iter());
+    let (found, cost) = measure(|| subject.range(&page, false));
+    assert!(found.count == 3_000 && cost.read <= 400, "{} keys, {cost:?}", found.count);
+    // A restart forgets which keys were created and deleted.
+    assert_eq!(subject.restarted().range(&page, false), found);
+}
+
+#[test]
 fn a_transaction_takes_back_its_own_changes_in_an_old_range() {
     let mut subject = Subject::new(Kind::Checkpoint);
     (0..5).for_each(|_| subject.put((0..300).map(|number| key("p/", number))));

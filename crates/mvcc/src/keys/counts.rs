@@ -7,7 +7,7 @@
 //! only the ends of their range and the parts that no read has counted since the store was opened.
 //!
 //! A count is valid for all views of the store since the last key was created or deleted in its
-//! stretch. Reads of older views count on their own.
+//! stretch. Reads of older views count on their own, or take back the recent changes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +15,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_kv_api::KeySpan;
 
 /// The cache. It never changes a result.
 pub(crate) struct KeyCounts(Mutex<Counts>);
@@ -26,7 +27,7 @@ struct Counts {
     size: usize,
     /// The target number of keys in a stretch.
     length: usize,
-    /// The latest created and deleted keys, used to bring counts from older views up to date.
+    /// The latest created and deleted keys, used to convert counts between revisions.
     recent: VecDeque<Change>,
     recent_size: usize,
     /// The newest revision with changes that are missing from `recent`.
@@ -173,6 +174,24 @@ impl KeyCounts {
         if counts.size > SIZE_MAX {
             counts.evict();
         }
+    }
+
+    /// Returns by how many keys a span has grown after the revision `after` up to `last`; `None` if
+    /// those changes are forgotten, or more than `changes_max`.
+    pub(crate) fn growth(
+        &self,
+        span: &KeySpan,
+        (after, last): (i64, i64),
+        changes_max: usize,
+    ) -> Option<i64> {
+        let counts = self.0.lock();
+        let end_of = |last| counts.recent.partition_point(|change| change.revision <= last);
+        let between = end_of(after)..end_of(last);
+        if after < counts.forgotten || between.len() > changes_max {
+            return None;
+        }
+        let changes = counts.recent.range(between).filter(|change| span.contains(&change.key));
+        Some(changes.map(|change| if change.is_new { 1 } else { -1 }).sum())
     }
 
     /// Returns the number of keys to count in one step.

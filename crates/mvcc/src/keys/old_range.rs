@@ -20,6 +20,8 @@ use crate::keys::versions::{Old, OldVersions, old_version};
 /// The changes since the revision of a read, as far as they are read.
 pub(crate) struct Shortcut {
     changes: NetChanges,
+    /// The main revision to read at.
+    at: i64,
     /// The main revision of the store.
     current: i64,
     /// The number of records that [`collect_at`] has read.
@@ -29,8 +31,9 @@ pub(crate) struct Shortcut {
 }
 
 impl Shortcut {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M38f))]
     pub(crate) fn new(at: i64, current: i64) -> Self {
-        Self { changes: NetChanges::new(at, current), current, spent: 0, credit: FIRST_CREDIT }
+        Self { changes: NetChanges::new(at, current), at, current, spent: 0, credit: FIRST_CREDIT }
     }
 
     pub(crate) fn current(&self) -> i64 {
@@ -71,9 +74,18 @@ impl Shortcut {
         result
     }
 
-    /// Returns how many more keys `span` had at the revision than it has now.
+    /// Returns how many more keys `span` had at the revision than it has now, if that is known.
+    pub(crate) fn surplus(&self, source: &dyn Source, span: &KeySpan) -> Option<i64> {
+        if self.changes.is_complete() {
+            return Some(self.count_before(span));
+        }
+        let changes_max = (FIRST_CREDIT + self.spent).saturating_mul(COMPARISONS_PER_RECORD);
+        let growth = source.key_counts().growth(span, (self.at, self.current), changes_max)?;
+        Some(-growth)
+    }
+
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M356))]
-    pub(crate) fn count_before(&self, span: &KeySpan) -> i64 {
+    fn count_before(&self, span: &KeySpan) -> i64 {
         let mut count = 0;
         for (_, change) in self.changes.of(span) {
             count += i64::from(change.before.is_some()) - i64::from(change.after.is_some());
@@ -217,3 +229,6 @@ fn was_there(key: &[u8], record: &[u8], at: i64) -> Result<bool, StoreError> {
 
 /// Reading so many changes takes about as long as a seek.
 const FIRST_CREDIT: usize = 16;
+
+/// Reading a record takes about as long as comparing so many keys in memory.
+const COMPARISONS_PER_RECORD: usize = 32;

@@ -162,13 +162,15 @@ impl Walk {
         budget: &mut Budget,
     ) -> Result<Option<Bytes>, StoreError> {
         shortcut.advance(source, &self.span, budget)?;
+        if self.found.only_counts()
+            && let Some(surplus) = shortcut.surplus(source, &self.span)
+        {
+            self.found.correct_count(surplus);
+            self.revision = shortcut.current();
+            self.at = None;
+            return self.count(source, budget);
+        }
         let rest = match shortcut.changes() {
-            Some(_) if self.found.only_counts() => {
-                self.found.correct_count(shortcut.count_before(&self.span));
-                self.revision = shortcut.current();
-                self.at = None;
-                return self.count(source, budget);
-            }
             Some(changes) => collect_before(source, &self.span, changes, &mut self.found, budget)?,
             None => shortcut.pay(budget, |budget| self.turn(source, budget))?,
         };
