@@ -147,7 +147,12 @@ fn compaction_is_held_back_up_to_the_limit() {
     assert!(node.compact(last - 9).wait().is_err());
     node.compact(last - 10).wait().unwrap();
     assert!(matches!(refusal(take(delivery(), 1)), KvError::Compacted { .. }));
+    delivery().seek(last - 11).wait().unwrap();
     delivery().seek(last - 1).wait().unwrap();
+    assert!(matches!(refusal(delivery().seek(last - 12).wait()), KvError::Compacted { .. }));
+    let future = KvError::FutureRevision { requested: last + 1, current: last };
+    assert_eq!(refusal(delivery().seek(last + 1).wait()), future);
+    assert_eq!(delivery().lag().wait().unwrap().changes, 1, "a refusal leaves the position");
     assert!(compact(&node).is_err());
     delivery().remove().wait().unwrap();
     compact(&node).unwrap();

@@ -146,11 +146,19 @@ impl Delivery {
     ///
     /// # Errors
     ///
-    /// As [`Self::create`]. A compacted revision is reported by [`Self::run`].
+    /// [`KvError::FutureRevision`], [`KvError::Compacted`] if changes after the revision are
+    /// discarded, and the errors of [`Self::create`].
     pub fn seek(&self, revision: i64) -> LazyRequest<()> {
         let delivery = self.clone();
         LazyRequest::new(self.client.seam(), async move {
             let next = revision.max(1).saturating_add(1);
+            let current = delivery.client.confirm_revision().await?;
+            if revision > current {
+                return Err(KvError::FutureRevision { requested: revision, current }.into());
+            }
+            // A compaction that passes this read is reported by the consumer.
+            let first = Range::key(delivery.key(POSITION)).revision(next.min(current));
+            delivery.client.range(first.count_only()).await?;
             match delivery.client.is_before_guards() {
                 true => compat::seek(&delivery, next).await,
                 false => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),

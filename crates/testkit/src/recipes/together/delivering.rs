@@ -81,7 +81,11 @@ impl Feed {
                 ensure!(me.space().quota > 0, "{} has a gap without lack of space", self.name);
                 let now = db.revision_at(At::Now).wait()?;
                 me.note("gap", format!("{} {requested} {now}", self.name));
-                Ok(self.of(db).seek(now).wait()?)
+                match self.of(db).seek(now).wait() {
+                    // The next consumer finds the same gap, which has grown.
+                    Err(Error::Refused(KvError::Compacted { .. })) => Ok(()),
+                    other => Ok(other?),
+                }
             }
             Err(error @ Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. })) => {
                 Err(ActorError::broken(format!("the consumer of {} ends: {error}", self.name)))
