@@ -263,14 +263,19 @@ impl<T, R> Core<T, R> {
             outputs: Outputs::default(),
             tuning,
         };
-        core.show_membership();
-        core.draw_election_timeout();
-        if alone {
-            // No other member can be leader, so there is no election timeout to wait for.
-            core.raw.campaign().map_err(|e| CoreError::Raft { detail: e.to_string() })?;
-            core.after_raft();
-        }
+        core.begin(alone)?;
         Ok(core)
+    }
+
+    fn begin(&mut self, is_alone: bool) -> Result<(), CoreError> {
+        self.show_membership();
+        self.draw_election_timeout();
+        if is_alone {
+            // No other member can be leader, so there is no election timeout to wait for.
+            self.raw.campaign().map_err(|e| CoreError::Raft { detail: e.to_string() })?;
+            self.after_raft();
+        }
+        Ok(())
     }
 
     /// Handles one input. Call [`Self::poll`] afterwards, at the latest when there are no more
