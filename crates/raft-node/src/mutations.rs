@@ -65,7 +65,7 @@ seed! { in open:
 }
 seed! { in open:
     mutant!(M17b, { core.reads.count_contexts_from(member.get() << 48 | incarnation << 32) });
-    core.draw_election_timeout();
+    core.begin(alone)?;
 }
 seed! { in notice_leadership: mutant!(M72, self.reads.restart(), ()) }
 
