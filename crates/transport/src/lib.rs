@@ -20,6 +20,8 @@ mod bulk;
 pub mod conformance;
 mod counter;
 mod error;
+#[doc(hidden)]
+pub mod events;
 pub mod hub;
 mod limits;
 mod mailbox;

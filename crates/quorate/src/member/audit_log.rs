@@ -46,7 +46,12 @@ impl AuditLog {
         if records.is_empty() {
             return;
         }
-        records.iter().for_each(trace);
+        for record in records {
+            let is_administrative = matches!(record.outcome, AuditOutcome::Administered(_));
+            let level = if is_administrative { Level::INFO } else { Level::DEBUG };
+            let record = record.clone();
+            quorate_transport::events::defer(level, move || trace(&record));
+        }
         let queues: Vec<_> = self.queues.lock().iter().filter_map(Weak::upgrade).collect();
         for queue in queues {
             let waiting = queue.lock().extend(records);

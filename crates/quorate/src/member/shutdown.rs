@@ -53,6 +53,7 @@ pub(crate) fn start(
         };
         member.store.close();
         drop((member, place));
+        quorate_transport::events::flush(EVENTS_TIMEOUT);
         done.complete(ended);
     };
     spawn(THREAD, Duty::Background, body)?;
@@ -93,5 +94,8 @@ impl Wait<()> for Ending {
         std::pin::Pin::new(&mut self.0).poll(context).map(Self::finish)
     }
 }
+
+/// How long a shutdown waits for the subscriber of its last events. The process may end next.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const THREAD: &str = "quorate-housekeeping";

@@ -37,6 +37,7 @@ fn listen() {
 
 /// Returns the log lines of a member that contain `what`.
 fn told(node: &Node, what: &str) -> Vec<String> {
+    quorate_transport::events::flush(Duration::from_secs(60));
     let events = String::from_utf8_lossy(&EVENTS.lock().expect("no writer panics")).into_owned();
     let member = format!("member={}", node.member_id());
     let is_meant = |line: &&str| line.contains(&member) && line.contains(what);

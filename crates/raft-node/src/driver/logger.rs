@@ -6,9 +6,11 @@ use std::error::Error;
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
+use quorate_transport::events::defer;
 use quorate_types::{Instant, LogIndex, MemberId, Throttle};
 use slog::{Drain, KV as _, OwnedKVList, Record, Serializer};
-use tracing::{Level, debug, enabled, error, info, warn};
+use tracing::level_filters::LevelFilter;
+use tracing::{Level, debug, error, info, warn};
 
 use super::stop::StopCause;
 use crate::core::{Counters, RoleChange};
@@ -42,10 +44,12 @@ impl Logger {
     }
 
     pub(super) fn role(&self, change: &RoleChange) {
-        let RoleChange { term, role, leader, cause } = change;
+        let RoleChange { term, role, leader, cause } = *change;
         let member = self.member;
-        let leader = Named(*leader);
-        info!(%member, %term, ?role, %leader, %cause, "role or leader changed");
+        let leader = Named(leader);
+        defer(Level::INFO, move || {
+            info!(%member, %term, ?role, %leader, %cause, "role or leader changed");
+        });
     }
 
     pub(super) fn membership(&self, index: LogIndex, membership: &Membership) {
@@ -56,7 +60,9 @@ impl Logger {
         let learners = ids(&mut membership.learners());
         let member = self.member;
         let is_joint = membership.is_joint();
-        info!(%member, %index, voters, learners, is_joint, "membership changed");
+        defer(Level::INFO, move || {
+            info!(%member, %index, voters, learners, is_joint, "membership changed");
+        });
     }
 
     pub(super) fn is_slow(&self, took: Duration) -> bool {
@@ -66,8 +72,10 @@ impl Logger {
     pub(super) fn slow_request(&self, what: &'static str, spent: &Spent, now: Instant) {
         let Some(left_out) = self.requests.pass(now) else { return };
         let member = self.member;
-        let Spent { total, syncing, applying } = spent;
-        warn!(%member, what, ?total, ?syncing, ?applying, left_out, "slow request");
+        let Spent { total, syncing, applying } = *spent;
+        defer(Level::WARN, move || {
+            warn!(%member, what, ?total, ?syncing, ?applying, left_out, "slow request");
+        });
     }
 
     pub(super) fn sync(&self, took: Duration, size: u64, now: Instant) {
@@ -75,7 +83,10 @@ impl Logger {
             return;
         }
         let Some(left_out) = self.syncs.pass(now) else { return };
-        warn!(member = %self.member, ?took, size, left_out, "slow log sync");
+        let member = self.member;
+        defer(Level::WARN, move || {
+            warn!(%member, ?took, size, left_out, "slow log sync");
+        });
     }
 
     pub(super) fn apply(&self, took: Duration, entries: usize, now: Instant) {
@@ -83,36 +94,52 @@ impl Logger {
             return;
         }
         let Some(left_out) = self.applies.pass(now) else { return };
-        warn!(member = %self.member, ?took, entries, left_out, "slow state change");
+        let member = self.member;
+        defer(Level::WARN, move || {
+            warn!(%member, ?took, entries, left_out, "slow state change");
+        });
     }
 
     /// Reports the last rejected message.
     pub(super) fn refusal(&self, counters: &Counters, now: Instant) {
         let Some(left_out) = self.refusals.pass(now) else { return };
         let reason = counters.last_refusal.unwrap_or_default();
-        warn!(member = %self.member, reason, left_out, "rejected a message from a peer");
+        let member = self.member;
+        defer(Level::WARN, move || {
+            warn!(%member, reason, left_out, "rejected a message from a peer");
+        });
     }
 
     /// Reports the start of a snapshot stream; `held` bytes of the snapshot were transferred
     /// earlier.
     pub(super) fn snapshot_begun(&self, peer: MemberId, is_outgoing: bool, held: u64) {
-        info!(member = %self.member, %peer, is_outgoing, held, "snapshot transfer started");
+        let member = self.member;
+        defer(Level::INFO, move || {
+            info!(%member, %peer, is_outgoing, held, "snapshot transfer started");
+        });
     }
 
     pub(super) fn snapshot_ended(&self, peer: MemberId, is_outgoing: bool, size: u64, ok: bool) {
         if ok {
-            info!(member = %self.member, %peer, is_outgoing, size, "snapshot transfer completed");
+            let member = self.member;
+            defer(Level::INFO, move || {
+                info!(%member, %peer, is_outgoing, size, "snapshot transfer completed");
+            });
         } else {
-            warn!(member = %self.member, %peer, is_outgoing, size, "snapshot transfer failed");
+            let member = self.member;
+            defer(Level::WARN, move || {
+                warn!(%member, %peer, is_outgoing, size, "snapshot transfer failed");
+            });
         }
     }
 
     pub(super) fn stopped(&self, cause: &StopCause) {
         let member = self.member;
-        match cause {
+        let cause = cause.clone();
+        defer(Level::ERROR, move || match &cause {
             StopCause::Closed => info!(%member, "the member was closed"),
             cause => error!(%member, cause = cause as &dyn Error, "the member has stopped"),
-        }
+        });
     }
 
     /// Returns a logger that forwards the log output of the `raft` crate.
@@ -150,7 +177,7 @@ impl Drain for RaftLog {
 
     fn log(&self, record: &Record<'_>, _: &OwnedKVList) -> Result<(), slog::Never> {
         let Some(level) = level_of(record.level()) else { return Ok(()) };
-        if level == Level::DEBUG && !enabled!(Level::DEBUG) {
+        if level == Level::DEBUG && level > LevelFilter::current() {
             return Ok(());
         }
         let mut text = Text(record.msg().to_string());
@@ -158,10 +185,10 @@ impl Drain for RaftLog {
         let _written = record.kv().serialize(record, &mut text);
         let member = self.member;
         let Text(text) = text;
-        match level {
+        defer(level, move || match level {
             Level::DEBUG => debug!(%member, "raft: {text}"),
             _ => warn!(%member, "raft: {text}"),
-        }
+        });
         Ok(())
     }
 }

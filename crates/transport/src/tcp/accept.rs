@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_types::MemberId;
-use tracing::info;
+use tracing::{Level, info};
 
 use super::config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX};
 use super::connection::Connection;
@@ -20,6 +20,7 @@ use super::wire::{
     introduction_hello, is_tls_hello,
 };
 use super::{bulk, introduction, pages};
+use crate::events::defer;
 use crate::{Inbox, TlsFault, TransportError};
 
 /// Runs the accepting thread.
@@ -105,7 +106,8 @@ fn serve(
     }
     answer(shared, connection, AnswerCode::Welcome);
     shared.counters.connections_accepted.add(1);
-    info!(member = %shared.config.member, peer = %from, ?kind, "a peer has connected");
+    let member = shared.config.member;
+    defer(Level::INFO, move || info!(%member, peer = %from, ?kind, "a peer has connected"));
     match kind {
         StreamKind::Bulk => bulk::receive(shared, connection, from, inbox),
         StreamKind::Message => read_messages(shared, connection, from, inbox),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_types::{MemberId, SplitMix64};
-use tracing::info;
+use tracing::{Level, info};
 
 use super::config::{PEER_COUNT_MAX, TcpConfig};
 use super::connection::{Connection, Registry};
@@ -18,6 +18,7 @@ use super::pace::Paced;
 use super::shortcut::Shortcut;
 use super::wire::{FrameKind, StreamKind};
 use crate::TransportError;
+use crate::events::defer;
 use crate::mailbox::{Batch, Letter, Mailbox, Pushed, Wake};
 
 /// A peer at one address. When its address changes, a new `Peer` replaces it.
@@ -206,8 +207,9 @@ impl Peer {
     fn serve(self: &Arc<Self>, shared: &Arc<Endpoint>, connection: Connection) {
         self.failures.store(0, Ordering::Relaxed);
         let own = shared.config.member;
-        let address = self.addresses().next().map_or("", |(_, address)| address);
-        info!(member = %own, peer = %self.member, address, "connected to a peer");
+        let address = self.addresses().next().map_or("", |(_, address)| address).to_owned();
+        let peer = self.member;
+        defer(Level::INFO, move || info!(member = %own, %peer, address, "connected to a peer"));
         let link = Arc::new(Link { connection, broken: AtomicBool::new(false) });
         *self.link.lock() = Some((Arc::clone(&link), Instant::now()));
         let written = self.watch(shared, &link).and_then(|()| self.write(shared, &link));

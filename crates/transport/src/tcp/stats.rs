@@ -7,10 +7,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use quorate_types::Throttle;
-use tracing::warn;
+use tracing::{Level, warn};
 
 use super::line::is_timeout;
 use crate::counter::Counter;
+use crate::events::defer;
 use crate::{TlsFault, TransportError};
 
 /// Counters of one [`TcpTransport`](super::TcpTransport) since its creation.
@@ -157,8 +158,11 @@ impl Counters {
     pub(super) fn note(&self, error: TransportError) {
         let now = quorate_types::Instant::ZERO + self.told.begun.elapsed();
         if let Some(left_out) = self.told.errors.pass(now) {
-            let error = &error as &dyn Error;
-            warn!(error, left_out, "a connection was refused, failed or closed");
+            let error = error.clone();
+            defer(Level::WARN, move || {
+                let error = &error as &dyn Error;
+                warn!(error, left_out, "a connection was refused, failed or closed");
+            });
         }
         self.remember(error);
     }
