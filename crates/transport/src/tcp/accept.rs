@@ -1,6 +1,6 @@
 //! Incoming connections.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use super::security::Side;
 use super::tls::explain;
 use super::wire::{
     Answer, AnswerCode, FrameKind, HELLO_SIZE, Hello, HelloError, StreamKind, WIRE_VERSION,
-    introduction_hello, is_tls_hello,
+    frame_header, introduction_hello, is_tls_hello,
 };
 use super::{bulk, introduction, pages};
 use crate::events::defer;
@@ -222,7 +222,9 @@ fn read_messages(
         .set_read_timeout(config.tuning.idle_timeout)
         .and_then(|()| connection.set_write_timeout(config.tuning.write_timeout))
         .map_err(|error| unreachable(from, error))?;
-    let mut reader = FrameReader::new(connection, config);
+    let interval = config.tuning.keep_alive_interval;
+    let incoming = Incoming { connection, interval, confirmed: Instant::now() };
+    let mut reader = FrameReader::new(incoming, config);
     let mut writer = FrameWriter::new(connection);
     loop {
         let frame = match reader.wait(config.message_size_max.bytes()) {
@@ -251,9 +253,32 @@ fn read_messages(
     }
 }
 
+/// A connection that sends keep-alives while it receives much data. On a narrow link, those of the
+/// caller wait behind that data, and it would give up the connection.
+struct Incoming<'a> {
+    connection: &'a Connection,
+    interval: Duration,
+    /// When the last of these keep-alives was sent.
+    confirmed: Instant,
+}
+
+impl Read for Incoming<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let size = self.connection.read(bytes)?;
+        if size >= SEGMENT_SIZE_MIN && self.confirmed.elapsed() >= self.interval {
+            self.confirmed = Instant::now();
+            self.connection.write_all(&frame_header(FrameKind::KeepAlive, &[]))?;
+        }
+        Ok(size)
+    }
+}
+
 pub(super) fn from_address(connection: &Connection, detail: String) -> TransportError {
     TransportError::MalformedFrame { peer: connection.address.clone(), detail }
 }
+
+/// A full segment of TCP has more bytes than this.
+const SEGMENT_SIZE_MIN: usize = 512;
 
 /// How long accepting pauses after a failure.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

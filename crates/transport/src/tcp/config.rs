@@ -233,8 +233,8 @@ mod tests {
             "invalid backoff_min: found 3s, expected at most backoff_max",
         );
         config_is_invalid(
-            |c| c.tuning.idle_timeout = Duration::from_secs(9),
-            "invalid idle_timeout: found 9s, expected at least twice keep_alive_interval",
+            |c| c.tuning.idle_timeout = Duration::from_secs(1),
+            "invalid idle_timeout: found 1s, expected at least twice keep_alive_interval",
         );
     }
 

@@ -159,6 +159,9 @@ impl Peer {
             let begun = Instant::now();
             let opened = shared.open(self, StreamKind::Message);
             let stood = opened.is_ok();
+            if opened.as_ref().is_err_and(is_absence) {
+                backoff.keep_short();
+            }
             match opened {
                 Ok(connection) => self.serve(shared, connection),
                 Err(error) => self.lose(shared, error),
@@ -274,6 +277,13 @@ impl Peer {
     }
 }
 
+/// Returns whether a connection failed because the peer was not there. It may be back at any
+/// moment, and further attempts cost it nothing.
+fn is_absence(error: &TransportError) -> bool {
+    let TransportError::Unreachable { cause: Some(cause), .. } = error else { return false };
+    !matches!(cause.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
+}
+
 fn write_batch<W: io::Write>(
     writer: &mut FrameWriter<W>,
     batch: &mut Batch,
@@ -293,7 +303,7 @@ impl Link {
     /// Reads keep-alives until the peer closes the connection, is silent for too long, or sends
     /// something else.
     fn watch(&self, shared: &Endpoint, peer: MemberId) -> Result<(), TransportError> {
-        let timeout = shared.config.tuning.idle_timeout;
+        let timeout = shared.config.tuning.answer_timeout();
         self.connection.set_read_timeout(timeout).map_err(|error| unreachable(peer, error))?;
         let mut reader = FrameReader::new(&self.connection, &shared.config);
         loop {
@@ -331,6 +341,10 @@ impl Backoff {
 
     fn reset(&mut self) {
         self.pause = self.min;
+    }
+
+    fn keep_short(&mut self) {
+        self.pause = self.pause.min(self.min * 2);
     }
 
     /// Returns a random pause between half and all of the current one, and doubles it for the next

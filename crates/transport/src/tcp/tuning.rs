@@ -36,7 +36,8 @@ pub struct TcpTuning {
     /// The backoff after the first failed connection; each further failure doubles it. The actual
     /// pause is random, between half and all of that. Default 50 ms, from 1 ms to `backoff_max`.
     pub backoff_min: Duration,
-    /// The longest backoff between connections. Default 2 s, from `backoff_min` to 5 min.
+    /// The longest backoff between connections. Default 2 s, from `backoff_min` to 5 min. While
+    /// a peer is absent and does not refuse this member, twice `backoff_min` is the limit.
     pub backoff_max: Duration,
     /// How long a peer may accept no bytes before the connection counts as broken. Default 10 s,
     /// from 1 ms to 5 min.
@@ -49,10 +50,11 @@ pub struct TcpTuning {
     /// 16 KiB, at least 1 byte. If it is higher than the network's bandwidth, no large message
     /// arrives.
     pub progress_rate_min: ByteSize,
-    /// The interval of keep-alives on a connection for messages. Default 5 s, from 1 ms to 5 min.
+    /// The interval of keep-alives on a connection for messages. Default 1 s, from 1 ms to 5 min.
     pub keep_alive_interval: Duration,
     /// How long such a connection may be silent before it counts as broken. Default 15 s, from
-    /// twice `keep_alive_interval` (of every peer) to 30 min.
+    /// twice `keep_alive_interval` (of every peer) to 30 min. The member that has opened it
+    /// replaces it after a third of this time, but waits for at least two keep-alives.
     pub idle_timeout: Duration,
     /// How long a bulk stream may make no progress, for either end. Default 10 s, from 1 ms to 1 h.
     pub bulk_idle_timeout: Duration,
@@ -74,11 +76,19 @@ impl Default for TcpTuning {
             write_timeout: Duration::from_secs(10),
             progress_timeout: PROGRESS_TIMEOUT,
             progress_rate_min: PROGRESS_RATE_MIN,
-            keep_alive_interval: Duration::from_secs(5),
+            keep_alive_interval: Duration::from_secs(1),
             idle_timeout: Duration::from_secs(15),
             bulk_idle_timeout: Duration::from_secs(10),
             bulk_answer_timeout: Duration::from_secs(600),
         }
+    }
+}
+
+impl TcpTuning {
+    /// Returns how long the caller of a connection waits for the answer to a keep-alive. The called
+    /// member waits longer, because callers of earlier versions send fewer of them.
+    pub(super) fn answer_timeout(&self) -> Duration {
+        (self.idle_timeout / 3).max(self.keep_alive_interval * 2)
     }
 }
 

@@ -27,13 +27,18 @@ fn start(handshake_timeout: Duration) -> (Member, TcpListener) {
 /// Makes the member send a message, and returns the new connection on which it arrives.
 fn answer_call(member: &Member, peer: &TcpListener) -> TcpStream {
     member.transport.send(PEER, Bytes::from_static(b"hello"));
+    let mut stream = accept_call(peer);
+    assert_receives_hello(&mut stream);
+    stream
+}
+
+fn accept_call(peer: &TcpListener) -> TcpStream {
     let (mut stream, _) = peer.accept().expect("loopback works");
     stream.set_read_timeout(Some(WAIT_MAX)).expect("loopback works");
     let mut answer = b"QRTA\0\x02\0\0".to_vec();
     answer.extend(crc32c::crc32c(&answer).to_be_bytes());
     stream.read_exact(&mut [0; 40]).expect("loopback works");
     stream.write_all(&answer).expect("loopback works");
-    assert_receives_hello(&mut stream);
     stream
 }
 
@@ -66,4 +71,55 @@ fn young_connection_stays_when_its_peer_connects_again() {
     let _both = [welcome(&member, MESSAGE), welcome(&member, MESSAGE)];
     member.transport.send(PEER, Bytes::from_static(b"hello"));
     assert_receives_hello(&mut stream);
+}
+
+#[test]
+fn attempts_to_reach_an_absent_peer_do_not_slow_down() {
+    let peer = TcpListener::bind("127.0.0.1:0").expect("loopback works");
+    let mut config = config_with_peers(MemberId::new(2), &[]);
+    config.peers.insert(PEER, peer.local_addr().expect("loopback works").to_string());
+    config.tuning.backoff_min = Duration::from_millis(1);
+    config.tuning.backoff_max = Duration::from_secs(300);
+    let member = Member::start(config);
+    // As a proxy does without its server. With a growing backoff, 30 attempts would take an hour.
+    peer.set_nonblocking(true).expect("loopback works");
+    wait_until("30 attempts", || {
+        member.transport.send(PEER, Bytes::from_static(b"hello"));
+        drop(peer.accept());
+        member.transport.stats().connections_failed >= 30
+    });
+}
+
+#[test]
+fn silent_connection_is_replaced_before_its_idle_timeout() {
+    let peer = TcpListener::bind("127.0.0.1:0").expect("loopback works");
+    let mut config = config_with_peers(MemberId::new(2), &[]);
+    config.peers.insert(PEER, peer.local_addr().expect("loopback works").to_string());
+    config.tuning.keep_alive_interval = Duration::from_millis(100);
+    config.tuning.idle_timeout = Duration::from_secs(3);
+    let member = Member::start(config);
+    member.transport.send(PEER, Bytes::from_static(b"hello"));
+    let mut received = Vec::new();
+    accept_call(&peer).read_to_end(&mut received).expect("the member closes it");
+    let keep_alives = received.len() / frame(2, b"").len();
+    assert!(keep_alives < 25, "{keep_alives} of the 30 keep-alives of an idle timeout");
+}
+
+#[test]
+fn caller_gets_keep_alives_while_its_long_message_arrives() {
+    let mut config = config_with_peers(MemberId::new(2), &[9]);
+    config.tuning.keep_alive_interval = Duration::from_millis(1);
+    let member = Member::start(config);
+    let mut stream = welcome(&member, MESSAGE);
+    stream.set_nonblocking(true).expect("loopback works");
+    let message = frame(1, &vec![7; 1 << 20]);
+    let mut rest = &message[..message.len() - 1];
+    wait_until("a keep-alive", || {
+        rest = &rest[stream.write(&rest[..rest.len().min(1_024)]).unwrap_or(0)..];
+        stream.peek(&mut [0]).is_ok_and(|size| size == 1)
+    });
+    stream.set_nonblocking(false).expect("loopback works");
+    let mut found = frame(2, b"");
+    stream.read_exact(&mut found).expect("loopback works");
+    assert_eq!(found, frame(2, b""));
 }

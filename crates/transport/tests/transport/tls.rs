@@ -257,3 +257,31 @@ fn certificates_and_authorities_can_be_replaced_under_load() {
     first.transport.open_bulk(second.id, Bytes::new(), 0).expect("all is as it was");
     fs::remove_dir_all(folder).expect("it is there");
 }
+
+#[test]
+#[cfg(unix)]
+fn connections_are_opened_while_a_certificate_file_hangs() {
+    let path = std::env::temp_dir().join(format!("quorate-tls-hangs-{}", std::process::id()));
+    let authority = Authority::new("authority");
+    let config = authority.member();
+    let Pem::Text(key) = &config.key else { panic!("it is no text") };
+    fs::write(&path, key).expect("there is room");
+    let second = second(Tls::new(authority.member()).into());
+    let first = first(Tls::new(TlsConfig { key: path.clone().into(), ..config }).into(), &second);
+    fs::remove_file(&path).expect("it is there");
+    let made = std::process::Command::new("mkfifo").arg(&path).status();
+    assert!(made.expect("it is a standard tool").success());
+    let connect = || {
+        let sink = first.transport.open_bulk(second.id, Bytes::new(), 0);
+        sink.expect("the loaded certificate is used").finish().expect("it arrives");
+    };
+    // This returns when the member opens the pipe, which it then reads until the end of the test.
+    let pipe = path.clone();
+    let writer = thread::spawn(move || fs::OpenOptions::new().write(true).open(pipe));
+    while !writer.is_finished() {
+        connect();
+        thread::sleep(std::time::Duration::from_millis(100));
+    }
+    connect();
+    fs::remove_file(&path).expect("it is there");
+}

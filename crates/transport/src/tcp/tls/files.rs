@@ -4,16 +4,19 @@ use std::fmt;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
+use crossbeam::channel;
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tracing::{info, warn};
+use tracing::{Level, info, warn};
 
 use super::credentials::{Credentials, Parts};
 use super::name::HostCheck;
 use crate::counter::Counter;
+use crate::events::defer;
 use crate::{TlsFault, TransportError};
 
 /// Settings for TLS with certificates that the operator provides.
@@ -57,8 +60,8 @@ struct Shared {
     config: TlsConfig,
     callers: Callers,
     loaded: RwLock<Option<Loaded>>,
-    /// When the files were last checked for changes.
-    looked: Mutex<Instant>,
+    /// When the files were last checked for changes; `None` during a check.
+    looked: Mutex<Option<Instant>>,
     failures: Counter,
 }
 
@@ -116,7 +119,7 @@ impl Tls {
                 config,
                 callers,
                 loaded: RwLock::default(),
-                looked: Mutex::new(Instant::now()),
+                looked: Mutex::new(Some(Instant::now())),
                 failures: Counter::default(),
             }),
         }
@@ -143,14 +146,16 @@ impl Tls {
         let fault = credentials.own_fault();
         let mut loaded = self.shared.loaded.write();
         match fault {
-            None => info!("loaded the TLS certificates"),
+            None => defer(Level::INFO, || info!("loaded the TLS certificates")),
             // A clock may be wrong, or a new certificate may follow soon. Other changes must take
             // effect nevertheless.
             Some(fault @ (TlsFault::Expired | TlsFault::NotYetValid))
                 if loaded.as_ref().is_none_or(|it| it.texts.certificate == texts.certificate) =>
             {
-                let fault = &fault as &dyn std::error::Error;
-                warn!(fault, "other members will refuse this member's certificate");
+                defer(Level::WARN, move || {
+                    let fault = &fault as &dyn std::error::Error;
+                    warn!(fault, "other members will refuse this member's certificate");
+                });
             }
             Some(fault) => {
                 let what = self.config().certificate.to_string();
@@ -169,19 +174,37 @@ impl Tls {
     /// Returns the credentials for new connections. Checks the files for changes at a limited rate;
     /// threads that call this during the check get the loaded credentials.
     pub(super) fn current(&self) -> Result<Arc<Credentials>, TransportError> {
-        if let Some(mut looked) = self.shared.looked.try_lock()
-            && looked.elapsed() >= LOOK_INTERVAL
-        {
-            *looked = Instant::now();
-            if let Err(error) = self.reload() {
-                self.shared.failures.add(1);
-                let error = &error as &dyn std::error::Error;
-                warn!(error, "cannot reload the TLS certificates, keeping the loaded ones");
-            }
+        let due = self.shared.looked.lock().take_if(|looked| looked.elapsed() >= LOOK_INTERVAL);
+        if due.is_some() {
+            self.look();
         }
         let loaded = self.shared.loaded.read();
         let credentials = loaded.as_ref().map(|loaded| loaded.credentials.clone());
         credentials.ok_or_else(|| invalid("the certificate", "it was not loaded"))
+    }
+
+    /// Reloads on a thread of its own, and waits for it briefly: the files may be on a volume that
+    /// hangs.
+    fn look(&self) {
+        let tls = self.clone();
+        let (running, ended) = channel::bounded::<()>(0);
+        let body = move || {
+            if let Err(error) = tls.reload() {
+                tls.shared.failures.add(1);
+                defer(Level::WARN, move || {
+                    let error = &error as &dyn std::error::Error;
+                    warn!(error, "cannot reload the TLS certificates, keeping the loaded ones");
+                });
+            }
+            *tls.shared.looked.lock() = Some(Instant::now());
+            drop(running);
+        };
+        match thread::Builder::new().name("quorate-tls-reload".to_owned()).spawn(body) {
+            Ok(_) => {
+                let _late = ended.recv_timeout(LOOK_TIMEOUT);
+            }
+            Err(_) => *self.shared.looked.lock() = Some(Instant::now()),
+        }
     }
 }
 
@@ -302,3 +325,6 @@ impl fmt::Debug for Tls {
 /// The shortest interval between two checks of the files: short enough for an operator that
 /// waits for a change to take effect, long enough that frequent connections cost nothing.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a connection waits for that check before it uses the loaded certificates.
+const LOOK_TIMEOUT: Duration = Duration::from_millis(250);
