@@ -199,11 +199,20 @@ impl Command {
         URGENT.contains(&number)
     }
 
+    /// Returns whether a payload is that of the renewal of a lease, without decoding it.
+    #[doc(hidden)]
+    pub fn is_renewal(mut payload: &[u8]) -> bool {
+        decode_key(&mut payload).is_ok_and(|(number, _)| number == RENEWAL)
+    }
+
     /// Encodes the command as the payload of a log entry.
     pub fn to_payload(&self) -> Bytes {
         self.encode_to_vec().into()
     }
 }
+
+/// The field number of the renewal of a lease.
+const RENEWAL: u32 = 2000;
 
 /// Field numbers of the urgent commands: leases, alarms, members, cluster version, users.
 const URGENT: [u32; 11] = [8, 9, 10, 11, 2000, 2001, 2004, 2005, 2006, 2007, proposal::AUTH];

@@ -9,7 +9,7 @@ mod change;
 pub(crate) mod decide;
 mod key_set;
 pub(crate) mod needs;
-mod read;
+pub(crate) mod read;
 pub(crate) mod rows;
 pub(crate) mod stored;
 

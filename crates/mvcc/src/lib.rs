@@ -108,7 +108,7 @@ pub use keys::garbage::GarbageCollector;
 pub use keys::hash::{Hashing, StoreHash};
 pub use keys::range::RangeReading;
 pub use keys::read_only_txn::TxnReading;
-pub use lease::{LeaseReading, Lessor, LessorTiming};
+pub use lease::{LeaseReading, Lessor, LessorTiming, RenewalLookahead};
 pub use past::changes::{HistoryCursor, HistoryPage, HistoryQuery};
 pub use past::differences::{DiffPage, DiffQuery};
 pub use past::holds::DeliveryState;

@@ -129,7 +129,13 @@ seed! { in sort: kvs.sort_by(|a, b| mutant!(M38d, compare(b, a), compare(a, b)))
 // keys/txn.rs
 seed! { in step: return Ok(Some(mutant!(M68, holds, holds || kv.version == 0))); }
 
+// lease/lookahead.rs
+seed! { in responses: entry.commands.iter().filter(|_| mutant!(M340, at > index, false)) }
+seed! { in responses: mutant!(M342, self.reader.shared.lessor().postpone(id, now), ()) }
+seed! { in renewed: Obstacle::Revocation => mutant!(M341, true, false), }
+
 // lease/timing.rs
+seed! { in extend: Some(stamp) if mutant!(M344, timed.is_extended, false) }
 seed! { in tick: mutant!(M87, self.extend(now), self.stamp_new(now)) }
 seed! { in tick: if mutant!(M97, !leads, false) }
 seed! { in remaining: mutant!(M102, stamp.expiry.saturating_since(now), lease.time_to_live()) }

@@ -15,6 +15,7 @@ pub(crate) mod no_network;
 pub(crate) mod node;
 pub(crate) mod open_store;
 pub(crate) mod parked;
+pub(crate) mod renewals;
 pub(crate) mod repairs;
 pub(crate) mod requests;
 pub(crate) mod room;
@@ -79,6 +80,8 @@ pub(crate) struct Member {
     pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
     pub(crate) room: Arc<room::Room>,
     pub(crate) timers: Arc<Timers>,
+    /// What the background maintenance waits on between its steps.
+    pub(crate) housekeeping: Arc<Timers>,
     pub(crate) foreign_tasks: ForeignTasks,
     /// The progress of the content hash that the background maintenance computes.
     pub(crate) hashing: Mutex<Option<(i64, i64)>>,

@@ -8,4 +8,6 @@ pub use crate::member::machine::KvMachine;
 pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork, KeptHistory};
 pub use crate::member::maintenance::membership::MemberFacts;
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig, MaintenanceWork};
+#[doc(hidden)]
+pub use crate::member::renewals::RENEWAL_CODEC;
 pub use crate::member::space_quota::SpaceQuota;

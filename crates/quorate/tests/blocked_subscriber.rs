@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate::api::AlarmType;
 use quorate::hub::Hub;
 use quorate::{Cluster, Config, MemoryData, Node};
 
@@ -13,7 +14,7 @@ fn blocked_writer() -> std::io::Sink {
 }
 
 #[test]
-fn members_elect_write_and_close_while_their_subscriber_blocks() {
+fn members_elect_write_end_leases_and_close_while_their_subscriber_blocks() {
     tracing_subscriber::fmt().with_writer(blocked_writer).init();
     let hub = Hub::new();
     let names = ["a", "b", "c"];
@@ -24,6 +25,12 @@ fn members_elect_write_and_close_while_their_subscriber_blocks() {
     });
     for node in &nodes {
         node.put("k", "v").wait().expect("a quorum responds");
+    }
+    let lease = nodes[0].lease_grant(1).wait().expect("a quorum responds").id;
+    // The background maintenance logs alarms, and ends leases.
+    nodes[0].raise_alarm(nodes[0].member_id(), AlarmType::NoSpace).wait().expect("it is raised");
+    while nodes[0].lease_time_to_live(lease, false).wait().expect("a quorum responds").ttl >= 0 {
+        std::thread::sleep(Duration::from_millis(50));
     }
     for closing in nodes.map(Node::close) {
         closing.wait().expect("it closes");

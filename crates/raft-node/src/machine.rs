@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::StorageError;
-use quorate_types::{CommandId, CommittedEntry, LogPosition, SnapshotPart};
+use quorate_types::{CommandId, CommittedEntry, Instant, LogPosition, SnapshotPart};
 
 use crate::bootstrap::BootstrapCommand;
 use crate::core::IsUrgent;
@@ -97,6 +97,34 @@ pub trait StateMachine: Send + 'static {
     fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
         None
     }
+
+    /// Returns the parts that answer commands before their member has applied them. By default
+    /// there are none.
+    #[doc(hidden)]
+    fn early_responses(&self) -> Option<(Box<dyn Lookahead>, EarlyCodec<Self::Response>)> {
+        None
+    }
+}
+
+/// Finds responses that do not depend on the entries before them. Applications must not use it.
+#[doc(hidden)]
+pub trait Lookahead: Send {
+    /// Returns the encoded responses that are certain among those to `entries`. These are
+    /// committed, and the state machine is late with them. Each entry is passed once.
+    fn responses(&mut self, entries: &[CommittedEntry], now: Instant) -> Vec<(CommandId, Bytes)>;
+}
+
+/// The commands that may be answered early, and the form in which their responses travel.
+/// Applications must not use it.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct EarlyCodec<R> {
+    /// Returns whether the command with this payload may be answered early. It must be urgent.
+    pub is_eligible: fn(&[u8]) -> bool,
+    /// Encodes the response to such a command; `None` for any other.
+    pub encode: fn(&R) -> Option<Bytes>,
+    /// Decodes such a response.
+    pub decode: fn(CommandId, Bytes) -> Option<R>,
 }
 
 /// Decides about the repair of a state. Applications must not use it.

@@ -21,7 +21,7 @@ use crate::core::DiskRoom;
 /// Every message between two members on the message channel.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20")]
     pub(crate) kind: Option<PeerBody>,
     /// The sender. Members of the first release do not set it.
     #[prost(message, optional, tag = "15")]
@@ -92,6 +92,9 @@ pub(crate) enum PeerBody {
     /// Asks for a snapshot, because the sender's state is damaged.
     #[prost(message, tag = "14")]
     SnapshotRequest(SnapshotRequest),
+    /// Responses to commands of the receiver, with the responses in place of the payloads.
+    #[prost(message, tag = "20")]
+    EarlyResponses(CommandBatch),
 }
 
 /// A message of the Raft algorithm. Unlike the `raft` crate's own encoding, it is decoded by prost

@@ -10,7 +10,8 @@ use std::time::Duration;
 use quorate_mvcc::StoreError;
 use quorate_raft_node::core::{Append, Core, Input, Install, Recovered, Tuning};
 use quorate_raft_node::{
-    Flusher, LogGroup, RateLimit, SnapshotSource, Staged, Stager, StateMachine, recover_machine,
+    Flusher, LogGroup, Lookahead, RateLimit, SnapshotSource, Staged, Stager, StateMachine,
+    recover_machine,
 };
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_storage::{LogBatch, LogEntry, LogStore};
@@ -96,6 +97,7 @@ pub(crate) struct Running {
     pub(crate) peers: Addresses,
     pub(crate) flusher: Arc<dyn Flusher>,
     pub(crate) stager: Arc<dyn Stager>,
+    pub(crate) lookahead: Option<Box<dyn Lookahead>>,
     pub(crate) inbox: Vec<Input<Ticket, Answer>>,
     pub(crate) wake_scheduled: bool,
     /// Next time when the core wants to be polled, in true time.

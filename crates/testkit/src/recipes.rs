@@ -48,7 +48,7 @@ pub use permissions::permissions;
 pub use queues::queues;
 pub use reading::read_locks;
 pub use semaphores::semaphores;
-pub use sessions::sessions;
+pub use sessions::{long_commands, sessions};
 pub use undo::undo;
 
 /// Opens a session with a time to live of two to four seconds.

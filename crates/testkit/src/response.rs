@@ -17,6 +17,8 @@ pub(crate) struct Answer {
     pub(crate) id: CommandId,
     pub(crate) index: LogIndex,
     pub(crate) result: Result<CommandResponse, KvError>,
+    /// Whether it is that to a renewal which the caller's member has not applied.
+    pub(crate) is_early: bool,
 }
 
 /// The result of a read.

@@ -11,6 +11,7 @@ mod faults;
 mod finish;
 mod holders;
 mod introductions;
+mod lookahead;
 mod lost_disks;
 mod maintenance;
 mod manual;

@@ -99,7 +99,10 @@ impl Reader {
     }
 }
 
-fn first_attachment(view: &dyn View, rows: &KeyRange) -> Result<Option<Bytes>, StorageError> {
+pub(crate) fn first_attachment(
+    view: &dyn View,
+    rows: &KeyRange,
+) -> Result<Option<Bytes>, StorageError> {
     let first = view.scan(LEASE_KEYS, rows, Direction::Forward).next().transpose()?;
     Ok(first.map(|(key, _)| key))
 }

@@ -74,10 +74,10 @@ impl Lessor {
     /// about twice a second, and again soon if [`Self::next`] shows that more is due. `now` must
     /// not decrease.
     ///
-    /// `term` is the current Raft term known to this member. In the first tick of a term, and in
-    /// the first one after the store was opened or a snapshot was installed, every lease gets its
-    /// full time to live again, or the rest recorded by its last checkpoint, plus the election
-    /// timeout.
+    /// `term` is the current Raft term known to this member. In the first tick after the store was
+    /// opened or a snapshot was installed, every lease gets its full time to live again, or the
+    /// rest recorded by its last checkpoint, plus the election timeout. The same happens in the
+    /// first new term after that or after a renewal, and not in further ones.
     ///
     /// Proposals may be lost or arrive late. The expiry of a lease that was renewed earlier in the
     /// log has no effect.
@@ -116,6 +116,11 @@ impl Lessor {
             }
         }
         assert!(timing.count() == count, "{} leases are timed of {count}", timing.count());
+    }
+
+    /// Proposes no expiry of a lease for its time to live, because a renewal waits to be applied.
+    pub(crate) fn postpone(&self, id: i64, now: Instant) {
+        self.timing.lock().postpone(id, now);
     }
 
     /// Replaces all leases.

@@ -12,16 +12,19 @@ use crate::lease::record::Lease;
 /// most about 40 KiB.
 const CHECKPOINTS_MAX: usize = 1000;
 
+/// Into how many parts checkpoints divide a time to live after a restart or an election.
+const CHECKPOINTS_PER_LIFE: u64 = 8;
+
 /// Timing settings of a [`Lessor`](crate::Lessor). Changes apply to leases granted or renewed
 /// later, and to all leases after the next change of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LessorTiming {
-    /// Extra time for each lease after a change of leadership, because leases could not be renewed
-    /// without a leader. Default 1 s; any value is allowed.
+    /// Extra time for a lease after the first change of leadership since its renewal, because it
+    /// could not be renewed without a leader. Default 1 s; any value is allowed.
     pub election_timeout: Duration,
     /// The interval at which the leader records the remaining time of leases that live longer than
-    /// this. Default 5 min. Zero, or more than any time to live, disables checkpoints, so that
-    /// leases get their full time again after a change of leadership.
+    /// this. Default 5 min. Zero disables checkpoints, so that leases get their full time again
+    /// on a member that restarts.
     pub checkpoint_interval: Duration,
     /// The time after which the leader proposes an expiry again if the lease still exists. Default
     /// 3 s; zero proposes it at every tick.
@@ -39,6 +42,15 @@ impl Default for LessorTiming {
             retry_interval: Duration::from_secs(3),
             expiries_max: 2000,
         }
+    }
+}
+
+impl LessorTiming {
+    /// Returns the interval of checkpoints after a restart or an election. More of these may
+    /// follow, and a member that restarts counts from the last checkpoint.
+    fn frequent_interval(&self, lease: &Lease) -> Duration {
+        let seconds = (lease.granted_ttl.unsigned_abs() / CHECKPOINTS_PER_LIFE).max(1);
+        self.checkpoint_interval.min(Duration::from_secs(seconds))
     }
 }
 
@@ -70,6 +82,14 @@ pub(crate) struct Timing {
 struct Timed {
     lease: Lease,
     stamp: Option<Stamp>,
+    /// Whether a new term has restarted its time since its last renewal.
+    is_extended: bool,
+}
+
+impl Timed {
+    fn new(lease: Lease) -> Self {
+        Self { lease, stamp: None, is_extended: false }
+    }
 }
 
 /// The times of a lease, set by the first tick after its grant or renewal.
@@ -80,6 +100,7 @@ struct Stamp {
     propose_at: Instant,
     /// When to record the remaining time next.
     checkpoint_at: Option<Instant>,
+    checkpoint_interval: Duration,
 }
 
 impl Timing {
@@ -108,7 +129,7 @@ impl Timing {
     /// Replaces all leases; the new ones have no stamp.
     pub(crate) fn replace(&mut self, leases: impl Iterator<Item = (i64, Lease)>) {
         self.term = None;
-        self.leases = leases.map(|(id, lease)| (id, Timed { lease, stamp: None })).collect();
+        self.leases = leases.map(|(id, lease)| (id, Timed::new(lease))).collect();
         self.unstamped = self.leases.keys().copied().collect();
         self.expiries.clear();
         self.checkpoints.clear();
@@ -121,7 +142,7 @@ impl Timing {
             Some(timed) if timed.lease.renewed_at == lease.renewed_at => timed.lease = lease,
             _ => {
                 self.remove(id);
-                self.leases.insert(id, Timed { lease, stamp: None });
+                self.leases.insert(id, Timed::new(lease));
                 self.unstamped.insert(id);
             }
         }
@@ -145,8 +166,8 @@ impl Timing {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M87, M97, M307))]
     pub(crate) fn tick(&mut self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
         if self.term != Some(term) {
-            self.term = Some(term);
             self.extend(now);
+            self.term = Some(term);
         } else {
             self.stamp_new(now);
         }
@@ -159,6 +180,16 @@ impl Timing {
         let mut commands = self.expire(now);
         commands.extend(self.checkpoint(now));
         commands
+    }
+
+    /// Proposes no expiry of a lease before its granted time has passed again.
+    pub(crate) fn postpone(&mut self, id: i64, now: Instant) {
+        if let Some(Timed { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
+            let granted = Lease { remaining_ttl: None, ..*lease }.time_to_live();
+            self.expiries.remove(&(stamp.propose_at, id));
+            stamp.propose_at = stamp.propose_at.max(now + granted);
+            self.expiries.insert((stamp.propose_at, id));
+        }
     }
 
     pub(crate) fn next(&self) -> Option<Instant> {
@@ -197,7 +228,8 @@ impl Timing {
     fn stamp_new(&mut self, now: Instant) {
         while let Some(id) = self.unstamped.pop_first() {
             if let Some(timed) = self.leases.get_mut(&id) {
-                let stamp = Stamp::new(&self.settings, now, timed.lease.time_to_live());
+                let interval = self.settings.checkpoint_interval;
+                let stamp = Stamp::new(interval, now, timed.lease.time_to_live());
                 timed.stamp = Some(stamp);
                 self.expiries.insert((stamp.propose_at, id));
                 self.checkpoints.extend(stamp.checkpoint_at.map(|at| (at, id)));
@@ -205,7 +237,9 @@ impl Timing {
         }
     }
 
-    /// Sets a new stamp for every lease, because leases could not be renewed without a leader.
+    /// Restarts the time of leases, because they could not be renewed without a leader. Each
+    /// renewal earns that once, or frequent elections would keep a lease forever.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M344))]
     fn extend(&mut self, now: Instant) {
         self.unstamped.clear();
         let mut expiries = Vec::with_capacity(self.leases.len());
@@ -213,7 +247,11 @@ impl Timing {
         for (&id, timed) in &mut self.leases {
             let time_to_live = timed.lease.time_to_live();
             let extended = time_to_live.saturating_add(self.settings.election_timeout);
-            let stamp = Stamp::new(&self.settings, now, extended);
+            let stamp = match timed.stamp {
+                Some(stamp) if timed.is_extended => stamp,
+                _ => Stamp::new(self.settings.frequent_interval(&timed.lease), now, extended),
+            };
+            timed.is_extended = self.term.is_some();
             timed.stamp = Some(stamp);
             expiries.push((stamp.propose_at, id));
             checkpoints.extend(stamp.checkpoint_at.map(|at| (at, id)));
@@ -228,7 +266,7 @@ impl Timing {
         let mut commands = Vec::new();
         while commands.len() < self.settings.expiries_max {
             let Some(id) = pop_due(&mut self.expiries, now) else { break };
-            if let Some(Timed { lease, stamp: Some(stamp) }) = self.leases.get_mut(&id) {
+            if let Some(Timed { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
                 assert!(stamp.expiry <= now, "lease {id} lives until {:?}", stamp.expiry);
                 stamp.propose_at = now + self.settings.retry_interval;
                 let renewed_at = lease.renewed_at.get();
@@ -244,15 +282,14 @@ impl Timing {
 
     /// Returns the checkpoints to propose.
     fn checkpoint(&mut self, now: Instant) -> Option<Command> {
-        let interval = self.settings.checkpoint_interval;
         let of_nodes = self.subject == Subject::Nodes;
         let mut request = LeaseCheckpointRequest { checkpoints: Vec::new(), of_nodes };
         let mut again = Vec::new();
         for _ in 0..CHECKPOINTS_MAX {
             let Some(id) = pop_due(&mut self.checkpoints, now) else { break };
-            if let Some(Timed { lease, stamp: Some(stamp) }) = self.leases.get_mut(&id) {
+            if let Some(Timed { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
                 let remaining = stamp.expiry.saturating_since(now);
-                stamp.checkpoint_at = next_checkpoint(interval, now, remaining);
+                stamp.checkpoint_at = next_checkpoint(stamp.checkpoint_interval, now, remaining);
                 again.extend(stamp.checkpoint_at.map(|at| (at, id)));
                 let remaining_ttl = seconds_up(remaining);
                 if remaining_ttl < lease.remaining_ttl.unwrap_or(lease.granted_ttl)
@@ -271,10 +308,10 @@ impl Timing {
 
 impl Stamp {
     /// Creates the times of a lease that expires `time_to_live` after `now`.
-    fn new(settings: &LessorTiming, now: Instant, time_to_live: Duration) -> Self {
+    fn new(checkpoint_interval: Duration, now: Instant, time_to_live: Duration) -> Self {
         let expiry = now + time_to_live;
-        let checkpoint_at = next_checkpoint(settings.checkpoint_interval, now, time_to_live);
-        Self { expiry, propose_at: expiry, checkpoint_at }
+        let checkpoint_at = next_checkpoint(checkpoint_interval, now, time_to_live);
+        Self { expiry, propose_at: expiry, checkpoint_at, checkpoint_interval }
     }
 }
 

@@ -457,7 +457,9 @@ fn remaining_times_follow_applied_commands() {
     // A reopened store does the same.
     let reopened = open(&single.engine);
     assert_eq!(reopened.lessor().tick(second(200), term, true), []);
-    assert_eq!(reopened.lessor().next(), Some(second(211)));
+    let request = LeaseTimeToLiveRequest { id: 7, keys: false };
+    assert_eq!(reopened.reader().time_to_live(&request, second(200)).unwrap().ttl, 11);
+    assert_eq!(reopened.lessor().next(), Some(second(201)), "a checkpoint may be due");
 }
 
 #[test]

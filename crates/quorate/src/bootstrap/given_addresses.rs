@@ -24,8 +24,9 @@ use quorate_kv_api::{Command, Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::OwnAddress;
 use quorate_transport::PeerAddress;
+use quorate_transport::events::defer;
 use quorate_types::MemberId;
-use tracing::{info, warn};
+use tracing::{Level, info, warn};
 
 use crate::address;
 use crate::bootstrap::config::{Config, Network};
@@ -158,7 +159,11 @@ impl GivenAddresses {
             false => founders.iter().any(|founder| founder.name == *name),
         };
         for (name, address) in self.others.iter().filter(|(name, _)| !is_known(name)) {
-            warn!(name, address, "ignoring the configured address of an unknown member");
+            let name = name.clone();
+            let address = address.clone();
+            defer(Level::WARN, move || {
+                warn!(name, address, "ignoring the configured address of an unknown member")
+            });
         }
     }
 
@@ -212,8 +217,8 @@ impl GivenAddresses {
     /// Records the member's own address in its data as soon as the state has it.
     pub(crate) fn remember(&self, place: &HeldData) {
         if let Some(address) = self.take_published() {
-            info!(address, "published the new address of this member");
             remember(place, &address);
+            defer(Level::INFO, move || info!(address, "published the new address of this member"));
         }
     }
 }
@@ -236,7 +241,7 @@ fn is_new(given: &str, identity: &Identity, place: &HeldData) -> bool {
 /// the next opening.
 fn remember(place: &HeldData, address: &str) {
     if let Err(error) = place.note_advertised(address) {
-        warn!(%error, "cannot record the address of this member");
+        defer(Level::WARN, move || warn!(%error, "cannot record the address of this member"));
     }
 }
 

@@ -26,7 +26,8 @@ use crate::error::Error;
 
 impl Client {
     /// Grants a lease that expires `ttl_seconds` after it was granted or last renewed: never
-    /// earlier, and at most a little later (about half a second, or more while there is no leader).
+    /// earlier, and about half a second later at most. The first change of leader after that
+    /// restarts this time and adds an election timeout; further changes add nothing.
     /// A value below [`Limits::lease_ttl_min`](crate::settings::Limits::lease_ttl_min) is raised to
     /// that minimum; the response has the actual time to live. When the lease ends, all keys
     /// attached to it are deleted in one revision. [`Self::lease`] returns a handle with methods
@@ -90,7 +91,8 @@ impl Client {
 
     /// Renews a lease once, for its full time to live. [`LeaseKeepAliveResponse::ttl`] is 0 if the
     /// lease does not exist or has expired. [`Self::lease_keeper`] renews a lease in the
-    /// background.
+    /// background. A renewal does not wait for long commands, so the revision in its header may be
+    /// outdated.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;

@@ -50,7 +50,7 @@ impl Member {
             return failure;
         }
         self.driver.check_damage();
-        self.timers.nudge();
+        self.housekeeping.nudge();
         StoreError::Repairing { cause: Arc::new(failure) }
     }
 

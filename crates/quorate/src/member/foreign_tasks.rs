@@ -19,11 +19,17 @@ impl ForeignTasks {
 }
 
 fn start(own: &Arc<Timers>) -> Result<Arc<Timers>, StartError> {
-    let timers = Arc::new(own.beside());
+    let timers = beside(own);
     let carried_out = timers.clone();
     spawn("quorate-foreign", Duty::Background, move || carried_out.run())?;
-    own.spawn(Box::new(Stop(timers.clone())));
     Ok(timers)
+}
+
+/// Creates timers for another thread, which stop with `own`.
+pub(crate) fn beside(own: &Timers) -> Arc<Timers> {
+    let timers = Arc::new(own.beside());
+    own.spawn(Box::new(Stop(timers.clone())));
+    timers
 }
 
 /// A task that does nothing except being dropped when the member stops.

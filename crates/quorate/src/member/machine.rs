@@ -13,8 +13,9 @@ use quorate_kv_api::{
 use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
-    BootstrapCommand, BootstrapMember, DamageHandler, Flusher, MachineError, Origin, RemovedPeer,
-    SnapshotSource, Staged, Stager, StateMachine, TargetMember, TargetMembership,
+    BootstrapCommand, BootstrapMember, DamageHandler, EarlyCodec, Flusher, Lookahead, MachineError,
+    Origin, RemovedPeer, SnapshotSource, Staged, Stager, StateMachine, TargetMember,
+    TargetMembership,
 };
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{
@@ -27,6 +28,7 @@ use crate::member::audit_log::AuditLog;
 use crate::member::damage::StoreDamage;
 use crate::member::maintenance::growth::GrowthSignal;
 use crate::member::maintenance::membership::registration;
+use crate::member::renewals;
 use crate::member::room::Room;
 use crate::member::tokens::Tokens;
 
@@ -189,6 +191,10 @@ impl StateMachine for KvMachine {
 
     fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
         Some(Arc::new(StoreDamage(self.store.reader())))
+    }
+
+    fn early_responses(&self) -> Option<(Box<dyn Lookahead>, EarlyCodec<Self::Response>)> {
+        Some(renewals::early_responses(self.store.reader()))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Background maintenance of a member: it revokes expired leases, compacts, removes compacted data,
-//! and runs the tasks of its handles.
+//! Background maintenance of a member: it revokes expired leases, compacts, and removes compacted
+//! data.
 
 pub(crate) mod auto_compaction;
 pub(crate) mod certificate;
@@ -247,7 +247,7 @@ pub(crate) fn run(
     place: &HeldData,
 ) -> Result<(), StopCause> {
     let driver = &member.driver;
-    let timers = &member.timers;
+    let timers = &member.housekeeping;
     let mut told_alarms = LoggedAlarms::default();
     let mut disagreements = LoggedDisagreements::default();
     let mut yielding = yielding::Yielding::default();
@@ -256,6 +256,8 @@ pub(crate) fn run(
     let mut repair = state_repair::StateRepair::default();
     while driver.stop_cause().is_none() {
         let now = driver.now();
+        // From here on, a nudge ends the next wait.
+        timers.run_due(now);
         let known = maintenance.reader.life();
         let own = driver.incarnation();
         if known > own {
@@ -272,7 +274,7 @@ pub(crate) fn run(
             Ok(next) => next,
             Err(failure) => member.survive(failure).map(|()| now)?,
         };
-        if timers.wait(timers.run_due(now).min(next)) {
+        if timers.wait(next) {
             break;
         }
     }

@@ -24,7 +24,7 @@ use crate::client::seam::Wait as _;
 use crate::error::OpenError;
 use crate::member::Member;
 use crate::member::admission::PrefixAdmission;
-use crate::member::foreign_tasks::ForeignTasks;
+use crate::member::foreign_tasks::{self, ForeignTasks};
 use crate::member::leadership::HandOver;
 use crate::member::machine::KvMachine;
 use crate::member::maintenance::membership::MemberFacts;
@@ -134,6 +134,7 @@ impl Node {
             is_published: AtomicBool::new(false),
             election_timeout: config.election_timeout,
             timers: driver.timers().clone(),
+            housekeeping: foreign_tasks::beside(driver.timers()),
             driver,
             tcp,
             given,
@@ -153,7 +154,7 @@ impl Node {
             birth,
             uniques: AtomicU64::new(0),
         });
-        growth.connect(&maintenance, &member.timers);
+        growth.connect(&maintenance, &member.housekeeping);
         member.driver.receive_strangers(join::join_handler(&member));
         let owner = shutdown::start(member.clone(), maintenance, place)?;
         let client = Client::new(MemberSeam::of(&member), config.request_timeout);

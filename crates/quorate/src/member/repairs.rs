@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_storage::Repair;
-use tracing::warn;
+use quorate_transport::events::defer;
+use tracing::{Level, warn};
 
 use crate::operation::metrics::page::Page;
 use crate::operation::problems::Problem;
@@ -25,8 +26,10 @@ struct Record {
 impl Repairs {
     /// Records a repair, and logs it.
     pub(crate) fn note(&self, repair: Repair) {
-        let file = repair.path.display();
-        warn!(%file, remedy = repair.remedy.name(), "{repair}");
+        let file = repair.path.display().to_string();
+        let remedy = repair.remedy.name();
+        let text = repair.to_string();
+        defer(Level::WARN, move || warn!(%file, remedy, "{text}"));
         let mut record = self.0.lock();
         record.count += 1;
         if record.newest.len() == KEPT_MAX {

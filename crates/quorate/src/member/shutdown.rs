@@ -10,7 +10,8 @@ use std::time::Duration;
 use quorate_raft_node::driver::{
     Abandoned, Completer, Completion, Duty, StartError, StopCause, completion, spawn,
 };
-use tracing::warn;
+use quorate_transport::events::defer;
+use tracing::{Level, warn};
 
 use crate::bootstrap::data::HeldData;
 use crate::bootstrap::data::seal::Seal;
@@ -36,12 +37,17 @@ pub(crate) fn start(
     place: HeldData,
 ) -> Result<Owner, StartError> {
     let (order, mut ordered) = completion::<Order>();
+    // Tasks renew leases, so they must not wait for the disk as the maintenance does.
+    let tasks = spawn("quorate-timers", Duty::Background, member.driver.timers_body())?;
     let body = move || {
         member.driver.guard(THREAD, || maintenance::run(&member, maintenance, &place));
         if member.driver.stop_cause().is_some_and(|cause| cause.is_data_lost())
             && let Err(error) = place.seal(Some(Seal::Refused))
         {
-            warn!(%error, "cannot mark the data as rejected by the cluster");
+            defer(
+                Level::WARN,
+                move || warn!(%error, "cannot mark the data as rejected by the cluster"),
+            );
         }
         // A member that has failed keeps its folder until its owner has seen the cause.
         let Ok(Order { flushes, done }) = ordered.wait() else { return };
@@ -51,6 +57,8 @@ pub(crate) fn start(
             member.driver.kill();
             Ok(())
         };
+        // Panics of tasks were caught inside the thread.
+        let _joined = tasks.join();
         member.store.close();
         drop((member, place));
         quorate_transport::events::flush(EVENTS_TIMEOUT);

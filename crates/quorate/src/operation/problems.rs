@@ -8,8 +8,9 @@ use quorate_mvcc::StoreError;
 use quorate_raft_node::core::Conflict;
 use quorate_raft_node::driver::StopCause;
 use quorate_storage::Repair;
+use quorate_transport::events::defer;
 use quorate_types::{ClusterId, MemberId};
-use tracing::{info, warn};
+use tracing::{Level, info, warn};
 
 use crate::member::Member;
 use crate::operation::clocks;
@@ -207,7 +208,9 @@ impl LoggedDisagreements {
         };
         let before = std::mem::replace(&mut self.0, member.disagreements());
         for problem in self.0.iter().filter(|it| !before.iter().any(|known| is_same(it, known))) {
-            warn!(member = %member.member_id, %problem, "members disagree");
+            let member = member.member_id;
+            let problem = problem.to_string();
+            defer(Level::WARN, move || warn!(%member, %problem, "members disagree"));
         }
     }
 }
@@ -223,11 +226,13 @@ impl LoggedAlarms {
         let before = std::mem::replace(&mut self.0, alarms);
         for raised in self.0.iter().filter(|alarm| !before.contains(alarm)) {
             let alarm = Problem::Alarm(*raised);
-            warn!(member = %member.member_id, %alarm, "alarm raised");
+            let member = member.member_id;
+            defer(Level::WARN, move || warn!(%member, %alarm, "alarm raised"));
         }
         for cleared in before.iter().filter(|alarm| !self.0.contains(alarm)) {
             let of = cleared.member_id;
-            info!(member = %member.member_id, "alarm of member {of:016x} cleared");
+            let member = member.member_id;
+            defer(Level::INFO, move || info!(%member, "alarm of member {of:016x} cleared"));
         }
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate::seam::Task;
 use quorate::{Client, Config, Instant, MemoryData, Node, Watch};
 
-use crate::{ANSWERED, attempts, open};
+use crate::{ANSWERED, attempts, open, open_three};
 
 /// A waker that runs an action once.
 struct Once(Mutex<Option<Box<dyn FnOnce() + Send>>>);
@@ -153,6 +153,28 @@ fn blocked_member_has_a_status() {
     assert!(status.is_leader() && status.revision == 2, "{status:?}");
     release.send(()).unwrap();
     holding.join().unwrap();
+}
+
+#[test]
+fn cluster_works_while_a_waker_blocks() {
+    for at in [At::Consensus, At::Apply, At::Timers] {
+        let (_hub, nodes) = open_three();
+        let write = |node: &Node| attempts().any(|()| node.put("other", "v").wait().is_ok());
+        assert!(nodes.iter().all(write));
+        let (release, held): (Sender<()>, Receiver<()>) = mpsc::channel();
+        let (begun, begins) = mpsc::channel();
+        let client = nodes[0].with_timeout(Duration::from_secs(120));
+        let holding = std::thread::spawn(move || {
+            run_at(&client, at, move || {
+                begun.send(std::thread::current().name().map(str::to_owned)).unwrap();
+                held.recv().unwrap();
+            });
+        });
+        assert_eq!(begins.recv().unwrap().as_deref(), Some("quorate-wake"), "{at:?}");
+        assert!(nodes.iter().all(write), "{at:?}");
+        release.send(()).unwrap();
+        holding.join().unwrap();
+    }
 }
 
 /// Waking another thread for it would take many times as long.

@@ -15,6 +15,7 @@ mod hostile;
 mod late;
 mod live_config;
 mod locks;
+mod long_commands;
 mod long_reads;
 mod members;
 mod monitoring;

@@ -18,7 +18,10 @@ impl<T, R> Core<T, R> {
     ) -> Result<(), CoreError> {
         if self.appends.replacing() {
             // The state is being replaced. Peers repeat every message that matters.
-            self.counters.messages_dropped += 1;
+            match PeerMessage::from_bytes(bytes) {
+                Ok((PeerBody::EarlyResponses(all), _)) => self.on_early_responses(from, all, now),
+                _ => self.counters.messages_dropped += 1,
+            }
             return Ok(());
         }
         if !self.is_peer(from) {
@@ -87,6 +90,7 @@ impl<T, R> Core<T, R> {
             PeerBody::ViewPart(part) => self.on_picture_part(from, &part, now),
             PeerBody::PictureQuestion(name) => self.on_picture_question(from, name),
             PeerBody::SnapshotRequest(request) => self.on_snapshot_request(from, request, now),
+            PeerBody::EarlyResponses(batch) => self.on_early_responses(from, batch, now),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),
             PeerBody::Dismissal(_) => unreachable!("it is handled before"),
             PeerBody::HealthReport(survey) => self.on_health_report(from, &survey, now),
@@ -171,7 +175,8 @@ impl<T, R> Core<T, R> {
             true => 0,
             false => self.raw.store().applicable_size(),
         };
-        let behind = waiting > self.tuning.unapplied_size_max.bytes();
+        let behind = waiting > self.tuning.unapplied_size_max.bytes()
+            && !self.passes_backlog(message.get_entries(), waiting);
         let size = message.get_entries().iter().map(|entry| entry.data.len() as u64).sum();
         let adds = adds_only && !message.get_entries().is_empty();
         if adds && (behind || !self.resources.take_log_room(size)) {

@@ -14,6 +14,7 @@ mod check;
 mod config;
 mod convert;
 mod copies;
+mod early_responses;
 mod elections;
 mod error;
 mod fetches;
@@ -80,6 +81,7 @@ pub use self::role_change::{RoleCause, RoleChange};
 use self::appends::Appends;
 use self::bootstrap::Bootstrap;
 use self::copies::Copies;
+use self::early_responses::EarlyResponses;
 use self::elections::Election;
 use self::fetches::Fetches;
 use self::flushes::Flushes;
@@ -144,6 +146,7 @@ pub struct Core<T, R> {
     proposals: Proposals<T>,
     bootstrap: Bootstrap,
     forwarded: Forwarded,
+    early: EarlyResponses<R>,
     pace: Pace,
     /// The member that issued the last proposed command, urgent ones aside.
     last_turn: MemberId,
@@ -225,6 +228,7 @@ impl<T, R> Core<T, R> {
             proposals: Proposals::new(member, incarnation, first),
             bootstrap: Bootstrap::default(),
             forwarded: Forwarded::default(),
+            early: EarlyResponses::new(),
             pace: Pace::new(&tuning),
             last_turn: member,
             next_resend: now,
@@ -372,6 +376,7 @@ impl<T, R> Core<T, R> {
         self.limit_in_flight();
         self.serve_demand(now);
         self.order_flush();
+        self.pump_early_responses(now);
         if !self.repairs.is_damaged() {
             self.outputs.readable.extend(self.reads.take_ready(self.applied.index));
         }

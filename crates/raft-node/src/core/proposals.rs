@@ -157,6 +157,24 @@ impl<T> Proposals<T> {
         urgent.into_iter().map(|sequence| self.send(sequence, now)).collect()
     }
 
+    /// Does the same for the urgent commands whose payload is chosen.
+    pub(super) fn take_urgent_if(
+        &mut self,
+        choose: fn(&[u8]) -> bool,
+        now: Instant,
+    ) -> Vec<WireCommand> {
+        let is_chosen = |sequence: &u64| choose(&self.pending[sequence].payload);
+        let chosen: Vec<_> = self.urgent_queue.extract_if(.., is_chosen).collect();
+        chosen.into_iter().map(|sequence| self.send(sequence, now)).collect()
+    }
+
+    /// Returns the payload of a command that was sent and has no response yet.
+    pub(super) fn sent_payload(&self, id: CommandId) -> Option<&[u8]> {
+        let is_own = id.origin == self.member && id.incarnation == self.incarnation;
+        let pending = self.pending.get(&id.sequence)?;
+        (is_own && pending.sent_count > 0).then_some(&pending.payload[..])
+    }
+
     /// Takes the first waiting command that is not urgent, under the same conditions.
     pub(super) fn take_next(&mut self, now: Instant) -> Option<WireCommand> {
         let sequence = self.queue.pop_first()?;

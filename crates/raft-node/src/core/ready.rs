@@ -200,6 +200,7 @@ impl<T, R> Core<T, R> {
             self.forwarded.applied(position.index);
             self.pace.applied(position.index, now, &self.tuning);
         }
+        self.share_responses(&responses, now);
         for (id, response) in responses {
             if let Some(ticket) = self.proposals.finish(id) {
                 self.outputs.answers.push((ticket, Ok(response)));

@@ -19,7 +19,7 @@ impl<T, R> Core<T, R> {
     pub(super) fn pump_proposals(&mut self, now: Instant) {
         if self.repairs.is_damaged() {
             // The responses would be lost with the snapshot that replaces the state.
-            return;
+            return self.forward_eligible(now);
         }
         if self.leads() {
             // While two appends wait for the disk, further commands are collected for the next one.

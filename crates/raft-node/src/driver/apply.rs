@@ -51,6 +51,7 @@ pub(super) struct Applier<M: StateMachine> {
 impl<M: StateMachine> Work<ApplyJob> for Applier<M> {
     /// Applies all queued entries as one change of the state.
     fn work(&mut self, jobs: &mut VecDeque<ApplyJob>) -> Result<Option<Deadline>, StopCause> {
+        let _relayed = self.monitor.relay.take_over();
         let mut size = 0;
         for job in jobs.drain(..) {
             match job {

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use super::admission::Expectation;
 use super::clock::Deadline;
+use super::relay::wake;
 use super::sync::{Condvar, Mutex};
-use super::threads::{assert_may_wait, wake};
+use super::threads::assert_may_wait;
 
 /// The member stopped before it sent a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

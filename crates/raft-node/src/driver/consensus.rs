@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use quorate_storage::LogEntry;
 use quorate_transport::Transport;
 use quorate_types::Instant;
 
@@ -14,6 +15,7 @@ use super::clock::Deadline;
 use super::log::LogJob;
 use super::mailbox::{Event, Ticket};
 use super::monitor::Monitor;
+use super::relay::OpenRelay;
 use super::snapshot::SnapshotExchange;
 use super::stop::{StopCause, StopSignal};
 use super::sync::Mutex;
@@ -45,6 +47,8 @@ pub(super) struct Jobs {
     pub(super) to_apply: Arc<Applying>,
     pub(super) to_flush: Sender<FlushJob>,
     pub(super) to_fetch: Sender<Fetch>,
+    pub(super) to_lookahead: Option<Sender<Vec<LogEntry>>>,
+    pub(super) _relay: OpenRelay,
 }
 
 impl Drop for Jobs {
@@ -58,6 +62,7 @@ struct ThreadGone;
 
 impl<R: Send + 'static> Work<Event<R>> for Consensus<R> {
     fn work(&mut self, events: &mut VecDeque<Event<R>>) -> Result<Option<Deadline>, StopCause> {
+        let _relayed = self.monitor.relay.take_over();
         loop {
             for event in events.drain(..events.len().min(EVENTS_BATCH_MAX)) {
                 if matches!(event, Event::Stop) {
@@ -114,6 +119,12 @@ impl<R: Send + 'static> Consensus<R> {
         if self.carry_out(outputs).is_err() {
             return Ok(None);
         }
+        let late = self.core.take_late_entries(now);
+        if let Some(to_lookahead) = self.jobs.to_lookahead.as_ref().filter(|_| !late.is_empty())
+            && to_lookahead.send(late).is_err()
+        {
+            return Ok(None);
+        }
         if has_cluster_changed {
             *self.monitor.resources.lock() = self.core.resources();
             self.monitor.cluster_waiters.fire();
@@ -166,6 +177,10 @@ impl<R: Send + 'static> Consensus<R> {
             }
             Event::StateDamaged => {
                 self.core.repair_state(self.monitor.clock.now());
+                return Ok(());
+            }
+            Event::EarlyResponses(responses) => {
+                self.core.respond_early(responses, self.monitor.clock.now());
                 return Ok(());
             }
             Event::Stop => return Ok(()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{ByteSize, Instant, MemberId};
+use quorate_types::{ByteSize, CommandId, Instant, MemberId};
 
 use super::actor::Actor;
 use super::admission::{Admission, Backlog};
@@ -41,6 +41,8 @@ pub(super) enum Event<R> {
     DamageFound,
     /// The state machine has stopped applying entries until its state is replaced.
     StateDamaged,
+    /// The results of the lookahead.
+    EarlyResponses(Vec<(CommandId, Bytes)>),
     Stop,
 }
 

@@ -5,6 +5,7 @@
 //!                       ▲      ─▶ apply   the state machine; opens snapshots
 //!                       │      ─▶ flush   makes the state durable
 //!                       │      ─▶ fetch   reads old log entries for slow followers
+//!                       │      ─▶ ahead   answers renewals while the state machine is late
 //!                       └──────────┴───── each reports back
 //! ```
 //!
@@ -26,14 +27,17 @@ mod inbox;
 mod leadership;
 mod log;
 mod logger;
+mod lookahead;
 mod mailbox;
 mod metered;
 mod metrics;
 mod monitor;
 mod pacer;
+mod relay;
 mod resources;
 mod signal;
 mod snapshot;
+mod start;
 mod stop;
 mod sync;
 #[cfg(test)]
@@ -46,10 +50,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_storage::{LogStore, StorageError};
-use quorate_transport::{PeerAddress, Transport, TransportError};
-use quorate_types::{ByteSize, ClusterId, DataId, Instant, MemberId, Term};
-use thiserror::Error;
+use quorate_types::{ByteSize, Instant, MemberId, Term};
 
 pub use self::clock::{Clock, Deadline};
 pub use self::completion::{Abandoned, Completer, Completion, completion};
@@ -58,85 +59,27 @@ pub use self::inbox::JoinHandler;
 pub use self::leadership::Leadership;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
 pub use self::pacer::Pacer;
+pub use self::relay::wake;
 pub use self::signal::{Signal, block_on};
+pub use self::start::{DriverConfig, StartError};
 pub use self::stop::StopCause;
-pub use self::threads::{Duty, contain, spawn, wake};
+pub use self::threads::{Duty, contain, spawn};
 pub use self::timers::{Task, Timer, Timers};
 pub use self::traffic::{PeerMetrics, RoundTrips};
 
 use self::admission::{Admission, Callers};
-use self::apply::{Applier, Applying};
-use self::damage::Damage;
 use self::mailbox::{Event, Mailbox, Ticket};
-use self::metered::Metered;
 use self::monitor::{Begun, Monitor};
-use self::snapshot::SnapshotExchange;
 use self::stop::StopSignal;
+use self::sync::Mutex;
 use self::sync::atomic::{AtomicU64, Ordering};
 use self::sync::thread::JoinHandle;
-use self::sync::{Mutex, channel};
-use crate::core::{
-    Core, CoreConfig, CoreError, Input, IsUrgent, OwnAddress, Probe, ProposeError, Tuning,
-};
-use crate::machine::{Flusher, StateMachine};
-use crate::membership::Membership;
-use crate::recovery::{RecoveryError, begin, recover_machine};
+use crate::core::{Input, IsUrgent, Probe, ProposeError};
+use crate::machine::Flusher;
 
 /// The former name of [`JoinHandler`].
 #[deprecated(since = "0.1.1", note = "use `JoinHandler`")]
 pub type Receptionist = JoinHandler;
-
-/// Why a member could not be started.
-#[derive(Clone, Debug, Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// Log and state on disk do not match or cannot be read.
-    #[error("cannot recover the member's data: {0}")]
-    Recovery(RecoveryError),
-    /// The log store failed.
-    #[error("cannot open the log: {0}")]
-    Log(StorageError),
-    /// Consensus rejected the data on disk.
-    #[error("cannot start consensus: {0}")]
-    Core(CoreError),
-    /// The transport could not be started.
-    #[error("cannot start the transport: {0}")]
-    Transport(TransportError),
-    /// The operating system could not start a thread.
-    #[error("cannot start thread {thread}: {cause}")]
-    Thread {
-        /// The name of the thread.
-        thread: &'static str,
-        /// The error of the operating system.
-        cause: Arc<std::io::Error>,
-    },
-}
-
-/// Identity and settings of a member.
-#[derive(Clone, Debug)]
-pub struct DriverConfig {
-    /// The member's cluster.
-    pub cluster: ClusterId,
-    /// This member.
-    pub member: MemberId,
-    /// The voters as long as the state machine holds no membership.
-    pub initial_membership: Membership,
-    /// The members and their addresses when this member joined the cluster.
-    pub contacts: Vec<PeerAddress>,
-    /// An address of some member of the cluster.
-    pub via: Option<String>,
-    /// The member's data folder, by which the other members recognize it.
-    pub data: DataId,
-    /// The newest command version that the state machine supports.
-    pub version: u32,
-    /// The seed of the election timeouts, which is also the boot id of this incarnation. It must be
-    /// drawn again for each start.
-    pub seed: u64,
-    /// Timing and limits.
-    pub tuning: Tuning,
-    /// Requests that take longer are reported as `tracing` events.
-    pub slow_request: Duration,
-}
 
 /// A running member. Dropping it stops the member.
 pub struct Driver<R: Send + 'static> {
@@ -163,178 +106,6 @@ pub struct Driver<R: Send + 'static> {
 }
 
 impl<R: Send + 'static> Driver<R> {
-    /// Recovers a member from its stores and starts its threads.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError`]; then no thread is running.
-    pub fn start<M: StateMachine<Response = R>>(
-        config: DriverConfig,
-        log: Box<dyn LogStore>,
-        machine: M,
-        transport: Arc<dyn Transport>,
-    ) -> Result<Self, StartError> {
-        Self::start_at(OwnAddress::default(), config, log, machine, transport)
-    }
-
-    /// Does the same for a member that knows its addresses; see [`Core::set_own_address`].
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::start`].
-    #[doc(hidden)]
-    pub fn start_at<M: StateMachine<Response = R>>(
-        address: OwnAddress,
-        config: DriverConfig,
-        mut log: Box<dyn LogStore>,
-        machine: M,
-        transport: Arc<dyn Transport>,
-    ) -> Result<Self, StartError> {
-        let clock = Clock::start();
-        let found = recover_machine(log.as_mut(), &machine, &config.tuning)
-            .map_err(StartError::Recovery)?;
-        let incarnation = begin(log.as_mut(), config.data).map_err(StartError::Log)?;
-        let tuning = &config.tuning;
-        let size_max = tuning.commands_pending_size_max.bytes();
-        let count_max = tuning.commands_pending_max;
-        let callers = || Callers::new(count_max, size_max);
-        let monitor = Monitor::new(clock, config.member, config.slow_request);
-        let signal = StopSignal::default();
-        let mailbox = Mailbox::new(signal.clone());
-        let snapshots = SnapshotExchange::new(
-            machine.stager(),
-            mailbox.clone(),
-            monitor.clone(),
-            tuning.snapshot_rate_max,
-        )
-        .with_damage(Damage::of(&machine, &mailbox));
-        let core = CoreConfig {
-            logger: Some(monitor.logger.raft_logger()),
-            cluster: config.cluster,
-            member: config.member,
-            incarnation,
-            initial_membership: config.initial_membership,
-            contacts: config.contacts,
-            via: config.via,
-            roster: machine.roster(),
-            data: Some(config.data),
-            version: config.version,
-            seed: config.seed,
-            tuning: config.tuning,
-        };
-        let mut core = Core::open(core, found, clock.now()).map_err(StartError::Core)?;
-        machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
-        let is_urgent = machine.is_urgent();
-        core.set_urgent(is_urgent);
-        core.set_own_address(address, clock.now());
-        let driver = Self {
-            mailbox: mailbox.clone(),
-            signal,
-            clock,
-            callers: callers(),
-            is_urgent,
-            urgent_callers: callers(),
-            flusher: Mutex::default(),
-            leadership: Arc::default(),
-            published: Arc::new(Mutex::new(core.probe())),
-            timers: Arc::new(Timers::new(clock)),
-            monitor,
-            receptionist: Arc::default(),
-            incarnation,
-            threads: Mutex::default(),
-            on_callers: None,
-        };
-        let metrics = driver.monitor.metrics.clone();
-        let transport = Arc::new(Metered { transport, metrics });
-        driver.spawn_threads(core, log, machine, transport, Arc::new(snapshots))?;
-        Ok(driver)
-    }
-
-    fn spawn_threads<M: StateMachine<Response = R>>(
-        &self,
-        core: Core<Ticket<R>, R>,
-        log: Box<dyn LogStore>,
-        machine: M,
-        transport: Arc<dyn Transport>,
-        snapshots: Arc<SnapshotExchange<R>>,
-    ) -> Result<(), StartError> {
-        let monitor = || self.monitor.clone();
-        let (to_log, log_jobs) = channel::unbounded();
-        let applying = Arc::new(Applying::new(apply::THREAD, self.signal.clone()));
-        let (to_flush, flush_jobs) = channel::unbounded();
-        let (to_fetch, fetch_jobs) = channel::unbounded();
-        let jobs = consensus::Jobs { to_log, to_apply: applying.clone(), to_flush, to_fetch };
-        let reader = log.reader();
-        let mailbox = &self.mailbox;
-        let is_quick = machine.is_quick();
-        let flusher = machine.flusher();
-        *self.flusher.lock() = Some(flusher.clone());
-        let reports = mailbox.clone();
-        let sends = transport.clone();
-        let watch = monitor();
-        let applies = applying.clone();
-        self.spawn("quorate-log", move || {
-            log::run(log, &log_jobs, &*sends, &reports, &applies, &watch)
-        })?;
-        let damage = Damage::of(&machine, mailbox);
-        let is_damaged = core.is_state_damaged();
-        let applier =
-            Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor(), is_damaged);
-        self.spawn(apply::THREAD, move || {
-            drop(applying.run(Box::new(applier)));
-            applying.close();
-            Ok(())
-        })?;
-        let reports = mailbox.clone();
-        self.spawn("quorate-flush", move || {
-            apply::run_flush(&*flusher, &flush_jobs, &reports, &damage)
-        })?;
-        let reports = mailbox.clone();
-        self.spawn("quorate-fetch", move || log::run_fetch(&*reader, &fetch_jobs, &reports))?;
-        let inbox = Arc::new(inbox::MemberInbox::new(
-            mailbox.clone(),
-            snapshots.clone(),
-            monitor().metrics,
-            self.receptionist.clone(),
-        ));
-        transport.start(inbox).map_err(StartError::Transport)?;
-        let started = transport.clone();
-        let consensus = consensus::Consensus {
-            core,
-            backlog: self.mailbox.backlog().clone(),
-            monitor: monitor(),
-            transport,
-            snapshots,
-            signal: self.signal.clone(),
-            leadership: self.leadership.clone(),
-            published: self.published.clone(),
-            jobs,
-            due: None,
-            is_quick,
-        };
-        let actor = mailbox.consensus().clone();
-        let body = move || consensus.run(&actor);
-        self.spawn(consensus::THREAD, body).inspect_err(|_| started.stop())
-    }
-
-    fn spawn(
-        &self,
-        thread: &'static str,
-        body: impl FnOnce() -> Result<(), StopCause> + Send + 'static,
-    ) -> Result<(), StartError> {
-        let signal = self.signal.clone();
-        let mailbox = self.mailbox.clone();
-        let timers = self.timers.clone();
-        let guarded = move || {
-            signal.guard(thread, body);
-            mailbox.stop();
-            // Whatever the cause of the stop, all waits for a time must end.
-            timers.stop();
-        };
-        self.threads.lock().push(threads::spawn(thread, Duty::Consensus, guarded)?);
-        Ok(())
-    }
-
     /// Replicates and applies a command. The response arrives shortly after `timeout` at the
     /// latest, or when the member stops. `what` names the request in reports of slow requests.
     pub fn propose(
@@ -480,6 +251,17 @@ impl<R: Send + 'static> Driver<R> {
     /// code that opened the member must run them.
     pub fn timers(&self) -> &Arc<Timers> {
         &self.timers
+    }
+
+    /// Returns the body of a thread that runs [`Self::timers`] until the member stops.
+    #[doc(hidden)]
+    pub fn timers_body(&self) -> impl FnOnce() + Send + use<R> {
+        let timers = self.timers.clone();
+        let relay = self.monitor.relay.clone();
+        move || {
+            let _relayed = relay.take_over();
+            timers.run();
+        }
     }
 
     /// Returns the time on the member's clock, which starts with the member.

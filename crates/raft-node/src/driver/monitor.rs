@@ -10,6 +10,7 @@ use quorate_types::{Instant, MemberId, SnapshotPart};
 use super::clock::Clock;
 use super::logger::{Logger, Spent};
 use super::metrics::{Metrics, Transit};
+use super::relay::Relay;
 use super::signal::Signal;
 use super::sync::Mutex;
 use crate::core::{MemberResources, Observations, RoleChange};
@@ -22,6 +23,7 @@ pub(super) struct Monitor {
     pub(super) logger: Arc<Logger>,
     /// Whether this member is a quorum by itself.
     pub(super) decides_alone: Arc<AtomicBool>,
+    pub(super) relay: Arc<Relay>,
     /// See [`Core::serves_reads_at_once`](crate::core::Core::serves_reads_at_once).
     pub(super) serves_reads_at_once: Arc<AtomicBool>,
     /// Signals that wait for a change of the member's role or leader.
@@ -75,11 +77,13 @@ struct Effort {
 
 impl Monitor {
     pub(super) fn new(clock: Clock, member: MemberId, slow_request: Duration) -> Self {
+        let decides_alone = Arc::<AtomicBool>::default();
         let logger = Arc::new(Logger::new(member, slow_request));
         Self {
             clock,
             metrics: Arc::default(),
-            decides_alone: Arc::default(),
+            relay: Relay::new(decides_alone.clone()),
+            decides_alone,
             serves_reads_at_once: Arc::default(),
             logger,
             role_waiters: Arc::default(),

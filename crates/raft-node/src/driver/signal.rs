@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use super::clock::Deadline;
+use super::relay::wake;
 use super::sync::{Condvar, Mutex};
-use super::threads::{assert_may_wait, wake};
+use super::threads::assert_may_wait;
 
 /// Wakes one waiting thread or task. It may be fired before the wait. Only one may wait at a time.
 #[derive(Default)]

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::task::Waker;
 
 use super::StartError;
 use super::sync::{thread, thread_local};
@@ -77,11 +76,6 @@ pub fn contain<T>(foreign: impl FnOnce() -> T) -> Option<T> {
         std::mem::forget(again);
     }
     None
-}
-
-/// Wakes a task of the application; see [`contain`].
-pub fn wake(waker: Waker) {
-    let _panicked = contain(|| waker.wake());
 }
 
 /// # Panics

@@ -8,7 +8,7 @@ use prost::Message as _;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20")]
     pub(crate) kind: Option<PeerBody>,
     #[prost(message, optional, tag = "15")]
     pub(crate) sender: Option<Sender>,
@@ -60,6 +60,8 @@ pub(crate) enum PeerBody {
     Clock(Bytes),
     #[prost(message, tag = "14")]
     SnapshotRequest(SnapshotRequest),
+    #[prost(message, tag = "20")]
+    EarlyResponses(CommandBatch),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -268,6 +270,9 @@ impl PeerBody {
             Self::Commands(batch) => {
                 batch.commands.iter_mut().for_each(|command| command.origin = from);
             }
+            Self::EarlyResponses(batch) => {
+                batch.commands.iter_mut().for_each(|command| command.origin = to);
+            }
             Self::ReadIndexRequest(_)
             | Self::ReadIndexResponse(_)
             | Self::TransferLeader(_)
@@ -287,7 +292,9 @@ impl PeerBody {
     pub(crate) fn numbers(&mut self) -> Vec<&mut u64> {
         match self {
             Self::Raft(message) => message.numbers(),
-            Self::Commands(batch) => batch.commands.iter_mut().flat_map(Command::numbers).collect(),
+            Self::Commands(batch) | Self::EarlyResponses(batch) => {
+                batch.commands.iter_mut().flat_map(Command::numbers).collect()
+            }
             Self::ReadIndexRequest(request) => vec![&mut request.incarnation, &mut request.id],
             Self::ReadIndexResponse(response) => {
                 vec![&mut response.incarnation, &mut response.id, &mut response.index]

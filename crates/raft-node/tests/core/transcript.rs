@@ -218,6 +218,7 @@ fn message(outbound: &Outbound) -> String {
         PeerBody::HealthReportRequest(_) => "how are we?".to_owned(),
         PeerBody::Resources(_) => "resources".to_owned(),
         PeerBody::Clock(_) => "time of day".to_owned(),
+        PeerBody::EarlyResponses(batch) => format!("{} early responses", batch.commands.len()),
         PeerBody::SnapshotRequest(request) => format!("snapshot with {}, please", request.index),
     };
     format!("to {}: {text}", outbound.to.get())

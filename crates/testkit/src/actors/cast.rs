@@ -18,6 +18,8 @@ use super::stage::Stage;
 pub(crate) struct Cast {
     pub(crate) stage: Arc<Stage>,
     pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
+    /// The longest time that members take to delete one key, if it matters.
+    pub(crate) deletion_time_max: Option<std::time::Duration>,
     pub(crate) audit: Option<super::script::Audit>,
     notebook: Arc<Notebook>,
     /// Names of the parts; the setup is the first, the end the last.
@@ -55,6 +57,7 @@ impl Cast {
         let mut cast = Self {
             stage,
             kept_history,
+            deletion_time_max: script.deletion_time_max,
             audit: script.audit,
             notebook,
             names,

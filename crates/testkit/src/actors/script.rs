@@ -27,6 +27,8 @@ pub(crate) struct Script {
     pub(crate) end: Option<EndBody>,
     /// The history that the members keep; `None` if they note no times.
     pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
+    /// The longest time that members take to delete one key, if it matters.
+    pub(crate) deletion_time_max: Option<std::time::Duration>,
     /// Runs in place of `end`, as an actor.
     pub(crate) trials: Option<Body>,
     /// A script with an audit also runs under a quota and with membership changes.

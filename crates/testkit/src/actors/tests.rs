@@ -41,7 +41,7 @@ fn script(
 ) -> Script {
     let body: Body = Arc::new(body);
     let actors = std::iter::repeat_n(body, actors).collect();
-    Script { setup: None, actors, end: None, kept_history: None, audit: None, trials: None }
+    Script { actors, ..Script::default() }
 }
 
 /// Increments a counter ten times with compare-and-set.

@@ -102,7 +102,7 @@ impl Machine {
                 ));
                 return Err(MachineError::new(detail));
             };
-            answers.push(Answer { id, index, result });
+            answers.push(Answer { id, index, result, is_early: false });
         }
         Ok(answers)
     }

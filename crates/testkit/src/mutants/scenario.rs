@@ -45,6 +45,8 @@ pub enum Scenario {
     Together,
     /// Calls under conditions that are bad but constant.
     Steady,
+    /// Actors that keep sessions while others delete many keys.
+    LongCommands,
 }
 
 /// A run that has not begun.
@@ -82,6 +84,7 @@ impl Scenario {
             Self::HalfWay => recipes::half_way(),
             Self::Semaphores => recipes::semaphores(),
             Self::Sessions => recipes::sessions(),
+            Self::LongCommands => recipes::long_commands(),
             Self::ReadLocks => recipes::read_locks(),
             Self::Transactions => recipes::transactions(),
         };

@@ -2,8 +2,9 @@
 
 use super::Class::{L, M, S};
 use super::Scenario::{
-    Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, Members, Permissions, Plan,
-    Queues, ReadLocks, Semaphores, Sessions, Steady, Together, Transactions, Undo,
+    Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, LongCommands, Members,
+    Permissions, Plan, Queues, ReadLocks, Semaphores, Sessions, Steady, Together, Transactions,
+    Undo,
 };
 use super::{Class, Excluded, Mutant, Row, Scenario};
 
@@ -211,6 +212,10 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M305, S, "", "mvcc/src/auth/decide.rs", Permissions),
     recipe(Mutant::M306, M, "", "mvcc/src/auth/change.rs", Permissions),
     row(Mutant::M307, M, "", "mvcc/src/lease/timing.rs"),
+    recipe(Mutant::M340, S, "", "mvcc/src/lease/lookahead.rs", LongCommands),
+    recipe(Mutant::M341, S, "", "mvcc/src/lease/lookahead.rs", LongCommands),
+    recipe(Mutant::M342, S, "", "mvcc/src/lease/lookahead.rs", LongCommands),
+    row(Mutant::M344, M, "", "mvcc/src/lease/timing.rs"),
     row(Mutant::M308, M, "", "quorate/src/member/maintenance/auto_compaction.rs"),
     row(Mutant::M309, M, "", "quorate/src/member/maintenance/auto_compaction.rs"),
     row(Mutant::M310, M, "", "quorate/src/member/maintenance/hash_check.rs"),

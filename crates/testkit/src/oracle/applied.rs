@@ -189,7 +189,7 @@ mod tests {
         let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: index };
         let header = ResponseHeader::at(revision);
         let result = Ok(CommandResponse::Put(PutResponse { header, prev_kv: None }));
-        Answer { id, index: LogIndex::new(index), result }
+        Answer { id, index: LogIndex::new(index), result, is_early: false }
     }
 
     fn check(run: &[(CommittedEntry, u64)], answers: &[Answer], expected: Option<&str>) {

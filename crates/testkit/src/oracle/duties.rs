@@ -28,6 +28,8 @@ pub(crate) struct Duties {
     compaction: Owed<i64>,
     /// The subject is a lease, with the log index of its last renewal.
     checkpoint: Owed<(i64, u64)>,
+    /// The subject is the same.
+    expiry: Owed<(i64, u64)>,
 }
 
 /// A step of a member's maintenance.
@@ -69,6 +71,7 @@ impl Duties {
             reported: 0,
             compaction: Owed::default(),
             checkpoint: Owed::default(),
+            expiry: Owed::default(),
         }
     }
 
@@ -86,6 +89,7 @@ impl Duties {
         let report = self.due_hash_report(step);
         let compaction = self.due_compaction(step);
         let checkpoint = self.due_checkpoint(step);
+        let expiry = self.due_expiry(step);
         let mark_interval = config.hash_check_interval.unwrap_or_default();
         for (name, waited, interval) in [
             ("comparison of hashes", self.hash_mark.wait(mark, passed), mark_interval),
@@ -96,6 +100,7 @@ impl Duties {
                 self.checkpoint.wait(checkpoint, passed),
                 config.leases.checkpoint_interval,
             ),
+            ("expiry of a lease", self.expiry.wait(expiry, passed), config.leases.retry_interval),
         ] {
             Violation::unless(waited <= interval + SLACK, "chores-due", || {
                 format!("member {} has proposed no {name} for {waited:?}: {self:?}", config.member)
@@ -132,6 +137,20 @@ impl Duties {
             _ => false,
         });
         (step.leads && !is_done && target > step.reader.compact_revision().max(1)).then_some(target)
+    }
+
+    /// Returns a lease whose time is over.
+    fn due_expiry(&self, step: &Step<'_>) -> Option<(i64, u64)> {
+        let is_done = step.kinds().any(|kind| matches!(kind, CommandKind::LeaseExpire(_)));
+        if !step.leads || is_done {
+            return None;
+        }
+        let applied = step.reader.applied().index.get();
+        step.model.lease_ids().find_map(|id| {
+            let renewal = step.model.last_renewal(id, u64::MAX)?;
+            let end = step.looks.end_max(id, renewal, self.config.leases.election_timeout)?;
+            (renewal.0 <= applied && end <= step.now).then_some((id, renewal.0))
+        })
     }
 
     /// Returns a lease that lives on, and has less time left than the log says.

@@ -1,5 +1,6 @@
 //! Checks the remaining time of a lease that a member reports.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -8,31 +9,63 @@ use quorate_types::{Instant, LogIndex, Term};
 use super::model::Renewal;
 
 /// The times, by its own clock, at which one incarnation of a member looked at its leases. A lease
-/// is counted from the first look after it was granted or renewed. In the first look of a term, and
-/// in the first one at a new store, all leases get their whole time again, plus an election
-/// timeout.
+/// is counted from the first look after it was granted or renewed. It gets its whole time again,
+/// plus an election timeout, in the first look at a new store, and in the first new term after that
+/// or after its renewal.
 #[derive(Debug, Default)]
 pub(crate) struct Looks {
-    /// Time and applied index of each look since all leases got their whole time again, which
-    /// happened in the first one.
+    /// Time and applied index of each look at the present store.
     looks: Vec<(Instant, LogIndex)>,
+    /// The same for those in which the term had changed.
+    new_terms: Vec<(Instant, LogIndex)>,
     /// Term of the last look; `None` if there was none at the present store.
     term: Option<Term>,
+    /// When the member last found an unapplied renewal of each lease.
+    postponed: BTreeMap<i64, Instant>,
 }
 
 impl Looks {
     /// Records that the member looks at its leases.
     pub(crate) fn add(&mut self, now: Instant, term: Term, applied: LogIndex) {
-        if self.term.replace(term) != Some(term) {
-            self.looks.clear();
+        if self.term.replace(term).is_some_and(|before| before != term) {
+            self.new_terms.push((now, applied));
         }
         self.looks.push((now, applied));
     }
 
     /// Records that a snapshot replaced the store.
     pub(crate) fn installed(&mut self) {
-        self.term = None;
-        self.looks.clear();
+        *self = Self::default();
+    }
+
+    /// Records that the member has found a renewal that it has not applied yet.
+    pub(crate) fn postpone(&mut self, lease: i64, now: Instant) {
+        self.postponed.insert(lease, now);
+    }
+
+    /// Returns the look at which a lease has got its whole time again, if there is one.
+    pub(crate) fn restart(&self, renewed_at: u64) -> Option<(Instant, LogIndex)> {
+        let mut looks = self.new_terms.iter().chain(self.looks.first());
+        looks.find(|(_, applied)| applied.get() >= renewed_at).copied()
+    }
+
+    /// Returns the look from which a lease is counted, and the time that it gets in addition.
+    fn start(&self, renewed_at: u64, election_timeout: Duration) -> Option<(Instant, Duration)> {
+        let counted = self.looks.partition_point(|(_, applied)| applied.get() < renewed_at);
+        let restart = self.restart(renewed_at).map(|(at, _)| (at, election_timeout));
+        restart.or(self.looks.get(counted).map(|(at, _)| (*at, Duration::ZERO)))
+    }
+
+    /// Returns the time by which a leader must find a lease expired, however often leaders change.
+    pub(crate) fn end_max(
+        &self,
+        lease: i64,
+        (renewed_at, renewal): (u64, Renewal),
+        election_timeout: Duration,
+    ) -> Option<Instant> {
+        let (begun, more) = self.start(renewed_at, election_timeout)?;
+        let postponed = self.postponed.get(&lease).copied().unwrap_or(Instant::ZERO);
+        Some((begun + more).max(postponed) + Duration::from_secs(renewal.granted.unsigned_abs()))
     }
 
     /// Returns whether a lease may have this many whole seconds left. It is given with the log
@@ -54,15 +87,10 @@ impl Looks {
         (renewed_at, renewal): (u64, Renewal),
         election_timeout: Duration,
     ) -> RangeInclusive<i64> {
-        let counted = self.looks.partition_point(|(_, applied)| applied.get() < renewed_at);
-        let (more, passed) = match self.looks.get(counted) {
-            // No look has counted it yet.
-            None => (Duration::ZERO, Duration::ZERO),
-            Some((begun, _)) => {
-                let more = if counted == 0 { election_timeout } else { Duration::ZERO };
-                (more, now.saturating_since(*begun))
-            }
-        };
+        // It has its whole time until a look has counted it.
+        let start = self.start(renewed_at, election_timeout);
+        let (begun, more) = start.unwrap_or((now, Duration::ZERO));
+        let passed = now.saturating_since(begun);
         let left = |given: i64| {
             let given = Duration::from_secs(given.unsigned_abs()) + more;
             i64::try_from(given.saturating_sub(passed).as_secs()).unwrap_or(i64::MAX)
@@ -114,6 +142,8 @@ mod tests {
         looks.add(at(4_000), Term::new(2), LogIndex::new(6));
         assert_eq!(left(&looks, 5_000, 10), [10]);
         assert_eq!(left(&looks, 5_001, 8), [7, 8, 9]);
+        looks.add(at(5_000), Term::new(3), LogIndex::new(6));
+        assert_eq!(left(&looks, 6_000, 10), [9], "a further term adds nothing");
         looks.installed();
         assert_eq!(left(&looks, 9_000, 10), [10]);
         looks.add(at(9_000), Term::new(2), LogIndex::new(6));

@@ -47,8 +47,8 @@ pub(crate) struct Proposer {
     pub(crate) leads: bool,
     /// The revision of its store.
     pub(crate) revision: i64,
-    /// When it first proposed anything on its own in its term, and the index that it had applied by
-    /// then.
+    /// When a new term or store restarted the time of the lease that it ends, and the index that it
+    /// had applied by then.
     pub(crate) since: (Instant, LogIndex),
 }
 
@@ -94,8 +94,8 @@ impl Rules<'_> {
     }
 
     /// Checks that the time to live of an expired lease has passed, even by the fastest of all
-    /// clocks, since it was granted or renewed. After a change of leadership the lease must get its
-    /// whole time again, plus an election timeout, in which it could not be renewed.
+    /// clocks, since it was granted or renewed. After the first change of leadership the lease must
+    /// get its whole time again, plus an election timeout, in which it could not be renewed.
     fn check_lease(&self, by: &Proposer, expire: &LeaseExpireRequest) -> Result<(), Violation> {
         let LeaseExpireRequest { id, renewed_at, of_node } = *expire;
         let early = |detail: String| {

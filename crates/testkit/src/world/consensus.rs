@@ -71,7 +71,7 @@ impl World<'_> {
             running.deadline = deadline.max(self.now);
         }
         self.arm_timer(place);
-        Ok(())
+        self.look_ahead(place)
     }
 
     fn carry_out(

@@ -8,11 +8,13 @@ use prost::Message;
 use quorate::simulation::{
     GivenAddresses, HistoryMaintenance, Maintenance, MaintenanceConfig, MemberFacts,
 };
-use quorate_kv_api::{AlarmAction, AlarmRequest, Command, LeaseTimeToLiveResponse, Limits};
+use quorate_kv_api::{
+    AlarmAction, AlarmRequest, Command, CommandKind, LeaseTimeToLiveResponse, Limits,
+};
 use quorate_mvcc::Store;
 use quorate_raft_node::StateMachine;
 use quorate_raft_node::driver::Leadership;
-use quorate_types::{Instant, LogIndex, Term};
+use quorate_types::{Instant, LogIndex};
 
 use super::World;
 use crate::member::Ticket;
@@ -31,10 +33,21 @@ pub(crate) struct MaintenanceThread {
     keeper: Maintenance,
     pub(super) history: Option<HistoryMaintenance>,
     given: Arc<GivenAddresses>,
-    /// Term of the last step, and the time and the applied index of the first step in it.
-    term: Option<(Term, Instant, LogIndex)>,
+    /// The true time of each look at the leases, by the time of the member's clock.
+    true_times: BTreeMap<Instant, Instant>,
     pub(super) looks: Looks,
     duties: Duties,
+}
+
+impl MaintenanceThread {
+    /// Returns [`Proposer::since`] for a command.
+    fn restart_of(&self, command: &Command) -> (Instant, LogIndex) {
+        let Some(CommandKind::LeaseExpire(expire)) = &command.kind else {
+            return Default::default();
+        };
+        let restart = self.looks.restart(expire.renewed_at);
+        restart.map_or_else(Default::default, |(at, applied)| (self.true_times[&at], applied))
+    }
 }
 
 /// Times of the log's entries, and work of the recovery that depends on them.
@@ -76,7 +89,8 @@ impl World<'_> {
             self.kept_history().map(|it| HistoryMaintenance::new(store.reader(), Some(it)));
         let history = history.map(|history| history.within(self.quota()));
         let duties = Duties::new(config);
-        MaintenanceThread { keeper, history, given, term: None, looks: Looks::default(), duties }
+        let true_times = BTreeMap::new();
+        MaintenanceThread { keeper, history, given, true_times, looks: Looks::default(), duties }
     }
 
     /// Begins the maintenance of a member.
@@ -112,11 +126,6 @@ impl World<'_> {
         let applied = running.machine.kv.applied().index;
         let survey = running.core.probe().survey;
         let chores = &mut running.chores;
-        let since = match chores.term {
-            Some((term, since, applied)) if term == leadership.term => (since, applied),
-            _ => (self.now, applied),
-        };
-        chores.term = Some((leadership.term, since.0, since.1));
         let left = match chores.keeper.step(local, leadership, survey.as_deref()) {
             Ok(left) => left,
             Err(error) => return self.storage_failed(place, &error.to_string()),
@@ -127,6 +136,7 @@ impl World<'_> {
         }
         if left.has_looked_at_leases {
             chores.looks.add(local, leadership.term, applied);
+            chores.true_times.entry(local).or_insert(self.now);
         }
         chores.duties.check(&Step {
             now: local,
@@ -136,12 +146,13 @@ impl World<'_> {
             model: self.applied.model(),
             proposed: &left.commands,
         })?;
+        let restarts: Vec<_> = left.commands.iter().map(|it| chores.restart_of(it)).collect();
         let next = member.true_time(left.next);
         self.note_compaction(place);
         self.next_chores(place, next);
         let member = place as u64 + 1;
-        let proposer = Proposer { member, leads: leadership.leads, revision, since };
-        for command in left.commands {
+        for (command, since) in left.commands.into_iter().zip(restarts) {
+            let proposer = Proposer { member, leads: leadership.leads, revision, since };
             let rules = Rules {
                 plan: self.plan,
                 model: self.applied.model(),

@@ -131,8 +131,7 @@ impl World<'_> {
         };
         let mut core =
             Core::open(config, found, member.local_time(self.now)).map_err(|e| e.to_string())?;
-        machine.kv.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
-        core.set_urgent(machine.kv.is_urgent());
+        super::lookahead::connect(&mut core, &machine.kv);
         let former = member.enrollment.moved_to.as_ref().map(|_| member.enrollment.listed.clone());
         let address = OwnAddress { present: String::new(), former };
         core.set_own_address(address, member.local_time(self.now));
@@ -145,6 +144,7 @@ impl World<'_> {
             logged: Logged::default(),
             flusher: machine.kv.flusher(),
             stager: machine.kv.stager(),
+            lookahead: machine.kv.early_responses().map(|(lookahead, _)| lookahead),
             chores: self.maintenance(machine.kv.store(), housekeeping, facts, given),
             machine,
             inbox: Vec::new(),

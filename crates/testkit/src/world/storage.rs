@@ -200,11 +200,17 @@ impl World<'_> {
         };
         let (Some(report), None) = (report, self.crash_now) else { return Ok(()) };
         let busy = self.conditions().map_or(Duration::ZERO, |conditions| conditions.apply);
+        let deletions = match &report {
+            Input::Applied { responses, .. } => {
+                self.time_of_deletions(responses.iter().map(|(_, answer)| answer), &mut noise)
+            }
+            _ => Duration::ZERO,
+        };
         let work = &self.work;
         let member = &mut self.members[place];
         let Some(running) = &mut member.running else { return Ok(()) };
         running.apply_report = Some(report);
-        let delay = busy + member.slowed(noise.long_tail(work.apply, work.apply_max));
+        let delay = busy + deletions + member.slowed(noise.long_tail(work.apply, work.apply_max));
         self.queue.push(self.now + delay, Event::ApplyDone { member: place, life: member.life });
         Ok(())
     }

@@ -92,6 +92,11 @@ fn no_session_is_said_to_outlive_its_lease() {
 }
 
 #[test]
+fn no_long_command_ends_a_session() {
+    recipes::long_commands().seeds(0..30).run();
+}
+
+#[test]
 fn transactions_keep_the_sum_of_accounts() {
     recipes::transactions().seeds(0..100).run();
 }

@@ -473,6 +473,14 @@ mutants! {
     M321,
     /// The election timeout runs while votes are being written.
     M322,
+    /// Renewals wait for a long command.
+    M340,
+    /// A renewal is answered early although a revocation precedes it.
+    M341,
+    /// A leader proposes the expiry of a lease whose renewal waits to be applied.
+    M342,
+    /// Every change of leadership restarts the time of all leases.
+    M344,
     /// A member with a damaged state asks for no snapshot.
     M391,
     /// A member with a damaged state takes no snapshot of entries that its log has.

@@ -176,8 +176,36 @@ fn new_term_restarts_the_time_to_live() {
     assert_eq!(expired(&timing.tick(at(27), next, true)), [9, 7]);
     assert_eq!(expired(&timing.tick(at(37), next, true)), [7, 9, 8]);
     // Members that do not lead measure in the same way.
+    timing.set(8, lease(20, 6));
     assert_eq!(timing.tick(at(100), Term::new(3), false), []);
     assert_eq!(remaining(&timing, 8, at(100)).as_secs(), 22);
+}
+
+#[test]
+fn further_terms_add_no_time_and_record_the_rest() {
+    let mut timing = started();
+    timing.set(7, lease(6, 3));
+    timing.tick(at(0), TERM, true);
+    assert_eq!(timing.tick(at(2), Term::new(2), false), []);
+    assert_eq!(checkpointed(&timing.tick(at(4), Term::new(3), true)), [(7, 5)]);
+    assert_eq!(expired(&timing.tick(just_before(at(9)), Term::new(4), true)), []);
+    assert_eq!(timing.tick(at(9), Term::new(5), true), [expire(7, 3)]);
+    check_sets(&timing);
+}
+
+#[test]
+fn lease_ends_although_each_leader_has_just_restarted() {
+    let mut stored = lease(6, 3);
+    let has_ended = (1..=4).any(|term| {
+        let mut timing = Timing::new(Subject::Leases, [(7, stored)].into_iter());
+        timing.tick(at(0), Term::new(term - 1), false);
+        (0..=3).any(|seconds| {
+            let commands = timing.tick(at(seconds), Term::new(term), true);
+            checkpointed(&commands).iter().for_each(|(_, left)| stored.remaining_ttl = Some(*left));
+            expired(&commands) == [7]
+        })
+    });
+    assert!(has_ended, "{stored:?}");
 }
 
 #[test]

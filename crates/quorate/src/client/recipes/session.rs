@@ -65,8 +65,15 @@ impl Session {
     pub fn open(client: &Client, ttl_seconds: i64) -> LazyRequest<Self> {
         let client = client.clone();
         LazyRequest::new(client.seam(), async move {
-            let asked = client.now();
+            let mut asked = client.now();
             let granted = Self::granted(&client, client.lease_grant(ttl_seconds)).await?;
+            // Behind a long command, a grant takes so long that it proves little time to live.
+            let now = client.now();
+            if now - asked > std::time::Duration::from_secs(granted.ttl.unsigned_abs()) / 2
+                && client.lease_keep_alive(granted.id).await.is_ok_and(|renewed| renewed.ttl > 0)
+            {
+                asked = now;
+            }
             Ok(Self::keeping(client, &granted, asked))
         })
     }

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use quorate_transport::events::defer;
 use quorate_types::Instant;
-use tracing::warn;
+use tracing::{Level, warn};
 
 use crate::member::Member;
 
@@ -26,7 +27,9 @@ impl ExpiryWatch {
         if left < WARNING_TIME {
             let days_left = left.as_secs() / DAY.as_secs();
             let member = member.member_id;
-            warn!(%member, days_left, "the peer certificate expires soon: renew its file");
+            defer(Level::WARN, move || {
+                warn!(%member, days_left, "the peer certificate expires soon: renew its file");
+            });
         }
     }
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
 use quorate_mvcc::Reader;
+use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
-use tracing::error;
+use tracing::{Level, error};
 
 use crate::operation::problems::Problem;
 
@@ -39,7 +40,9 @@ impl DamageAlarm {
         if self.is_raised {
             return None;
         }
-        error!(member = %self.member, problem = %Problem::Damage(damage), "damage found");
+        let member = self.member;
+        let problem = Problem::Damage(damage);
+        defer(Level::ERROR, move || error!(%member, %problem, "damage found"));
         self.next = now + RETRY_INTERVAL;
         Some(AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm }.into())
     }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use quorate_kv_api::{Command, Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::HealthReport;
+use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
-use tracing::warn;
+use tracing::{Level, warn};
 
 use crate::operation::liveness::{ALIVE_WITHIN, Liveness};
 use crate::operation::problems::Problem;
@@ -72,7 +73,9 @@ impl Replacement {
         let (dead, learner, silent) =
             due.filter(|_| leads && is_settled && now >= self.next_attempt)?;
         self.next_attempt = now + ATTEMPT_INTERVAL;
-        warn!(%dead, %learner, ?silent, "replacing a member that does not respond by a learner");
+        defer(Level::WARN, move || {
+            warn!(%dead, %learner, ?silent, "replacing a silent member by a learner");
+        });
         let changes = swap(dead.get(), learner.get()).map(Into::into).into();
         Some(MembersChangeRequest { after: members.changed(), changes }.into())
     }

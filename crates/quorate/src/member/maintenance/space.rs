@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
 use quorate_mvcc::{Census, Reader, StoreError};
+use quorate_transport::events::defer;
 use quorate_types::Instant;
-use tracing::warn;
+use tracing::{Level, warn};
 
 use super::{CHORE_TIMEOUT, SWEEP_PAUSE, SWEEP_RECORDS_MAX, compaction_up_to};
 use crate::member::Member;
@@ -57,7 +58,8 @@ impl SpaceMaintenance {
         member.attend_to_room();
         let was_full = std::mem::replace(&mut self.was_full, member.is_disk_full());
         if self.was_full && !was_full {
-            warn!(member = %member.member_id, problem = %Problem::DiskFull, "no room");
+            let member = member.member_id;
+            defer(Level::WARN, move || warn!(%member, problem = %Problem::DiskFull, "no room"));
         }
         let size = reader.size_bytes();
         let Some(limit) = member.space_limit(size) else { return Ok(Instant::MAX) };
@@ -109,7 +111,8 @@ impl SpaceMaintenance {
         let before = std::mem::replace(&mut *member.room.history_share.lock(), share);
         if let Some(percent) = percent.filter(|_| before.percent.is_none()) {
             let problem = Problem::HistoryGrows { percent };
-            warn!(member = %member.member_id, %problem, "space is running out");
+            let member = member.member_id;
+            defer(Level::WARN, move || warn!(%member, %problem, "space is running out"));
         }
     }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use quorate_mvcc::{Members, Reader};
 use quorate_transport::PeerAddress;
+use quorate_transport::events::defer;
 use quorate_types::MemberId;
-use tracing::{info, warn};
+use tracing::{Level, info, warn};
 
 use crate::address;
 use crate::bootstrap::data::HeldData;
@@ -33,12 +34,14 @@ impl StateRepair {
             return false;
         }
         if std::mem::take(&mut self.is_repairing) {
-            info!(member = %member.member_id, revision = reader.revision(), "state is repaired");
+            let member = member.member_id;
+            let revision = reader.revision();
+            defer(Level::INFO, move || info!(%member, revision, "state is repaired"));
         }
         if self.recorded.is_none()
             && let Err(error) = place.remove_damaged_state()
         {
-            warn!(%error, "cannot remove the damaged state");
+            defer(Level::WARN, move || warn!(%error, "cannot remove the damaged state"));
         }
         let members = reader.members();
         let is_known = self.recorded.as_ref().is_some_and(|known| Arc::ptr_eq(known, &members));
@@ -46,7 +49,10 @@ impl StateRepair {
             && members.are_kept()
             && let Err(error) = place.note_peers(&peers_of(&members, member))
         {
-            warn!(%error, "cannot record the addresses of the other members");
+            defer(
+                Level::WARN,
+                move || warn!(%error, "cannot record the addresses of the other members"),
+            );
         }
         self.recorded = Some(members);
         true

@@ -145,7 +145,7 @@ impl MemberSeam {
         let mut due = self.member.collection_due.lock();
         *due = Some(due.map_or(own, |other| other.min(own)));
         drop(due);
-        self.member.timers.nudge();
+        self.member.housekeeping.nudge();
         let seam = self.clone();
         let deadline = self.now() + timeout;
         let client = Client::new(Arc::new(self.clone()), timeout);

@@ -86,7 +86,10 @@ pub(super) fn check(
         if let Some(moment) = told {
             let told = Known { moment, call: Some(call) };
             known = known.later(told);
-            shown.now = shown.now.later(told);
+            // An early response does not come from the state of its member.
+            if !matches!(record.ending(), Some(Ending::Answered(answer)) if answer.is_early) {
+                shown.now = shown.now.later(told);
+            }
         }
     }
     Ok(())

@@ -34,7 +34,7 @@ fn put_response(revision: i64) -> CommandResponse {
 
 fn answer(sequence: u64) -> Answer {
     let result = Ok(put_response(sequence as i64 + 1));
-    Answer { id: id(sequence), index: LogIndex::new(sequence), result }
+    Answer { id: id(sequence), index: LogIndex::new(sequence), result, is_early: false }
 }
 
 /// Returns a log of commands: command 1 is applied at index 1, and so on. `others` has the

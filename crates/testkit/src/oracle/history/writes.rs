@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::{Command, CommandKind};
+use quorate_kv_api::{Command, CommandKind, CommandResponse, KvError};
 use quorate_types::Instant;
 
 use crate::oracle::applied::AppliedLog;
@@ -141,9 +141,23 @@ fn check_answer(
         format!("found the response to {other}, expected that to {}", asked())
     })?;
     let result = command.outcome.as_ref().map(|outcome| &outcome.result);
-    Violation::unless(result == Some(&answer.result), "answer-true", || match result {
+    let is_true = result.is_some_and(|result| is_same(answer, result));
+    Violation::unless(is_true, "answer-true", || match result {
         Some(result) => format!("{}: response to {}", difference(&answer.result, result), asked()),
         None => format!("found {}, expected none: {}", describe_result(&answer.result), asked()),
     })?;
     Ok(place)
+}
+
+/// Returns whether a response is the result of its command. An early one may have an older header.
+fn is_same(answer: &Answer, result: &Result<CommandResponse, KvError>) -> bool {
+    match (&answer.result, result) {
+        (Ok(CommandResponse::LeaseKeepAlive(early)), Ok(CommandResponse::LeaseKeepAlive(late)))
+            if answer.is_early =>
+        {
+            (early.id, early.ttl) == (late.id, late.ttl)
+                && early.header.revision <= late.header.revision
+        }
+        _ => answer.result == *result,
+    }
 }

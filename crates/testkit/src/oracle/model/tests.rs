@@ -269,7 +269,7 @@ impl Pair {
         assert_eq!(self.store.reader().revision(), self.model.revision());
         self.refused[1] += u64::from(result.is_err());
         self.refused[2] += u64::from(result.is_ok());
-        self.seen.learn_answer(&Answer { id, index, result });
+        self.seen.learn_answer(&Answer { id, index, result, is_early: false });
     }
 
     fn read(

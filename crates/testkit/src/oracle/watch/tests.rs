@@ -292,7 +292,7 @@ fn payload() -> Bytes {
 fn answer(sequence: u64) -> Answer {
     let header = ResponseHeader::at(sequence as i64 + 1);
     let result = Ok(CommandResponse::Put(PutResponse { header, prev_kv: None }));
-    Answer { id: id(sequence), index: LogIndex::new(sequence), result }
+    Answer { id: id(sequence), index: LogIndex::new(sequence), result, is_early: false }
 }
 
 fn id(sequence: u64) -> CommandId {

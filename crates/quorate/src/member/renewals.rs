@@ -1,0 +1,35 @@
+//! Early responses to renewals of leases, in the form that consensus uses.
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::{Command, CommandResponse, LeaseKeepAliveResponse};
+use quorate_mvcc::{Reader, RenewalLookahead};
+use quorate_raft_node::{EarlyCodec, Lookahead};
+use quorate_types::{CommandId, CommittedEntry, Instant};
+
+use crate::member::Answer;
+
+struct Renewals(RenewalLookahead);
+
+impl Lookahead for Renewals {
+    fn responses(&mut self, entries: &[CommittedEntry], now: Instant) -> Vec<(CommandId, Bytes)> {
+        let responses = self.0.responses(entries, now).into_iter();
+        responses.map(|(id, response)| (id, response.encode_to_vec().into())).collect()
+    }
+}
+
+/// The form in which responses to renewals travel. Applications must not use it.
+#[doc(hidden)]
+pub const RENEWAL_CODEC: EarlyCodec<Answer> = EarlyCodec {
+    is_eligible: Command::is_renewal,
+    encode: |answer| match answer {
+        Ok(CommandResponse::LeaseKeepAlive(renewed)) => Some(renewed.encode_to_vec().into()),
+        _ => None,
+    },
+    decode: |_, bytes| Some(Ok(LeaseKeepAliveResponse::decode(bytes).ok()?.into())),
+};
+
+/// Returns the parts that answer the renewals of a store's leases early.
+pub(crate) fn early_responses(reader: Reader) -> (Box<dyn Lookahead>, EarlyCodec<Answer>) {
+    (Box::new(Renewals(RenewalLookahead::new(reader))), RENEWAL_CODEC)
+}

@@ -1,0 +1,90 @@
+//! The thread that calls the application's wakers, so that one that blocks stops no other thread.
+//!
+//! A lone voter calls them directly: no peer waits for it, and the switch of threads would be a
+//! large part of its latency.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
+
+use super::sync::channel::{self, Receiver, Sender};
+use super::sync::{Mutex, thread_local};
+use super::threads::contain;
+
+thread_local! {
+    /// The relay of the member that this thread works for.
+    static RELAY: RefCell<Option<Arc<Relay>>> = const { RefCell::new(None) };
+}
+
+/// The queue of a member's wakers. It holds at most one for each wait.
+pub(super) struct Relay {
+    /// `None` while the thread does not run.
+    sender: Mutex<Option<Sender<Waker>>>,
+    decides_alone: Arc<AtomicBool>,
+}
+
+/// Restores the former relay of a thread when dropped.
+pub(super) struct Relayed(Option<Arc<Relay>>);
+
+/// Ends the thread of a relay when dropped.
+pub(super) struct OpenRelay(Arc<Relay>);
+
+impl Relay {
+    pub(super) fn new(decides_alone: Arc<AtomicBool>) -> Arc<Self> {
+        Arc::new(Self { sender: Mutex::default(), decides_alone })
+    }
+
+    /// Returns the wakers for [`run`], which arrive until the first result is dropped.
+    pub(super) fn open(self: &Arc<Self>) -> (OpenRelay, Receiver<Waker>) {
+        let (sender, wakers) = channel::unbounded();
+        *self.sender.lock() = Some(sender);
+        (OpenRelay(self.clone()), wakers)
+    }
+
+    /// Takes the wakers of the calling thread until the result is dropped.
+    pub(super) fn take_over(self: &Arc<Self>) -> Relayed {
+        Relayed(RELAY.with(|relay| relay.replace(Some(self.clone()))))
+    }
+
+    /// Queues a waker, or returns it if it must be called directly.
+    fn queue(&self, waker: Waker) -> Option<Waker> {
+        if self.decides_alone.load(Ordering::Relaxed) {
+            return Some(waker);
+        }
+        match &*self.sender.lock() {
+            Some(sender) => sender.send(waker).err().map(|refused| refused.0),
+            None => Some(waker),
+        }
+    }
+}
+
+impl Drop for Relayed {
+    fn drop(&mut self) {
+        RELAY.with(|relay| relay.replace(self.0.take()));
+    }
+}
+
+impl Drop for OpenRelay {
+    fn drop(&mut self) {
+        *self.0.sender.lock() = None;
+    }
+}
+
+/// Wakes a task of the application, on the thread for wakers if the calling thread has one. Panics
+/// are caught.
+pub fn wake(waker: Waker) {
+    // Destructors of other thread-local values may get here after this one is gone.
+    let direct = match RELAY.try_with(|relay| relay.borrow().clone()).ok().flatten() {
+        Some(relay) => relay.queue(waker),
+        None => Some(waker),
+    };
+    let _panicked = direct.map(|waker| contain(|| waker.wake()));
+}
+
+/// Calls wakers until the relay is closed.
+pub(super) fn run(wakers: &Receiver<Waker>) {
+    while let Ok(waker) = wakers.recv() {
+        wake(waker);
+    }
+}
