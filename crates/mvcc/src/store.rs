@@ -417,6 +417,7 @@ impl Store {
         self.failure = Some(Arc::new(failure.clone()));
         self.headers.clear();
         self.journal = Journal::default();
+        self.shared.damage.mark_as_unusable();
         self.shared.note(&failure);
         if !failure.is_damage() || !self.shared.damage.awaits_repair() {
             self.shared.close();

@@ -7,6 +7,7 @@ pub(crate) mod damage;
 pub mod descriptors;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
+pub(crate) mod last_backup;
 pub(crate) mod leadership;
 pub(crate) mod long_reads;
 pub(crate) mod machine;

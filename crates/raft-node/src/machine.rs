@@ -136,6 +136,24 @@ pub trait DamageHandler: Send + Sync {
 
     /// Returns whether the state waits for a snapshot. [`StateMachine::install`] ends that.
     fn awaits_repair(&self) -> bool;
+
+    /// Returns whether only reads of the damaged state have failed.
+    fn is_usable(&self) -> bool;
+
+    /// Ends the wait, or begins it again.
+    fn carry_out(&self, order: RepairOrder);
+}
+
+/// What a state machine must do with its damaged state before it applies further entries.
+/// Applications must not use it.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairOrder {
+    /// Use it again if it is usable, beginning with the entries that were held back. Failed reads
+    /// begin no repair from then on.
+    Resume,
+    /// Stop using it, as after new damage.
+    Suspend,
 }
 
 /// Makes applied state durable.

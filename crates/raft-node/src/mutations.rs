@@ -207,6 +207,11 @@ seed! { in propose_change:
     self.after_raft();
 }
 
+// core/flushes.rs, damage
+seed! { in purge_damaged:
+    last.min(mutant!(M375, self.flushes.durable, self.applied.index))
+}
+
 // core/repair.rs
 seed! { in pump_repair: if mutant!(M391, is_due, false) && !self.appends.replacing() }
 seed! { in repairing_head: mutant!(M392, log.match_term(metadata.index, metadata.term), false) }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::space::SpaceNeeds;
-use crate::{StorageError, WriteBatch, WriteOp};
+use crate::{Repair, Scrubbed, StorageError, WriteBatch, WriteOp};
 
 /// One ordered table of an engine, by name. Names are ASCII letters, digits and `_`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -230,6 +230,25 @@ pub trait Engine: Send + Sync {
     /// otherwise put off. Not for applications.
     #[doc(hidden)]
     fn reclaim(&self) {}
+
+    /// Verifies about `size_max` bytes on the disk, concurrently with all other calls. `from` is
+    /// empty, or the result of the previous step. Not for applications.
+    ///
+    /// # Errors
+    ///
+    /// [`StorageError::Corrupt`] for damage that the engine cannot repair; [`StorageError::Io`].
+    /// Neither stops the engine.
+    #[doc(hidden)]
+    fn scrub(&self, _from: &[u8], _size_max: u64) -> Result<Scrubbed, StorageError> {
+        Ok(Scrubbed::default())
+    }
+
+    /// Returns the repairs since the last call. The next flush completes them. Not for
+    /// applications.
+    #[doc(hidden)]
+    fn take_repairs(&self) -> Vec<Repair> {
+        Vec::new()
+    }
 }
 
 /// New content for an engine, collected beside the current one. Dropping it discards it.

@@ -14,6 +14,8 @@ use rustix::fs::OFlags;
 use crate::StorageError;
 #[doc(hidden)]
 pub use crate::bit_flip::correct_small_file;
+#[doc(hidden)]
+pub use crate::scrub::reading::evict;
 
 /// Makes the names in a folder durable: files that were created, renamed or removed in it.
 ///

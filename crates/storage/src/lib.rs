@@ -41,6 +41,7 @@ mod repair;
 mod reserve;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+mod scrub;
 #[cfg(feature = "durable")]
 mod sealed;
 #[doc(hidden)]
@@ -56,3 +57,5 @@ pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, Log
 pub use repair::{Remedy, Repair};
 #[cfg(feature = "durable")]
 pub use reserve::Reserve;
+#[doc(hidden)]
+pub use scrub::Scrubbed;

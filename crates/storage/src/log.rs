@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::{LogIndex, LogPosition, Term};
 
-use crate::StorageError;
+use crate::{Repair, Scrubbed, StorageError};
 
 /// What a log entry carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -143,6 +143,24 @@ pub trait LogReader: Send + Sync {
         end: LogIndex,
         bytes_max: u64,
     ) -> Result<Vec<LogEntry>, StorageError>;
+
+    /// Verifies a part of the log on the disk. `from` is empty, or the result of the previous step.
+    /// [`Self::take_repairs`] returns the damage. Not for applications.
+    ///
+    /// # Errors
+    ///
+    /// [`StorageError::Io`], which does not stop the log.
+    #[doc(hidden)]
+    fn scrub(&self, _from: &[u8]) -> Result<Scrubbed, StorageError> {
+        Ok(Scrubbed::default())
+    }
+
+    /// Returns the damage that was found since the last call. The caller must carry out
+    /// [`Remedy::EntriesDropped`](crate::Remedy::EntriesDropped). Not for applications.
+    #[doc(hidden)]
+    fn take_repairs(&self) -> Vec<Repair> {
+        Vec::new()
+    }
 }
 
 /// Panics if `batch` does not fit a log in `state`: that would be a bug of the caller.

@@ -31,6 +31,7 @@ mod reader;
 mod rebuild;
 mod record;
 mod salvage;
+mod scrub;
 mod store;
 mod tail_check;
 

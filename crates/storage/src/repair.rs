@@ -27,6 +27,8 @@ pub enum Remedy {
     LogRebuilt,
     /// The state was discarded, to be replaced from the log or by a snapshot of another member.
     StateReplaced,
+    /// The state is flushed, so that the present entries in the log files are not needed.
+    EntriesDropped,
 }
 
 impl Repair {
@@ -45,6 +47,7 @@ impl Remedy {
             Self::Rewritten => "rewritten",
             Self::LogRebuilt => "log_rebuilt",
             Self::StateReplaced => "state_replaced",
+            Self::EntriesDropped => "entries_dropped",
         }
     }
 }
@@ -56,6 +59,7 @@ impl fmt::Display for Repair {
             Remedy::Rewritten => "the file was written again",
             Remedy::LogRebuilt => "the log was rebuilt without the entries that the state contains",
             Remedy::StateReplaced => "a new state is needed, from the log or another member",
+            Remedy::EntriesDropped => "the state is flushed, so that these entries are not needed",
         };
         write!(f, "{} was damaged ({}); {done}", self.path.display(), self.damage)
     }

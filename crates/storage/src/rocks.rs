@@ -22,6 +22,7 @@ mod pointer;
 mod remover;
 mod reopening;
 mod restore;
+mod scrub;
 mod torn_end;
 mod view;
 

@@ -48,5 +48,9 @@ mod raft_engine_log;
 #[path = "storage/rocks.rs"]
 mod rocks;
 #[cfg(test)]
+#[cfg(feature = "durable")]
+#[path = "storage/scrubbing.rs"]
+mod scrubbing;
+#[cfg(test)]
 #[path = "storage/tombstones.rs"]
 mod tombstones;

@@ -10,12 +10,12 @@ use std::time::Duration;
 use quorate_mvcc::StoreError;
 use quorate_raft_node::core::{Append, Core, Input, Install, Recovered, Tuning};
 use quorate_raft_node::{
-    Flusher, LogGroup, Lookahead, RateLimit, SnapshotSource, Staged, Stager, StateMachine,
-    recover_machine,
+    Flusher, LogGroup, Lookahead, RateLimit, RepairOrder, SnapshotSource, Staged, Stager,
+    StateMachine, recover_machine,
 };
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_storage::{LogBatch, LogEntry, LogStore};
-use quorate_types::{Instant, LogPosition, MemberId};
+use quorate_types::{Instant, LogIndex, LogPosition, MemberId};
 
 use crate::member::enrollment::{Addresses, Enrollment};
 use crate::member::machine::{Machine, new_engine};
@@ -131,6 +131,7 @@ pub(crate) struct Running {
 }
 
 /// The repair of a member's state, as its threads see it.
+#[derive(Default)]
 pub(crate) struct Repair {
     /// Whether the apply thread has reported that the state waits for its repair.
     pub(crate) is_damage_known: bool,
@@ -138,11 +139,17 @@ pub(crate) struct Repair {
     pub(crate) damage_after: Option<usize>,
     /// Reads that wait for the repair.
     pub(crate) held_reads: Vec<Ticket>,
+    /// The last log entry at the time when damage was found in the log; 0 if none was.
+    pub(crate) damaged_last: u64,
+    /// The entries that cannot be read from the log until the member is opened again.
+    pub(crate) unreadable: Vec<LogIndex>,
+    /// The committed entries that wait, in case no snapshot arrives.
+    pub(crate) held_entries: Vec<LogEntry>,
 }
 
 impl Repair {
     pub(crate) fn new(is_damage_known: bool) -> Self {
-        Self { is_damage_known, damage_after: None, held_reads: Vec::new() }
+        Self { is_damage_known, ..Self::default() }
     }
 }
 
@@ -185,6 +192,7 @@ pub(crate) enum ApplyTask {
     Install(Install),
     OpenSnapshot(MemberId),
     CheckDamage,
+    Repair(RepairOrder),
 }
 
 impl Member {

@@ -216,6 +216,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag("keep-history", "0", "Age of the kept changes, such as 168h. 0: no such limit."),
             flag("keep-history-bytes", "1073741824", "Size of the kept changes, with that age."),
             flag("compact-when-full", "false", "Compacts when the quota or a disk is nearly full."),
+            flag("scrub-interval", "168h", "Time between two checks of all files. 0: never."),
             flag(
                 "replace-dead-members",
                 "0",

@@ -148,6 +148,7 @@ fn with_times(given: &Given, mut config: Config) -> Result<Config, Unusable> {
         .election_timeout(Duration::from_millis(given.parse("election-timeout")?))
         .slow_request(slow.max(Duration::from_millis(1)))
         .hash_check_interval(hash_check_interval(given)?)
+        .scrub_interval(given.some_duration("scrub-interval")?)
         .replace_dead_members(given.some_duration("replace-dead-members")?)
         .auto_compaction(auto_compaction(given)?))
 }

@@ -1,22 +1,32 @@
 //! Members repair damaged and missing files while the others go on writing.
 
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate::hub::Hub;
+use quorate::monitoring::Problem;
 use quorate::settings::Engine;
 use quorate::{ByteSize, Client, Config, Node, Range};
 
-use super::group::{Group, files, quicken, until_purged, wait_for};
+use super::group::{Group, quicken, until_purged, wait_for};
 
 /// Makes a member purge its log soon, so that only a snapshot can repair its state.
 fn forgetful(config: Config) -> Config {
     config.flush_after_size(ByteSize::kib(64)).log_keep_entries(5)
 }
 
-/// Writes values that do not compress, until the member has purged its log.
+/// Writes until the member has purged its log.
 fn fill(node: &Node) {
+    put_keys(node);
+    until_purged(node);
+}
+
+/// Writes values that do not compress.
+fn put_keys(node: &Node) {
     let mut noise = 1_u64;
     for number in 0..KEYS {
         let next = |_| {
@@ -27,25 +37,85 @@ fn fill(node: &Node) {
             .wait()
             .expect("the member serves");
     }
-    until_purged(node);
 }
 
 const KEYS: usize = 100;
 
-fn flip_bit(file: &Path) {
-    let mut content = std::fs::read(file).expect("readable");
-    let middle = content.len() / 2;
-    content[middle] ^= 4;
-    std::fs::write(file, content).expect("writable");
+fn scrubbing(config: Config) -> Config {
+    forgetful(config).scrub_interval(Duration::from_secs(1))
 }
 
-/// Returns the largest file below a folder whose name contains `part`.
-fn largest(folder: &Path, part: &str) -> PathBuf {
-    let is_meant =
-        |file: &PathBuf| file.file_name().expect("a file").to_string_lossy().contains(part);
-    let all = files(folder, "").into_iter().filter(is_meant);
-    all.max_by_key(|file| file.metadata().expect("readable").len())
-        .unwrap_or_else(|| panic!("no {part}"))
+/// Returns the largest file of each kind in a data folder, unless it is empty. A kind is a name
+/// without its number, after the first folder. Files may disappear meanwhile.
+fn files_by_kind(data: &Path) -> BTreeMap<String, PathBuf> {
+    let mut found = Vec::new();
+    let mut folders = vec![data.to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(it) if it.is_dir() => folders.push(entry.path()),
+                Ok(it) if it.len() > 0 => found.push((it.len(), entry.path())),
+                _ => {}
+            }
+        }
+    }
+    found.sort();
+    let kind = |file: &Path| {
+        let path = file.strip_prefix(data).expect("it is inside").to_string_lossy().into_owned();
+        let folder = path.find('/').map_or("", |end| &path[..=end]);
+        let name = path.rsplit('/').next().expect("a name");
+        let name = name.trim_start_matches(|it: char| it.is_ascii_digit());
+        format!("{folder}{}", &name[..name.find("-0").or(name.find(".old")).unwrap_or(name.len())])
+    };
+    found.into_iter().map(|(_, file)| (kind(&file), file)).collect()
+}
+
+/// Flips a bit in the middle of what was written to a file. Returns that part.
+fn flip_bit(path: &Path) -> Option<Vec<u8>> {
+    let file = File::options().write(true).open(path).ok()?;
+    let mut content = std::fs::read(path).ok()?;
+    if path.extension().is_some_and(|it| it == "raftlog") {
+        content.truncate(content.iter().rposition(|byte| *byte != 0)?);
+    }
+    let middle = content.len() / 2;
+    *content.get_mut(middle)? ^= 4;
+    file.write_all_at(&content[middle..=middle], middle as u64).expect("writable");
+    Some(content)
+}
+
+/// Returns whether the problems and the metrics of a member name the repair of a file.
+fn is_reported(node: &Node, file: &Path) -> bool {
+    let label = |problem| match problem {
+        Problem::Repaired(repair) if repair.path == file => {
+            Some(format!("file=\"{}\",remedy=\"{}\"", file.display(), repair.remedy.name()))
+        }
+        _ => None,
+    };
+    let label = node.problems().into_iter().find_map(label);
+    label.inspect(|it| assert!(node.metrics().render_prometheus().contains(it), "{it}")).is_some()
+}
+
+/// Damages files of a running member, and waits for the reports. Damage is repeated if the member
+/// has replaced the file before it was read.
+fn damage_while_running(node: &Node, data: &Path, kinds: &[&str]) {
+    let left = kinds.iter().map(|kind| (*kind, Vec::<(PathBuf, Vec<u8>)>::new()));
+    let left = std::cell::RefCell::new(Vec::from_iter(left));
+    wait_for(&format!("the repair of {kinds:?}"), || {
+        let mut left = left.borrow_mut();
+        left.retain(|(_, flipped)| !flipped.iter().any(|(file, _)| is_reported(node, file)));
+        for (kind, flipped) in left.iter_mut() {
+            let lasts = |(file, content): &(PathBuf, Vec<u8>)| {
+                std::fs::read(file).is_ok_and(|found| found.starts_with(content))
+            };
+            if !flipped.last().is_some_and(lasts)
+                && let Some(file) = files_by_kind(data).remove(*kind)
+            {
+                flipped.extend(flip_bit(&file).map(|content| (file, content)));
+            }
+        }
+        node.after(Duration::from_millis(50)).wait().expect("the member runs");
+        left.is_empty().then_some(())
+    });
 }
 
 /// Waits until a member serves all keys, and has the same hash as another one.
@@ -61,8 +131,8 @@ fn until_repaired(node: &Node, other: &Client) {
     assert_eq!(found, (KEYS, right));
 }
 
-/// Stops a member, damages its folder and opens it again, while the others write.
-fn damage_under_load(group: &mut Group, place: usize, damage: impl FnOnce(&Path)) {
+/// Lets the other members write, while `damage` runs and until the member is repaired.
+fn under_load(group: &mut Group, place: usize, damage: impl FnOnce(&mut Group)) {
     let others = [1, 2].map(|step| group.node((place + step) % 3).client());
     for other in &others {
         // A member that is behind may get its write in a snapshot, and lose the response.
@@ -73,13 +143,11 @@ fn damage_under_load(group: &mut Group, place: usize, damage: impl FnOnce(&Path)
         scope.spawn(|| {
             for other in others.iter().cycle().take_while(|_| !ends.load(Ordering::Relaxed)) {
                 other.put("load", "").wait().expect("the other members notice nothing");
-                other.after(Duration::from_millis(5)).wait().expect("the member serves");
+                other.after(Duration::from_millis(10)).wait().expect("the member serves");
             }
         });
         let repair = std::panic::AssertUnwindSafe(|| {
-            group.take(place).close().wait().expect("it closes");
-            damage(&group.path(place));
-            group.open(place);
+            damage(group);
             until_repaired(group.node(place), &others[0]);
         });
         let repaired = std::panic::catch_unwind(repair);
@@ -89,28 +157,49 @@ fn damage_under_load(group: &mut Group, place: usize, damage: impl FnOnce(&Path)
     assert_eq!(group.node(place).alarms().wait().expect("the member serves").alarms, []);
 }
 
-/// Damages each kind of file in one member after the other. The first kind holds the keys.
-fn check_repairs(mut group: Group, kinds: &[&str]) {
+/// Closes a member, changes its folder, and opens it again.
+fn while_closed<T>(group: &mut Group, place: usize, change: impl FnOnce(&Path) -> T) -> T {
+    group.take(place).close().wait().expect("it closes");
+    let result = change(&group.path(place));
+    group.open(place);
+    result
+}
+
+fn filled(tune: fn(Config) -> Config) -> Group {
+    let group = Group::tuned(tune);
     fill(group.node(0));
     (1..3).for_each(|place| until_purged(group.node(place)));
-    for (turn, kind) in kinds.iter().enumerate() {
-        let place = turn % 3;
-        let mut name = String::new();
-        damage_under_load(&mut group, place, |folder| {
-            let file = largest(folder, kind);
-            flip_bit(&file);
-            name = file.file_name().expect("a file").to_string_lossy().into_owned();
-        });
-        if turn == 0 {
-            let problems = || group.node(place).problems();
-            wait_for("a report", || {
-                problems().into_iter().find(|it| it.to_string().contains(&name))
+    group
+}
+
+/// Damages each kind of file of each member in turn, while it is closed. A repair is reported for
+/// the `needed` kinds; the others are damaged together.
+fn check_closed(mut group: Group, needed: &[&str]) {
+    for place in 0..3 {
+        for kind in COMMON.iter().chain(needed) {
+            under_load(&mut group, place, |group| {
+                let file = while_closed(group, place, |data| {
+                    let file = files_by_kind(data).remove(*kind).expect(kind);
+                    flip_bit(&file).map(|_| file).expect("it has content")
+                });
+                let node = group.node(place);
+                wait_for(&format!("the repair of {kind}"), || {
+                    node.after(Duration::from_millis(10)).wait().expect("the member runs");
+                    is_reported(node, &file).then_some(())
+                });
             });
         }
+        under_load(&mut group, place, |group| {
+            while_closed(group, place, |data| {
+                let mut others = files_by_kind(data);
+                others.retain(|kind, _| !COMMON.iter().chain(needed).any(|it| it == kind));
+                others.values().for_each(|file| drop(flip_bit(file)));
+            });
+        });
     }
     let leader = group.leader();
-    damage_under_load(&mut group, leader, |it| {
-        std::fs::remove_dir_all(it.join("state")).expect("removable")
+    under_load(&mut group, leader, |group| {
+        while_closed(group, leader, |it| std::fs::remove_dir_all(it.join("state")).expect("there"));
     });
     for place in 0..3 {
         let is_left = || group.path(place).join("state-damaged").exists();
@@ -118,20 +207,110 @@ fn check_repairs(mut group: Group, kinds: &[&str]) {
     }
 }
 
-/// The files that do not depend on the engine.
-const COMMON: [&str; 5] = ["CURRENT-GENERATION", ".raftlog", "IDENTITY", "WATERMARK", "PEERS"];
+/// Does the same to running members. The kinds of one round are damaged together.
+fn check_running(mut group: Group, rounds: &[&[&str]]) {
+    for place in 0..3 {
+        for kinds in rounds {
+            under_load(&mut group, place, |group| {
+                damage_while_running(group.node(place), &group.path(place), kinds);
+            });
+        }
+        under_load(&mut group, place, |group| while_closed(group, place, |_| ()));
+    }
+}
+
+/// The kinds of files that do not depend on the engine.
+const COMMON: [&str; 5] =
+    ["state/CURRENT-GENERATION", "log/.raftlog", "IDENTITY", "WATERMARK", "PEERS"];
 
 #[test]
-fn members_repair_each_kind_of_file_of_the_checkpoint_engine() {
-    let group = Group::tuned(|config| forgetful(config).engine(Engine::Checkpoint));
-    check_repairs(group, &[&["checkpoint-"][..], &COMMON].concat());
+fn each_closed_member_repairs_each_kind_of_file_of_the_checkpoint_engine() {
+    let group = filled(|config| forgetful(config).engine(Engine::Checkpoint));
+    check_closed(group, &["state/checkpoint"]);
+}
+
+#[test]
+fn each_running_member_repairs_each_kind_of_file_of_the_checkpoint_engine() {
+    let group = filled(|config| scrubbing(config).engine(Engine::Checkpoint));
+    check_running(group, &[&COMMON, &["state/checkpoint"]]);
 }
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn members_repair_each_kind_of_file_of_rocksdb() {
-    let group = Group::tuned(|config| forgetful(config).engine(Engine::RocksDb));
-    check_repairs(group, &[&[".sst", "MANIFEST", "OPTIONS"][..], &COMMON].concat());
+fn each_closed_member_repairs_each_kind_of_file_of_rocksdb() {
+    let group = filled(|config| scrubbing(config).engine(Engine::RocksDb));
+    check_closed(group, &["state/.sst", "state/MANIFEST", "state/CURRENT"]);
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn each_running_member_repairs_each_kind_of_file_of_rocksdb() {
+    let group = filled(|config| scrubbing(config).engine(Engine::RocksDb));
+    let small = [&COMMON[..], &["state/CURRENT"]].concat();
+    check_running(group, &[&small, &["state/.sst"], &["state/MANIFEST"]]);
+}
+
+#[test]
+fn a_follower_gets_a_snapshot_if_it_needs_damaged_entries() {
+    let mut group = Group::tuned(|config| config.log_keep_size(ByteSize::gib(1)));
+    let behind = (group.leader() + 1) % 3;
+    group.node(behind).put("first", "").wait().unwrap();
+    group.take(behind).close().wait().unwrap();
+    let others = [1, 2].map(|step| (behind + step) % 3);
+    put_keys(group.node(others[0]));
+    let damaged = others.map(|place| {
+        group.node(place).get("first").wait().unwrap();
+        let file = files_by_kind(&group.path(place)).remove("log/.raftlog").unwrap();
+        flip_bit(&file).unwrap();
+        (place, file)
+    });
+    // A member has the last 32 MiB of its log in memory.
+    for _ in 0..33 {
+        group.node(others[0]).put("large", vec![1; 1 << 20]).wait().unwrap();
+    }
+    group.open(behind);
+    until_repaired(group.node(behind), group.node(others[0]));
+    let is_known = |(place, file): &(usize, PathBuf)| is_reported(group.node(*place), file);
+    wait_for("a report", || damaged.iter().any(is_known).then_some(()));
+}
+
+#[test]
+fn a_lone_member_names_its_backup_when_it_does_not_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = forgetful(Config::new(folder.path()).engine(Engine::Checkpoint));
+    let node = Node::open(config.clone()).unwrap();
+    fill(&node);
+    let revision = node.backup(std::io::sink()).unwrap().revision;
+    node.close().wait().unwrap();
+    flip_bit(&files_by_kind(folder.path())["state/checkpoint"]).unwrap();
+    let said = Node::open(config).unwrap_err().to_string();
+    assert!(said.contains(&format!("restore the backup of revision {revision} ")), "{said}");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn a_lone_member_names_its_backup_when_an_overdue_scrub_finds_damage() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = forgetful(Config::new(folder.path()).engine(Engine::RocksDb));
+    let node = Node::open(config.clone()).unwrap();
+    fill(&node);
+    let revision = node.backup(std::io::sink()).unwrap().revision;
+    assert_eq!(node.metrics().scrubs_count, 0);
+    node.close().wait().unwrap();
+    let files = files_by_kind(folder.path());
+    // Without the time of the last pass, the next one is due.
+    flip_bit(&files["SCRUB"]).unwrap();
+    flip_bit(&files["state/.sst"]).unwrap();
+    let node = Node::open(config).unwrap();
+    let named = |problem| match problem {
+        Problem::NeedsBackup { newest } => newest,
+        _ => None,
+    };
+    let backup = wait_for("the advice", || node.problems().into_iter().find_map(named));
+    assert_eq!(backup.revision, revision);
+    wait_for("the end of the pass", || (node.metrics().scrubs_count == 1).then_some(()));
+    let metric = format!("quorate_damaged_file{{file=\"{}\"}} 1", files["state/.sst"].display());
+    assert!(node.metrics().render_prometheus().contains(&metric));
 }
 
 #[test]
@@ -153,24 +332,29 @@ fn a_member_with_the_longest_log_gets_its_state_from_a_follower() {
 }
 
 #[test]
-fn a_member_that_began_alone_finds_those_that_joined() {
+fn a_member_that_began_alone_gets_a_state_from_those_that_joined() {
     let hub = Hub::new();
     let folder = tempfile::tempdir().unwrap();
     let config = |name: &str| {
         forgetful(quicken(Config::new(folder.path().join(name)).named(name).in_process(&hub)))
     };
-    let first = Node::open(config("a")).unwrap();
+    let first = Node::open(config("a").engine(Engine::Checkpoint)).unwrap();
     fill(&first);
     let second = Node::open(config("b").join("a")).unwrap();
     second.get("key/0").wait().unwrap();
     let peers = folder.path().join("a/PEERS");
-    let id = second.member_id().get().to_le_bytes();
-    let is_recorded = || std::fs::read(&peers).is_ok_and(|it| it.windows(8).any(|it| it == id));
+    let id = format!("{:016x}", second.member_id().get());
+    let is_recorded = || std::fs::read_to_string(&peers).is_ok_and(|it| it.contains(&id));
     wait_for("the record of the peers", || is_recorded().then_some(()));
     let votes = || second.members().wait().unwrap().members.iter().all(|it| !it.is_learner);
     wait_for("the promotion", || votes().then_some(()));
     second.put("promoted", "").wait().unwrap();
     first.close().wait().unwrap();
     std::fs::remove_dir_all(folder.path().join("a/state")).unwrap();
+    until_repaired(&Node::open(config("a")).unwrap(), &second);
+    assert!(files_by_kind(&folder.path().join("a")).contains_key("state/checkpoint"));
+    // Now it knows of no other member.
+    std::fs::remove_dir_all(folder.path().join("a/state")).unwrap();
+    std::fs::remove_file(peers).unwrap();
     until_repaired(&Node::open(config("a")).unwrap(), &second);
 }

@@ -255,3 +255,39 @@ fn a_refused_compaction_names_the_delivery_and_the_possible_revision() {
     let root = token(served.url(), "root");
     check(served.url(), &root, "kv/compaction", r#"{"revision":3}"#, expected);
 }
+
+#[test]
+fn a_member_without_its_state_lets_no_client_in_and_refuses_no_password() {
+    let hub = Hub::new();
+    let folder = tempfile::tempdir().unwrap();
+    let open = |name: &str| {
+        let config = Config::new(folder.path().join(name)).named(name).in_process(&hub);
+        let config = config.cluster(Cluster::of_names("lost", ["a", "b"]));
+        let config = config.flush_after_size(quorate::ByteSize::kib(64)).log_keep_entries(0);
+        Node::open(config.request_timeout(std::time::Duration::from_secs(60))).unwrap()
+    };
+    let nodes = ["a", "b"].map(open);
+    enable(&nodes[0]);
+    while nodes[0].status().wait().unwrap().consensus.unwrap().log_start.index.get() == 0 {
+        nodes[0].put("k", vec![1; 70_000]).wait().unwrap();
+    }
+    nodes[1].get("k").wait().unwrap();
+    nodes.into_iter().for_each(|node| node.close().wait().unwrap());
+    std::fs::remove_dir_all(folder.path().join("a/state")).unwrap();
+    let hasty = Config::new(folder.path().join("a")).named("a").in_process(&hub);
+    let node = Node::open(hasty.request_timeout(std::time::Duration::from_millis(200))).unwrap();
+    let serve = |node: &Node| Gateway::builder(node).listen("127.0.0.1:0").serve().unwrap();
+    let gateway = serve(&node);
+    let url = &gateway.urls()[0];
+    // The code is `Unavailable`, so the client tries another member.
+    check(url, "", "auth/authenticate", &login("app", "app"), r#""code":14"#);
+    check(url, "guessed.1", "kv/range", KEY, r#""code":14"#);
+    check(url, "", "kv/range", r#"{"key":"YXBw","serializable":true}"#, r#""code":14"#);
+    drop((gateway, node));
+    let nodes = ["a", "b"].map(open);
+    nodes[0].get("k").wait().unwrap();
+    let gateway = serve(&nodes[0]);
+    let url = &gateway.urls()[0];
+    check(url, &token(url, "app"), "kv/range", KEY, "header");
+    check(url, "", "kv/range", KEY, "user name is empty");
+}

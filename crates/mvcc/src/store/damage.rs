@@ -1,5 +1,5 @@
 //! Damage of the state. In a cluster it suspends all reads and writes until a snapshot from another
-//! member has replaced the state.
+//! member has replaced the state, or until it turns out that no member sends one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +17,10 @@ pub(crate) struct Damage {
     cause: Mutex<Option<StoreError>>,
     /// Whether the state waits for a snapshot. Every read asks, so that takes no lock.
     awaits_repair: AtomicBool,
+    /// Whether the state is lost, or a write to it has failed.
+    is_unusable: AtomicBool,
+    /// Whether the state is used in spite of its damage, because no snapshot has arrived.
+    is_stranded: AtomicBool,
     /// The cause of the latest repair, until it is reported. A repair may be over by then.
     unreported: Mutex<Option<StoreError>>,
 }
@@ -32,10 +36,20 @@ impl Damage {
         cause.map_or(Ok(()), |cause| Err(StoreError::Repairing { cause: Arc::new(cause) }))
     }
 
+    fn is_usable(&self) -> bool {
+        !self.is_unusable.load(Ordering::SeqCst)
+    }
+
+    /// Notes that the state cannot be used again, whatever the peers have.
+    pub(crate) fn mark_as_unusable(&self) {
+        self.is_unusable.store(true, Ordering::SeqCst);
+    }
+
     fn record(&self, failure: &StoreError, is_repairable: bool) {
         let mut cause = self.cause.lock();
         cause.get_or_insert_with(|| failure.clone());
-        if is_repairable && !self.awaits_repair.swap(true, Ordering::SeqCst) {
+        let goes_on = self.is_stranded.load(Ordering::SeqCst) && self.is_usable();
+        if is_repairable && !goes_on && !self.awaits_repair.swap(true, Ordering::SeqCst) {
             *self.unreported.lock() = Some(failure.clone());
         }
     }
@@ -44,6 +58,8 @@ impl Damage {
     pub(crate) fn clear(&self) {
         let mut cause = self.cause.lock();
         *cause = None;
+        self.is_unusable.store(false, Ordering::SeqCst);
+        self.is_stranded.store(false, Ordering::SeqCst);
         self.awaits_repair.store(false, Ordering::SeqCst);
     }
 }
@@ -53,6 +69,9 @@ impl SharedState {
     pub(crate) fn note(&self, failure: &StoreError) {
         if failure.is_damage() {
             let has_peers = self.members.lock().list().count() > 1;
+            if self.engine().view().is_err() {
+                self.damage.mark_as_unusable();
+            }
             self.damage.record(failure, has_peers);
         }
     }
@@ -87,10 +106,41 @@ impl Reader {
         self.shared.damage.check()
     }
 
+    /// Returns whether no more than reads of the state have failed.
+    #[doc(hidden)]
+    pub fn is_usable(&self) -> bool {
+        self.shared.damage.is_usable()
+    }
+
+    /// Ends the wait for a snapshot if the state is usable. Only reads that meet the damage fail
+    /// from then on.
+    #[doc(hidden)]
+    pub fn resume(&self) {
+        let damage = &self.shared.damage;
+        let cause = damage.cause.lock();
+        if cause.is_some() && damage.is_usable() {
+            damage.is_stranded.store(true, Ordering::SeqCst);
+            damage.awaits_repair.store(false, Ordering::SeqCst);
+        }
+        drop(cause);
+        self.shared.announcer().wake_everybody();
+        self.shared.tree().announcer.wake_everybody();
+    }
+
+    /// Lets a damaged state wait for a snapshot again.
+    #[doc(hidden)]
+    pub fn suspend(&self) {
+        let damage = &self.shared.damage;
+        let cause = damage.cause.lock();
+        damage.is_stranded.store(false, Ordering::SeqCst);
+        damage.awaits_repair.store(cause.is_some(), Ordering::SeqCst);
+    }
+
     /// Lets the state wait for a snapshot, because the real one was lost for this `cause`. Its
     /// users are unknown until then, so no client is let in.
     #[doc(hidden)]
     pub fn mark_as_lost(&self, cause: &StoreError) {
+        self.shared.damage.mark_as_unusable();
         self.shared.damage.record(cause, true);
         *self.shared.auth.write() = AuthState::locked();
     }

@@ -209,6 +209,15 @@ impl Reader {
         comparison.open_dispute(&members).filter(|_| members.version() >= GUARDED_VERSION)
     }
 
+    /// Returns the mark and the members without a report, if the hashes of the others differ
+    /// without a majority.
+    #[doc(hidden)]
+    pub fn deciders(&self) -> Option<(HashMark, Vec<u64>)> {
+        let members = self.members();
+        let comparison = self.shared.comparison.lock();
+        comparison.deciders(&members).filter(|_| members.version() >= GUARDED_VERSION)
+    }
+
     /// Returns a snapshot of the current state, to be sent to another member or kept as a backup.
     ///
     /// # Errors

@@ -210,6 +210,15 @@ impl Announcer {
         call(wakes);
     }
 
+    /// Wakes all waiting callers, which then check their conditions again.
+    pub(crate) fn wake_everybody(&self) {
+        let mut state = self.state.lock();
+        let next = state.revision + 1;
+        let wakes = state.take_everybody(|from| from.max(next));
+        drop(state);
+        call(wakes);
+    }
+
     /// Returns the source of events from `position` on, with at most `moments_max` revisions from
     /// memory.
     pub(crate) fn outlook(&self, position: WatchPosition, moments_max: usize) -> Outlook {

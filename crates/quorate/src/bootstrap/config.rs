@@ -77,6 +77,7 @@ pub struct Config {
     pub(crate) space_quota: Option<ByteSize>,
     pub(crate) lease_checkpoint_interval: Duration,
     pub(crate) hash_check_interval: Option<Duration>,
+    pub(crate) scrub_interval: Option<Duration>,
     pub(crate) tree_history: TreeHistory,
     pub(crate) tcp: TcpTuning,
 }
@@ -201,6 +202,7 @@ impl Config {
             space_quota: None,
             lease_checkpoint_interval: Duration::from_secs(300),
             hash_check_interval: Some(Duration::from_secs(86_400)),
+            scrub_interval: Some(Duration::from_secs(7 * 86_400)),
             tree_history: TreeHistory::default(),
             tcp: TcpTuning::default(),
         }

@@ -1,13 +1,13 @@
 //! A member's data folder, or its equivalent in memory.
 
 #[cfg(feature = "durable")]
-pub(crate) mod advertised_file;
-#[cfg(feature = "durable")]
 pub(crate) mod folder;
 #[cfg(feature = "durable")]
 pub(crate) mod identity_file;
 pub(crate) mod lost_state;
 pub(crate) mod memory;
+#[cfg(feature = "durable")]
+pub(crate) mod notes;
 #[cfg(feature = "durable")]
 mod ownership;
 #[cfg(feature = "durable")]
@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use quorate_mvcc::{Store, StoreError};
-use quorate_storage::{Engine, LogStore, StorageError};
+use quorate_storage::{Engine, LogStore, Repair, StorageError};
 use quorate_types::{ByteSize, DataId};
 
 use crate::bootstrap::config::{Config, Data};
@@ -81,26 +81,54 @@ impl HeldData {
     /// recorded.
     pub(crate) fn advertised(&self) -> Option<String> {
         match self {
-            #[cfg(feature = "durable")]
-            Self::Folder { path, .. } => crate::bootstrap::data::advertised_file::load(path),
-            #[cfg(not(feature = "durable"))]
-            Self::Folder { .. } => None,
+            Self::Folder { .. } => self.note(ADVERTISED),
             Self::Memory(data) => data.advertised.lock().clone(),
         }
     }
 
     /// Records the configured address durably.
     pub(crate) fn note_advertised(&self, address: &str) -> Result<(), StorageError> {
+        if let Self::Memory(data) = self {
+            *data.advertised.lock() = Some(address.to_owned());
+        }
+        self.set_note(ADVERTISED, address)
+    }
+
+    /// Returns the text of a note in the folder, if there is an intact one.
+    #[cfg_attr(not(feature = "durable"), expect(unused_variables, reason = "no folders"))]
+    pub(crate) fn note(&self, name: &str) -> Option<String> {
+        match self {
+            #[cfg(feature = "durable")]
+            Self::Folder { path, .. } => notes::load(path, name),
+            _ => None,
+        }
+    }
+
+    /// Writes a note durably. Memory keeps none.
+    #[cfg_attr(not(feature = "durable"), expect(unused_variables, reason = "no folders"))]
+    pub(crate) fn set_note(&self, name: &str, text: &str) -> Result<(), StorageError> {
+        match self {
+            #[cfg(feature = "durable")]
+            Self::Folder { path, .. } => notes::store(path, name, text),
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes the file with the identity again if it is damaged.
+    #[cfg_attr(not(feature = "durable"), expect(unused_variables, reason = "no folders"))]
+    pub(crate) fn scrub_identity(
+        &self,
+        identity: &Identity,
+        data_id: DataId,
+    ) -> Result<Option<Repair>, OpenError> {
         match self {
             #[cfg(feature = "durable")]
             Self::Folder { path, .. } => {
-                crate::bootstrap::data::advertised_file::store(path, address)?
+                let identity = identity.clone();
+                identity_file::IdentityFile { identity, data_id: Some(data_id) }.scrub(path)
             }
-            #[cfg(not(feature = "durable"))]
-            Self::Folder { .. } => {}
-            Self::Memory(data) => *data.advertised.lock() = Some(address.to_owned()),
+            _ => Ok(None),
         }
-        Ok(())
     }
 
     /// Durably records the reason why no member may open the data, or removes it.
@@ -306,3 +334,6 @@ pub(crate) fn draw_number() -> u64 {
 fn memory_path() -> PathBuf {
     PathBuf::from("(memory)")
 }
+
+/// The note with the address that was configured at the last opening.
+const ADVERTISED: &str = "ADVERTISED";

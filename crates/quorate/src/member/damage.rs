@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_mvcc::{Milestone, Reader, StoreError, Subscription};
 use quorate_raft_node::driver::{Signal, StopCause};
-use quorate_raft_node::{DamageHandler, MachineError};
+use quorate_raft_node::{DamageHandler, MachineError, RepairOrder};
 use quorate_storage::StorageError;
 
 use crate::client::pending::Pending;
@@ -21,11 +21,24 @@ impl DamageHandler for StoreDamage {
     fn takes(&self, failure: &MachineError) -> bool {
         let of_engine = failure.0.downcast_ref::<StorageError>().cloned().map(StoreError::from);
         let failure = of_engine.as_ref().or(failure.0.downcast_ref());
-        failure.is_some_and(|failure| begins_repair(&self.0, failure))
+        // A stranded member has only failed to read a snapshot for a peer.
+        let is_stranded = || self.0.members().list().count() > 1 && self.0.is_usable();
+        failure.is_some_and(|it| begins_repair(&self.0, it) || it.is_damage() && is_stranded())
     }
 
     fn awaits_repair(&self) -> bool {
         self.0.check_intact().is_err()
+    }
+
+    fn is_usable(&self) -> bool {
+        self.0.is_usable()
+    }
+
+    fn carry_out(&self, order: RepairOrder) {
+        match order {
+            RepairOrder::Resume => self.0.resume(),
+            RepairOrder::Suspend => self.0.suspend(),
+        }
     }
 }
 
@@ -55,10 +68,11 @@ impl Member {
     }
 
     /// Does the same for a failure of the background maintenance. Returns the cause for which the
-    /// member must stop, unless the state is being repaired.
+    /// member must stop, unless the failure is damage.
     pub(crate) fn survive(&self, failure: StoreError) -> Result<(), StopCause> {
         match self.note_failure(failure) {
             StoreError::Repairing { .. } => Ok(()),
+            damage if damage.is_damage() => Ok(()),
             other => Err(StopCause::Machine(MachineError::new(other))),
         }
     }
@@ -71,7 +85,7 @@ impl Member {
                 Ok(reader) => reader,
                 Err(stopped) => return Attempt::Ended(Err(stopped)),
             };
-            // Only a snapshot ends this wait. It is registered first, so that none is missed.
+            // Only the end of the repair ends this wait. It is registered first, not to miss that.
             let signal = signal.clone();
             let wake = Box::new(move || signal.fire());
             drop(std::mem::replace(&mut subscription, reader.wait_for(NEVER, wake)));

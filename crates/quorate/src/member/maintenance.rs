@@ -9,6 +9,7 @@ pub(crate) mod hash_check;
 pub(crate) mod history;
 pub(crate) mod membership;
 mod replacement;
+pub(crate) mod scrubber;
 pub(crate) mod space;
 mod state_repair;
 mod yielding;
@@ -25,6 +26,7 @@ use quorate_types::{Instant, MemberId};
 use crate::bootstrap::data::HeldData;
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::member::Member;
+use crate::member::last_backup::NotedBackup;
 use crate::member::maintenance::auto_compaction::{AutoCompaction, AutoCompactor};
 use crate::member::maintenance::certificate::ExpiryWatch;
 use crate::member::maintenance::damage_alarm::DamageAlarm;
@@ -32,6 +34,7 @@ use crate::member::maintenance::hash_check::Comparer;
 use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
 use crate::member::maintenance::replacement::Replacement;
+use crate::member::maintenance::scrubber::Scrubber;
 use crate::operation::problems::{LoggedAlarms, LoggedDisagreements};
 use crate::operation::resources::ResourceMeter;
 
@@ -188,10 +191,14 @@ impl Maintenance {
         }
         commands.extend(self.damage_alarm.step(now));
         if leadership.leads {
+            self.comparer.await_deciders(now, survey);
             commands.extend(self.damage_alarm.clear_for_removed(now));
             commands.extend(self.comparer.end_dispute(now, survey));
         }
+        // Hashes and garbage collection would meet known damage again and again.
+        let is_damaged = self.reader.damage().is_some();
         let next_comparison = match self.paused_until {
+            _ if is_damaged => Instant::MAX,
             Some(end) => end,
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
         };
@@ -200,8 +207,9 @@ impl Maintenance {
             next = next.min(keeper.step(now, leadership.leads, survey, &mut commands));
         }
         let before = self.sweeper.swept();
-        let is_sweeping =
-            self.paused_until.is_none() && self.sweeper.step(self.sweep_records_max)?;
+        let is_sweeping = self.paused_until.is_none()
+            && !is_damaged
+            && self.sweeper.step(self.sweep_records_max)?;
         if is_sweeping {
             next = next.min(now + SWEEP_PAUSE);
         }
@@ -242,8 +250,9 @@ fn keep_history(
 
 /// Runs the background maintenance on a thread of the member until the member stops.
 pub(crate) fn run(
-    member: &Member,
+    member: &Arc<Member>,
     mut maintenance: Maintenance,
+    mut scrubber: Scrubber,
     place: &HeldData,
 ) -> Result<(), StopCause> {
     let driver = &member.driver;
@@ -254,6 +263,7 @@ pub(crate) fn run(
     let mut certificate = ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
+    let mut backup = NotedBackup::open(member, place);
     while driver.stop_cause().is_none() {
         let now = driver.now();
         // From here on, a nudge ends the next wait.
@@ -269,15 +279,21 @@ pub(crate) fn run(
         resources.look(member, now);
         member.given.remember(place);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
+        backup.look(member, place);
+        if scrubber.look(member, place, now) {
+            repair.scrub();
+        }
         let is_intact = repair.look(member, &maintenance.reader, place);
         let next = match work_on_state(member, &mut maintenance, is_intact, now) {
             Ok(next) => next,
-            Err(failure) => member.survive(failure).map(|()| now)?,
+            Err(failure) => member.survive(failure).map(|()| now + DAMAGE_PAUSE)?,
         };
         if timers.wait(next) {
             break;
         }
     }
+    backup.look(member, place);
+    scrubber.finish(member, place);
     Ok(())
 }
 
@@ -328,3 +344,6 @@ const SWEEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// The timeout of commands proposed by the background maintenance.
 const CHORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The pause after the maintenance has met damage, which it may meet again.
+const DAMAGE_PAUSE: Duration = Duration::from_millis(50);

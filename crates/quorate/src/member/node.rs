@@ -28,6 +28,7 @@ use crate::member::foreign_tasks::{self, ForeignTasks};
 use crate::member::leadership::HandOver;
 use crate::member::machine::KvMachine;
 use crate::member::maintenance::membership::MemberFacts;
+use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
 use crate::member::requests::MemberSeam;
@@ -95,6 +96,7 @@ impl Node {
     pub fn open(config: Config) -> Result<Self, OpenError> {
         config.validate()?;
         let (data, store) = OpenData::open_with_store(&config)?;
+        let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, place, disk, quota_default, .. } = data;
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
         let reader = store.reader();
@@ -156,7 +158,7 @@ impl Node {
         });
         growth.connect(&maintenance, &member.housekeeping);
         member.driver.receive_strangers(join::join_handler(&member));
-        let owner = shutdown::start(member.clone(), maintenance, place)?;
+        let owner = shutdown::start(member.clone(), maintenance, scrubber, place)?;
         let client = Client::new(MemberSeam::of(&member), config.request_timeout);
         Ok(Self { operator: Operator { member, client }, owner })
     }

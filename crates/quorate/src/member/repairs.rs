@@ -1,14 +1,19 @@
 //! The record of a member's repairs, from which its log, its metrics and its problems report them.
 
 use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use quorate_mvcc::StoreError;
 use quorate_storage::Repair;
 use quorate_transport::events::defer;
 use tracing::{Level, warn};
 
+use crate::member::maintenance::scrubber::Scrubbing;
+use crate::operation::backup::BackupInfo;
+use crate::operation::metrics::Metrics;
 use crate::operation::metrics::page::Page;
 use crate::operation::problems::Problem;
 
@@ -21,6 +26,10 @@ struct Record {
     count: u64,
     /// The newest repairs with their times, oldest first.
     newest: VecDeque<(Instant, Repair)>,
+    scrubbing: Scrubbing,
+    last_backup: Option<BackupInfo>,
+    /// Whether the state is damaged, and no other member replaces it.
+    needs_backup: bool,
 }
 
 impl Repairs {
@@ -36,6 +45,33 @@ impl Repairs {
             record.newest.pop_front();
         }
         record.newest.push_back((Instant::now(), repair));
+    }
+
+    pub(crate) fn scrubbing(&self) -> MappedMutexGuard<'_, Scrubbing> {
+        MutexGuard::map(self.0.lock(), |record| &mut record.scrubbing)
+    }
+
+    /// Records a complete backup, unless a newer one is known.
+    pub(crate) fn note_backup(&self, backup: &BackupInfo) {
+        let last = &mut self.0.lock().last_backup;
+        if last.as_ref().is_none_or(|last| last.revision <= backup.revision) {
+            *last = Some(*backup);
+        }
+    }
+
+    pub(crate) fn last_backup(&self) -> Option<BackupInfo> {
+        self.0.lock().last_backup
+    }
+
+    /// Records whether only a backup can repair the state. Returns whether that has changed.
+    pub(crate) fn set_needs_backup(&self, needs_backup: bool) -> bool {
+        std::mem::replace(&mut self.0.lock().needs_backup, needs_backup) != needs_backup
+    }
+
+    /// Returns the problem if only a backup can repair the state.
+    pub(crate) fn need_of_backup(&self) -> Option<Problem> {
+        let record = self.0.lock();
+        record.needs_backup.then_some(Problem::NeedsBackup { newest: record.last_backup })
     }
 
     /// Returns the number of all repairs.
@@ -56,21 +92,40 @@ impl Repairs {
     }
 }
 
-/// Adds the metrics of `count` repairs, of which `newest` are known.
-pub(crate) fn render(count: u64, newest: &[Repair], text: &mut Page) {
-    text.count("quorate_repairs_total", "repairs of damaged files", count);
+/// Adds the metrics of damage, repairs and scrubbing.
+pub(crate) fn render(metrics: &Metrics, text: &mut Page) {
+    text.count("quorate_scrubs_total", "complete readings of all files", metrics.scrubs_count);
+    text.count("quorate_scrubbed_bytes_total", "bytes verified by them", metrics.scrubbed_size);
+    if let Some(age) = metrics.scrub_age {
+        text.gauge("quorate_scrub_age_seconds", "time since the last of them", age.as_secs());
+    }
+    let name = "quorate_damaged_file";
+    text.head(name, "gauge", "the file whose damage in the state is not repaired yet");
+    if let Some(damage) = &metrics.status.damage {
+        text.sample(name, &file_label(damaged_file(damage).unwrap_or(Path::new("state"))), 1);
+    }
+    text.count("quorate_repairs_total", "repairs of damaged files", metrics.repairs_count);
     let name = "quorate_repaired_file";
     text.head(name, "gauge", "files of the latest repairs, with the number of their repairs");
-    let labels = |repair: &Repair| {
-        let file = repair.path.to_string_lossy();
-        let file = file.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        format!("file=\"{file}\",remedy=\"{}\"", repair.remedy.name())
-    };
-    let mut all: Vec<String> = newest.iter().map(labels).collect();
+    let labels = |it: &Repair| format!("{},remedy=\"{}\"", file_label(&it.path), it.remedy.name());
+    let mut all: Vec<String> = metrics.repairs.iter().map(labels).collect();
     all.sort();
     for same in all.chunk_by(|one, other| one == other) {
         text.sample(name, &same[0], same.len());
     }
+}
+
+/// Returns the file that a failure of the store names.
+pub(crate) fn damaged_file(damage: &StoreError) -> Option<&Path> {
+    match damage {
+        StoreError::Storage(cause) => cause.corruption().map(|(path, _)| path),
+        _ => None,
+    }
+}
+
+fn file_label(file: &Path) -> String {
+    let file = file.to_string_lossy();
+    format!("file=\"{}\"", file.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
 /// Limits memory and the labels of the metric. A disk with more repairs is failing.

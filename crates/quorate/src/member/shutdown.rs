@@ -18,6 +18,7 @@ use crate::bootstrap::data::seal::Seal;
 use crate::client::seam::Wait;
 use crate::error::Error;
 use crate::member::Member;
+use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::maintenance::{self, Maintenance};
 
 /// The request to stop a member.
@@ -34,13 +35,14 @@ pub(crate) struct Owner(Option<Completer<Order>>);
 pub(crate) fn start(
     member: Arc<Member>,
     maintenance: Maintenance,
+    scrubber: Scrubber,
     place: HeldData,
 ) -> Result<Owner, StartError> {
     let (order, mut ordered) = completion::<Order>();
     // Tasks renew leases, so they must not wait for the disk as the maintenance does.
     let tasks = spawn("quorate-timers", Duty::Background, member.driver.timers_body())?;
     let body = move || {
-        member.driver.guard(THREAD, || maintenance::run(&member, maintenance, &place));
+        member.driver.guard(THREAD, || maintenance::run(&member, maintenance, scrubber, &place));
         if member.driver.stop_cause().is_some_and(|cause| cause.is_data_lost())
             && let Err(error) = place.seal(Some(Seal::Refused))
         {

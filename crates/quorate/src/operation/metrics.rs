@@ -6,6 +6,7 @@ mod prefixes;
 mod prometheus;
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quorate_kv_api::Usage;
 use quorate_mvcc::{NativeQuery, NativeResponse, StoreMetrics};
@@ -53,6 +54,12 @@ pub struct Metrics {
     pub repairs_count: u64,
     /// The last 16 of them, oldest first.
     pub repairs: Vec<Repair>,
+    /// How often the [scrubber](crate::Config::scrub_interval) has read all files.
+    pub scrubs_count: u64,
+    /// The bytes that it has verified.
+    pub scrubbed_size: u64,
+    /// The time since it last did, also before a restart; `None` without scrubbing.
+    pub scrub_age: Option<Duration>,
 }
 
 impl Metrics {
@@ -74,6 +81,7 @@ impl Metrics {
 
 impl Member {
     pub(crate) fn metrics(&self) -> Metrics {
+        let scrubbing = self.repairs.scrubbing().clone();
         Metrics {
             status: self.status(),
             work: self.driver.metrics(),
@@ -86,6 +94,9 @@ impl Member {
             prefixes: self.usage().unwrap_or_default(),
             repairs_count: self.repairs.count(),
             repairs: self.repairs.newest(),
+            scrubs_count: scrubbing.count,
+            scrubbed_size: scrubbing.size,
+            scrub_age: scrubbing.age(),
         }
     }
 

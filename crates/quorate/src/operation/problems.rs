@@ -12,7 +12,8 @@ use quorate_transport::events::defer;
 use quorate_types::{ClusterId, MemberId};
 use tracing::{Level, info, warn};
 
-use crate::member::Member;
+use crate::member::{Member, last_backup};
+use crate::operation::backup::BackupInfo;
 use crate::operation::clocks;
 use crate::status::{Progress, Status};
 
@@ -27,7 +28,7 @@ pub enum Problem {
     /// An alarm is active, which rejects writes on all members.
     Alarm(AlarmMember),
     /// The member's state is damaged. With [`StoreError::Repairing`] it waits for a snapshot from
-    /// another member; otherwise it is alone, and needs a backup.
+    /// another member; otherwise it serves what it can read.
     Damage(StoreError),
     /// The disk of this or another member is full. Writes that need space are refused until there
     /// is room.
@@ -82,6 +83,11 @@ pub enum Problem {
         /// The share of the history in the store.
         percent: u8,
     },
+    /// The member's state is damaged or lost, and no other member has sent an intact one.
+    NeedsBackup {
+        /// The newest backup that this member has written, if any.
+        newest: Option<BackupInfo>,
+    },
 }
 
 impl fmt::Display for Problem {
@@ -101,11 +107,11 @@ impl fmt::Display for Problem {
                 }
             }
             Self::Damage(error @ StoreError::Repairing { .. }) => write!(f, "{error}"),
-            Self::Damage(error) => write!(
-                f,
-                "the member's disk is damaged: {error}; it has no peer to repair it, so restore \
-                 the newest backup of this cluster"
-            ),
+            Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
+            Self::NeedsBackup { newest } => {
+                let advice = last_backup::advice(newest.as_ref());
+                write!(f, "no running member has an intact state; start one, or {advice}")
+            }
             Self::Repaired(repair) => repair.fmt(f),
             Self::DiskFull => f.write_str("a member's disk is full; free space to resume writes"),
             Self::HistoryGrows { percent } => write!(
@@ -162,6 +168,7 @@ impl Member {
         let mut problems: Vec<Problem> = no_leader.into_iter().collect();
         let repairing = self.reader().ok().and_then(|reader| reader.check_intact().err());
         problems.extend(repairing.or(damage).map(Problem::Damage));
+        problems.extend(self.repairs.need_of_backup());
         problems.extend(alarms.into_iter().map(Problem::Alarm));
         problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));

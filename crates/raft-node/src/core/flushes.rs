@@ -18,6 +18,8 @@ pub(super) struct Flushes {
     size_since: u64,
     /// How many bytes a flush writes at least, as the state machine reported.
     flush_size: u64,
+    /// The last entry that only a damaged log store has, until it is purged.
+    damaged_last: Option<LogIndex>,
 }
 
 impl Flushes {
@@ -30,12 +32,14 @@ impl Flushes {
             is_under_way: false,
             size_since: 0,
             flush_size: 0,
+            damaged_last: None,
         }
     }
 
     /// Starts again after a snapshot replaced the state, which is durable at `position`.
     pub(super) fn restart(&mut self, position: LogIndex) {
-        *self = Self { flush_size: self.flush_size, ..Self::new(position) };
+        let Self { flush_size, damaged_last, wanted, .. } = *self;
+        *self = Self { flush_size, damaged_last, wanted, ..Self::new(position) };
     }
 
     /// Notes how many bytes the next flush writes, however little changed.
@@ -87,7 +91,30 @@ impl Flushes {
 const ENTRY_OVERHEAD: u64 = 32;
 
 impl<T, R> Core<T, R> {
+    /// Stops relying on the present content of the log store, which is damaged. The state is
+    /// flushed with all entries. Those that are not in memory are purged, so followers that need
+    /// them get a snapshot. A [`Fetch`](super::Fetch) that has met the damage needs no response.
+    #[doc(hidden)]
+    pub fn drop_damaged_log(&mut self) {
+        let tail = self.raw.store();
+        self.flushes.want(LogIndex::new(tail.last()));
+        self.flushes.damaged_last = Some(tail.last_evicted());
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M375))]
+    fn purge_damaged(&mut self) {
+        let Some(last) = self.flushes.damaged_last else { return };
+        self.purge_through(last.min(self.flushes.durable));
+        if self.raw.store().start().index >= last {
+            self.flushes.damaged_last = None;
+            self.fetches.clear();
+        }
+    }
+
     pub(super) fn order_flush(&mut self) {
+        if !self.appends.replacing() {
+            self.purge_damaged();
+        }
         if !self.appends.holding() && self.flushes.order(self.applied.index, &self.tuning) {
             self.outputs.flush = Some(self.applied);
         }
@@ -101,11 +128,15 @@ impl<T, R> Core<T, R> {
             return;
         }
         let through = self.purgeable(position);
+        assert!(through <= position.index, "{through} is purged, {position} durable");
+        self.purge_through(through);
+    }
+
+    fn purge_through(&mut self, through: LogIndex) {
         let tail = self.raw.mut_store();
         if through <= tail.start().index {
             return;
         }
-        assert!(through <= position.index, "{through} is purged, {position} durable");
         let through = tail.position(through).expect("applied entries are in the log");
         tail.purge(through);
         self.outputs.purge = Some(through);

@@ -67,10 +67,10 @@ impl<T, R> Core<T, R> {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M26))]
-    fn apply_later(&mut self, entries: Vec<eraftpb::Entry>) {
+    pub(super) fn apply_later(&mut self, entries: Vec<eraftpb::Entry>) {
         for entry in &entries {
             // The snapshot that repairs the state contains these entries.
-            if self.repairs.is_damaged() || entry.index <= self.applied.index.get() {
+            if entry.index <= self.applied.index.get() || self.repairs.skip(entry) {
                 continue;
             }
             self.flushes.committed(entry.data.len());

@@ -11,13 +11,16 @@
 //! so that no other can be elected. A snapshot beyond the log must come from the leader, and is
 //! installed like that of a slow follower.
 
+mod stranded;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_types::{Instant, LogIndex, LogPosition, MemberId, Term};
 use raft::StateRole;
-use raft::eraftpb::{EntryType, HardState, Message, MessageType, Snapshot};
+use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType, Snapshot};
 
+use self::stranded::Stranding;
 use super::outputs::Install;
 use super::reconfiguration::surely_committed;
 use super::{Core, Recovered, convert};
@@ -35,6 +38,7 @@ pub(super) struct Repairs {
     requests: BTreeMap<MemberId, Instant>,
     /// The requests that were not served yet.
     new_requests: Vec<MemberId>,
+    stranding: Stranding,
 }
 
 struct Repair {
@@ -47,6 +51,10 @@ struct Repair {
     timeouts: u32,
     /// A received snapshot that ends with an entry of the log.
     staged: Option<StagedState>,
+    /// Whether the member may use the state again if no snapshot arrives.
+    may_strand: bool,
+    /// The committed entries that the state machine has not got.
+    skipped: Vec<Entry>,
 }
 
 struct StagedState {
@@ -86,7 +94,15 @@ impl Repairs {
             next_request: now,
             timeouts: 0,
             staged: None,
+            may_strand: false,
+            skipped: Vec::new(),
         });
+        self.stranding.asking = None;
+    }
+
+    /// Holds back a committed entry while the state is damaged. Returns whether it does.
+    pub(super) fn skip(&mut self, entry: &Entry) -> bool {
+        self.own.as_mut().map(|repair| repair.skipped.push(entry.clone())).is_some()
     }
 
     /// Whether the own state is damaged.
@@ -101,7 +117,8 @@ impl Repairs {
 
     /// Returns when to ask for a snapshot again.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.own.as_ref().map(|repair| repair.next_request)
+        let of_stranded = self.stranding.asking.map(|(next, _)| next);
+        self.own.as_ref().map(|repair| repair.next_request).or(of_stranded)
     }
 }
 
@@ -194,6 +211,7 @@ impl<T, R> Core<T, R> {
     /// Carries out the steps of the repair that are due.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M391))]
     pub(super) fn pump_repair(&mut self, now: Instant) {
+        self.pump_stranding(now);
         let Some(repair) = &mut self.repairs.own else { return };
         let is_due = now >= repair.next_request;
         if is_due {
@@ -285,6 +303,7 @@ impl<T, R> Core<T, R> {
     /// Ends the repair, if there is one, after a snapshot was installed. Returns whether that has
     /// left the log as it was.
     pub(super) fn end_repair(&mut self, position: LogPosition) -> bool {
+        self.repairs.stranding = Stranding::default();
         let Some(staged) = self.repairs.own.take().and_then(|repair| repair.staged) else {
             return false;
         };
@@ -347,7 +366,7 @@ impl<T, R> Core<T, R> {
         if self.repairs.is_damaged() || self.appends.replacing() {
             return Vec::new();
         }
-        peers.retain(|peer| !behind.contains(peer));
+        peers.retain(|peer| !behind.contains(peer) && self.repairs.stranding.asking.is_none());
         peers.extend(behind);
         peers
     }

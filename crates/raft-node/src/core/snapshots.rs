@@ -192,6 +192,7 @@ impl<T, R> Core<T, R> {
             return Ok(self.accept_offer(from, self.raw.raft.term, after));
         }
         if self.is_obsolete_answer(from, &head) {
+            self.note_better_copy(from);
             return Ok(OfferReply::Refuse);
         }
         let Some((message, after)) = self.snapshot_message(from, head, now)? else {

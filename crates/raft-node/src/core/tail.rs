@@ -162,6 +162,11 @@ impl Tail {
         self.unapplied.size.saturating_sub(self.uncommitted.size)
     }
 
+    /// Returns the index before the first entry in memory.
+    pub(super) fn last_evicted(&self) -> LogIndex {
+        LogIndex::new(self.first - 1)
+    }
+
     /// Returns the sizes of all log entries.
     pub(super) fn kept(&self) -> &LogSizes {
         &self.kept

@@ -16,7 +16,7 @@ use super::snapshot::SnapshotExchange;
 use super::stop::StopCause;
 use super::sync::channel::Receiver;
 use crate::core::{Input, Install};
-use crate::machine::{Flusher, MachineError, StateMachine};
+use crate::machine::{Flusher, MachineError, RepairOrder, StateMachine};
 use crate::membership::target::TargetMembership;
 use crate::recovery::committed_entry;
 
@@ -27,6 +27,7 @@ pub(super) enum ApplyJob {
     OpenSnapshot(MemberId),
     /// Another thread has found damage.
     CheckDamage,
+    Repair(RepairOrder),
     End,
 }
 
@@ -68,6 +69,11 @@ impl<M: StateMachine> Work<ApplyJob> for Applier<M> {
                     self.apply()?;
                     self.report_damage();
                 }
+                ApplyJob::Repair(order) => {
+                    self.damage.carry_out(order);
+                    self.is_damaged &= order != RepairOrder::Resume;
+                    self.report_damage();
+                }
                 ApplyJob::End => {
                     self.apply()?;
                     return Ok(None);
@@ -98,22 +104,21 @@ impl<M: StateMachine> Applier<M> {
     fn report_damage(&mut self) {
         if !self.is_damaged && self.damage.awaits_repair() {
             self.is_damaged = true;
-            self.reports.send(Event::StateDamaged);
+            self.reports.send(Event::StateDamaged { is_usable: self.damage.is_usable() });
         }
     }
 
     /// Begins the repair after a failure, or returns the cause for which the member stops.
     fn fail(&mut self, failure: MachineError) -> Result<(), StopCause> {
-        self.run.clear();
         self.damage.check(failure).map_err(StopCause::Machine)?;
         self.report_damage();
         Ok(())
     }
 
-    /// Applies the entries in `run`.
+    /// Applies the entries in `run`. With a damaged state they wait, in case no snapshot arrives.
     fn apply(&mut self) -> Result<(), StopCause> {
         if self.is_damaged {
-            self.run.clear();
+            return Ok(());
         }
         let Some(position) = self.run.last().map(|entry| entry.position) else { return Ok(()) };
         let before = self.machine.applied();
@@ -142,6 +147,7 @@ impl<M: StateMachine> Applier<M> {
         let staged = self.snapshots.take_staged(id);
         self.machine.install(staged).map_err(StopCause::Machine)?;
         self.is_damaged = false;
+        self.run.clear();
         assert_eq!(self.machine.applied(), position, "the installed state has another position");
         let applied = awaited.into_iter().filter(|id| self.machine.is_over(*id)).collect();
         let roster = self.news();

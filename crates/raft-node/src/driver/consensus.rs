@@ -175,8 +175,15 @@ impl<R: Send + 'static> Consensus<R> {
                 self.jobs.to_apply.send(ApplyJob::CheckDamage);
                 return Ok(());
             }
-            Event::StateDamaged => {
+            Event::StateDamaged { is_usable } => {
                 self.core.repair_state(self.monitor.clock.now());
+                if is_usable {
+                    self.core.allow_stranding();
+                }
+                return Ok(());
+            }
+            Event::LogDamaged => {
+                self.core.drop_damaged_log();
                 return Ok(());
             }
             Event::EarlyResponses(responses) => {
@@ -202,6 +209,9 @@ impl<R: Send + 'static> Consensus<R> {
         for append in outputs.appends {
             let decides_alone = self.core.decides_alone();
             jobs.to_log.send(LogJob::Append { append, decides_alone }).map_err(|_| ThreadGone)?;
+        }
+        if let Some(order) = self.core.take_repair_order() {
+            jobs.to_apply.send(ApplyJob::Repair(order));
         }
         if !outputs.apply.is_empty() {
             let is_short =

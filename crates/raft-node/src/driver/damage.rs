@@ -1,10 +1,10 @@
-//! Failures of the state that a snapshot from a peer repairs; see `core/repair.rs`.
+//! Damage that does not stop the member; see `core/repair.rs`.
 
 use std::sync::Arc;
 
 use super::Driver;
 use super::mailbox::{Event, Mailbox};
-use crate::machine::{DamageHandler, MachineError, StateMachine};
+use crate::machine::{DamageHandler, MachineError, RepairOrder, StateMachine};
 
 /// Lets a thread begin the repair of the state instead of stopping the member.
 pub(super) struct Damage<R> {
@@ -26,6 +26,16 @@ impl<R> Damage<R> {
         self.handler.as_ref().is_some_and(|handler| handler.awaits_repair())
     }
 
+    pub(super) fn is_usable(&self) -> bool {
+        self.handler.as_ref().is_some_and(|handler| handler.is_usable())
+    }
+
+    pub(super) fn carry_out(&self, order: RepairOrder) {
+        if let Some(handler) = &self.handler {
+            handler.carry_out(order);
+        }
+    }
+
     /// Begins the repair after a failure. Returns the failure if the member must stop.
     pub(super) fn check(&self, failure: MachineError) -> Result<(), MachineError> {
         if !self.handler.as_ref().is_some_and(|handler| handler.takes(&failure)) {
@@ -41,5 +51,11 @@ impl<R: Send + 'static> Driver<R> {
     #[doc(hidden)]
     pub fn check_damage(&self) {
         self.mailbox.send(Event::DamageFound);
+    }
+
+    /// See [`Core::drop_damaged_log`](crate::core::Core::drop_damaged_log).
+    #[doc(hidden)]
+    pub fn drop_damaged_log(&self) {
+        self.mailbox.send(Event::LogDamaged);
     }
 }

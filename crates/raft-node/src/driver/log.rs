@@ -107,6 +107,10 @@ pub(super) fn run_fetch<R>(
             Ok(entries) => entries,
             // The entries were purged meanwhile; the follower gets a snapshot.
             Err(StorageError::NoSuchEntry { .. }) => Vec::new(),
+            Err(error) if error.corruption().is_some() => {
+                reports.send(Event::LogDamaged);
+                continue;
+            }
             Err(error) => return Err(StopCause::Log(error)),
         };
         reports.report(Input::Fetched { id, entries });

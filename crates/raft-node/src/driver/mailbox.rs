@@ -40,7 +40,12 @@ pub(super) enum Event<R> {
     /// A thread has found damage in the state.
     DamageFound,
     /// The state machine has stopped applying entries until its state is replaced.
-    StateDamaged,
+    StateDamaged {
+        /// Whether only reads have failed.
+        is_usable: bool,
+    },
+    /// A thread has found damage in the log.
+    LogDamaged,
     /// The results of the lookahead.
     EarlyResponses(Vec<(CommandId, Bytes)>),
     Stop,

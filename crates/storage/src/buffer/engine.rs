@@ -12,7 +12,7 @@ use super::layer::Layer;
 use super::view::Layers;
 use crate::latch::Latch;
 use crate::space::{Disk, SpaceNeeds, fits};
-use crate::{Engine, Restore, StorageError, Table, View, WriteBatch};
+use crate::{Engine, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch};
 
 /// An [`Engine`] that collects batches in memory, and writes them to another engine in bulk.
 ///
@@ -276,6 +276,14 @@ impl Engine for BufferedEngine {
 
     fn reclaim(&self) {
         self.shared.below.reclaim();
+    }
+
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+        self.shared.below.scrub(from, size_max)
+    }
+
+    fn take_repairs(&self) -> Vec<Repair> {
+        self.shared.below.take_repairs()
     }
 }
 

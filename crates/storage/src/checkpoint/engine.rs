@@ -11,14 +11,16 @@ use parking_lot::{Mutex, RwLock};
 use quorate_types::DataId;
 
 use super::file::{self, Label, Writer};
-use super::pointer::{self, checkpoint_path, checkpoints, generation_of_rocks};
+use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
 use crate::descriptors::Patience;
-use crate::files::{create_folder, lock_file, sync_folder};
+use crate::files::{create_folder, evict, lock_file, sync_folder};
 use crate::latch::Latch;
 use crate::space::SpaceNeeds;
 use crate::tree::Content;
-use crate::{Engine, Restore, StorageError, Table, View, WriteBatch, WriteOp};
+use crate::{
+    Engine, Remedy, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch, WriteOp,
+};
 
 /// An [`Engine`] that keeps everything in memory and makes it durable with checkpoint files. A
 /// handle: clones share one content.
@@ -77,6 +79,8 @@ pub(super) struct OpenEngine {
     saved_number: AtomicU64,
     latch: Latch,
     pub(super) patience: Patience,
+    /// The repairs that were not reported yet.
+    repairs: Mutex<Vec<Repair>>,
     _lock: File,
 }
 
@@ -90,8 +94,8 @@ struct Current {
 /// The checkpoint that counts.
 struct Saved {
     label: Label,
-    /// The version of the content that it has.
-    version: u64,
+    /// The version of the content that it has; `None` if it is damaged.
+    version: Option<u64>,
 }
 
 impl CheckpointEngine {
@@ -131,11 +135,12 @@ impl CheckpointEngine {
             data_id: label.data_id,
             writer: Mutex::new(()),
             current: RwLock::new(Current { content, version: 0 }),
-            saved: Mutex::new(Saved { label, version: 0 }),
+            saved: Mutex::new(Saved { label, version: Some(0) }),
             next_number: AtomicU64::new(newest + 1),
             saved_number: AtomicU64::new(label.number),
             latch: Latch::default(),
             patience: Patience::default(),
+            repairs: Mutex::default(),
             _lock: lock,
         };
         shared.patience.begin();
@@ -155,7 +160,7 @@ impl OpenEngine {
         let mut saved = self.saved.lock();
         self.latch.check()?;
         let current = self.current.read().clone();
-        if current.version == saved.version {
+        if Some(current.version) == saved.version {
             return Ok(());
         }
         let label = self.next_label();
@@ -163,7 +168,7 @@ impl OpenEngine {
         let written = write_checkpoint(path.clone(), label, &current.content, &self.patience);
         // An incomplete file must not keep a disk full.
         written.inspect_err(|_| remove(&path))?;
-        self.replace_saved(&mut saved, Saved { label, version: current.version })
+        self.replace_saved(&mut saved, Saved { label, version: Some(current.version) })
     }
 
     /// Lets another checkpoint count, which is complete, and removes the one before.
@@ -182,12 +187,42 @@ impl OpenEngine {
         let writer = self.writer.lock();
         self.latch.check()?;
         let version = self.current.read().version + 1;
-        let replaced = self.replace_saved(&mut saved, Saved { label, version });
+        let replaced = self.replace_saved(&mut saved, Saved { label, version: Some(version) });
         replaced.map_err(|cause| self.latch.stop(cause))?;
         let old = std::mem::replace(&mut *self.current.write(), Current { content, version });
         drop((writer, saved));
         drop_content(old.content, 0);
         Ok(())
+    }
+
+    /// Verifies a part of the checkpoint that counts. The content is in memory, so the next flush
+    /// repairs any damage.
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+        self.latch.check()?;
+        // The lock is busy while the checkpoint is being replaced, which makes reading it needless.
+        let Some(label) = self.saved.try_lock().and_then(|it| it.version.map(|_| it.label)) else {
+            return Ok(Scrubbed::default());
+        };
+        let pointer = self.path.join(POINTER_NAME);
+        evict(&pointer);
+        let path = checkpoint_path(&self.path, label.number);
+        let repair = match pointer::read(&self.path) {
+            Err(error @ StorageError::Io { .. }) => return Err(error),
+            Ok(Some(found)) if found.number == label.number => {
+                match file::scrub(&path, label, from, size_max) {
+                    Err(StorageError::Corrupt { offset, detail, .. }) => {
+                        Repair::new(path, format!("at byte {offset}: {detail}"), Remedy::Rewritten)
+                    }
+                    other => return other,
+                }
+            }
+            _ => Repair::new(pointer, "invalid content", Remedy::Rewritten),
+        };
+        if let Some(mut saved) = self.saved.try_lock().filter(|saved| saved.label == label) {
+            saved.version = None;
+            self.repairs.lock().push(repair);
+        }
+        Ok(Scrubbed::default())
     }
 
     pub(super) fn stop(&self, cause: StorageError) -> StorageError {
@@ -330,6 +365,14 @@ impl Engine for CheckpointEngine {
         // Each flush needs room for a second copy, also the one after the next.
         let total = flush.max((2 * flush).saturating_sub(size(saved))).saturating_sub(written);
         SpaceNeeds { flush, total }
+    }
+
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+        self.shared.scrub(from, size_max)
+    }
+
+    fn take_repairs(&self) -> Vec<Repair> {
+        std::mem::take(&mut self.shared.repairs.lock())
     }
 }
 

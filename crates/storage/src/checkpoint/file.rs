@@ -3,15 +3,16 @@
 //! `docs/disk_format.md` describes the format.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use quorate_types::DataId;
 
 use crate::descriptors::Patience;
 use crate::files::options;
+use crate::scrub::reading::{decode, encode, evict, unreadable};
 use crate::tree::Content;
-use crate::{StorageError, Table};
+use crate::{Scrubbed, StorageError, Table};
 
 /// What a checkpoint file says of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -163,6 +164,42 @@ pub(super) fn read(path: &Path, label: Label, tables: &[Table]) -> Result<Conten
     Err(reader.corrupt("the file ends too early"))
 }
 
+/// Verifies about `size_max` bytes of a checkpoint file. A position is the number of the
+/// checkpoint, an offset, and the checksum of all before it. A file that is newer than the position
+/// was just written, and is not read.
+pub(super) fn scrub(
+    path: &Path,
+    label: Label,
+    from: &[u8],
+    size_max: u64,
+) -> Result<Scrubbed, StorageError> {
+    let [number, offset, checksum] = decode(from);
+    if number != 0 && number != label.number {
+        return Ok(Scrubbed::default());
+    }
+    evict(path);
+    let mut reader = Reader::open(path)?;
+    reader.check_head(label)?;
+    if let Some(checksum) = u32::try_from(checksum).ok().filter(|_| offset > reader.offset) {
+        let sought = reader.file.seek(SeekFrom::Start(offset));
+        sought.map_err(|error| StorageError::io("read", path, error))?;
+        reader.left = reader.left.saturating_sub(offset - reader.offset);
+        reader.offset = offset;
+        reader.checksum = checksum;
+    }
+    while let Some(block) = reader.next_block()? {
+        let size = reader.offset - offset;
+        if block.first() == Some(&KIND_END) && reader.left == 0 {
+            return Ok(Scrubbed { size, next: None });
+        }
+        if size >= size_max {
+            let next = Some(encode([label.number, reader.offset, reader.checksum.into()]));
+            return Ok(Scrubbed { size, next });
+        }
+    }
+    Err(reader.corrupt("the file ends too early"))
+}
+
 struct Reader<'a> {
     path: &'a Path,
     file: BufReader<File>,
@@ -264,7 +301,7 @@ impl<'a> Reader<'a> {
         }
         let mut bytes = vec![0; size];
         let read = self.file.read_exact(&mut bytes);
-        read.map_err(|error| StorageError::io("read", self.path, error))?;
+        read.map_err(|error| unreadable(self.path, self.offset, error))?;
         self.offset += size as u64;
         self.left -= size as u64;
         Ok(bytes)

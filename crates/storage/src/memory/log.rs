@@ -137,6 +137,12 @@ impl MemoryLog {
         self.shared.faults.corrupt_next_read();
     }
 
+    /// Cancels a requested failure of the next read. Applications must not use it.
+    #[doc(hidden)]
+    pub fn forget_damage(&self) {
+        self.shared.faults.forget_read();
+    }
+
     /// Makes the next read of entries fail with `kind`.
     pub fn fail_next_read(&self, kind: io::ErrorKind) {
         self.shared.faults.fail_next_read(kind);

@@ -12,6 +12,7 @@ use super::file::{Cursor, LogFile};
 use crate::StorageError;
 use crate::descriptors::{Patience, Spares};
 use crate::latch::Latch;
+use crate::scrub::reading::unreadable;
 
 /// Is called before every change of the disk, and may make it fail: for tests of failing disks and
 /// power failures.
@@ -57,7 +58,11 @@ pub enum DiskOperation {
 /// a write must check the latch first.
 pub(super) struct GuardedFileSystem {
     guard: Guard,
+    pub(super) last_read: LastRead,
 }
+
+/// The file and the offset of the latest read. raft-engine's errors about damage name neither.
+pub(super) type LastRead = Arc<Mutex<Option<(Arc<Path>, u64)>>>;
 
 #[derive(Clone)]
 struct Guard {
@@ -78,6 +83,7 @@ pub(super) struct GuardedHandle {
 pub(super) struct GuardedReader {
     cursor: Cursor,
     path: Arc<Path>,
+    last_read: LastRead,
 }
 
 pub(super) struct GuardedWriter {
@@ -93,7 +99,7 @@ impl GuardedFileSystem {
         patience: Patience,
         hook: Option<Arc<dyn DiskHook>>,
     ) -> Self {
-        Self { guard: Guard { latch, patience, hook } }
+        Self { guard: Guard { latch, patience, hook }, last_read: LastRead::default() }
     }
 
     fn handle(&self, path: &Path, file: LogFile) -> io::Result<GuardedHandle> {
@@ -200,7 +206,8 @@ impl FileSystem for GuardedFileSystem {
 
     fn new_reader(&self, handle: Arc<GuardedHandle>) -> io::Result<GuardedReader> {
         let cursor = Cursor::new(Arc::clone(&handle.file));
-        Ok(GuardedReader { cursor, path: Arc::clone(&handle.path) })
+        let last_read = Arc::clone(&self.last_read);
+        Ok(GuardedReader { cursor, path: Arc::clone(&handle.path), last_read })
     }
 
     fn new_writer(&self, handle: Arc<GuardedHandle>) -> io::Result<GuardedWriter> {
@@ -231,7 +238,10 @@ impl Handle for GuardedHandle {
 
 impl Read for GuardedReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.cursor.read(buffer).map_err(|error| read_error("read", &self.path, error))
+        let offset = self.cursor.offset;
+        *self.last_read.lock() = Some((Arc::clone(&self.path), offset));
+        let failed = |it: io::Error| io::Error::new(it.kind(), unreadable(&self.path, offset, it));
+        self.cursor.read(buffer).map_err(failed)
     }
 }
 

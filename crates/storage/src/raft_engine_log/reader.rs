@@ -9,7 +9,7 @@ use raft_engine::MessageExt;
 
 use super::store::{OpenLog, panic_text};
 use crate::log::check_range;
-use crate::{EntryKind, LogEntry, LogReader, StorageError};
+use crate::{EntryKind, LogEntry, LogReader, Repair, Scrubbed, StorageError};
 
 /// Tells raft-engine how to get the index of an entry.
 pub(super) struct RaftEntry;
@@ -45,13 +45,22 @@ impl LogReader for RaftEngineLogReader {
         // raft-engine caches the last block in a thread-local variable without recording which log
         // it is from; a new thread has an empty cache.
         let read = || fetch(shared, region, first.get(), end.get(), bytes_max);
-        thread::scope(|scope| {
+        let entries = thread::scope(|scope| {
             let reader = thread::Builder::new().name("quorate-log-read".to_owned());
             let reader = reader
                 .spawn_scoped(scope, read)
                 .map_err(|error| StorageError::io("read", &shared.path, error))?;
             reader.join().unwrap_or_else(|panic| Err(shared.corrupt(panic_text(&*panic))))
-        })
+        });
+        entries.inspect_err(|failure| _ = shared.note_damage(failure))
+    }
+
+    fn scrub(&self, from: &[u8]) -> Result<Scrubbed, StorageError> {
+        self.shared.scrub(from)
+    }
+
+    fn take_repairs(&self) -> Vec<Repair> {
+        std::mem::take(&mut self.shared.findings.lock().unreported)
     }
 }
 

@@ -9,17 +9,19 @@ use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_types::{ByteSize, LogPosition};
 use raft_engine::{Command, Config, Engine, ReadableSize, RecoveryMode};
 
-use super::disk::{DiskHook, GuardedFileSystem, storage_error};
+use super::disk::{DiskHook, GuardedFileSystem, LastRead, storage_error};
 use super::meta::{META_KEY, META_REGION, Meta};
 use super::options::RaftEngineLogOptions;
 use super::owner::LogOwner;
 use super::reader::{RaftEngineLogReader, RaftEntry, encode};
+use super::scrub::Findings;
 use super::tail_check;
 use crate::descriptors::Patience;
 use crate::files::{create_folder, lock_file, refuse_links};
@@ -77,6 +79,12 @@ pub(super) struct OpenLog {
     /// Locked for reading while entries are read, and for writing while entries are replaced or
     /// files removed.
     pub(super) changes: RwLock<()>,
+    /// The number of the newest complete record.
+    pub(super) written: AtomicU64,
+    /// The watermark as it was last written. Locked while that happens.
+    pub(super) watermark: Mutex<Option<(LogOwner, u64)>>,
+    pub(super) findings: Mutex<Findings>,
+    last_read: LastRead,
     /// Locked as long as the store is open.
     _lock: File,
 }
@@ -133,6 +141,7 @@ impl RaftEngineLog {
         let config = config(name, options);
         let patience = Patience::default();
         let disk = GuardedFileSystem::new(Arc::clone(&latch), patience.clone(), hook);
+        let last_read = Arc::clone(&disk.last_read);
         let disk = Arc::new(disk);
         let engine = catch_unwind(AssertUnwindSafe(|| Engine::open_with_file_system(config, disk)));
         let engine = match engine {
@@ -148,6 +157,10 @@ impl RaftEngineLog {
             latch,
             state: RwLock::new((meta.state(), meta.region)),
             changes: RwLock::new(()),
+            written: AtomicU64::new(meta.number),
+            watermark: Mutex::default(),
+            findings: Mutex::default(),
+            last_read,
             _lock: lock,
         };
         let mut log = Self {
@@ -228,6 +241,7 @@ impl RaftEngineLog {
             Err(panic) => return Err(latch.stop(self.shared.panicked(&*panic))),
         }
         self.meta = meta;
+        self.shared.written.store(meta.number, Ordering::SeqCst);
         if sync {
             self.synced = meta.number;
         }
@@ -239,6 +253,8 @@ impl RaftEngineLog {
     fn note(&self) -> Result<(), StorageError> {
         assert_eq!(self.synced, self.meta.number, "only a synced record can be the watermark");
         let Some(owner) = &self.owner else { return Ok(()) };
+        let mut watermark = self.shared.watermark.lock();
+        *watermark = Some((owner.clone(), self.synced));
         let noted = self.patience.repeat(|| owner.note(self.synced));
         noted.map_err(|cause| self.shared.latch.stop(cause))
     }
@@ -346,6 +362,11 @@ impl Drop for RaftEngineLog {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M160))]
     fn drop(&mut self) {
         self.join_remover();
+        // Opening needs the last record, which may be the damaged one.
+        if self.shared.findings.lock().dropped > 0 && self.shared.latch.check().is_ok() {
+            // A failure stops the log, so the watermark stays.
+            let _ = self.write(self.meta, true, |_| Ok(()));
+        }
         if self.owner.is_some() && self.append(&LogBatch::default(), true).is_ok() {
             // After a failure, a later loss of files may go undetected; there is no caller to
             // report it to.
@@ -369,11 +390,18 @@ impl OpenLog {
         action: &'static str,
         error: raft_engine::Error,
     ) -> StorageError {
-        translate(action, &self.path, error)
+        match translate(action, &self.path, error) {
+            StorageError::Corrupt { path, detail, .. } if path == self.path => self.corrupt(detail),
+            other => other,
+        }
     }
 
+    /// Returns the error for damage in what raft-engine has just read.
     pub(super) fn corrupt(&self, detail: String) -> StorageError {
-        corrupt(&self.path, detail)
+        match self.last_read.lock().clone() {
+            Some((file, offset)) => StorageError::Corrupt { path: (*file).into(), offset, detail },
+            None => corrupt(&self.path, detail),
+        }
     }
 
     fn panicked(&self, panic: &(dyn Any + Send)) -> StorageError {
@@ -390,7 +418,11 @@ impl OpenLog {
         match catch_unwind(AssertUnwindSafe(|| self.engine().purge_expired_files())) {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => {
-                self.latch.stop(self.translate("purge", error));
+                // Damaged entries cannot be copied. Their files are removed after a later purge.
+                let failure = self.translate("purge", error);
+                if !self.note_damage(&failure) {
+                    self.latch.stop(failure);
+                }
             }
             Err(panic) => {
                 self.latch.stop(self.panicked(&*panic));

@@ -24,7 +24,7 @@ use crate::latch::Latch;
 use crate::reserve::free_space;
 use crate::space::SpaceNeeds;
 use crate::threads::try_threads;
-use crate::{Engine, Restore, StorageError, Table, View, WriteBatch, WriteOp};
+use crate::{Engine, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch, WriteOp};
 
 /// An [`Engine`] on RocksDB. It is a handle: clones share one database, which is closed when the
 /// last clone and the last view are dropped.
@@ -71,6 +71,8 @@ pub(super) struct OpenEngine {
     pub(super) next_number: AtomicU64,
     pub(super) latch: Latch,
     pub(super) remover: Arc<Remover>,
+    /// The repairs that were not reported yet.
+    pub(super) repairs: Mutex<Vec<Repair>>,
 }
 
 impl RocksEngine {
@@ -130,9 +132,9 @@ impl RocksEngine {
         let options = DbOptions { has_links, ..DbOptions::new(&options, capacity) };
         let number = pointer.map_or(FIRST_GENERATION, |pointer| pointer.generation);
         let folder = generation_path(path, number);
-        let generation = match pointer {
+        let (generation, repair) = match pointer {
             Some(pointer) => open_generation(&folder, pointer.manifest, tables, &options)?,
-            None => create_first(path, &folder, tables, &options)?,
+            None => (create_first(path, &folder, tables, &options)?, None),
         };
         if let Some(files @ 1..) = pointer.map(|pointer| pointer.ingested_files) {
             Ingestion::interrupted(path, files)?.ingest(&generation)?;
@@ -159,6 +161,7 @@ impl RocksEngine {
             latch: Latch::default(),
             remover,
             writer: Mutex::default(),
+            repairs: Mutex::new(Vec::from_iter(repair)),
         };
         shared.options.patience.begin();
         Ok(Self { shared: Arc::new(shared) })
@@ -288,16 +291,17 @@ fn open_generation(
     manifest: Option<Manifest>,
     tables: &[Table],
     options: &DbOptions,
-) -> Result<Generation, StorageError> {
+) -> Result<(Generation, Option<Repair>), StorageError> {
     if !folder.is_dir() {
         let detail = "the folder of the current generation is missing".to_owned();
         return Err(StorageError::Corrupt { path: folder.into(), offset: 0, detail });
     }
+    let mut repair = None;
     if let Some(manifest) = manifest {
-        manifest.repair_current(folder)?;
+        repair = manifest.repair_current(folder)?;
         manifest.check(folder)?;
     }
-    Generation::open(folder, tables, options, false)
+    Ok((Generation::open(folder, tables, options, false)?, repair))
 }
 
 /// Creates the first generation in `first`, before the pointer names it. A crash may have
@@ -388,6 +392,14 @@ impl Engine for RocksEngine {
 
     fn reclaim(&self) {
         self.current().iter().for_each(|current| current.merge_all());
+    }
+
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+        self.shared.scrub(from, size_max)
+    }
+
+    fn take_repairs(&self) -> Vec<Repair> {
+        std::mem::take(&mut self.shared.repairs.lock())
     }
 }
 

@@ -37,6 +37,14 @@ pub(super) fn translate(action: &'static str, path: &Path, error: &rocksdb::Erro
     }
 }
 
+/// Does the same for scrubbing, to which a missing file or an unreadable sector is damage.
+pub(super) fn translate_scrubbed(path: &Path, error: &rocksdb::Error) -> StorageError {
+    match error.as_ref().contains("Input/output error") {
+        true => corrupt(path, error.as_ref()),
+        false => translate("open", path, error),
+    }
+}
+
 fn corrupt(path: &Path, message: &str) -> StorageError {
     if message.contains(DAMAGED_TABLE) {
         // RocksDB's message blames the manifest instead.

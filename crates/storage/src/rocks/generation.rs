@@ -13,7 +13,7 @@ use rocksdb::{
     WriteOptions, properties,
 };
 
-use super::error::translate;
+use super::error::{translate, translate_scrubbed};
 use super::options::DbOptions;
 use super::remover::{Outdated, Remover};
 use super::torn_end::cut_torn_end;
@@ -106,14 +106,21 @@ impl Generation {
 
     /// Fails if RocksDB refuses writes because one of its threads had no file descriptor.
     pub(super) fn check_descriptors(&self) -> Result<(), StorageError> {
+        self.background_failure().filter(|failure| failure.is_lack()).map_or(Ok(()), Err)
+    }
+
+    /// Fails if one of RocksDB's threads has found damage.
+    pub(super) fn check_background_work(&self) -> Result<(), StorageError> {
+        self.background_failure().filter(|it| it.corruption().is_some()).map_or(Ok(()), Err)
+    }
+
+    /// Returns why RocksDB refuses writes, if it does.
+    fn background_failure(&self) -> Option<StorageError> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         options.set_no_slowdown(true);
         let written = self.database().write_opt(rocksdb::WriteBatch::default(), &options);
-        match written.map_err(|error| self.error("write", &error)) {
-            Err(error) if error.is_lack() => Err(error),
-            _ => Ok(()),
-        }
+        written.err().map(|error| self.error("write", &error))
     }
 
     /// Ends all changes of the files for good. The database can still be read.
@@ -167,6 +174,11 @@ impl Generation {
         translate(action, &self.path, error)
     }
 
+    /// Translates an error that scrubbing has met.
+    pub(super) fn scrub_error(&self, error: &rocksdb::Error) -> StorageError {
+        translate_scrubbed(&self.path, error)
+    }
+
     /// Writes a batch to the memtables of all tables, as soon as RocksDB accepts writes.
     pub(super) fn write<'a>(
         &self,
@@ -198,6 +210,7 @@ impl Generation {
         };
         while is_set(properties::IS_WRITE_STOPPED)? {
             self.check_descriptors()?;
+            self.check_background_work()?;
             if started.elapsed() > STALL_AFTER_FAILURE_MAX && is_set(properties::BACKGROUND_ERRORS)?
             {
                 let cause =

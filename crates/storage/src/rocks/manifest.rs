@@ -9,8 +9,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::StorageError;
 use crate::files::{options, read_file, replace_file};
+use crate::{Remedy, Repair, StorageError};
 
 /// The durable part of a manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,16 +49,17 @@ impl Manifest {
 
     /// Makes `CURRENT` name the recorded manifest, if it names a lost one. RocksDB renames that
     /// file before the name of a new manifest is durable, and removes the old one only afterwards.
-    pub(super) fn repair_current(&self, folder: &Path) -> Result<(), StorageError> {
+    pub(super) fn repair_current(&self, folder: &Path) -> Result<Option<Repair>, StorageError> {
         let is_lost = match current(folder) {
             Ok(number) => !path(folder, number).exists(),
             Err(StorageError::Corrupt { .. }) => folder.join(CURRENT).exists(),
             Err(error) => return Err(error),
         };
         if !is_lost || !path(folder, self.number).exists() {
-            return Ok(());
+            return Ok(None);
         }
-        replace_file(folder, CURRENT, format!("{PREFIX}{:06}\n", self.number).as_bytes())
+        replace_file(folder, CURRENT, format!("{PREFIX}{:06}\n", self.number).as_bytes())?;
+        Ok(Some(Repair::new(folder.join(CURRENT), "it named no manifest", Remedy::Rewritten)))
     }
 
     /// Returns whether `CURRENT` names a manifest that exists.

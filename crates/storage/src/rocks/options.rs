@@ -2,7 +2,8 @@
 
 use quorate_types::{ByteSize, DataId};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options,
+    BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, DBCompressionType,
+    LogLevel, Options,
 };
 
 use crate::StorageError;
@@ -155,6 +156,21 @@ impl DbOptions {
     }
 }
 
+/// Returns the options of the database and of its tables for scrubbing.
+pub(super) fn scrubbing_options(is_direct: bool) -> (Options, Options) {
+    let mut database = database_options();
+    database.set_use_direct_reads(is_direct);
+    database.set_max_open_files(SCRUBBED_FILES_MAX);
+    database.set_max_file_opening_threads(1);
+    let mut blocks = block_options(&Cache::new_lru_cache(0));
+    // That makes RocksDB read all of the index and the filter of each file that it opens.
+    blocks.set_partition_pinning_tier(BlockBasedTablePinningTier::All);
+    let mut table = Options::default();
+    table.set_block_based_table_factory(&blocks);
+    table.set_level_compaction_dynamic_level_bytes(true);
+    (database, table)
+}
+
 /// Returns options of a database that loses unflushed data when it is closed, as in a crash. By
 /// default, RocksDB would flush: a failed member would write data that it must not write, and a
 /// test that simulates a crash would find more than a crash leaves.
@@ -181,6 +197,9 @@ fn block_options(cache: &Cache) -> BlockBasedOptions {
     blocks.set_whole_key_filtering(true);
     blocks
 }
+
+/// The least that RocksDB accepts. A scan needs only the files of level 0, and one of each other.
+const SCRUBBED_FILES_MAX: i32 = 20;
 
 /// A read after a range deletion sorts all unflushed ones again, so this many cause a flush.
 const RANGE_DELETIONS_MAX: u32 = 500;

@@ -74,6 +74,11 @@ impl Machine {
         self.kv.store().reader().check_intact().is_err()
     }
 
+    /// Returns whether the state is damaged, even if it is in use.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.kv.store().reader().damage().is_some()
+    }
+
     /// Returns the members, if consensus has not been notified of them.
     pub(crate) fn news(&mut self) -> Option<Arc<TargetMembership>> {
         let roster = self.kv.roster()?;

@@ -54,6 +54,9 @@ impl World<'_> {
         if let Some(count) = running.repair.damage_after.take() {
             handled = inbox.by_ref().take(count).try_for_each(|input| core.handle(input, now));
             core.repair_state(now);
+            if running.machine.kv.store().reader().is_usable() {
+                core.allow_stranding();
+            }
         }
         let handled = handled.and_then(|()| inbox.try_for_each(|input| core.handle(input, now)));
         let outputs = match handled.and_then(|()| running.core.poll(now)) {
@@ -91,6 +94,9 @@ impl World<'_> {
             return Ok(());
         }
         outputs.appends.into_iter().try_for_each(|append| self.append(place, append))?;
+        if let Some(order) = self.running(place).and_then(|it| it.core.take_repair_order()) {
+            self.apply_task(place, ApplyTask::Repair(order));
+        }
         if !outputs.apply.is_empty() {
             self.apply_task(place, ApplyTask::Apply(outputs.apply));
         }

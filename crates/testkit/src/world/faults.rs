@@ -142,6 +142,7 @@ impl World<'_> {
             Fault::DiskFailure { operation, down, .. } => {
                 member.disk_failures.push((*operation, *down));
                 self.order_failure(place, *operation);
+                return self.scrub(place, index, *operation);
             }
             _ => {}
         }

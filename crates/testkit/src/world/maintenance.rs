@@ -239,7 +239,7 @@ impl World<'_> {
     /// Returns maintenance work that is left after everything is healed; `None` if all is done:
     /// alarms are cleared, leases without renewals have expired, garbage collection is complete.
     pub(super) fn chores_left(&self) -> Option<String> {
-        if let Some(place) = self.present().into_iter().find(|place| self.awaits_repair(*place)) {
+        if let Some(place) = self.present().into_iter().find(|place| self.is_damaged(*place)) {
             return Some(format!("member {} has not repaired its state", place + 1));
         }
         let model = self.applied.model();

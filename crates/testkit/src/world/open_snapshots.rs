@@ -105,6 +105,7 @@ impl World<'_> {
         for (to, opened) in on_their_way.chain(standing).filter(|(to, _)| takes_part(*to)) {
             let last = self.holdings[to].issued.last();
             let needed = opened.source.position().index.get().max(last);
+            let needed = needed.max(running.repair.damaged_last);
             Violation::unless(through.index.get() <= needed, "snapshot-followed", || {
                 let from = place + 1;
                 let to = to + 1;

@@ -1,8 +1,10 @@
-//! Members whose state is damaged or lost, and waits for a snapshot from a peer.
+//! Members whose log is damaged, or whose state waits for a snapshot from a peer.
 
 use std::sync::PoisonError;
 
-use quorate_raft_node::{MachineError, StateMachine};
+use quorate_raft_node::{MachineError, RepairOrder, StateMachine};
+use quorate_storage::{LogEntry, LogStore, StorageError};
+use quorate_types::LogIndex;
 
 use super::World;
 use crate::counts::FaultKind;
@@ -15,6 +17,11 @@ impl World<'_> {
     /// Returns whether a running member serves nothing until its state is replaced.
     pub(super) fn awaits_repair(&self, place: usize) -> bool {
         self.members[place].running.as_ref().is_some_and(|it| it.machine.awaits_repair())
+    }
+
+    /// Returns whether a running member has a damaged state, even if it uses it.
+    pub(super) fn is_damaged(&self, place: usize) -> bool {
+        self.members[place].running.as_ref().is_some_and(|it| it.machine.is_damaged())
     }
 
     /// Handles a failure of the state. Damage is repaired while the member runs, or the member
@@ -32,7 +39,9 @@ impl World<'_> {
         let handler = member.running.as_ref().and_then(|it| it.machine.kv.damage_handler());
         let is_repairable = handler.is_some_and(|handler| handler.takes(failure));
         if is_repairable && member.lacks_state {
-            return Ok(());
+            // A member that uses its damaged state may have failed to write to it.
+            self.apply_task(place, ApplyTask::CheckDamage);
+            return self.start_apply(place);
         }
         if !is_repairable || !has_source || !member.has_damage() {
             return self.storage_failed(place, &failure.to_string());
@@ -53,6 +62,80 @@ impl World<'_> {
         self.start_apply(place)
     }
 
+    /// Lets the scrubber find the damage of every second fault before any other read does.
+    pub(super) fn scrub(
+        &mut self,
+        place: usize,
+        fault: usize,
+        operation: DiskOperation,
+    ) -> Result<(), Violation> {
+        let member = &self.members[place];
+        match operation {
+            _ if fault.is_multiple_of(2) => Ok(()),
+            DiskOperation::LogDamage => {
+                let last = member.log.state().last;
+                member.log.forget_damage();
+                self.log_damaged(place, last)
+            }
+            DiskOperation::StateDamage => {
+                let (path, detail) = ("memory-engine".into(), "scrubbed".into());
+                let damage = StorageError::Corrupt { path, offset: 0, detail };
+                self.state_failed(place, &MachineError::new(damage))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Handles new damage of a log entry. The member goes on.
+    pub(super) fn log_damaged(&mut self, place: usize, index: LogIndex) -> Result<(), Violation> {
+        let ordered = self.members[place].take_failure(DiskOperation::LogDamage);
+        Violation::unless(ordered.is_some(), "storage", || {
+            format!("the log of member {} is damaged without an injected fault", place + 1)
+        })?;
+        if let Some(running) = self.running(place) {
+            running.repair.unreadable.push(index);
+        }
+        self.counts.note(FaultKind::LogDamaged);
+        self.drop_damaged_log(place);
+        Ok(())
+    }
+
+    /// Returns whether a read of these log entries meets earlier damage.
+    pub(super) fn are_unreadable(&self, place: usize, entries: &[LogEntry]) -> bool {
+        let Some(running) = &self.members[place].running else { return false };
+        entries.iter().any(|entry| running.repair.unreadable.contains(&entry.position.index))
+    }
+
+    /// Tells consensus that the log is damaged.
+    pub(super) fn drop_damaged_log(&mut self, place: usize) {
+        let last = self.holdings[place].issued.last();
+        let Some(running) = self.running(place) else { return };
+        running.core.drop_damaged_log();
+        running.repair.damaged_last = running.repair.damaged_last.max(last);
+        self.trace.line(self.now, || format!("member {} finds damage in its log", place + 1));
+        self.wake_soon(place);
+    }
+
+    /// Lets the apply thread use a damaged state again, or stop using it.
+    pub(super) fn carry_out_repair(
+        &mut self,
+        place: usize,
+        order: RepairOrder,
+    ) -> Result<(), Violation> {
+        self.trace.line(self.now, || format!("member {} is damaged: {order:?}", place + 1));
+        let Some(running) = self.running(place) else { return Ok(()) };
+        running.machine.kv.damage_handler().iter().for_each(|handler| handler.carry_out(order));
+        if order == RepairOrder::Resume {
+            let held = std::mem::take(&mut running.repair.held_entries);
+            if !held.is_empty() {
+                running.apply_queue.push_front(ApplyTask::Apply(held));
+            }
+            self.serve_again(place)?;
+        }
+        self.report_damage(place);
+        self.start_apply(place)
+    }
+
     /// Lets the apply thread report damage, after its earlier reports.
     pub(super) fn report_damage(&mut self, place: usize) {
         let Some(running) = self.running(place) else { return };
@@ -68,8 +151,13 @@ impl World<'_> {
         if !std::mem::take(&mut self.members[place].lacks_state) {
             return Ok(());
         }
+        self.serve_again(place)
+    }
+
+    fn serve_again(&mut self, place: usize) -> Result<(), Violation> {
         let Some(running) = self.running(place) else { return Ok(()) };
         running.repair.is_damage_known = false;
+        running.repair.held_entries.clear();
         let held = std::mem::take(&mut running.repair.held_reads);
         let parked = self.parked.tickets_of(place);
         self.parked.woken.lock().unwrap_or_else(PoisonError::into_inner).extend(parked);

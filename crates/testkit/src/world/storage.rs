@@ -188,12 +188,17 @@ impl World<'_> {
         member.noise.applies += 1;
         let counter = member.noise.applies;
         let mut noise = Stream::new(self.plan.seed, Purpose::Apply, place as u64, counter);
-        if running.machine.awaits_repair() && !matches!(task, ApplyTask::Install(_)) {
+        let needs_state = !matches!(task, ApplyTask::Install(_) | ApplyTask::Repair(_));
+        if running.machine.awaits_repair() && needs_state {
+            if let ApplyTask::Apply(entries) = task {
+                running.repair.held_entries.extend(entries);
+            }
             self.report_damage(place);
             return self.start_apply(place);
         }
         let report = match task {
             ApplyTask::CheckDamage => return self.start_apply(place),
+            ApplyTask::Repair(order) => return self.carry_out_repair(place, order),
             ApplyTask::Apply(entries) => self.apply(place, entries, &mut noise)?,
             ApplyTask::Install(install) => self.install(place, install)?,
             ApplyTask::OpenSnapshot(to) => self.open_snapshot(place, to)?,
@@ -440,8 +445,13 @@ impl World<'_> {
         let reader = self.members[place].log.reader();
         let Fetch { id, first, end, bytes_max } = fetch;
         let entries = match reader.entries(first, end, bytes_max) {
+            Ok(entries) if self.are_unreadable(place, &entries) => {
+                self.drop_damaged_log(place);
+                return Ok(());
+            }
             Ok(entries) => entries,
             Err(StorageError::NoSuchEntry { .. }) => Vec::new(),
+            Err(error) if error.corruption().is_some() => return self.log_damaged(place, first),
             Err(error) => return self.store_failed(place, &error),
         };
         self.tell(place, Input::Fetched { id, entries });

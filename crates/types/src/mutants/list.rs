@@ -481,6 +481,8 @@ mutants! {
     M342,
     /// Every change of leadership restarts the time of all leases.
     M344,
+    /// A member with a damaged log purges entries that are applied, but not flushed.
+    M375,
     /// A member with a damaged state asks for no snapshot.
     M391,
     /// A member with a damaged state takes no snapshot of entries that its log has.

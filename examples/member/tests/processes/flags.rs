@@ -73,6 +73,7 @@ fn the_kept_history_and_the_replacement_of_members_are_checked() {
         (&[flags[1]][..], "--keep-history is missing"),
         (&[flags[0], "--auto-compaction-retention=1h"], "keep_history is set"),
         (&["--replace-dead-members=5ms"], "replace_dead_members"),
+        (&["--scrub-interval=5ms"], "scrub_interval"),
     ] {
         let mut cluster = Cluster::new(1, "http", wrong);
         cluster.start(0);

@@ -6,7 +6,7 @@
 use quorate_kv_api::HashReportRequest;
 use quorate_types::MemberId;
 
-use super::{Comparison, Report};
+use super::{Comparison, HashMark, Report};
 use crate::StoreError;
 use crate::cluster::membership::Members;
 
@@ -61,8 +61,13 @@ impl Comparison {
 
     /// See [`Reader::open_dispute`](crate::Reader::open_dispute).
     pub(crate) fn open_dispute(&self, members: &Members) -> Option<Vec<u64>> {
+        self.deciders(members).filter(|_| !self.is_undecided).map(|(_, missing)| missing)
+    }
+
+    /// See [`Reader::deciders`](crate::Reader::deciders).
+    pub(crate) fn deciders(&self, members: &Members) -> Option<(HashMark, Vec<u64>)> {
         let missing = members.list().map(|it| it.id).filter(|id| !self.reports.contains_key(id));
-        (!self.is_undecided && self.is_disputed(members)).then(|| missing.collect())
+        self.mark.filter(|_| self.is_disputed(members)).map(|mark| (mark, missing.collect()))
     }
 
     /// Fails if the current run of entries has found `member` to differ from a majority. The run

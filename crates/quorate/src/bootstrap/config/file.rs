@@ -78,6 +78,7 @@ struct Written {
     space_quota: Option<Size>,
     lease_checkpoint_interval: Option<Time>,
     hash_check_interval: Option<Time>,
+    scrub_interval: Option<Time>,
     tree_history: Option<WrittenHistory>,
     tcp: Option<WrittenTcp>,
 }
@@ -283,7 +284,7 @@ impl Written {
         set!(config, written, bytes => log_keep_size, snapshot_rate_max, space_quota);
         set!(config, written, WrittenCompaction::read => auto_compaction);
         set!(config, written, same => compact_when_full);
-        set!(config, written, time => replace_dead_members);
+        set!(config, written, time => replace_dead_members, scrub_interval);
         if let Some(WrittenKeptHistory { duration, size }) = written.keep_history {
             config = config.keep_history(duration.0, size.0);
         }
@@ -342,12 +343,13 @@ mod tests {
     fn history_and_replacement_are_set() {
         let config = read(
             r#"{"data": "d", "keep_history": {"duration": "7days", "size": "1 GiB"},
-                "replace_dead_members": "10min"}"#,
+                "replace_dead_members": "10min", "scrub_interval": "1h"}"#,
         );
         let config = config.expect("all of it is known");
         let kept = config.kept_history.map(|kept| (kept.duration.as_secs(), kept.size));
         assert_eq!(kept, Some((604_800, ByteSize::gib(1))));
         assert_eq!(config.replace_dead_members, Some(Duration::from_secs(600)));
+        assert_eq!(config.scrub_interval, Some(Duration::from_secs(3_600)));
     }
 
     #[test]

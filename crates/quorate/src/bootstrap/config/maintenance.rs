@@ -1,4 +1,4 @@
-//! Settings for what a leader does on its own with the history and with dead members.
+//! Settings for what members do on their own with the history, their files and dead members.
 
 use std::time::Duration;
 
@@ -85,6 +85,23 @@ impl Config {
         self
     }
 
+    /// Sets the time between two readings of all files of this member, which find damage while the
+    /// other members have good copies. 1 s to 10 years, or `None` for never. Default: 7 days.
+    ///
+    /// A reading works a tenth of the time, bypasses caches, and continues after a restart. The
+    /// interval includes the time in which the member is closed.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// let config = quorate::Config::new("data").scrub_interval(Duration::from_secs(86_400));
+    /// assert!(config.scrub_interval(None).validate().is_ok());
+    /// ```
+    #[must_use]
+    pub fn scrub_interval(mut self, scrub_interval: impl Into<Option<Duration>>) -> Self {
+        self.scrub_interval = scrub_interval.into();
+        self
+    }
+
     /// Creates the background maintenance of a member with this configuration.
     pub(crate) fn maintenance(
         &self,
@@ -116,6 +133,9 @@ impl Config {
         let time = |field, time| within(field, time, Duration::from_secs(1), TEN_YEARS);
         if let Some(after) = self.replace_dead_members {
             time("replace_dead_members", after)?;
+        }
+        if let Some(interval) = self.scrub_interval {
+            time("scrub_interval", interval)?;
         }
         if let Some(KeptHistory { duration, size }) = self.kept_history {
             time("keep_history", duration)?;

@@ -15,8 +15,9 @@ use quorate_types::{ByteSize, DataId};
 
 use crate::bootstrap::config::Config;
 use crate::bootstrap::data::identity_file::IdentityFile;
-use crate::bootstrap::data::lost_state::has_peers;
+use crate::bootstrap::data::lost_state::is_alone;
 use crate::bootstrap::data::ownership::{Handover, Owner};
+use crate::bootstrap::data::peers_file::PeersFile;
 use crate::bootstrap::data::seal::{Seal, check_seal, check_seal_for_repair};
 use crate::bootstrap::data::{HeldData, OpenData, draw_data_id};
 use crate::bootstrap::engine::Engine;
@@ -39,8 +40,8 @@ pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> 
 /// Moves a damaged state aside, unless the member is alone. It is kept until a good one has
 /// replaced it. Returns the configuration that creates a new state with the same engine.
 pub(super) fn set_aside(config: &Config, path: &Path) -> Result<Option<Config>, OpenError> {
-    let (path, place) = hold(path, None)?;
-    if !has_peers(config, &place, &owner(&path)?.0) {
+    let (path, _place) = hold(path, None)?;
+    if is_alone(config) {
         return Ok(None);
     }
     let state = path.join("state");
@@ -169,7 +170,7 @@ fn open_stores(
     let data_id = owner.data_id;
     let repairs = Repairs::default();
     let state = path.join("state");
-    let kind = Engine::choose(config, &state)?;
+    let kind = Engine::choose(config, &state, PeersFile::load(&path).map(|file| file.engine))?;
     let engine = kind.open(config, &state, data_id, Some(disk.clone()))?;
     let size = log_size(disk.capacity());
     let options = RaftEngineLogOptions {

@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use quorate_storage::files::{correct_small_file, read_file, replace_file};
-use quorate_storage::{Repair, StorageError};
+use quorate_storage::files::{correct_small_file, evict, read_file, replace_file};
+use quorate_storage::{Remedy, Repair, StorageError};
 use quorate_transport::PeerAddress;
 use quorate_types::{ClusterId, DataId, MemberId};
 
@@ -114,6 +114,18 @@ impl IdentityFile {
             let (body, sum) = text.split_at(text.len().saturating_sub("crc32c 00000000\n".len()));
             sum == format!("crc32c {:08x}\n", crc32c::crc32c(body)).as_bytes()
         })
+    }
+
+    /// Writes `folder/IDENTITY` again if it is damaged. The folder must be locked.
+    pub(crate) fn scrub(&self, folder: &Path) -> Result<Option<Repair>, OpenError> {
+        let path = folder.join(NAME);
+        evict(&path);
+        match Self::load(folder) {
+            Ok(_) => return Ok(None),
+            Err(error @ OpenError::Storage(StorageError::Io { .. })) => return Err(error),
+            Err(_) => self.store(folder)?,
+        }
+        Ok(Some(Repair::new(path, "invalid content", Remedy::Rewritten)))
     }
 
     /// Writes `folder/IDENTITY`. After a crash, the file is complete or does not exist.

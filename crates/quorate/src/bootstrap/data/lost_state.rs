@@ -1,14 +1,22 @@
 //! Opens a member whose state is damaged or missing. Its log and its vote are intact, so it can get
 //! a new state from its peers.
 
+use std::path::Path;
+
 use quorate_mvcc::{Store, StoreError};
 use quorate_storage::{Remedy, Repair, StorageError};
 use quorate_transport::PeerAddress;
+use tracing::error;
 
+#[cfg(feature = "durable")]
+use super::peers_file::PeersFile;
+#[cfg(feature = "durable")]
+use crate::bootstrap::config::Data;
 use crate::bootstrap::config::{Config, Network};
 use crate::bootstrap::data::{HeldData, OpenData};
-use crate::bootstrap::identity::Identity;
 use crate::error::OpenError;
+use crate::member::last_backup;
+use crate::member::repairs::damaged_file;
 
 impl OpenData {
     /// Opens the data of a member and its state machine. If the state is lost and the member has
@@ -17,14 +25,20 @@ impl OpenData {
         let ((data, store), damage) = match Self::open_both(config) {
             Ok(opened) => (opened, None),
             Err(error) => {
-                let Some(damage) = damage_of_state(&error, config) else { return Err(error) };
-                let Some(config) = set_aside(config)? else { return Err(error) };
+                let damage = damage_of_state(&error, config);
+                let aside = damage.as_ref().map_or(Ok(None), |_| set_aside(config))?;
+                let Some((config, damage)) = aside.zip(damage) else {
+                    return Err(with_advice(error, config));
+                };
                 (Self::open_both(&config)?, Some(damage))
             }
         };
         let path = data.place.path().join("state");
         let start = data.log.state().start;
-        if store.applied().index < start.index && has_peers(config, &data.place, &data.identity) {
+        let is_lost = store.applied().index < start.index;
+        if is_lost && is_alone(config) {
+            error!(advice = advice(config), "the state is lost");
+        } else if is_lost {
             let detail =
                 format!("it is missing or ends before the log, which starts after {start}");
             let missing = || StorageError::Corrupt { path, offset: 0, detail }.into();
@@ -49,20 +63,19 @@ impl HeldData {
     pub(crate) fn peers(&self) -> Option<Vec<PeerAddress>> {
         match self {
             #[cfg(feature = "durable")]
-            Self::Folder { path, .. } => super::peers_file::load(path),
+            Self::Folder { path, .. } => PeersFile::load(path).map(|file| file.peers),
             _ => None,
         }
     }
 
-    /// Records the other members durably, unless they are recorded already.
+    /// Records the other members durably, unless they are recorded already. Returns the repair if
+    /// the record was damaged.
     #[cfg_attr(not(feature = "durable"), expect(unused_variables, reason = "no folders"))]
-    pub(crate) fn note_peers(&self, peers: &[PeerAddress]) -> Result<(), StorageError> {
+    pub(crate) fn note_peers(&self, peers: &[PeerAddress]) -> Result<Option<Repair>, OpenError> {
         match self {
             #[cfg(feature = "durable")]
-            Self::Folder { path, .. } if self.peers().is_none_or(|known| known != peers) => {
-                super::peers_file::store(path, peers)
-            }
-            _ => Ok(()),
+            Self::Folder { path, .. } => PeersFile::update(path, peers),
+            _ => Ok(None),
         }
     }
 
@@ -78,19 +91,47 @@ impl HeldData {
 
 /// Describes the repair of a state with this damage.
 pub(crate) fn replacement_of(damage: &StoreError, place: &HeldData) -> Repair {
-    let file = match damage {
-        StoreError::Storage(cause) => cause.corruption().map(|(path, _)| path.to_owned()),
-        _ => None,
-    };
-    let path = file.unwrap_or_else(|| place.path().join("state"));
+    let path = damaged_file(damage).map_or_else(|| place.path().join("state"), Into::into);
     Repair::new(path, damage.to_string(), Remedy::StateReplaced)
 }
 
-/// Returns whether the member has another one to get a state from.
-pub(super) fn has_peers(config: &Config, place: &HeldData, identity: &Identity) -> bool {
-    let peers = place.peers().unwrap_or_else(|| identity.peers());
-    !matches!(config.network, Network::None)
-        && peers.iter().any(|peer| peer.member != identity.member_id)
+/// Returns whether the member is known to have no other one to get a state from. One that has lost
+/// the record of its peers waits until they contact it.
+pub(super) fn is_alone(config: &Config) -> bool {
+    let has_no_peers = match &config.data {
+        #[cfg(feature = "durable")]
+        Data::Folder(path) => PeersFile::load(path).is_some_and(|file| file.peers.is_empty()),
+        _ => OpenData::owner(&config.data).is_ok_and(|(identity, _)| identity.peers().is_empty()),
+    };
+    has_no_peers || matches!(config.network, Network::None)
+}
+
+/// Says which backup a lone member needs.
+fn advice(config: &Config) -> String {
+    let backup = match &config.data {
+        #[cfg(feature = "durable")]
+        Data::Folder(path) => last_backup::noted_in(path),
+        _ => None,
+    };
+    last_backup::advice(backup.as_ref())
+}
+
+/// Adds that to the error of a lone member with a damaged store.
+fn with_advice(mut error: OpenError, config: &Config) -> OpenError {
+    let folder = std::path::absolute(config.data.path()).unwrap_or_default();
+    let is_of_store =
+        |file: &Path| ["log", "state"].iter().any(|it| file.starts_with(folder.join(it)));
+    match &mut error {
+        _ if !is_alone(config) => {}
+        OpenError::Storage(StorageError::Corrupt { path, detail, .. }) if is_of_store(path) => {
+            *detail = format!("{detail}; {}", advice(config));
+        }
+        OpenError::Store(cause) if cause.is_damage() => {
+            error!(advice = advice(config), "the state is damaged");
+        }
+        _ => {}
+    }
+    error
 }
 
 /// Returns the cause of a failed opening if that is damage in the folder of the state.
@@ -110,7 +151,7 @@ fn damage_of_state(error: &OpenError, config: &Config) -> Option<StoreError> {
 fn set_aside(config: &Config) -> Result<Option<Config>, OpenError> {
     match &config.data {
         #[cfg(feature = "durable")]
-        crate::bootstrap::config::Data::Folder(path) => super::folder::set_aside(config, path),
+        Data::Folder(path) => super::folder::set_aside(config, path),
         _ => Ok(None),
     }
 }

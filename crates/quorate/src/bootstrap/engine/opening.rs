@@ -32,9 +32,14 @@ impl Engine {
     }
 
     /// Returns the engine to open `state` with: as configured, or else the one that wrote it, or
-    /// else the default.
-    pub(crate) fn choose(config: &Config, state: &Path) -> Result<Self, OpenError> {
-        let default = if cfg!(feature = "rocksdb") { Self::RocksDb } else { Self::Checkpoint };
+    /// else the `former` one of a lost state, or else the default.
+    pub(crate) fn choose(
+        config: &Config,
+        state: &Path,
+        former: Option<Self>,
+    ) -> Result<Self, OpenError> {
+        let has_rocksdb = cfg!(feature = "rocksdb");
+        let default = if has_rocksdb { former.unwrap_or(Self::RocksDb) } else { Self::Checkpoint };
         let found = Self::of(state)?;
         match (config.engine, found) {
             (Some(expected), Some(found)) if expected != found => {

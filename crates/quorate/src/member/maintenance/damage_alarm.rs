@@ -32,6 +32,9 @@ impl DamageAlarm {
             return None;
         }
         let damage = self.reader.damage()?;
+        if self.reader.members().list().count() > 1 {
+            return None;
+        }
         self.reader.check_intact().ok()?;
         let member_id = self.member.get();
         let alarm = i32::from(AlarmType::Corrupt);
@@ -76,33 +79,91 @@ mod tests {
     use super::*;
     use crate::{Cluster, Config, Error, MemoryData, Node, Range, Watch, error::KvError, hub::Hub};
 
-    fn open(count: usize) -> (Vec<MemoryData>, Vec<Node>) {
+    /// Opens members. Also returns their configurations.
+    fn open(count: usize) -> (Vec<Config>, Vec<Node>) {
         let hub = Hub::new();
         let names = ["a", "b", "c"].into_iter().take(count);
         let cluster = Cluster::of_names("test", names.clone());
-        let data: Vec<_> = names.clone().map(|_| MemoryData::new()).collect();
-        let open = |(name, data)| {
-            let config = Config::in_memory(data).named(name).cluster(cluster.clone());
-            Node::open(config.in_process(&hub).request_timeout(Duration::from_secs(60))).unwrap()
+        let config = |name| {
+            Config::in_memory(&MemoryData::new())
+                .named(name)
+                .cluster(cluster.clone())
+                .in_process(&hub)
+                .heartbeat_interval(Duration::from_millis(40))
+                .election_timeout(Duration::from_millis(400))
+                .request_timeout(Duration::from_secs(60))
         };
-        let nodes: Vec<Node> = names.zip(&data).map(open).collect();
+        let configs: Vec<Config> = names.map(config).collect();
+        let nodes: Vec<Node> = configs.iter().map(|it| Node::open(it.clone()).unwrap()).collect();
         nodes[0].put("k", "v").wait().unwrap();
-        (data, nodes)
+        (configs, nodes)
+    }
+
+    fn until(node: &Node, holds: impl Fn(&Node) -> bool) {
+        while !holds(node) {
+            node.after(Duration::from_millis(5)).wait().unwrap();
+        }
     }
 
     fn until_alarms_are(node: &Node, expected: &[AlarmMember]) {
-        while node.alarms().wait().unwrap().alarms != expected {
-            node.after(Duration::from_millis(5)).wait().unwrap();
-        }
+        until(node, |node| node.alarms().wait().unwrap().alarms == expected);
     }
 
     fn damage() -> StoreError {
         StoreError::Corrupt { table: "live", key: "k".into(), detail: "?" }
     }
 
+    fn needs_backup(node: &Node) -> bool {
+        node.problems().iter().any(|it| it.to_string().contains("restore the newest backup"))
+    }
+
+    fn is_intact(node: &Node) -> bool {
+        node.member().reader().unwrap().damage().is_none()
+    }
+
+    #[test]
+    fn damaged_members_serve_until_an_intact_one_returns() {
+        let (configs, mut nodes) = open(3);
+        nodes[2].get("k").wait().unwrap();
+        nodes.pop().unwrap().close().wait().unwrap();
+        // Neither member can send its state before its own damage is known.
+        nodes.iter().for_each(|node| node.member().reader().unwrap().note(&damage()));
+        for node in &nodes {
+            until(node, needs_backup);
+            node.put("k", "later").wait().unwrap();
+            assert!(node.member().note_failure(damage()).is_damage());
+        }
+        for node in &nodes {
+            assert_eq!(node.get("k").wait().unwrap().unwrap().value, "later");
+            assert_eq!(node.alarms().wait().unwrap().alarms, []);
+        }
+        let _intact = Node::open(configs[2].clone()).unwrap();
+        for node in &nodes {
+            until(node, |node| is_intact(node) && !needs_backup(node));
+            assert_eq!(node.get("k").wait().unwrap().unwrap().value, "later");
+        }
+    }
+
+    #[test]
+    fn a_member_without_a_state_is_elected_if_only_it_has_the_whole_log() {
+        let (configs, mut nodes) = open(3);
+        nodes[2].get("k").wait().unwrap();
+        nodes.pop().unwrap().close().wait().unwrap();
+        nodes[0].put("k", "later").wait().unwrap();
+        nodes.pop().unwrap().kill();
+        let damaged = &nodes[0];
+        assert!(damaged.leader_changes().any(|leader| leader.member.is_none()));
+        damaged.member().reader().unwrap().mark_as_lost(&damage());
+        let behind = Node::open(configs[2].clone()).unwrap();
+        until(damaged, is_intact);
+        for node in [damaged, &behind] {
+            assert_eq!(node.get("k").wait().unwrap().unwrap().value, "later");
+        }
+    }
+
     #[test]
     fn damage_of_a_lone_member_raises_the_alarm() {
-        let (_data, nodes) = open(1);
+        let (_, nodes) = open(1);
         let node = &nodes[0];
         assert!(node.member().note_failure(damage()).is_damage());
         let alarm = AlarmType::Corrupt.into();
@@ -110,13 +171,13 @@ mod tests {
         let refused = node.put("k", "v").wait();
         assert!(matches!(refused, Err(Error::Refused(KvError::Corrupt))), "{refused:?}");
         assert!(node.get("k").wait().unwrap().is_some());
-        assert!(node.problems().iter().any(|it| it.to_string().contains("newest backup")));
+        until(node, needs_backup);
     }
 
     #[test]
     fn each_member_of_a_cluster_repairs_its_damage_and_its_watches_go_on() {
         for count in [2, 3] {
-            let (_data, nodes) = open(count);
+            let (_, nodes) = open(count);
             for (place, node) in nodes.iter().enumerate() {
                 let mut events = node.watch(Watch::key("w")).wait().unwrap().into_events();
                 assert!(node.member().note_failure(damage()).is_retryable());
@@ -133,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_alarm_of_a_member_ends_with_its_removal() {
-        let (_data, nodes) = open(3);
+        let (_, nodes) = open(3);
         let member_id = nodes[2].member_id().get();
         let alarm = AlarmType::Corrupt.into();
         let raise = AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm };

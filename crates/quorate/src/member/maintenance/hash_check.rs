@@ -23,6 +23,10 @@ pub(crate) struct Comparer {
     hashing: Option<Hashing>,
     /// Since when the hashes have differed without a verdict.
     disputed_since: Option<Instant>,
+    /// The mark whose deciding reports the leader awaits, and since when.
+    awaited: Option<(u64, Instant)>,
+    /// The member's last report, and when it was proposed.
+    report: Option<(HashReportRequest, Instant)>,
 }
 
 impl Comparer {
@@ -36,6 +40,8 @@ impl Comparer {
             begun: Instant::ZERO,
             hashing: None,
             disputed_since: None,
+            awaited: None,
+            report: None,
         }
     }
 
@@ -48,6 +54,7 @@ impl Comparer {
         commands: &mut Vec<Command>,
     ) -> Result<Instant, StoreError> {
         self.begin(now)?;
+        commands.extend(self.lost_report(now));
         if let Some(hashing) = &mut self.hashing {
             if let Some(found) = hashing.step(RECORDS_MAX)? {
                 self.hashing = None;
@@ -57,6 +64,7 @@ impl Comparer {
                     compact_revision: found.compact_revision,
                     hash: found.hash,
                 };
+                self.report = Some((report, now));
                 commands.push(report.into());
             } else {
                 return Ok(now + PAUSE);
@@ -77,6 +85,38 @@ impl Comparer {
     /// Drops the hash in progress, because the state is being replaced.
     pub(crate) fn cancel(&mut self) {
         self.hashing = None;
+        self.report = None;
+        self.mark = 0;
+    }
+
+    /// Postpones the next mark while the hashes differ, and a member that can decide responds. It
+    /// may need longer than the interval, and the mark would count it as missing. Only the leader
+    /// calls this.
+    pub(crate) fn await_deciders(&mut self, now: Instant, health: Option<&HealthReport>) {
+        let Some(((mark, missing), interval)) = self.reader.deciders().zip(self.interval) else {
+            return;
+        };
+        let known = self.awaited.filter(|(index, _)| *index == mark.index);
+        let (_, since) = *self.awaited.insert(known.unwrap_or((mark.index, now)));
+        let is_in_vain = mark.revision <= self.reader.compact_revision()
+            && now >= since + WAIT_AFTER_COMPACTION_MAX;
+        let silence_max = interval.min(DISPUTE_WAIT);
+        if !is_in_vain && missing.into_iter().any(|id| self.responds(id, health, silence_max)) {
+            self.next_mark = self.next_mark.max(Some(now + silence_max));
+        }
+    }
+
+    fn responds(&self, id: u64, health: Option<&HealthReport>, silence_max: Duration) -> bool {
+        let report = MemberId::from_u64(id).and_then(|member| health?.get(member));
+        id == self.member.get() || report.is_some_and(|it| it.silent < silence_max)
+    }
+
+    /// Returns the member's report again if it could decide, and has not been applied.
+    fn lost_report(&mut self, now: Instant) -> Option<Command> {
+        let (report, at) = self.report.as_mut().filter(|(_, at)| now >= *at + REPORT_TIMEOUT)?;
+        let (mark, missing) = self.reader.deciders()?;
+        *at = now;
+        (mark.index == report.mark && missing.contains(&report.member_id)).then(|| (*report).into())
     }
 
     /// Returns the mark of a new comparison, if the hashes of the last one differ and no member
@@ -92,10 +132,7 @@ impl Comparer {
             return None;
         };
         let since = *self.disputed_since.get_or_insert(now);
-        let responds = |id: u64| {
-            let report = MemberId::from_u64(id).and_then(|member| health?.get(member));
-            id == self.member.get() || report.is_some_and(|it| it.silent < DISPUTE_WAIT)
-        };
+        let responds = |id| self.responds(id, health, DISPUTE_WAIT);
         if now < since + DISPUTE_WAIT || missing.into_iter().any(responds) {
             return None;
         }
@@ -141,16 +178,22 @@ const RECORDS_MAX: usize = 2_000;
 /// restart.
 const DISPUTE_WAIT: Duration = Duration::from_secs(30);
 
+/// A member that has not begun its hash before a compaction never reports.
+const WAIT_AFTER_COMPACTION_MAX: Duration = Duration::from_secs(3_600);
+
+/// The time after which a proposed report counts as lost.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The pause between two steps, which leaves disk bandwidth to other work.
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use quorate_kv_api::{AlarmMember, AlarmType, GUARDED_VERSION};
+    use quorate_raft_node::core::MemberReport;
     use quorate_storage::{Engine as _, Table, WriteBatch};
 
+    use super::*;
     use crate::{Cluster, Config, Error, MemoryData, Node, error::KvError, hub::Hub};
 
     /// Members that compare their hashes often.
@@ -159,15 +202,20 @@ mod tests {
         cluster: Cluster,
         data: Vec<MemoryData>,
         nodes: Vec<Node>,
+        interval: Option<Duration>,
     }
 
     const NAMES: [&str; 3] = ["a", "b", "c"];
 
     impl Compared {
         fn of(count: usize) -> Self {
+            Self::every(Some(Duration::from_secs(5)), count)
+        }
+
+        fn every(interval: Option<Duration>, count: usize) -> Self {
             let cluster = Cluster::of_names("test", NAMES.into_iter().take(count));
             let data = (0..count).map(|_| MemoryData::new()).collect();
-            let mut all = Self { hub: Hub::new(), cluster, data, nodes: Vec::new() };
+            let mut all = Self { hub: Hub::new(), cluster, data, nodes: Vec::new(), interval };
             all.nodes = (0..count).map(|place| all.open(place)).collect();
             all.nodes[0].put("k", "v").wait().unwrap();
             all.until(|node| node.members().wait().unwrap().version >= GUARDED_VERSION);
@@ -178,8 +226,7 @@ mod tests {
             let config = Config::in_memory(&self.data[place]).named(NAMES[place]);
             let config = config.cluster(self.cluster.clone()).in_process(&self.hub);
             let config = config.request_timeout(Duration::from_secs(60));
-            // A member that has not reported by the next mark counts as missing.
-            Node::open(config.hash_check_interval(Duration::from_secs(5))).unwrap()
+            Node::open(config.hash_check_interval(self.interval)).unwrap()
         }
 
         /// Removes a record from the second member. No checksum detects that.
@@ -226,6 +273,37 @@ mod tests {
         let refused = all.nodes[0].put("k", "v").wait();
         assert!(matches!(refused, Err(Error::Refused(KvError::Corrupt))), "{refused:?}");
         assert!(all.nodes[0].get("k").wait().unwrap().is_some());
+    }
+
+    #[test]
+    fn the_leader_waits_for_the_deciding_member_as_long_as_it_responds() {
+        let mut all = Compared::every(None, 3);
+        let slow = all.nodes[2].member_id();
+        all.nodes.pop().unwrap().close().wait().unwrap();
+        all.falsify();
+        let reader = all.nodes[1].member().reader().unwrap().clone();
+        let mut marked = all.nodes[0].member().propose(&HashMarkRequest {}.into(), DISPUTE_WAIT);
+        assert!(marked.wait().unwrap().is_ok());
+        all.until(|_| reader.open_dispute().is_some());
+        let own = all.nodes[1].member_id();
+        drop(all);
+        // Returns after how many seconds a leader ends the comparison with a new mark.
+        let end = |interval: u64, silent: Duration| {
+            let mut comparer =
+                Comparer::new(reader.clone(), own, Some(Duration::from_secs(interval)));
+            let last = quorate_types::LogIndex::new(0);
+            let members = vec![MemberReport { member: slow, matched: last, silent, version: 6 }];
+            let health = HealthReport { taken: Instant::ZERO, last, known_change: None, members };
+            (0..1_000).find(|seconds| {
+                let now = Instant::ZERO + Duration::from_secs(*seconds);
+                comparer.await_deciders(now, Some(&health));
+                let mut commands = Vec::from_iter(comparer.end_dispute(now, Some(&health)));
+                comparer.step(now, true, &mut commands).unwrap();
+                !commands.is_empty()
+            })
+        };
+        assert_eq!([5, 100].map(|interval| end(interval, Duration::ZERO)), [None, None]);
+        assert_eq!([5, 100].map(|interval| end(interval, DISPUTE_WAIT)), [Some(5), Some(30)]);
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quorate_mvcc::{Members, Reader};
 use quorate_transport::PeerAddress;
 use quorate_transport::events::defer;
-use quorate_types::MemberId;
-use tracing::{Level, info, warn};
+use quorate_types::{Instant, MemberId};
+use tracing::{Level, error, info, warn};
 
 use crate::address;
 use crate::bootstrap::data::HeldData;
@@ -18,6 +18,8 @@ use crate::member::Member;
 #[derive(Default)]
 pub(super) struct StateRepair {
     is_repairing: bool,
+    /// Since when the state has waited without an arriving snapshot.
+    waits_since: Option<Instant>,
     /// The members whose addresses were recorded; `None` before the first look at an intact state.
     recorded: Option<Arc<Members>>,
 }
@@ -30,10 +32,12 @@ impl StateRepair {
             member.driver.check_damage();
             self.is_repairing = true;
         }
-        if reader.check_intact().is_err() {
+        let waits = reader.check_intact().is_err();
+        self.look_at_need(member, reader, waits);
+        if waits {
             return false;
         }
-        if std::mem::take(&mut self.is_repairing) {
+        if reader.damage().is_none() && std::mem::take(&mut self.is_repairing) {
             let member = member.member_id;
             let revision = reader.revision();
             defer(Level::INFO, move || info!(%member, revision, "state is repaired"));
@@ -45,17 +49,37 @@ impl StateRepair {
         }
         let members = reader.members();
         let is_known = self.recorded.as_ref().is_some_and(|known| Arc::ptr_eq(known, &members));
-        if !is_known
-            && members.are_kept()
-            && let Err(error) = place.note_peers(&peers_of(&members, member))
-        {
-            defer(
-                Level::WARN,
-                move || warn!(%error, "cannot record the addresses of the other members"),
-            );
+        if !is_known && members.are_kept() {
+            match place.note_peers(&peers_of(&members, member)) {
+                Ok(repair) => repair.into_iter().for_each(|repair| member.repairs.note(repair)),
+                Err(error) => defer(Level::WARN, move || warn!(%error, "cannot record the peers")),
+            }
         }
         self.recorded = Some(members);
         true
+    }
+
+    /// Makes the next look verify the recorded addresses.
+    pub(super) fn scrub(&mut self) {
+        self.recorded = None;
+    }
+
+    /// Reports when no other member replaces a damaged state.
+    fn look_at_need(&mut self, member: &Member, reader: &Reader, waits: bool) {
+        let now = member.driver.now();
+        let is_idle = waits && member.driver.snapshots().is_empty();
+        self.waits_since = self.waits_since.or(Some(now)).filter(|_| is_idle);
+        let patience = member.election_timeout * TIMEOUTS_BEFORE_ADVICE;
+        let needs_backup = match waits {
+            true => self.waits_since.is_some_and(|since| now >= since + patience),
+            false => reader.damage().is_some(),
+        };
+        if member.repairs.set_needs_backup(needs_backup)
+            && let Some(problem) = member.repairs.need_of_backup()
+        {
+            let member = member.member_id;
+            defer(Level::ERROR, move || error!(%member, %problem, "damage cannot be repaired"));
+        }
     }
 }
 
@@ -66,3 +90,6 @@ fn peers_of(members: &Members, own: &Member) -> Vec<PeerAddress> {
     });
     peers.collect()
 }
+
+/// Several peers have been asked for a snapshot by then.
+const TIMEOUTS_BEFORE_ADVICE: u32 = 10;

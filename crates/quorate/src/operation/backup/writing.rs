@@ -103,6 +103,14 @@ impl Source {
     pub fn write(
         &self,
         writer: impl Write,
+        options: Options<'_>,
+    ) -> Result<BackupInfo, BackupError> {
+        self.write_all(writer, options).inspect(|info| self.member.repairs.note_backup(info))
+    }
+
+    fn write_all(
+        &self,
+        writer: impl Write,
         mut options: Options<'_>,
     ) -> Result<BackupInfo, BackupError> {
         // The state is held only while the consistent view is created and while a block is read: a

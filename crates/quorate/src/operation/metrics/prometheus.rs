@@ -29,7 +29,7 @@ impl Metrics {
         self.tree(&mut text);
         super::prefixes::render(&self.prefixes, &mut text);
         self.disk(&mut text);
-        crate::member::repairs::render(self.repairs_count, &self.repairs, &mut text);
+        crate::member::repairs::render(self, &mut text);
         self.peers(&mut text);
         self.connections(&mut text);
         self.descriptors(&mut text);
