@@ -56,23 +56,21 @@ fn hold(me: &Actor) -> Result<(), ActorError> {
     Ok(())
 }
 
-/// Also revokes a lease behind each deletion, and renews it then.
+/// Also revokes a lease behind the deletion, and renews it then. All that ends before the recovery.
 fn delete(me: &Actor) -> Result<(), ActorError> {
     let db = me.db().with_timeout(secs(60));
     me.sleep(secs(5));
-    while me.now() < Instant::ZERO + secs(12) {
-        let lease = db.lease_grant(60).wait()?.id;
-        for key in 0..4 {
-            db.put(format!("many/{key}"), "").wait()?;
-        }
-        let deletion = db.delete_prefix("many/");
-        me.sleep(millis(500));
-        let revocation = db.lease_revoke(lease);
-        me.sleep(millis(500));
-        let renewal = db.lease_keep_alive(lease).wait()?;
-        let revoked = revocation.wait()?;
-        deletion.wait()?;
-        crate::ensure!(renewal.ttl == 0, "{renewal:?} follows {revoked:?}");
+    let lease = db.lease_grant(60).wait()?.id;
+    for key in 0..4 {
+        db.put(format!("many/{key}"), "").wait()?;
     }
+    let deletion = db.delete_prefix("many/");
+    me.sleep(millis(500));
+    let revocation = db.lease_revoke(lease);
+    me.sleep(millis(500));
+    let renewal = db.lease_keep_alive(lease).wait()?;
+    let revoked = revocation.wait()?;
+    deletion.wait()?;
+    crate::ensure!(renewal.ttl == 0, "{renewal:?} follows {revoked:?}");
     Ok(())
 }
