@@ -1,6 +1,6 @@
-//! Retries while the process has no free file descriptors.
+//! Retries while the process has no free file descriptors, or the disk has no room.
 //!
-//! The operating system then refuses to open a file before anything has changed. The application's
+//! Without descriptors, the operating system refuses to open a file before anything has changed. The application's
 //! connections may be the cause, and most of them end soon. So this is not a disk failure, and an
 //! open store waits and retries. A store that is still being opened fails at once, since its caller
 //! can handle the error.
@@ -8,19 +8,22 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 
 use crate::StorageError;
+use crate::space::{Disk, is_full};
 
-/// Whether a store waits for file descriptors. Clones share the state.
+/// Whether a store waits for file descriptors and for room. Clones share the state.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Patience {
     is_open: Arc<AtomicBool>,
+    /// Without it, a full disk is a failure.
+    disk: Arc<OnceLock<Arc<dyn Disk>>>,
 }
 
 /// File descriptors that are reserved for a library that cannot wait: dropping this frees them for
@@ -34,6 +37,47 @@ impl Patience {
     /// Enables the waiting, since the store is open now.
     pub(crate) fn begin(&self) {
         self.is_open.store(true, Ordering::Relaxed);
+    }
+
+    /// Enables the waiting for room on `disk`.
+    pub(crate) fn begin_on(&self, disk: Arc<dyn Disk>) {
+        self.disk.get_or_init(|| disk);
+    }
+
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn waits_for_room(&self) -> bool {
+        self.disk.get().is_some()
+    }
+
+    /// Repeats `attempt` while the disk is full, each time when `size` bytes fit.
+    pub(crate) fn repeat_with_room<T>(
+        &self,
+        size: impl Fn() -> u64,
+        mut attempt: impl FnMut() -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let waits = || self.disk.get().is_some_and(|disk| disk.wait_for(size().max(1)));
+        loop {
+            match self.repeat(&mut attempt) {
+                Err(error) if is_full(&error) && waits() => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Repeats a small or urgent write of `size` bytes while the disk is full. It uses the reserve
+    /// before it waits.
+    pub(crate) fn repeat_with_reserve<T>(
+        &self,
+        size: u64,
+        mut attempt: impl FnMut() -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let finds_room = || self.disk.get().is_some_and(|it| it.draw(size) || it.wait_for(0));
+        loop {
+            match self.repeat(&mut attempt) {
+                Err(error) if is_full(&error) && finds_room() => {}
+                result => return result,
+            }
+        }
     }
 
     /// Repeats `attempt` while it fails for lack of file descriptors. Such a failure must have

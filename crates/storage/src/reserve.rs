@@ -5,7 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_types::ByteSize;
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
 use rustix::io::Errno;
@@ -13,7 +16,7 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::StorageError;
 use crate::files::options;
-use crate::space::Disk;
+use crate::space::{Disk, fits};
 
 /// A file without content that only occupies disk space.
 ///
@@ -43,7 +46,7 @@ impl Reserve {
         let folder = self.folder();
         let (free, _) = free_space(folder)?;
         let is_there = fs::symlink_metadata(&self.path).is_ok();
-        if free < self.size.bytes() || self.exceeds_quota(folder) {
+        if self.is_short(free) {
             if is_there {
                 fs::remove_file(&self.path)
                     .map_err(|error| StorageError::io("remove", &self.path, error))?;
@@ -51,7 +54,8 @@ impl Reserve {
             return Ok(true);
         }
         // The reserve must not fill the disk itself.
-        if !is_there && free >= 4 * self.size.bytes() && self.set_aside().is_err() {
+        if !is_there && free >= 4 * self.size.bytes() && self.set_aside(self.size.bytes()).is_err()
+        {
             // Not every file system supports this, and a process may have a limit for the size of
             // its files.
             let _ = fs::remove_file(&self.path);
@@ -59,19 +63,44 @@ impl Reserve {
         Ok(false)
     }
 
-    /// Calls [`Self::take`], and returns the disk of the folder. Not for applications.
+    /// Returns the disk of the folder, and creates the reserve if there is room. A small disk gets
+    /// a smaller one. Not for applications.
     ///
     /// # Errors
     ///
     /// As [`Self::take`].
     #[doc(hidden)]
     pub fn into_disk(self) -> Result<Arc<dyn Disk>, StorageError> {
-        let is_full = self.take()?;
-        let (_, capacity) = free_space(self.folder())?;
-        let may_exceed_quota = AtomicBool::new(is_full);
-        let has_reserve = self.path.exists() || is_full && capacity / 4 > self.size.bytes();
-        let has_reserve = AtomicBool::new(has_reserve);
-        Ok(Arc::new(FolderDisk { reserve: self, capacity, may_exceed_quota, has_reserve }))
+        let (free, capacity) = free_space(self.folder())?;
+        let size = self.size.min(ByteSize::new(capacity / RESERVES_PER_DISK));
+        let reserve = Self { size, ..self };
+        let is_full = reserve.is_short(free) || reserve.take()?;
+        Ok(Arc::new(FolderDisk {
+            capacity,
+            may_exceed_quota: AtomicBool::new(is_full),
+            has_reserve: AtomicBool::new(
+                reserve.path.exists() || free < 4 * size.bytes() || is_full,
+            ),
+            kept: (size.bytes() / 8).min(reserve.held().saturating_sub(2 * STEP)),
+            lent: Mutex::default(),
+            allows_waits: AtomicBool::new(false),
+            reserve,
+        }))
+    }
+
+    fn is_short(&self, free: u64) -> bool {
+        free < self.size.bytes() || self.exceeds_quota(self.folder())
+    }
+
+    /// Returns the size of the file.
+    fn held(&self) -> u64 {
+        fs::symlink_metadata(&self.path).map_or(0, |file| file.len())
+    }
+
+    /// Shortens the file to `size` bytes. Returns whether it was longer.
+    fn cut(&self, size: u64) -> bool {
+        let cut = || options().write(true).open(&self.path)?.set_len(size);
+        self.held() > size && cut().is_ok()
     }
 
     fn folder(&self) -> &Path {
@@ -87,12 +116,12 @@ impl Reserve {
         open(folder, flags, Mode::empty()).and_then(allocate) == Err(Errno::DQUOT)
     }
 
-    fn set_aside(&self) -> io::Result<()> {
-        if file_size_max() < self.size.bytes() {
+    fn set_aside(&self, size: u64) -> io::Result<()> {
+        if file_size_max() < size {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let file = options().create(true).write(true).open(&self.path)?;
-        Ok(fallocate(&file, FallocateFlags::empty(), 0, self.size.bytes())?)
+        Ok(fallocate(&file, FallocateFlags::empty(), 0, size)?)
     }
 }
 
@@ -103,8 +132,14 @@ struct FolderDisk {
     capacity: u64,
     /// Whether a disk quota may have been used up ever since the opening.
     may_exceed_quota: AtomicBool,
-    /// Whether the disk is large enough for a reserve, and supports it.
+    /// Whether the disk supports a reserve, as far as that is known.
     has_reserve: AtomicBool,
+    /// The part of the reserve that is kept for the next opening. Each opening leaves a little to
+    /// draw on, so that a member can be elected.
+    kept: u64,
+    /// The bytes that openings have borrowed. Locked while the size of the reserve changes.
+    lent: Mutex<u64>,
+    allows_waits: AtomicBool,
 }
 
 impl Disk for FolderDisk {
@@ -130,16 +165,12 @@ impl Disk for FolderDisk {
         if !self.has_reserve.load(Ordering::Relaxed) {
             return 0;
         }
-        let size = fs::symlink_metadata(&self.reserve.path).map_or(0, |file| file.len());
-        self.reserve.size.bytes().saturating_sub(size)
+        self.reserve.size.bytes().saturating_sub(self.reserve.held())
     }
 
     fn shrink_reserve(&self) {
-        if self.reserve_missing() == 0 {
-            // Without a reserve there is nothing to free.
-            let file = options().write(true).open(&self.reserve.path);
-            let _ = file.and_then(|file| file.set_len(self.reserve.size.bytes() / 2));
-        }
+        let _resizing = self.lent.lock();
+        self.reserve.cut(self.reserve.size.bytes() / 2);
     }
 
     fn refill_reserve(&self) {
@@ -150,9 +181,54 @@ impl Disk for FolderDisk {
         let is_final = |error: io::Error| {
             matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::FileTooLarge)
         };
-        if self.reserve.set_aside().is_err_and(is_final) {
+        let _resizing = self.lent.lock();
+        if self.reserve.set_aside(self.reserve.size.bytes()).is_err_and(is_final) {
             self.has_reserve.store(false, Ordering::Relaxed);
         }
+    }
+
+    fn drawable(&self) -> u64 {
+        self.reserve.held().saturating_sub(self.kept)
+    }
+
+    fn draw(&self, size: u64) -> bool {
+        let _resizing = self.lent.lock();
+        let rest = self.reserve.held().checked_sub(size.max(1).next_multiple_of(BLOCK));
+        rest.is_some_and(|rest| rest >= self.kept && self.reserve.cut(rest))
+    }
+
+    fn lend(&self) -> bool {
+        let mut lent = self.lent.lock();
+        let held = self.reserve.held();
+        let has_lent = self.reserve.cut(held.saturating_sub(LOAN));
+        *lent += held.saturating_sub(self.reserve.held());
+        has_lent
+    }
+
+    fn take_back(&self) {
+        let mut lent = self.lent.lock();
+        let held = self.reserve.held();
+        // One step stays free for the other small files of an opening.
+        for steps in 1..std::mem::take(&mut *lent) / STEP {
+            if self.reserve.set_aside(held + steps * STEP).is_err() {
+                self.reserve.cut(held + steps.saturating_sub(2) * STEP);
+                break;
+            }
+        }
+    }
+
+    fn wait_for(&self, size: u64) -> bool {
+        while self.allows_waits.load(Ordering::Relaxed) {
+            thread::sleep(PAUSE);
+            if fits(size, self.free()) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn allow_waits(&self, are_allowed: bool) {
+        self.allows_waits.store(are_allowed, Ordering::Relaxed);
     }
 }
 
@@ -170,6 +246,19 @@ pub(crate) fn free_space(folder: &Path) -> Result<(u64, u64), StorageError> {
 fn file_size_max() -> u64 {
     getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX)
 }
+
+/// The reserve takes at most one of so many parts of a disk.
+const RESERVES_PER_DISK: u64 = 16;
+
+/// An opening borrows this much at a time, and returns it in steps.
+const LOAN: u64 = 1 << 20;
+const STEP: u64 = 32 << 10;
+
+/// File systems free whole blocks, usually of this size.
+const BLOCK: u64 = 4 << 10;
+
+/// The pause between attempts on a full disk.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// More than any disk has. Sums of such sizes do not overflow.
 const CAPACITY_MAX: u64 = 1 << 56;

@@ -4,6 +4,8 @@ use std::fmt::Debug;
 
 use quorate_types::ByteSize;
 
+use crate::StorageError;
+
 /// The file system that contains a data folder.
 pub trait Disk: Debug + Send + Sync {
     /// Returns its size in bytes.
@@ -15,11 +17,36 @@ pub trait Disk: Debug + Send + Sync {
     /// Returns the bytes that the reserve has given away.
     fn reserve_missing(&self) -> u64;
 
-    /// Frees half of the reserve for a member that runs. The rest is for its next opening.
+    /// Frees half of the reserve, for deletions and flushes.
     fn shrink_reserve(&self);
 
     /// Restores the reserve.
     fn refill_reserve(&self);
+
+    /// Returns the bytes that [`Self::draw`] can free. The rest of the reserve is for openings.
+    fn drawable(&self) -> u64;
+
+    /// Frees room for `size` bytes from the reserve. Returns whether it had them.
+    fn draw(&self, size: u64) -> bool;
+
+    /// Frees a part of the reserve for the opening of a store. Returns whether it had one.
+    fn lend(&self) -> bool;
+
+    /// Returns to the reserve what the openings have not used, before another program takes it.
+    fn take_back(&self);
+
+    /// Pauses, and waits until `size` bytes fit. Returns false as soon as waits are not allowed.
+    fn wait_for(&self, size: u64) -> bool;
+
+    /// Sets whether stores wait for room, or fail. At first they fail.
+    fn allow_waits(&self, are_allowed: bool);
+}
+
+/// Returns whether a change was refused for lack of room, and may be repeated. After a failed sync
+/// it is unknown what the disk has.
+pub fn is_full(error: &StorageError) -> bool {
+    matches!(error, StorageError::Io { action, cause, .. }
+        if *action != "sync" && cause.kind() == std::io::ErrorKind::StorageFull)
 }
 
 /// The free space that an engine needs for the content that it has now, in bytes.

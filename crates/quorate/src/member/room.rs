@@ -40,6 +40,8 @@ pub(crate) struct Measured {
     for_copies: Option<u64>,
     /// Whether this member or a quorum has lost even the space that is kept free.
     is_exhausted: bool,
+    /// The least free space since there has been no room for commands.
+    free_min: Option<u64>,
     at: Instant,
     /// The bytes of commands that were admitted since.
     admitted: u64,
@@ -51,6 +53,14 @@ impl Measured {
     /// Returns the bytes of commands that may be proposed.
     pub(crate) fn bytes(&self) -> Option<u64> {
         self.common.map(|bytes| if self.is_exhausted { 0 } else { bytes })
+    }
+
+    /// Returns whether a disk that had no room for commands has gained free space.
+    fn has_grown_to(&mut self, free: u64) -> bool {
+        let has_grown = self.free_min.is_some_and(|least| free >= least + FREE_MIN);
+        let least = self.free_min.filter(|_| !has_grown).map_or(free, |least| least.min(free));
+        self.free_min = (self.own.bytes == 0).then_some(least);
+        has_grown
     }
 
     /// Estimates the bytes of the commands between a revision and the last sample.
@@ -84,6 +94,11 @@ impl Room {
     /// Returns whether `size` bytes can be written without taking the last space from the log.
     pub(crate) fn fits(&self, size: u64) -> bool {
         self.disk.as_ref().is_none_or(|disk| fits(size, disk.free()))
+    }
+
+    /// Sets whether the stores wait for room. A member that opens or closes must not.
+    pub(crate) fn allow_waits(&self, are_allowed: bool) {
+        self.disk.iter().for_each(|disk| disk.allow_waits(are_allowed));
     }
 
     /// Returns whether a flush fits. If not, it is requested again when it does.
@@ -183,9 +198,12 @@ impl Member {
         let (Some(disk), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
         self.measure_room();
         let own = self.room.measured.lock().own;
-        self.driver.set_room(own, disk.free().saturating_sub(LEFT_FOR_LOG) / 2);
+        let free = disk.free();
+        self.driver.set_room(own, (free + disk.drawable()).saturating_sub(LEFT_FOR_LOG) / 2);
         let is_waiting = self.room.is_flush_waiting.load(Ordering::Relaxed);
-        if is_waiting && self.room.fits(reader.engine().space_needs().flush) {
+        // A flush also resumes the merges that had no room.
+        let has_grown = self.room.measured.lock().has_grown_to(free);
+        if has_grown || is_waiting && self.room.fits(reader.engine().space_needs().flush) {
             let _abandoned = self.driver.flush();
         }
         if own.is_exhausted && self.driver.leadership().leads {

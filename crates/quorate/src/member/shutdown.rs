@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::maintenance::{self, Maintenance};
+use crate::member::room::Room;
 
 /// The request to stop a member.
 struct Order {
@@ -29,7 +30,7 @@ struct Order {
 }
 
 /// The owner's handle to stop a member. Dropping it closes the member.
-pub(crate) struct Owner(Option<Completer<Order>>);
+pub(crate) struct Owner(Option<Completer<Order>>, Arc<Room>);
 
 /// Starts the thread. It holds the data folder until the member has stopped.
 pub(crate) fn start(
@@ -41,6 +42,7 @@ pub(crate) fn start(
     let (order, mut ordered) = completion::<Order>();
     // Tasks renew leases, so they must not wait for the disk as the maintenance does.
     let tasks = spawn("quorate-timers", Duty::Background, member.driver.timers_body())?;
+    let room = member.room.clone();
     let body = move || {
         member.driver.guard(THREAD, || maintenance::run(&member, maintenance, scrubber, &place));
         if member.driver.stop_cause().is_some_and(|cause| cause.is_data_lost())
@@ -67,13 +69,15 @@ pub(crate) fn start(
         done.complete(ended);
     };
     spawn(THREAD, Duty::Background, body)?;
-    Ok(Owner(Some(order)))
+    room.allow_waits(true);
+    Ok(Owner(Some(order), room))
 }
 
 impl Owner {
     /// Closes the member as soon as it has stopped. Call this once.
     pub(crate) fn end(&mut self, flushes: bool) -> Option<Ending> {
         let order = self.0.take()?;
+        self.1.allow_waits(false);
         let (done, ended) = completion();
         order.complete(Order { flushes, done });
         Some(Ending(ended))

@@ -129,7 +129,9 @@ impl BufferedEngine {
         if size < layer_size || size == 0 {
             return Ok(());
         }
-        if self.disk.as_ref().is_some_and(|disk| !fits(buffer.buffered_size(), disk.free())) {
+        let lacks_room =
+            || self.disk.as_ref().is_some_and(|disk| !fits(buffer.buffered_size(), disk.free()));
+        if lacks_room() {
             return Ok(());
         }
         // The writer of a large batch holds much memory itself.
@@ -137,6 +139,12 @@ impl BufferedEngine {
         if may_grow && buffer.layers.read().frozen.is_some() {
             let delay = Duration::from_nanos(written as u64 * DELAY_NANOS_PER_BYTE);
             if buffer.spilling.is_locked() && buffer.spilling.try_lock_for(delay).is_none() {
+                return Ok(());
+            }
+        }
+        // Writers do not wait for a spill that waits for room.
+        while buffer.spilling.try_lock_for(ROOM_CHECK_INTERVAL).is_none() {
+            if lacks_room() {
                 return Ok(());
             }
         }
@@ -242,7 +250,12 @@ impl Engine for BufferedEngine {
         // If a write has frozen a layer meanwhile, that one has all batches from before this call.
         buffer.freeze(&buffer.writer.lock());
         buffer.spill()?;
-        buffer.below.flush().map_err(|cause| buffer.latch.stop(cause))
+        buffer.below.flush().map_err(|cause| buffer.latch.stop(cause))?;
+        // The old view may hold files that the engine below has replaced.
+        let _spilling = buffer.spilling.lock();
+        let base = buffer.below.view()?;
+        buffer.publish(|layers| layers.base = base);
+        Ok(())
     }
 
     fn flush_size(&self) -> u64 {
@@ -315,3 +328,6 @@ impl Restore for BufferedRestore {
 
 /// While the spill is behind, writes are slowed down to 50 MB a second.
 const DELAY_NANOS_PER_BYTE: u64 = 20;
+
+/// How often a writer that waits for a spill checks that the disk has room for it.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -16,7 +16,7 @@ use super::restore::CheckpointRestore;
 use crate::descriptors::Patience;
 use crate::files::{create_folder, evict, lock_file, sync_folder};
 use crate::latch::Latch;
-use crate::space::SpaceNeeds;
+use crate::space::{Disk, SpaceNeeds};
 use crate::tree::Content;
 use crate::{
     Engine, Remedy, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch, WriteOp,
@@ -146,6 +146,14 @@ impl CheckpointEngine {
         shared.patience.begin();
         Ok(Self { shared: Arc::new(shared) })
     }
+
+    /// Makes the engine wait for room if `disk` is full. Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_disk(self, disk: Option<Arc<dyn Disk>>) -> Self {
+        disk.into_iter().for_each(|disk| self.shared.patience.begin_on(disk));
+        self
+    }
 }
 
 impl OpenEngine {
@@ -174,7 +182,7 @@ impl OpenEngine {
     /// Lets another checkpoint count, which is complete, and removes the one before.
     fn replace_saved(&self, saved: &mut Saved, new: Saved) -> Result<(), StorageError> {
         let replace = || name(&self.path, new.label);
-        self.patience.repeat(replace)?;
+        self.patience.repeat_with_reserve(0, replace)?;
         let old = std::mem::replace(saved, new);
         remove(&checkpoint_path(&self.path, old.label.number));
         self.saved_number.store(saved.label.number, Ordering::Relaxed);
@@ -328,7 +336,9 @@ impl Engine for CheckpointEngine {
     }
 
     fn flush(&self) -> Result<(), StorageError> {
-        self.shared.save().map_err(|cause| self.shared.stop(cause))
+        let shared = &self.shared;
+        let saved = shared.patience.repeat_with_room(|| self.space_needs().flush, || shared.save());
+        saved.map_err(|cause| shared.stop(cause))
     }
 
     fn flush_size(&self) -> u64 {

@@ -12,7 +12,9 @@ use super::file::{Cursor, LogFile};
 use crate::StorageError;
 use crate::descriptors::{Patience, Spares};
 use crate::latch::Latch;
+use crate::reserve::free_space;
 use crate::scrub::reading::unreadable;
+use crate::space::fits;
 
 /// Is called before every change of the disk, and may make it fail: for tests of failing disks and
 /// power failures.
@@ -114,7 +116,7 @@ impl GuardedFileSystem {
 
 impl Guard {
     /// Carries out one change, or fails if an earlier one failed. Retries while the process has no
-    /// free file descriptors: then the disk is not at fault, and nothing has changed.
+    /// free file descriptors or the disk no room: then nothing has changed.
     fn run<T>(
         &self,
         action: &'static str,
@@ -127,11 +129,15 @@ impl Guard {
         }
         let attempt = || {
             let allowed = self.hook.as_ref().map_or(Ok(()), |hook| hook.before(path, operation));
-            allowed.and_then(|()| change())
+            let changed = allowed.and_then(|()| change());
+            changed.map_err(|error| StorageError::io(action, path, in_plain_words(error)))
         };
-        self.patience.repeat(attempt).map_err(|error| {
-            let kind = error.kind();
-            self.latch.stop(StorageError::io(action, path, in_plain_words(error)));
+        let size = if let DiskOperation::Write { size, .. } = operation { size } else { 0 };
+        self.patience.repeat_with_reserve(size, attempt).map_err(|error| {
+            let kind = match self.latch.stop(error) {
+                StorageError::Io { cause, .. } => cause.kind(),
+                _ => io::ErrorKind::Other,
+            };
             // raft-engine parses the text, and would retry on some errors.
             io::Error::new(kind, AFTER_FAILURE)
         })
@@ -285,7 +291,10 @@ impl WriteExt for GuardedWriter {
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
         // Allocating ahead is only an optimization; a full disk is detected when the bytes are
-        // written.
+        // written. It must not take the last room from other files.
+        if free_space(&self.path).is_ok_and(|(free, _)| !fits(size as u64, free)) {
+            return Ok(());
+        }
         self.cursor.file().allocate(offset as u64, size as u64)
     }
 }

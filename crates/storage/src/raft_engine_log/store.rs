@@ -27,6 +27,7 @@ use crate::descriptors::Patience;
 use crate::files::{create_folder, lock_file, refuse_links};
 use crate::latch::Latch;
 use crate::log::check_batch;
+use crate::space::Disk;
 use crate::threads::try_threads;
 use crate::{LogBatch, LogReader, LogState, LogStore, Repair, StorageError};
 
@@ -119,6 +120,14 @@ impl RaftEngineLog {
         hook: Arc<dyn DiskHook>,
     ) -> Result<Self, StorageError> {
         Self::open_with(path.as_ref(), &options, Some(hook), None)
+    }
+
+    /// Makes the log use the reserve of a full disk, and then wait for room. Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_disk(self, disk: Arc<dyn Disk>) -> Self {
+        self.patience.begin_on(disk);
+        self
     }
 
     fn open_with(
@@ -255,7 +264,7 @@ impl RaftEngineLog {
         let Some(owner) = &self.owner else { return Ok(()) };
         let mut watermark = self.shared.watermark.lock();
         *watermark = Some((owner.clone(), self.synced));
-        let noted = self.patience.repeat(|| owner.note(self.synced));
+        let noted = self.patience.repeat_with_reserve(0, || owner.note(self.synced));
         noted.map_err(|cause| self.shared.latch.stop(cause))
     }
 

@@ -22,7 +22,7 @@ use crate::checkpoint::pointer::checkpoints;
 use crate::files::{create_folder, remove_folder};
 use crate::latch::Latch;
 use crate::reserve::free_space;
-use crate::space::SpaceNeeds;
+use crate::space::{Disk, SpaceNeeds};
 use crate::threads::try_threads;
 use crate::{Engine, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch, WriteOp};
 
@@ -167,6 +167,14 @@ impl RocksEngine {
         Ok(Self { shared: Arc::new(shared) })
     }
 
+    /// Makes the engine wait for room if `disk` is full. Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_disk(self, disk: Option<Arc<dyn Disk>>) -> Self {
+        disk.into_iter().for_each(|disk| self.shared.options.patience.begin_on(disk));
+        self
+    }
+
     /// Returns the current generation, unless the engine has stopped.
     fn current(&self) -> Result<Arc<Generation>, StorageError> {
         self.shared.latch.check()?;
@@ -213,7 +221,7 @@ impl OpenEngine {
             current.flush()
         })?;
         *unflushed = WriteBatch::new();
-        Ok(())
+        self.resume_merges()
     }
 
     /// Adds sorted changes to the current generation as files, durably.
@@ -222,10 +230,13 @@ impl OpenEngine {
         self.persist(unflushed, Generation::wait_until_writable)?;
         // Earlier batches must not be lost in a crash that these changes survive.
         self.flush(unflushed)?;
-        let write = || Ingestion::write(&self.path, &self.options.table, ops);
         // Incomplete files must not keep a disk full.
-        let ingestion =
-            patience.repeat(write).inspect_err(|_| _ = Ingestion::remove(&self.path))?;
+        let write = || {
+            let written = Ingestion::write(&self.path, &self.options.table, ops);
+            written.inspect_err(|_| _ = Ingestion::remove(&self.path))
+        };
+        let size = || ops.iter().map(|op| op.size() as u64).sum();
+        let ingestion = patience.repeat_with_room(size, write)?;
         let count = Some(ingestion.files_count());
         self.persist(unflushed, |current| self.write_pointer(current, count))?;
         self.persist(unflushed, |current| {
@@ -385,7 +396,7 @@ impl Engine for RocksEngine {
     fn space_needs(&self) -> SpaceNeeds {
         let current = Arc::clone(&self.shared.current.read());
         let size = current.size_bytes();
-        let spare = size.min(self.shared.options.merge_size_max).max(size / DELETION_PARTS);
+        let spare = size.min(self.shared.options.merge_size_max) + current.deletion_size(size);
         let flush = current.unflushed_size();
         SpaceNeeds { flush, total: flush + spare }
     }
@@ -408,9 +419,6 @@ const OTHER_THREADS: u32 = 1;
 
 /// How many files a flush may open: it writes one file after another, and updates the manifest.
 const FILES_OF_FLUSH: usize = 8;
-
-/// The records of deleting all keys usually take less than one of so many parts of the content.
-const DELETION_PARTS: u64 = 8;
 
 /// The number of a new engine's first generation.
 const FIRST_GENERATION: u64 = 1;

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::{
     ColumnFamily, ColumnFamilyDescriptor, DB, ErrorKind, FlushOptions, IteratorMode, ReadOptions,
     WriteOptions, properties,
@@ -20,7 +21,7 @@ use super::torn_end::cut_torn_end;
 use crate::descriptors::{Patience, Refusal as _};
 use crate::files::{create_folder, refuse_links};
 use crate::reserve::free_space;
-use crate::space::fits;
+use crate::space::{fits, is_full};
 use crate::{ContentBound, KeyRange, StorageError, Table, WriteOp};
 
 /// A database in a folder of its own. When a retired generation is dropped, its folder is removed.
@@ -33,6 +34,8 @@ pub(super) struct Generation {
     remover: OnceLock<Arc<Remover>>,
     /// Whether RocksDB may start compactions.
     merges: AtomicBool,
+    /// The size of the table files when that of their keys was last determined, and that size.
+    keys_size: Mutex<(u64, u64)>,
     pub(super) patience: Patience,
 }
 
@@ -76,6 +79,7 @@ impl Generation {
             path: path.into(),
             remover: OnceLock::new(),
             merges: AtomicBool::new(merges),
+            keys_size: Mutex::default(),
             patience: options.patience.clone(),
         };
         generation.begin_to_count()?;
@@ -104,9 +108,39 @@ impl Generation {
         }
     }
 
-    /// Fails if RocksDB refuses writes because one of its threads had no file descriptor.
-    pub(super) fn check_descriptors(&self) -> Result<(), StorageError> {
-        self.background_failure().filter(|failure| failure.is_lack()).map_or(Ok(()), Err)
+    /// Returns whether one of RocksDB's threads has failed, although merges may run now.
+    pub(super) fn has_failed_merge(&self) -> bool {
+        let failures = self.database().property_int_value(properties::BACKGROUND_ERRORS);
+        self.merges.load(Ordering::Relaxed)
+            && failures.is_ok_and(|count| count > Some(0))
+            && self.check_background_work().is_ok()
+    }
+
+    /// Returns the space that the records of deleting everything may take, if the content has
+    /// `size` bytes. They repeat each key, and no value.
+    pub(super) fn deletion_size(&self, size: u64) -> u64 {
+        let most = 2 * size;
+        if free_space(&self.path).map_or(true, |(free, _)| free / AMPLE_FACTOR > most) {
+            return most;
+        }
+        let files_size = self.sum(&["rocksdb.live-sst-files-size"]);
+        let mut known = self.keys_size.lock();
+        if known.0 != files_size {
+            let of_table = |table: &Table| {
+                let name = properties::AGGREGATED_TABLE_PROPERTIES;
+                let files = self.database().property_value_cf(self.family(*table), name);
+                table_property(&files.ok()??, "raw key size")
+            };
+            let keys_size: Option<u64> = self.tables.iter().map(of_table).sum();
+            *known = keys_size.map_or(*known, |keys_size| (files_size, keys_size));
+        }
+        most.min(DELETION_KEY_COPIES * known.1)
+    }
+
+    /// Fails if RocksDB refuses writes because one of its threads had no file descriptor or no
+    /// room.
+    pub(super) fn check_writable(&self) -> Result<(), StorageError> {
+        self.background_failure().filter(|it| it.is_lack() || is_full(it)).map_or(Ok(()), Err)
     }
 
     /// Fails if one of RocksDB's threads has found damage.
@@ -209,7 +243,7 @@ impl Generation {
             value.map_err(|error| self.error("write", &error)).map(|value| value != Some(0))
         };
         while is_set(properties::IS_WRITE_STOPPED)? {
-            self.check_descriptors()?;
+            self.check_writable()?;
             self.check_background_work()?;
             if started.elapsed() > STALL_AFTER_FAILURE_MAX && is_set(properties::BACKGROUND_ERRORS)?
             {
@@ -292,13 +326,13 @@ impl Generation {
 
     /// Flushes all tables atomically.
     pub(super) fn flush(&self) -> Result<(), StorageError> {
-        self.check_descriptors()?;
+        self.check_writable()?;
         let families: Vec<&ColumnFamily> =
             self.tables.iter().map(|table| self.family(*table)).collect();
         let mut options = FlushOptions::default();
         options.set_wait(true);
         let result = self.database().flush_cfs_opt(&families, &options);
-        result.map_err(|error| self.error("sync", &error))
+        result.map_err(|error| self.error("write", &error))
     }
 
     /// Returns the size of live files and memtables in bytes, over all tables.
@@ -430,6 +464,10 @@ impl Drop for Generation {
     }
 }
 
+/// A deletion and the collection of its garbage write a key about this many times.
+const DELETION_KEY_COPIES: u64 = 3;
+/// With so many times more free space than a rough estimate, an exact one is not worth its cost.
+const AMPLE_FACTOR: u64 = 8;
 /// Another thread may take the file descriptors that were just free.
 const PROPERTY_ATTEMPTS: usize = 8;
 /// How long writes wait after a failed flush or compaction. It may succeed later, when disk space

@@ -1,6 +1,6 @@
-//! Outlasts a lack of file descriptors.
+//! Outlasts a lack of file descriptors or of room.
 //!
-//! If one of RocksDB's threads cannot open a file, the database refuses all writes for good. Its
+//! If one of RocksDB's threads cannot open or write a file, the database refuses all writes. Its
 //! files are intact, though. They get second names in a new generation, which is opened in its
 //! place and receives the unflushed changes again. Views keep reading the old one.
 
@@ -17,24 +17,37 @@ use super::pointer::{Pointer, entries, generation_path};
 use super::remover::Outdated;
 use crate::descriptors::Refusal as _;
 use crate::files::{create_folder, options, sync_folder};
+use crate::space::is_full;
 use crate::{StorageError, WriteBatch};
 
 impl OpenEngine {
-    /// Repeats a change of the database while there are no file descriptors. `unflushed` has all
-    /// changes since the last flush.
+    /// Repeats a change of the database while there are no file descriptors or no room. `unflushed`
+    /// has all changes since the last flush.
     pub(super) fn persist(
         &self,
         unflushed: &WriteBatch,
         change: impl Fn(&Generation) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let mut is_stuck = false;
-        self.options.patience.repeat(|| {
+        let attempt = || {
             if is_stuck {
                 self.reopen(unflushed)?;
             }
             let current = Arc::clone(&self.current.read());
-            change(&current).inspect_err(|_| is_stuck = current.check_descriptors().is_err())
-        })
+            change(&current)
+                .inspect_err(|error| is_stuck = is_full(error) || current.check_writable().is_err())
+        };
+        self.options.patience.repeat_with_room(|| unflushed.size() as u64, attempt)
+    }
+
+    /// Opens the database again after a flush, if a merge has failed on a disk that is nearly
+    /// full. RocksDB starts no other before more is free than a small disk may ever have.
+    pub(super) fn resume_merges(&self) -> Result<(), StorageError> {
+        let patience = &self.options.patience;
+        if !patience.waits_for_room() || !self.current.read().has_failed_merge() {
+            return Ok(());
+        }
+        patience.repeat_with_room(|| 0, || self.reopen(&WriteBatch::new()))
     }
 
     /// Replaces the current generation by one with the same content.
@@ -48,21 +61,28 @@ impl OpenEngine {
             link_database(old.path(), &path)?;
             let new = Generation::open(&path, old.tables(), &self.options, false)?;
             new.write(&unflushed.ops())?;
-            self.switch_to(number, new)
+            // An ingestion that has begun is still completed after a crash.
+            let ingested_files = self.pointer.lock().ingested_files;
+            self.switch_to(number, new, ingested_files)
         };
         // After any other failure, the pointer may name the folder.
         replace().inspect_err(|error| {
-            if error.is_lack() {
+            if error.is_lack() || is_full(error) {
                 self.remover.remove(Outdated { database: None, path: path.clone() });
             }
         })
     }
 
     /// Makes a complete generation the current one, durably. The writer's lock must be held.
-    pub(super) fn switch_to(&self, number: u64, new: Generation) -> Result<(), StorageError> {
+    pub(super) fn switch_to(
+        &self,
+        number: u64,
+        new: Generation,
+        ingested_files: usize,
+    ) -> Result<(), StorageError> {
         let manifest = Some(Manifest::read(new.path())?);
         let mut noted = self.pointer.lock();
-        let pointer = Pointer { generation: number, manifest, ingested_files: 0, ..*noted };
+        let pointer = Pointer { generation: number, manifest, ingested_files, ..*noted };
         pointer.write(&self.path)?;
         *noted = pointer;
         let old = std::mem::replace(&mut *self.current.write(), Arc::new(new));

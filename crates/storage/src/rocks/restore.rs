@@ -144,8 +144,9 @@ impl Restore for RocksRestore {
         self.finish_file().map_err(|cause| shared.latch.stop(cause))?;
         let mut unflushed = shared.writer.lock();
         shared.latch.check_restorable()?;
-        let replace = || shared.switch_to(self.number, self.build()?);
-        shared.options.patience.repeat(replace).map_err(|cause| shared.latch.stop(cause))?;
+        let replace = || shared.switch_to(self.number, self.build()?, 0);
+        let replaced = shared.options.patience.repeat_with_room(|| 0, replace);
+        replaced.map_err(|cause| shared.latch.stop(cause))?;
         *unflushed = WriteBatch::new();
         shared.latch.clear_damage();
         Ok(())

@@ -9,7 +9,7 @@ use quorate_storage::files::{
     create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
 };
 use quorate_storage::raft_engine_log::{LogOwner, RaftEngineLog, RaftEngineLogOptions};
-use quorate_storage::space::{Disk, log_size};
+use quorate_storage::space::{Disk, LEFT_FOR_LOG, is_full, log_size};
 use quorate_storage::{Reserve, StorageError};
 use quorate_types::{ByteSize, DataId};
 
@@ -30,11 +30,31 @@ pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> 
     let (path, place) = hold(path, None)?;
     check_seal(read_seal(&path)?, &path)?;
     let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
-    let corrected = IdentityFile::correct(&path)?;
-    let (identity, owner) = identify(config, &place)?;
+    let identified = || -> Result<_, OpenError> {
+        Ok((IdentityFile::correct(&path)?, identify(config, &place)?))
+    };
+    let (corrected, (identity, owner)) = with_loans(&*disk, identified)?;
     let data = open_stores(config, place, identity, owner, disk)?;
     corrected.into_iter().for_each(|repair| data.repairs.note(repair));
     Ok(data)
+}
+
+/// Runs a step of an opening with as much of the reserve as it needs.
+fn with_loans<T, E: Into<OpenError>>(
+    disk: &dyn Disk,
+    mut step: impl FnMut() -> Result<T, E>,
+) -> Result<T, OpenError> {
+    if disk.free() < LEFT_FOR_LOG {
+        disk.lend();
+    }
+    let result = loop {
+        match step().map_err(Into::into) {
+            Err(OpenError::Storage(error)) if is_full(&error) && disk.lend() => {}
+            result => break result,
+        }
+    };
+    disk.take_back();
+    result
 }
 
 /// Moves a damaged state aside, unless the member is alone. It is kept until a good one has
@@ -70,7 +90,10 @@ pub(crate) fn open_for_repair(config: &Config, path: &Path) -> Result<OpenData, 
     let found = found.ok_or_else(|| OpenError::NoData { path: path.clone() })?;
     // Data that were created before folders had ids get one, as they do when a member opens them.
     let config = &Config { name: found.identity.name, cluster: None, ..config.clone() };
-    let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
+    let reserve = Reserve::in_folder(&path, RESERVE_SIZE);
+    // A repair of a full disk gets the whole reserve.
+    reserve.take()?;
+    let disk = reserve.into_disk()?;
     let (identity, owner) = identify(config, &place)?;
     open_stores(config, place, identity, owner, disk)
 }
@@ -171,7 +194,7 @@ fn open_stores(
     let repairs = Repairs::default();
     let state = path.join("state");
     let kind = Engine::choose(config, &state, PeersFile::load(&path).map(|file| file.engine))?;
-    let engine = kind.open(config, &state, data_id, Some(disk.clone()))?;
+    let engine = with_loans(&*disk, || kind.open(config, &state, data_id, Some(disk.clone())))?;
     let size = log_size(disk.capacity());
     let options = RaftEngineLogOptions {
         target_file_size: ByteSize::new(size / 8),
@@ -180,13 +203,13 @@ fn open_stores(
     };
     // A state that cannot be read covers no entry.
     let applied = || Store::open(engine.clone()).map(|store| store.applied()).unwrap_or_default();
-    let (log, repaired) = match config.is_shadow {
+    let (log, repaired) = with_loans(&*disk, || match config.is_shadow {
         // An inspection reports the damage.
-        true => (RaftEngineLog::open(path.join("log"), options)?, Vec::new()),
-        false => RaftEngineLog::open_repairing(&path.join("log"), &options, &applied)?,
-    };
+        true => RaftEngineLog::open(path.join("log"), options.clone()).map(|log| (log, Vec::new())),
+        false => RaftEngineLog::open_repairing(&path.join("log"), &options, &applied),
+    })?;
     repaired.into_iter().for_each(|repair| repairs.note(repair));
-    let log = Box::new(log);
+    let log = Box::new(log.on_disk(disk.clone()));
     let quota_default = kind.default_quota();
     Ok(OpenData { identity, data_id, engine, log, place, disk: Some(disk), quota_default, repairs })
 }
@@ -290,6 +313,5 @@ const DAMAGED_STATE: &str = "state-damaged";
 /// The file that names an unfinished operation.
 const UNFINISHED: &str = "UNFINISHED";
 
-/// Space that is reserved for opening a member on a full disk: new manifests for RocksDB, and the
-/// first records of an incarnation.
+/// Space that is reserved for a full disk: for the entries in flight, deletions and openings.
 const RESERVE_SIZE: ByteSize = ByteSize::mib(16);

@@ -62,13 +62,13 @@ impl Engine {
         match self {
             Self::Checkpoint => {
                 let options = CheckpointOptions { data_id: Some(data_id) };
-                Ok(Arc::new(CheckpointEngine::open(state, TABLES, options)?))
+                Ok(Arc::new(CheckpointEngine::open(state, TABLES, options)?.on_disk(disk)))
             }
             #[cfg(feature = "rocksdb")]
             Self::RocksDb => open_rocksdb(config, state, data_id, disk),
             #[cfg(not(feature = "rocksdb"))]
             Self::RocksDb => {
-                let _ = (config, disk);
+                let _ = config;
                 Err(OpenError::Config(ConfigError {
                     field: "engine",
                     found: format!("rocksdb in {}", state.display()),
@@ -94,10 +94,11 @@ fn open_rocksdb(
         data_id: Some(data_id),
         ..RocksOptions::default()
     };
-    let rocksdb = Arc::new(match config.is_shadow {
+    let rocksdb = match config.is_shadow {
         true => RocksEngine::open_shadow(state, TABLES, options)?,
         false => RocksEngine::open(state, TABLES, options)?,
-    });
+    };
+    let rocksdb = Arc::new(rocksdb.on_disk(disk.clone()));
     let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 2);
     let options = BufferOptions { layer_size, ..BufferOptions::default() };
     Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?.on_disk(disk)))
