@@ -144,7 +144,7 @@ impl Member {
     /// Returns whether the store has used so much of its quota or disk that space is needed soon.
     pub(crate) fn is_short_of_space(&self) -> bool {
         let size = self.size();
-        self.space_limit(size).is_some_and(|limit| size >= limit / 2)
+        self.room.limit(size, self.space_quota).is_some_and(|limit| size >= limit / 2)
     }
 
     /// Returns the size of the state, or a recent one while that is far below the quota. RocksDB

@@ -109,6 +109,12 @@ seed! { in promote:
     });
 }
 
+// member/maintenance/space.rs
+seed! { in compact: mutant!(M366, self.history >= size / 16, false) }
+
+// member/room.rs
+seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }
+
 // member/space_quota.rs
 seed! { in refuses: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
 seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }

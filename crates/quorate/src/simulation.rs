@@ -7,7 +7,11 @@ pub use crate::member::admission::{PrefixAdmission, Rates};
 pub use crate::member::machine::KvMachine;
 pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork, KeptHistory};
 pub use crate::member::maintenance::membership::MemberFacts;
+#[doc(hidden)]
+pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig, MaintenanceWork};
 #[doc(hidden)]
 pub use crate::member::renewals::RENEWAL_CODEC;
+#[doc(hidden)]
+pub use crate::member::room::{Room, RoomReports};
 pub use crate::member::space_quota::SpaceQuota;

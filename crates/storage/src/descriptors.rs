@@ -1,9 +1,9 @@
 //! Retries while the process has no free file descriptors, or the disk has no room.
 //!
-//! Without descriptors, the operating system refuses to open a file before anything has changed. The application's
-//! connections may be the cause, and most of them end soon. So this is not a disk failure, and an
-//! open store waits and retries. A store that is still being opened fails at once, since its caller
-//! can handle the error.
+//! Without descriptors, the operating system refuses to open a file before anything has changed.
+//! The application's connections may be the cause, and most of them end soon. So this is not a disk
+//! failure, and an open store waits and retries. A store that is still being opened fails at once,
+//! since its caller can handle the error.
 
 use std::fs::File;
 use std::io;

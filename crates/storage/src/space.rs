@@ -6,7 +6,7 @@ use quorate_types::ByteSize;
 
 use crate::StorageError;
 
-/// The file system that contains a data folder.
+/// The file system that contains a data folder. By default it has no reserve, and allows no waits.
 pub trait Disk: Debug + Send + Sync {
     /// Returns its size in bytes.
     fn capacity(&self) -> u64;
@@ -15,31 +15,41 @@ pub trait Disk: Debug + Send + Sync {
     fn free(&self) -> u64;
 
     /// Returns the bytes that the reserve has given away.
-    fn reserve_missing(&self) -> u64;
+    fn reserve_missing(&self) -> u64 {
+        0
+    }
 
     /// Frees half of the reserve, for deletions and flushes.
-    fn shrink_reserve(&self);
+    fn shrink_reserve(&self) {}
 
     /// Restores the reserve.
-    fn refill_reserve(&self);
+    fn refill_reserve(&self) {}
 
     /// Returns the bytes that [`Self::draw`] can free. The rest of the reserve is for openings.
-    fn drawable(&self) -> u64;
+    fn drawable(&self) -> u64 {
+        0
+    }
 
     /// Frees room for `size` bytes from the reserve. Returns whether it had them.
-    fn draw(&self, size: u64) -> bool;
+    fn draw(&self, _size: u64) -> bool {
+        false
+    }
 
     /// Frees a part of the reserve for the opening of a store. Returns whether it had one.
-    fn lend(&self) -> bool;
+    fn lend(&self) -> bool {
+        false
+    }
 
     /// Returns to the reserve what the openings have not used, before another program takes it.
-    fn take_back(&self);
+    fn take_back(&self) {}
 
     /// Pauses, and waits until `size` bytes fit. Returns false as soon as waits are not allowed.
-    fn wait_for(&self, size: u64) -> bool;
+    fn wait_for(&self, _size: u64) -> bool {
+        false
+    }
 
     /// Sets whether stores wait for room, or fail. At first they fail.
-    fn allow_waits(&self, are_allowed: bool);
+    fn allow_waits(&self, _are_allowed: bool) {}
 }
 
 /// Returns whether a change was refused for lack of room, and may be repeated. After a failed sync

@@ -290,7 +290,7 @@ pub struct Counts {
     pub reads_in_steps: u64,
     /// Hashes for which the history was read in more than one step.
     pub hashes_in_steps: u64,
-    /// Writes that a member refused because its store had reached its quota.
+    /// Writes that a member refused because its store had reached its quota or filled a disk.
     pub refused_for_space: u64,
     /// Whole states compared.
     pub states_compared: u64,
@@ -399,7 +399,7 @@ const FIELDS: [Field; 54] = [
     ("full snapshot blocks", Merge::Sum, |counts| &mut counts.snapshot_blocks_full),
     ("reads in steps", Merge::Sum, |counts| &mut counts.reads_in_steps),
     ("hashes in steps", Merge::Sum, |counts| &mut counts.hashes_in_steps),
-    ("writes refused by the quota", Merge::Sum, |counts| &mut counts.refused_for_space),
+    ("writes refused for lack of space", Merge::Sum, |counts| &mut counts.refused_for_space),
     ("states compared", Merge::Sum, |counts| &mut counts.states_compared),
     ("watch batches", Merge::Sum, |counts| &mut counts.watch_batches),
     ("watch events", Merge::Sum, |counts| &mut counts.watch_events),

@@ -19,6 +19,7 @@ mod limits;
 mod operations;
 mod profile;
 mod request;
+pub(crate) mod scarcity;
 pub(crate) mod trees;
 mod validate;
 mod watches;

@@ -23,6 +23,7 @@ mod permissions;
 mod process;
 pub(crate) mod queue;
 mod repairs;
+mod room;
 mod space;
 mod stalls;
 mod steady;

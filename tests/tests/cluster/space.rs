@@ -4,14 +4,20 @@ use std::time::Duration;
 
 use quorate::api::{AlarmType, CompactionRequest};
 use quorate::error::KvError;
+use quorate::settings::Engine;
 use quorate::{ByteSize, Config, Error, Node};
 use quorate_types::SplitMix64;
 use tempfile::TempDir;
 
 #[test]
 fn a_quota_that_was_used_up_can_be_used_again() {
+    [Engine::RocksDb, Engine::Checkpoint].into_iter().for_each(check);
+}
+
+fn check(engine: Engine) {
     let folder = TempDir::new().expect("a temporary folder");
     let config = Config::new(folder.path())
+        .engine(engine)
         .space_quota(ByteSize::mib(16))
         .write_buffer_size(ByteSize::mib(2));
     let node = Node::open(config).expect("opens");

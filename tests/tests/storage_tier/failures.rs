@@ -31,18 +31,37 @@ enum Outcome {
 
 #[test]
 fn stores_stop_after_a_failure_and_lose_nothing_acknowledged() {
-    if is_child(STORES) {
+    check_stores(STORES);
+}
+
+#[test]
+fn checkpoints_lose_nothing_acknowledged_after_a_failure() {
+    check_stores(CHECKPOINTS);
+}
+
+#[test]
+fn a_member_stops_after_a_failure_and_loses_nothing_acknowledged() {
+    check_member(MEMBER);
+}
+
+#[test]
+fn a_member_with_checkpoints_loses_nothing_acknowledged_after_a_failure() {
+    check_member(MEMBER_WITH_CHECKPOINTS);
+}
+
+fn check_stores(name: &str) {
+    if is_child(name) {
         return life::live();
     }
-    let first = Life::record(STORES, SEED, &Tree::empty(), &Held::default(), None);
+    let first = Life::record(name, SEED, &Tree::empty(), &Held::default(), None);
     let start = first.disk.recording.end();
     let before = first.judge_folder().unwrap_or_else(|finding| panic!("{finding}")).held;
-    check_each_call(&[], |failure, is_founded, seed| {
+    check_each_call(name, &[], |failure, is_founded, seed| {
         let (start, before) = match is_founded {
             true => (&start, &before),
             false => (&Tree::empty(), &Held::default()),
         };
-        let life = Life::record(STORES, seed, start, before, Some(failure));
+        let life = Life::record(name, seed, start, before, Some(failure));
         let outcome = outcome(&life.disk.recording)?;
         life.judge_folder()?;
         lose_power_at_the_end(&life.disk.recording, seed, |outage| life.judge(outage).map(drop))?;
@@ -50,22 +69,21 @@ fn stores_stop_after_a_failure_and_lose_nothing_acknowledged() {
     });
 }
 
-#[test]
-fn a_member_stops_after_a_failure_and_loses_nothing_acknowledged() {
-    if is_child(MEMBER) {
+fn check_member(name: &str) {
+    if is_child(name) {
         return solo::live();
     }
-    let first = Watched::run(MEMBER, &solo::plan(Known::default()), &Tree::empty(), None);
+    let first = Watched::run(name, &solo::plan(Known::default()), &Tree::empty(), None);
     let start = first.recording.end();
     let before = Known::default().note(first.recording.notes_of_all());
     // Its log is too short for files to be removed.
     let missing = [("remove", "/log/"), ("rename", "/log/")];
-    check_each_call(&missing, |failure, is_founded, seed| {
+    check_each_call(name, &missing, |failure, is_founded, seed| {
         let (start, before) = match is_founded {
             true => (&start, before),
             false => (&Tree::empty(), Known::default()),
         };
-        let disk = Watched::run(MEMBER, &solo::plan(before), start, Some(failure));
+        let disk = Watched::run(name, &solo::plan(before), start, Some(failure));
         let outcome = outcome(&disk.recording)?;
         let known = before.note(disk.recording.notes_of_all());
         known.judge(&disk.folder())?;
@@ -82,10 +100,12 @@ fn a_member_stops_after_a_failure_and_loses_nothing_acknowledged() {
 /// ever. `check` runs a process and returns its behaviour, or what is wrong. All calls must be made
 /// except those that are `missing`.
 fn check_each_call(
+    name: &str,
     missing: &[(&str, &str)],
     check: impl Fn(&Failure, bool, u64) -> Result<Outcome, String> + Sync,
 ) {
-    let runs: Vec<_> = CALLS.iter().flat_map(|call| RUNS.map(|run| (*call, run))).collect();
+    let calls = if name.contains("checkpoint") { &CALLS_OF_CHECKPOINTS[..] } else { &CALLS };
+    let runs: Vec<_> = calls.iter().flat_map(|call| RUNS.map(|run| (*call, run))).collect();
     let next = AtomicUsize::new(0);
     let outcomes = Mutex::new(BTreeMap::new());
     let findings = Mutex::new(Vec::new());
@@ -158,6 +178,10 @@ const STORES: &str =
     "storage_tier::failures::stores_stop_after_a_failure_and_lose_nothing_acknowledged";
 const MEMBER: &str =
     "storage_tier::failures::a_member_stops_after_a_failure_and_loses_nothing_acknowledged";
+const CHECKPOINTS: &str =
+    "storage_tier::failures::checkpoints_lose_nothing_acknowledged_after_a_failure";
+const MEMBER_WITH_CHECKPOINTS: &str =
+    "storage_tier::failures::a_member_with_checkpoints_loses_nothing_acknowledged_after_a_failure";
 const SEED: u64 = 0xe10;
 const WORKERS: usize = 2;
 
@@ -191,6 +215,22 @@ const CALLS: [(&str, &str); 29] = [
     ("rename", ".dbtmp"),
     ("rename", "/CURRENT-GENERATION"),
     ("remove", "/log/"),
+    ("remove", "/state/"),
+];
+
+/// The same for the checkpoint engine. The log does not depend on the engine.
+const CALLS_OF_CHECKPOINTS: [(&str, &str); 12] = [
+    ("open", "/state"),
+    ("folder", "/state"),
+    ("create", "/checkpoint-"),
+    ("create", "/CURRENT-GENERATION"),
+    ("write", "/log/"),
+    ("write", "/checkpoint-"),
+    ("write", "/CURRENT-GENERATION"),
+    ("sync", "/state"),
+    ("sync", "/checkpoint-"),
+    ("sync", "/CURRENT-GENERATION"),
+    ("rename", "/CURRENT-GENERATION"),
     ("remove", "/state/"),
 ];
 

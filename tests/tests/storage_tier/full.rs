@@ -156,8 +156,7 @@ fn fill_below_member(disk: &Path, free: u64) -> String {
     known.judge(disk).unwrap_or_else(|finding| panic!("{finding}"));
     fs::remove_dir_all(disk.join(solo::MEMBER)).expect("removable");
     let error = error.expect("the disk was full");
-    let has_stopped = error.contains("Io {") && error.contains("StorageFull");
-    assert!(has_stopped || error == "Refused(NoSpace)", "{error}");
+    assert_eq!(error, "Refused(NoSpace)");
     error
 }
 

@@ -80,7 +80,16 @@ fn fill(plan: &Plan, size_max: u64) -> (usize, Option<String>) {
 /// member's acknowledgements must hold, and without the limit it must continue from there.
 #[test]
 fn a_member_under_limits_loses_nothing_acknowledged() {
-    if is_child(MEMBER) {
+    check_limits(MEMBER);
+}
+
+#[test]
+fn a_member_with_checkpoints_under_limits_loses_nothing_acknowledged() {
+    check_limits(MEMBER_WITH_CHECKPOINTS);
+}
+
+fn check_limits(name: &str) {
+    if is_child(name) {
         return solo::live();
     }
     let folder = folder_in_memory();
@@ -101,7 +110,7 @@ fn a_member_under_limits_loses_nothing_acknowledged() {
     for (limit, conditions) in limits.chain(threads) {
         let mut plan = vec![("FOLDER", folder.path().display().to_string())];
         plan.extend(solo::plan(known));
-        let mut child = Child::start(MEMBER, &plan, &conditions.quiet());
+        let mut child = Child::start(name, &plan, &conditions.quiet());
         let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
         let accepted = lines.iter().find(|line| line.starts_with("accepted"));
         assert_eq!(accepted, None, "{limit}");
@@ -214,6 +223,8 @@ const CROWDED: &str =
     "storage_tier::limits::a_member_survives_an_application_that_uses_all_descriptors";
 const CROWDED_PUTS: i64 = 50;
 const MEMBER: &str = "storage_tier::limits::a_member_under_limits_loses_nothing_acknowledged";
+const MEMBER_WITH_CHECKPOINTS: &str =
+    "storage_tier::limits::a_member_with_checkpoints_under_limits_loses_nothing_acknowledged";
 const MEMORY_STEP_KIB: u64 = 50_000;
 const EAGAIN: i32 = 11;
 const SEED: u64 = 0x5ace;

@@ -41,8 +41,7 @@ impl Known {
         if self.is_founded && !member.join("IDENTITY").exists() {
             return Err(format!("{self:?}: the member is gone"));
         }
-        let patient = config(folder).request_timeout(LIFE_MAX);
-        let node = Node::open(patient).map_err(|error| format!("{self:?}: {error:?}"))?;
+        let node = Node::open(config(folder)).map_err(|error| format!("{self:?}: {error:?}"))?;
         let failed = |error: Error| format!("{self:?}: {error:?}");
         let found = node.range(Range::prefix(NUMBERS)).wait().map_err(failed)?;
         let last = node.get(LAST).wait().map_err(failed)?;
@@ -135,11 +134,12 @@ fn write(node: &Node, numbers: std::ops::Range<u64>) -> Result<(), Error> {
 }
 
 /// Returns a configuration with little memory and a short log, so that flushes and purges are
-/// frequent.
+/// frequent. Its requests outlast the wait for file descriptors.
 fn config(folder: &Path) -> Config {
     Config::new(folder.join(MEMBER))
         .heartbeat_interval(Duration::from_millis(20))
         .election_timeout(Duration::from_millis(200))
+        .request_timeout(LIFE_MAX)
         .cache_size(ByteSize::mib(1))
         .write_buffer_size(ByteSize::mib(1))
         .flush_after_size(ByteSize::kib(64))

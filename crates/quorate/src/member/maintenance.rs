@@ -55,7 +55,7 @@ pub struct Maintenance {
     replacement: Option<Replacement>,
     /// It needs the time of day, so only the thread of a member calls it.
     pub(crate) history: Option<HistoryMaintenance>,
-    /// It needs the disk, so only the thread of a member calls it.
+    /// It needs the disk, so the thread of a member calls it on its own.
     pub(crate) space: space::SpaceMaintenance,
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
@@ -324,7 +324,7 @@ fn work_on_state(
         // The result is ignored: a failed flush stops the member.
         let _abandoned = driver.flush();
     }
-    Ok(maintenance.space.step(member, &maintenance.reader, now)?.min(work.next))
+    Ok(maintenance.space.run(member, &maintenance.reader, now)?.min(work.next))
 }
 
 /// How often leases are checked. A lease expires late by at most this, plus the time that the

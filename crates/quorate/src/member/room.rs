@@ -8,17 +8,19 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::{Command, CommandKind};
 use quorate_mvcc::Reader;
-use quorate_raft_node::core::DiskRoom;
+use quorate_raft_node::core::{DiskRoom, MemberResources, Probe};
 use quorate_storage::Engine;
 use quorate_storage::space::{Disk, LEFT_FOR_LOG, fits, log_size};
-use quorate_types::Instant;
+use quorate_types::{Instant, MemberId};
 
 use crate::Error;
 use crate::member::Member;
+use crate::member::space_quota::SpaceQuota;
 
-/// What the threads of a member know about its space.
+/// What the threads of a member know about its space. It reads no clock. Not for applications.
+#[doc(hidden)]
 #[derive(Default)]
-pub(crate) struct Room {
+pub struct Room {
     /// `None` for data in memory.
     pub(crate) disk: Option<Arc<dyn Disk>>,
     pub(crate) measured: Mutex<Measured>,
@@ -27,6 +29,26 @@ pub(crate) struct Room {
     is_flush_waiting: AtomicBool,
     /// Whether the next flush also frees the space of removed data.
     pub(crate) wants_reclaim: AtomicBool,
+}
+
+impl std::fmt::Debug for Room {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Room").finish_non_exhaustive()
+    }
+}
+
+/// What a member knows about its cluster when it measures its room. Not for applications.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct RoomReports {
+    /// The member itself.
+    pub member: MemberId,
+    /// Its election timeout.
+    pub election_timeout: Duration,
+    /// The state of its consensus.
+    pub probe: Probe,
+    /// What the members have reported.
+    pub resources: Vec<MemberResources>,
 }
 
 /// The last measurement.
@@ -87,13 +109,93 @@ impl Measured {
 }
 
 impl Room {
-    pub(crate) fn on(disk: Option<Arc<dyn Disk>>) -> Self {
+    /// Creates the room of a member on `disk`, or in memory.
+    pub fn on(disk: Option<Arc<dyn Disk>>) -> Self {
         Self { disk, ..Self::default() }
     }
 
     /// Returns whether `size` bytes can be written without taking the last space from the log.
     pub(crate) fn fits(&self, size: u64) -> bool {
         self.disk.as_ref().is_none_or(|disk| fits(size, disk.free()))
+    }
+
+    /// Measures the own disk, and combines that with the reports of the others.
+    pub fn measure(&self, reader: &Reader, reports: &RoomReports, now: Instant) {
+        let Some(disk) = &self.disk else { return };
+        let probe = &reports.probe;
+        let mut measured = self.measured.lock();
+        let is_low = disk.free() < FREE_MIN;
+        if is_low {
+            disk.shrink_reserve();
+        }
+        let revision = reader.revision();
+        let needs = reader.engine().space_needs();
+        // The log grows as large as a flush that writes everything.
+        let whole = reader.engine().flush_size();
+        let log = log_size_max(disk.capacity()).max(whole);
+        let log = log.saturating_sub(probe.log_size.bytes());
+        let missing = disk.reserve_missing();
+        let copies = if whole > 0 { CHECKPOINT_COPIES } else { COPIES };
+        let bytes = disk.free().saturating_sub(needs.total + log + missing + 2 * FREE_MIN) / copies;
+        if bytes > 0 && missing > 0 {
+            disk.refill_reserve();
+        }
+        let is_exhausted = bytes == 0 && (is_low || missing > 0 || measured.own.is_exhausted);
+        measured.own = DiskRoom { bytes, revision, is_exhausted };
+        measured.at = now;
+        measured.admitted = 0;
+        measured.sample(reader, now);
+
+        // Members that are silent or exhausted fall behind, and do not hold up the others.
+        let mut exhausted = Vec::new();
+        let mut common = bytes;
+        for used in reports.resources.iter().filter(|it| it.member != reports.member) {
+            let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
+            let is_alive = report.is_some_and(|it| it.silent < 2 * reports.election_timeout);
+            match used.room.filter(|_| is_alive) {
+                Some(room) if room.is_exhausted => exhausted.push(used.member),
+                Some(room) => {
+                    let since = measured.written_since(room.revision);
+                    common = common.min(room.bytes.saturating_sub(since));
+                }
+                None => {}
+            }
+        }
+        measured.common = Some(common);
+        // In a checkpoint such a value only moves to another table.
+        let for_copies = Some(COPIES * common + COPIED_MIN);
+        measured.for_copies = for_copies.filter(|room| whole == 0 && *room < reader.size_bytes());
+        let is_outvoted = !exhausted.is_empty()
+            && (probe.leader.is_some_and(|leader| exhausted.contains(&leader))
+                || !probe.membership.has_majority(|voter| !exhausted.contains(&voter)));
+        measured.is_exhausted = is_exhausted || is_outvoted;
+    }
+
+    /// Returns whether commands of `size` bytes fit, by the last measurement.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M365))]
+    pub fn admits(&self, size: u64) -> bool {
+        self.measured.lock().bytes().is_none_or(|bytes| size <= bytes)
+    }
+
+    /// Returns the member's own room, and the bytes of entries that its log can take.
+    pub fn report(&self) -> Option<(DiskRoom, u64)> {
+        let disk = self.disk.as_ref()?;
+        let for_log = (disk.free() + disk.drawable()).saturating_sub(LEFT_FOR_LOG) / 2;
+        Some((self.measured.lock().own, for_log))
+    }
+
+    /// Returns the size at which a state that has `size` bytes now reaches its quota or fills a
+    /// disk. A disk that other programs have exhausted is no reason to give up history.
+    pub fn limit(&self, size: u64, quota: SpaceQuota) -> Option<u64> {
+        let measured = self.measured.lock();
+        let room = measured.common.filter(|_| !measured.own.is_exhausted);
+        let quota = Some(quota.size()).filter(|quota| *quota > 0);
+        quota.into_iter().chain(room.map(|room| size + COPIES * room)).min()
+    }
+
+    /// Returns the bytes of a disk that the state never gets.
+    pub fn kept_from_state(capacity: u64) -> u64 {
+        log_size_max(capacity) + 2 * FREE_MIN
     }
 
     /// Sets whether the stores wait for room. A member that opens or closes must not.
@@ -124,7 +226,7 @@ impl Member {
         }
         drop(measured);
         self.measure_room();
-        self.room.measured.lock().bytes().is_none_or(|bytes| cost_with_pending <= bytes)
+        self.room.admits(cost_with_pending)
     }
 
     /// Returns whether the disks have room for the values that a command copies to the history,
@@ -140,56 +242,15 @@ impl Member {
         Ok(!exceeds.map_err(|error| self.read_error(error.into()))?)
     }
 
-    /// Measures the own disk, and combines that with the reports of the others.
     pub(crate) fn measure_room(&self) {
-        let (Some(disk), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
-        let probe = self.driver.probe();
-        let mut measured = self.room.measured.lock();
-        let is_low = disk.free() < FREE_MIN;
-        if is_low {
-            disk.shrink_reserve();
-        }
-        let revision = reader.revision();
-        let needs = reader.engine().space_needs();
-        // The log grows as large as a flush that writes everything.
-        let whole = reader.engine().flush_size();
-        let log = (log_size(disk.capacity()) / 2 * 3).max(whole);
-        let log = log.saturating_sub(probe.log_size.bytes());
-        let missing = disk.reserve_missing();
-        let copies = if whole > 0 { CHECKPOINT_COPIES } else { COPIES };
-        let bytes = disk.free().saturating_sub(needs.total + log + missing + 2 * FREE_MIN) / copies;
-        if bytes > 0 && missing > 0 {
-            disk.refill_reserve();
-        }
-        let is_exhausted = bytes == 0 && (is_low || missing > 0 || measured.own.is_exhausted);
-        measured.own = DiskRoom { bytes, revision, is_exhausted };
-        measured.at = self.driver.now();
-        measured.admitted = 0;
-        measured.sample(&reader, self.driver.now());
-
-        // Members that are silent or exhausted fall behind, and do not hold up the others.
-        let mut exhausted = Vec::new();
-        let mut common = bytes;
-        for used in self.driver.resources().iter().filter(|it| it.member != self.member_id) {
-            let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
-            let is_alive = report.is_some_and(|it| it.silent < 2 * self.election_timeout);
-            match used.room.filter(|_| is_alive) {
-                Some(room) if room.is_exhausted => exhausted.push(used.member),
-                Some(room) => {
-                    let since = measured.written_since(room.revision);
-                    common = common.min(room.bytes.saturating_sub(since));
-                }
-                None => {}
-            }
-        }
-        measured.common = Some(common);
-        // In a checkpoint such a value only moves to another table.
-        let for_copies = Some(COPIES * common + COPIED_MIN);
-        measured.for_copies = for_copies.filter(|room| whole == 0 && *room < reader.size_bytes());
-        let is_outvoted = !exhausted.is_empty()
-            && (probe.leader.is_some_and(|leader| exhausted.contains(&leader))
-                || !probe.membership.has_majority(|voter| !exhausted.contains(&voter)));
-        measured.is_exhausted = is_exhausted || is_outvoted;
+        let (Some(_), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
+        let reports = RoomReports {
+            member: self.member_id,
+            election_timeout: self.election_timeout,
+            probe: self.driver.probe(),
+            resources: self.driver.resources(),
+        };
+        self.room.measure(&reader, &reports, self.driver.now());
     }
 
     /// Measures and reports the room, repeats a flush that had none, and gives up leadership if the
@@ -197,12 +258,11 @@ impl Member {
     pub(crate) fn attend_to_room(&self) {
         let (Some(disk), Ok(reader)) = (&self.room.disk, self.reader()) else { return };
         self.measure_room();
-        let own = self.room.measured.lock().own;
-        let free = disk.free();
-        self.driver.set_room(own, (free + disk.drawable()).saturating_sub(LEFT_FOR_LOG) / 2);
+        let Some((own, for_log)) = self.room.report() else { return };
+        self.driver.set_room(own, for_log);
         let is_waiting = self.room.is_flush_waiting.load(Ordering::Relaxed);
         // A flush also resumes the merges that had no room.
-        let has_grown = self.room.measured.lock().has_grown_to(free);
+        let has_grown = self.room.measured.lock().has_grown_to(disk.free());
         if has_grown || is_waiting && self.room.fits(reader.engine().space_needs().flush) {
             let _abandoned = self.driver.flush();
         }
@@ -218,6 +278,11 @@ impl Member {
             successor.into_iter().for_each(|used| self.driver.transfer_leader(used.member));
         }
     }
+}
+
+/// Returns the size that the files of the log reach before some are removed.
+fn log_size_max(capacity: u64) -> u64 {
+    log_size(capacity) / 2 * 3
 }
 
 /// A value is current and in the history.

@@ -65,8 +65,9 @@ impl<T, R> Core<T, R> {
     }
 
     /// Sets the room on this member's disk, for later health reports. As a follower it accepts
-    /// `log_bytes` of further entries.
-    pub(crate) fn set_room(&mut self, room: DiskRoom, log_bytes: u64) {
+    /// `log_bytes` of further entries. Not for applications.
+    #[doc(hidden)]
+    pub fn set_room(&mut self, room: DiskRoom, log_bytes: u64) {
         self.resources.room = Some((room, log_bytes));
     }
 

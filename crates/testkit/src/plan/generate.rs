@@ -8,6 +8,7 @@ use super::classes::{FaultClass, Faults, Level};
 use super::faults::fault_timeline;
 use super::housekeeping::Housekeeping;
 use super::operations::{mix_of, operations, space_quota_of};
+use super::scarcity::{Scarcity, grow_history};
 use super::validate::MEMBERS_MAX;
 use super::watches::watches;
 use super::{ClockRate, DelayShape, Disk, Limits, Network, Plan, Work};
@@ -28,7 +29,7 @@ impl Plan {
         let members = options.members.unwrap_or(drawn_members).clamp(1, MEMBERS_MAX);
         let duration = options.duration.unwrap_or(drawn_duration);
         let noise = Noise { seed, levels: &options.faults };
-        Self {
+        let mut plan = Self {
             seed,
             origin: None,
             members,
@@ -47,7 +48,11 @@ impl Plan {
             operations: operations(seed, members, duration),
             watches: watches(seed, members, duration, &mix_of(seed)),
             actors: None,
+        };
+        if Scarcity::of(&plan).is_some_and(|scarcity| scarcity.must_compact()) {
+            grow_history(&mut plan);
         }
+        plan
     }
 }
 

@@ -17,6 +17,7 @@ use quorate_raft_node::driver::Leadership;
 use quorate_types::{Instant, LogIndex};
 
 use super::World;
+use super::room::MemberRoom;
 use crate::member::Ticket;
 use crate::member::machine::Machine;
 use crate::oracle::duties::{Duties, Step};
@@ -32,6 +33,7 @@ use crate::world::queue::Event;
 pub(crate) struct MaintenanceThread {
     keeper: Maintenance,
     pub(super) history: Option<HistoryMaintenance>,
+    pub(super) room: Option<MemberRoom>,
     given: Arc<GivenAddresses>,
     /// The true time of each look at the leases, by the time of the member's clock.
     true_times: BTreeMap<Instant, Instant>,
@@ -89,8 +91,17 @@ impl World<'_> {
             self.kept_history().map(|it| HistoryMaintenance::new(store.reader(), Some(it)));
         let history = history.map(|history| history.within(self.quota()));
         let duties = Duties::new(config);
+        let room = self.member_room();
         let true_times = BTreeMap::new();
-        MaintenanceThread { keeper, history, given, true_times, looks: Looks::default(), duties }
+        MaintenanceThread {
+            keeper,
+            history,
+            room,
+            given,
+            true_times,
+            looks: Looks::default(),
+            duties,
+        }
     }
 
     /// Begins the maintenance of a member.
@@ -164,7 +175,8 @@ impl World<'_> {
             let call = Call::write(command);
             self.call(place, call, Limits::default(), CHORE_TIMEOUT)?;
         }
-        self.keep_history(place)
+        self.keep_history(place)?;
+        self.attend_to_room(place)
     }
 
     /// Records how far a member has compacted and collected garbage.
@@ -241,6 +253,9 @@ impl World<'_> {
     pub(super) fn chores_left(&self) -> Option<String> {
         if let Some(place) = self.present().into_iter().find(|place| self.is_damaged(*place)) {
             return Some(format!("member {} has not repaired its state", place + 1));
+        }
+        if let Some(place) = self.full_member() {
+            return Some(format!("member {} has no room for writes", place + 1));
         }
         let model = self.applied.model();
         if self.players.is_none() {

@@ -20,8 +20,8 @@ use crate::oracle::model::takes_space;
 use crate::violation::Violation;
 
 impl World<'_> {
-    /// Makes a call as a client of a member. The member refuses it if its quota has no room, and
-    /// raises the alarm.
+    /// Makes a call as a client of a member. The member refuses it if a disk or its quota has no
+    /// room, and raises the alarm for the quota.
     pub(super) fn call_of_client(
         &mut self,
         place: usize,
@@ -29,10 +29,16 @@ impl World<'_> {
         limits: Limits,
         timeout: Duration,
     ) -> Result<Ticket, Violation> {
-        if refusal(&call, &limits).is_some() || !self.has_no_room(place, &call)? {
+        if refusal(&call, &limits).is_some() {
             return self.call(place, call, limits, timeout);
         }
-        self.raise_alarm(place)?;
+        if self.lacks_room(place, &call)? {
+            self.counts.refused_for_space += 1;
+        } else if self.has_no_room(place, &call)? {
+            self.raise_alarm(place)?;
+        } else {
+            return self.call(place, call, limits, timeout);
+        }
         let ticket = self.record_call(place, &call, limits);
         self.end_call(ticket, Ending::Refused(KvError::NoSpace));
         Ok(ticket)
@@ -115,13 +121,14 @@ impl World<'_> {
         self.quota_size().map(|_| running.machine.kv.store().reader().size_bytes())
     }
 
-    /// Frees space if the quota is used up, as an operator would: deletes, compacts, and waits for
-    /// garbage collection. Each call does one step of that.
+    /// Frees space if the quota or a disk is used up, as an operator would: deletes, compacts, and
+    /// waits for garbage collection. Each call does one step of that.
     pub(super) fn make_room(&mut self, who: &[usize]) -> Result<(), Violation> {
         if self.players.is_some() {
             return Ok(());
         }
-        let half = self.plan.limits.space_quota / 2;
+        let scarcity = self.scarcity().unwrap_or_default();
+        let half = self.plan.limits.space_quota.min(scarcity.state_size_max()) / 2;
         let is_short = |place: &&usize| self.size_of(**place).is_some_and(|size| size >= half);
         let Some(place) = who.iter().find(is_short).copied() else { return Ok(()) };
         if self.making_room.is_some_and(|ticket| self.history[ticket].ended.is_none()) {
@@ -133,7 +140,7 @@ impl World<'_> {
         let call = if model.keys().next().is_some() {
             let all = "\0".into();
             Call::write(DeleteRangeRequest { key: "\0".into(), range_end: all, prev_kv: false })
-        } else if compacted < revision {
+        } else if compacted < revision && !scarcity.must_compact() {
             Call::write(CompactionRequest { revision, physical: false })
         } else {
             return Ok(());

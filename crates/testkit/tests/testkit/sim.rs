@@ -57,6 +57,18 @@ fn run_with_dead_voters(seeds: std::ops::Range<u64>) -> Counts {
 }
 
 #[test]
+fn members_with_little_space_refuse_writes_and_recover() {
+    let options = Options::default();
+    let has_quota = |plan: &Plan| plan.limits.space_quota > 0;
+    let plans = (0..).map(|seed| Plan::from_seed(seed, &options)).filter(has_quota);
+    let mut counts = Counts::default();
+    for plan in plans.take(8) {
+        counts.add(&run_plan(&plan, &options).unwrap_or_else(|failure| panic!("{failure}")).counts);
+    }
+    assert!(counts.refused_for_space > 0, "{counts:?}");
+}
+
+#[test]
 fn dead_voters_are_replaced_without_breaking_a_promise() {
     let counts = run_with_dead_voters(0..50);
     assert!(counts.dead_members_replaced >= 5, "{counts:?}");

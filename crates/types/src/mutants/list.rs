@@ -483,6 +483,10 @@ mutants! {
     M344,
     /// A member with a damaged log purges entries that are applied, but not flushed.
     M375,
+    /// A member accepts small writes for which the disks have no room.
+    M365,
+    /// A full store is not compacted, although it is set to.
+    M366,
     /// A member with a damaged state asks for no snapshot.
     M391,
     /// A member with a damaged state takes no snapshot of entries that its log has.

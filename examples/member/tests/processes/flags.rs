@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, get, put, text};
 
@@ -74,11 +75,30 @@ fn the_kept_history_and_the_replacement_of_members_are_checked() {
         (&[flags[0], "--auto-compaction-retention=1h"], "keep_history is set"),
         (&["--replace-dead-members=5ms"], "replace_dead_members"),
         (&["--scrub-interval=5ms"], "scrub_interval"),
+        (&["--compact-when-full=often"], "not true or false"),
     ] {
         let mut cluster = Cluster::new(1, "http", wrong);
         cluster.start(0);
         assert_ne!(cluster.wait(0), Some(0));
         let said = text(&cluster.log(0));
         assert!(said.contains(cause), "{said}");
+    }
+}
+
+#[test]
+fn a_member_that_compacts_when_full_takes_more_than_its_quota() {
+    let flags = ["--compact-when-full=true", "--quota-backend-bytes=4194304"];
+    let mut cluster = Cluster::new(1, "http", &flags);
+    cluster.start(0);
+    cluster.until_served(0);
+    let mut client = cluster.client(0);
+    // It cannot be compressed.
+    let part = |it: u64| format!("{:016x}", it.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let value: String = (0..4_000).map(part).collect();
+    let deadline = Instant::now() + Duration::from_secs(120);
+    for _ in 0..300 {
+        while !put(&mut client, "key", &value) {
+            assert!(Instant::now() < deadline, "{}", text(&cluster.log(0)));
+        }
     }
 }

@@ -343,9 +343,11 @@ mod tests {
     fn history_and_replacement_are_set() {
         let config = read(
             r#"{"data": "d", "keep_history": {"duration": "7days", "size": "1 GiB"},
-                "replace_dead_members": "10min", "scrub_interval": "1h"}"#,
+                "replace_dead_members": "10min", "scrub_interval": "1h",
+                "compact_when_full": true}"#,
         );
         let config = config.expect("all of it is known");
+        assert!(config.compact_when_full);
         let kept = config.kept_history.map(|kept| (kept.duration.as_secs(), kept.size));
         assert_eq!(kept, Some((604_800, ByteSize::gib(1))));
         assert_eq!(config.replace_dead_members, Some(Duration::from_secs(600)));

@@ -4,15 +4,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
+use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
 use quorate_mvcc::{Census, Reader, StoreError};
 use quorate_transport::events::defer;
-use quorate_types::Instant;
+use quorate_types::{Instant, MemberId};
 use tracing::{Level, warn};
 
 use super::{CHORE_TIMEOUT, SWEEP_PAUSE, SWEEP_RECORDS_MAX, compaction_up_to};
 use crate::member::Member;
-use crate::member::room::COPIES;
+use crate::member::room::{COPIES, Room};
+use crate::member::space_quota::SpaceQuota;
 use crate::operation::problems::Problem;
 
 /// What callers need to know of the history.
@@ -24,9 +25,36 @@ pub(crate) struct HistoryShare {
     lasting: Option<(u64, u64)>,
 }
 
-/// Watches the space of the state.
+/// The member on which a [`SpaceMaintenance`] works. Not for applications.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct SpaceFacts<'a> {
+    /// Its id.
+    pub member: MemberId,
+    /// Whether it leads.
+    pub leads: bool,
+    /// Its quota.
+    pub quota: SpaceQuota,
+    /// The room on the disks.
+    pub room: &'a Room,
+}
+
+/// The results of a step of a [`SpaceMaintenance`]. Not for applications.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct SpaceWork {
+    /// The commands to be proposed. A lost one is proposed again.
+    pub commands: Vec<Command>,
+    /// Whether the state is to be flushed, to free the space of removed data.
+    pub reclaims: bool,
+    /// The latest time of the next call, if there is work in progress.
+    pub next: Option<Instant>,
+}
+
+/// Watches the space of the state. It reads no clock. Not for applications.
+#[doc(hidden)]
 #[derive(Default)]
-pub(crate) struct SpaceMaintenance {
+pub struct SpaceMaintenance {
     compacts_when_full: bool,
     /// The size of the history that is kept, if that is limited.
     kept_size: Option<u64>,
@@ -43,13 +71,20 @@ pub(crate) struct SpaceMaintenance {
     was_full: bool,
 }
 
+impl std::fmt::Debug for SpaceMaintenance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SpaceMaintenance").finish_non_exhaustive()
+    }
+}
+
 impl SpaceMaintenance {
-    pub(crate) fn new(compacts_when_full: bool, kept_size: Option<u64>) -> Self {
+    /// Creates the maintenance of a member that keeps at most `kept_size` bytes of history.
+    pub fn new(compacts_when_full: bool, kept_size: Option<u64>) -> Self {
         Self { compacts_when_full, kept_size, ..Self::default() }
     }
 
-    /// Does what is due. Returns the latest time of the next call.
-    pub(super) fn step(
+    /// Carries out a step on a running member. Returns the latest time of the next call.
+    pub(super) fn run(
         &mut self,
         member: &Member,
         reader: &Reader,
@@ -61,21 +96,49 @@ impl SpaceMaintenance {
             let member = member.member_id;
             defer(Level::WARN, move || warn!(%member, problem = %Problem::DiskFull, "no room"));
         }
+        let facts = SpaceFacts {
+            member: member.member_id,
+            leads: member.driver.leadership().leads,
+            quota: member.space_quota,
+            room: &member.room,
+        };
+        let work = self.step(&facts, reader, now)?;
+        for command in &work.commands {
+            let _abandoned = member.propose(command, CHORE_TIMEOUT);
+        }
+        if work.reclaims {
+            member.room.wants_reclaim.store(true, Ordering::Relaxed);
+            let _abandoned = member.driver.flush();
+        }
+        Ok(work.next.unwrap_or(Instant::MAX))
+    }
+
+    /// Returns the work that is due.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError`] if the state cannot be read.
+    pub fn step(
+        &mut self,
+        facts: &SpaceFacts<'_>,
+        reader: &Reader,
+        now: Instant,
+    ) -> Result<SpaceWork, StoreError> {
+        let mut work = SpaceWork::default();
         let size = reader.size_bytes();
-        let Some(limit) = member.space_limit(size) else { return Ok(Instant::MAX) };
+        let Some(limit) = facts.room.limit(size, facts.quota) else { return Ok(work) };
         if self.compacts_when_full {
-            self.compact(member, reader, now, (size, limit))?;
+            work.commands = self.compact(facts, reader, now, (size, limit))?;
         }
         let changes = reader.changes_size();
         if size < limit / 2 {
-            member.room.history_share.lock().percent = None;
+            facts.room.history_share.lock().percent = None;
         } else if reader.swept() > self.reclaimed.0
             && (changes - self.reclaimed.1 >= limit / 16
                 || size >= limit / 8 * 7 && reader.swept() >= reader.compact_revision())
         {
             self.reclaimed = (reader.swept(), changes);
-            member.room.wants_reclaim.store(true, Ordering::Relaxed);
-            let _abandoned = member.driver.flush();
+            work.reclaims = true;
         }
         let revisions = (reader.revision(), reader.swept());
         let is_outdated = changes - self.counted.1 >= limit / 32
@@ -84,12 +147,13 @@ impl SpaceMaintenance {
             self.counted.0 = revisions;
             self.census = Some((Census::default(), now, changes));
         }
-        self.count(member, reader, now, (size, limit));
-        Ok(if self.census.is_some() { now + SWEEP_PAUSE } else { Instant::MAX })
+        self.count(facts, reader, now, (size, limit));
+        work.next = self.census.is_some().then(|| now + SWEEP_PAUSE);
+        Ok(work)
     }
 
     /// Continues the count of the current data, and publishes its result.
-    fn count(&mut self, member: &Member, reader: &Reader, now: Instant, space: (u64, u64)) {
+    fn count(&mut self, facts: &SpaceFacts<'_>, reader: &Reader, now: Instant, space: (u64, u64)) {
         let Some((mut census, begun, changes)) = self.census.take() else { return };
         let step = census.step(reader, SWEEP_RECORDS_MAX).inspect_err(|it| reader.note(it));
         if matches!(step, Ok(None)) {
@@ -108,56 +172,47 @@ impl SpaceMaintenance {
         let percent = u8::try_from(percent).ok().filter(|_| is_large && !is_bounded);
         let lasting = kept.map(|kept| (current.saturating_add(kept), changes));
         let share = HistoryShare { percent, lasting };
-        let before = std::mem::replace(&mut *member.room.history_share.lock(), share);
+        let before = std::mem::replace(&mut *facts.room.history_share.lock(), share);
         if let Some(percent) = percent.filter(|_| before.percent.is_none()) {
             let problem = Problem::HistoryGrows { percent };
-            let member = member.member_id;
+            let member = facts.member;
             defer(Level::WARN, move || warn!(%member, %problem, "space is running out"));
         }
     }
 
     /// Compacts the older half of the history of a store that is nearly full, and clears the
     /// member's alarm when there is room again.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M366))]
     fn compact(
         &mut self,
-        member: &Member,
+        facts: &SpaceFacts<'_>,
         reader: &Reader,
         now: Instant,
         (size, limit): (u64, u64),
-    ) -> Result<(), StoreError> {
+    ) -> Result<Vec<Command>, StoreError> {
+        let mut commands = Vec::new();
         let changes = reader.changes_size();
         if now < self.compacted.0 && changes - self.compacted.1 < limit / 32 {
-            return Ok(());
+            return Ok(commands);
         }
         self.compacted = (now + INTERVAL, changes);
-        let (member_id, alarm) = (member.member_id.get(), AlarmType::NoSpace.into());
+        let (member_id, alarm) = (facts.member.get(), AlarmType::NoSpace.into());
         let alarms = reader.alarms();
         let is_nearly_full = size >= limit / 4 * 3;
         if !is_nearly_full && alarms.iter().any(|it| (it.member_id, it.alarm) == (member_id, alarm))
         {
             let clear = AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
-            let _abandoned = member.propose(&clear.into(), CHORE_TIMEOUT);
+            commands.push(clear.into());
         }
-        if is_nearly_full && self.history >= size / 16 && member.driver.leadership().leads {
+        if is_nearly_full && self.history >= size / 16 && facts.leads {
             let middle = (reader.compact_revision().max(0) + reader.revision() + 1) / 2;
-            if let Some(compaction) = compaction_up_to(reader, Some(middle))? {
-                let _abandoned = member.propose(&compaction.into(), CHORE_TIMEOUT);
-            }
+            commands.extend(compaction_up_to(reader, Some(middle))?.map(Command::from));
         }
-        Ok(())
+        Ok(commands)
     }
 }
 
 impl Member {
-    /// Returns the size at which a state that has `size` bytes now reaches its quota or fills a
-    /// disk. A disk that other programs have exhausted is no reason to give up history.
-    pub(crate) fn space_limit(&self, size: u64) -> Option<u64> {
-        let measured = self.room.measured.lock();
-        let room = measured.common.filter(|_| !measured.own.is_exhausted);
-        let quota = Some(self.space_quota.size()).filter(|quota| *quota > 0);
-        quota.into_iter().chain(room.map(|room| size + COPIES * room)).min()
-    }
-
     /// Returns whether writes are refused because a disk is full.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.room.measured.lock().bytes().is_some_and(|bytes| bytes < FULL_BELOW)
