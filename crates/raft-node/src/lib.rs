@@ -21,8 +21,8 @@ mod wire;
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
 pub use log_group::LogGroup;
 pub use machine::{
-    DamageHandler, EarlyCodec, Flusher, Lookahead, MachineError, RepairOrder, SnapshotSource,
-    Staged, Stager, StateMachine, go_on_after,
+    DamageHandler, EarlyCodec, EarlyParts, Flusher, Lookahead, MachineError, RepairOrder,
+    SnapshotSource, Staged, Stager, StateMachine, go_on_after,
 };
 pub use membership::Membership;
 pub use membership::target::{Origin, RemovedPeer, TargetMember, TargetMembership};

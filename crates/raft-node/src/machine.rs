@@ -101,10 +101,14 @@ pub trait StateMachine: Send + 'static {
     /// Returns the parts that answer commands before their member has applied them. By default
     /// there are none.
     #[doc(hidden)]
-    fn early_responses(&self) -> Option<(Box<dyn Lookahead>, EarlyCodec<Self::Response>)> {
+    fn early_responses(&self) -> Option<EarlyParts<Self::Response>> {
         None
     }
 }
+
+/// The parts that answer commands early. Applications must not use it.
+#[doc(hidden)]
+pub type EarlyParts<R> = (Box<dyn Lookahead>, EarlyCodec<R>);
 
 /// Finds responses that do not depend on the entries before them. Applications must not use it.
 #[doc(hidden)]

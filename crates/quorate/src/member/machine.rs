@@ -13,9 +13,8 @@ use quorate_kv_api::{
 use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
-    BootstrapCommand, BootstrapMember, DamageHandler, EarlyCodec, Flusher, Lookahead, MachineError,
-    Origin, RemovedPeer, SnapshotSource, Staged, Stager, StateMachine, TargetMember,
-    TargetMembership,
+    BootstrapCommand, BootstrapMember, DamageHandler, EarlyParts, Flusher, MachineError, Origin,
+    RemovedPeer, SnapshotSource, Staged, Stager, StateMachine, TargetMember, TargetMembership,
 };
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{
@@ -193,7 +192,7 @@ impl StateMachine for KvMachine {
         Some(Arc::new(StoreDamage(self.store.reader())))
     }
 
-    fn early_responses(&self) -> Option<(Box<dyn Lookahead>, EarlyCodec<Self::Response>)> {
+    fn early_responses(&self) -> Option<EarlyParts<Self::Response>> {
         Some(renewals::early_responses(self.store.reader()))
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{Command, CommandResponse, LeaseKeepAliveResponse};
 use quorate_mvcc::{Reader, RenewalLookahead};
-use quorate_raft_node::{EarlyCodec, Lookahead};
+use quorate_raft_node::{EarlyCodec, EarlyParts, Lookahead};
 use quorate_types::{CommandId, CommittedEntry, Instant};
 
 use crate::member::Answer;
@@ -30,6 +30,6 @@ pub const RENEWAL_CODEC: EarlyCodec<Answer> = EarlyCodec {
 };
 
 /// Returns the parts that answer the renewals of a store's leases early.
-pub(crate) fn early_responses(reader: Reader) -> (Box<dyn Lookahead>, EarlyCodec<Answer>) {
+pub(crate) fn early_responses(reader: Reader) -> EarlyParts<Answer> {
     (Box::new(Renewals(RenewalLookahead::new(reader))), RENEWAL_CODEC)
 }
