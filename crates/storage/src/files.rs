@@ -70,6 +70,11 @@ pub fn create_folder(path: &Path) -> Result<(), StorageError> {
     sync_folder(parent.unwrap_or(Path::new(".")))
 }
 
+/// Returns whether the folder of an open store was removed, but not the folder that contained it.
+pub(crate) fn is_removed(path: &Path) -> bool {
+    matches!(path.try_exists(), Ok(false)) && path.parent().is_some_and(Path::is_dir)
+}
+
 /// Removes a folder with its content; does nothing if there is none.
 ///
 /// # Errors

@@ -217,6 +217,13 @@ fn check_running(mut group: Group, rounds: &[&[&str]]) {
         }
         under_load(&mut group, place, |group| while_closed(group, place, |_| ()));
     }
+    let leader = group.leader();
+    under_load(&mut group, leader, |group| {
+        let state = group.path(leader).join("state");
+        std::fs::rename(&state, group.path(leader).with_extension("removed")).expect("it exists");
+        wait_for("a new state", || state.join("CURRENT-GENERATION").exists().then_some(()));
+    });
+    under_load(&mut group, leader, |group| while_closed(group, leader, |_| ()));
 }
 
 /// The kinds of files that do not depend on the engine.

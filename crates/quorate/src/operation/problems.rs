@@ -98,7 +98,9 @@ impl fmt::Display for Problem {
             Self::Alarm(AlarmMember { member_id, alarm }) => {
                 let what = match AlarmType::try_from(*alarm) {
                     Ok(AlarmType::NoSpace) => "has no space left",
-                    Ok(AlarmType::Corrupt) => "has different data than the other members",
+                    Ok(AlarmType::Corrupt) => {
+                        "has different data than the other members, or damage"
+                    }
                     _ => "has an unknown alarm",
                 };
                 match MemberId::from_u64(*member_id) {
@@ -113,7 +115,10 @@ impl fmt::Display for Problem {
                 write!(f, "no running member has an intact state; start one, or {advice}")
             }
             Self::Repaired(repair) => repair.fmt(f),
-            Self::DiskFull => f.write_str("a member's disk is full; free space to resume writes"),
+            Self::DiskFull => f.write_str(
+                "a member's disk is full, apart from the room to rewrite its data; free space to \
+                 resume writes",
+            ),
             Self::HistoryGrows { percent } => write!(
                 f,
                 "space is running out, and {percent} % of the store is history; compact it, or set \

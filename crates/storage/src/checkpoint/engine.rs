@@ -14,7 +14,7 @@ use super::file::{self, Label, Writer};
 use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
 use crate::descriptors::Patience;
-use crate::files::{create_folder, evict, lock_file, sync_folder};
+use crate::files::{create_folder, evict, is_removed, lock_file, sync_folder};
 use crate::latch::Latch;
 use crate::space::{Disk, SpaceNeeds};
 use crate::tree::Content;
@@ -157,21 +157,31 @@ impl CheckpointEngine {
 }
 
 impl OpenEngine {
-    /// Returns the name of a new checkpoint.
-    pub(super) fn next_label(&self) -> Label {
+    /// Returns the name of a new checkpoint, and creates the folder again if it was removed.
+    pub(super) fn next_label(&self) -> Result<Label, StorageError> {
+        if is_removed(&self.path) {
+            self.patience.repeat(|| create_folder(&self.path))?;
+        }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        Label { number, data_id: self.data_id }
+        Ok(Label { number, data_id: self.data_id })
     }
 
     /// Writes a checkpoint of the present content, unless the last one has it.
     fn save(&self) -> Result<(), StorageError> {
+        match self.try_save() {
+            Err(_) if is_removed(&self.path) => self.try_save(),
+            saved => saved,
+        }
+    }
+
+    fn try_save(&self) -> Result<(), StorageError> {
         let mut saved = self.saved.lock();
         self.latch.check()?;
         let current = self.current.read().clone();
         if Some(current.version) == saved.version {
             return Ok(());
         }
-        let label = self.next_label();
+        let label = self.next_label()?;
         let path = checkpoint_path(&self.path, label.number);
         let written = write_checkpoint(path.clone(), label, &current.content, &self.patience);
         // An incomplete file must not keep a disk full.

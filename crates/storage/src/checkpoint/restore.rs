@@ -23,7 +23,7 @@ pub(super) struct CheckpointRestore {
 
 impl CheckpointRestore {
     pub(super) fn new(shared: Arc<OpenEngine>) -> Result<Self, StorageError> {
-        let label = shared.next_label();
+        let label = shared.next_label()?;
         let path = checkpoint_path(&shared.path, label.number);
         let writer = Writer::create(path, label, &shared.patience)?;
         let content = Content::new(&shared.tables);

@@ -19,7 +19,7 @@ use super::remover::{Outdated, Remover};
 use super::restore::RocksRestore;
 use super::view::RocksView;
 use crate::checkpoint::pointer::checkpoints;
-use crate::files::{create_folder, remove_folder};
+use crate::files::{create_folder, is_removed, remove_folder};
 use crate::latch::Latch;
 use crate::reserve::free_space;
 use crate::space::{Disk, SpaceNeeds};
@@ -197,7 +197,14 @@ impl OpenEngine {
     ) -> Result<(), StorageError> {
         let mut unflushed = self.writer.lock();
         self.latch.check()?;
-        change(&mut unflushed).map_err(|cause| self.latch.stop(cause))
+        change(&mut unflushed).map_err(|cause| self.latch.stop(self.explain(cause)))
+    }
+
+    /// Returns the error for a failure: damage, if the folder of the database was removed.
+    pub(super) fn explain(&self, failure: StorageError) -> StorageError {
+        let current = self.current.read();
+        let is_gone = is_removed(&self.path) || is_removed(current.path());
+        if is_gone { missing_generation(current.path()) } else { failure }
     }
 
     /// Writes changes to the memtables, and notes them until they are flushed.
@@ -297,6 +304,11 @@ fn read_pointer(path: &Path, data_id: Option<DataId>) -> Result<Option<Pointer>,
     }
 }
 
+fn missing_generation(folder: &Path) -> StorageError {
+    let detail = "the folder of the current generation is missing".to_owned();
+    StorageError::Corrupt { path: folder.into(), offset: 0, detail }
+}
+
 fn open_generation(
     folder: &Path,
     manifest: Option<Manifest>,
@@ -304,8 +316,7 @@ fn open_generation(
     options: &DbOptions,
 ) -> Result<(Generation, Option<Repair>), StorageError> {
     if !folder.is_dir() {
-        let detail = "the folder of the current generation is missing".to_owned();
-        return Err(StorageError::Corrupt { path: folder.into(), offset: 0, detail });
+        return Err(missing_generation(folder));
     }
     let mut repair = None;
     if let Some(manifest) = manifest {

@@ -29,7 +29,7 @@ impl OpenEngine {
             // Damage of a generation that was replaced does not count.
             return Ok(Scrubbed { size: 0, next: Some(from.to_vec()) });
         }
-        result
+        result.map_err(|failure| self.explain(failure))
     }
 
     fn scrub_files(
