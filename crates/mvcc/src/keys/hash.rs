@@ -74,7 +74,7 @@ impl Hashing {
         }
         let bump = bump::read(&*source.view)?.filter(|bump| bump.main <= revision);
         // For etcd, that record is a key that exists.
-        let search = bump.is_none().then(|| Walk::to_first_key(head, revision));
+        let search = (bump.is_none() && revision >= 0).then(|| Walk::to_first_key(head, revision));
         let at = revision;
         let next = Revision::default();
         let hash = crc32c::crc32c(b"key");
