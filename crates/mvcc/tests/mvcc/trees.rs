@@ -200,8 +200,16 @@ fn nodes_expire() {
     // In the first term, nodes live longer by the election timeout, which is not shown.
     let left = read(&store, "/d/f", false).unwrap().ttl.map(|ttl| ttl.left);
     assert_eq!(left, Some(9));
-    assert_eq!(lessor.tick(at(7), term, true), []);
-    let due = lessor.tick(at(8), term, true);
+    // After an election their remaining times are recorded, and none has expired yet.
+    let early = lessor.tick(at(7), term, true);
+    let kinds: Vec<_> = early.into_iter().filter_map(|command| command.kind).collect();
+    assert!(matches!(kinds[..], [quorate_kv_api::CommandKind::LeaseCheckpoint(_)]), "{kinds:?}");
+    let expiries = |seconds| {
+        let mut due = lessor.tick(at(seconds), term, true);
+        due.retain(|it| matches!(it.kind, Some(quorate_kv_api::CommandKind::LeaseExpire(_))));
+        due
+    };
+    let due = expiries(8);
     assert_eq!(due.len(), 1, "{due:?}");
     let node = read(&store, "/d/f", false).unwrap();
     assert_eq!((node.value, node.ttl.map(|ttl| ttl.granted)), (Some("1".into()), Some(9)));
@@ -214,7 +222,7 @@ fn nodes_expire() {
     let event = news.event.expect("it ended with its directory");
     assert_eq!((event.action(), &event.node.path[..]), (TreeAction::Expire, "/e"));
     // The content of the directory has no timers any more.
-    let due = lessor.tick(at(100), term, true);
+    let due = expiries(100);
     assert_eq!(due.len(), 1, "{due:?}");
     let renewed_at = store.next() - 1;
     let old = LeaseExpireRequest { id: 2, renewed_at, of_node: true };
