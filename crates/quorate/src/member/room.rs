@@ -55,9 +55,13 @@ pub struct RoomReports {
 #[derive(Default)]
 pub(crate) struct Measured {
     pub(crate) own: DiskRoom,
-    /// The bytes of commands that fit on the disks of all members that take part; `None` without
-    /// a disk.
+    /// The bytes of commands that fit on this disk and on those of all voters that take part;
+    /// `None` without a disk.
     pub(crate) common: Option<u64>,
+    /// The member with the least of that room.
+    pub(crate) fullest: Option<MemberId>,
+    /// The bytes that also fit on the disks of learners.
+    with_learners: Option<u64>,
     /// The bytes of values that a command may copy; `None` if all would fit.
     for_copies: Option<u64>,
     /// Whether this member or a quorum has lost even the space that is kept free.
@@ -146,22 +150,29 @@ impl Room {
         measured.admitted = 0;
         measured.sample(reader, now);
 
-        // Members that are silent or exhausted fall behind, and do not hold up the others.
+        // Learners and silent or exhausted members fall behind, and do not hold up the others.
         let mut exhausted = Vec::new();
-        let mut common = bytes;
+        let mut least = (bytes, reports.member);
+        let mut with_learners = bytes;
         for used in reports.resources.iter().filter(|it| it.member != reports.member) {
             let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
             let is_alive = report.is_some_and(|it| it.silent < 2 * reports.election_timeout);
             match used.room.filter(|_| is_alive) {
                 Some(room) if room.is_exhausted => exhausted.push(used.member),
                 Some(room) => {
-                    let since = measured.written_since(room.revision);
-                    common = common.min(room.bytes.saturating_sub(since));
+                    let left = room.bytes.saturating_sub(measured.written_since(room.revision));
+                    with_learners = with_learners.min(left);
+                    if probe.membership.has_voter(used.member) && left < least.0 {
+                        least = (left, used.member);
+                    }
                 }
                 None => {}
             }
         }
+        let (common, fullest) = least;
         measured.common = Some(common);
+        measured.fullest = Some(fullest);
+        measured.with_learners = Some(with_learners);
         // In a checkpoint such a value only moves to another table.
         let for_copies = Some(COPIES * common + COPIED_MIN);
         measured.for_copies = for_copies.filter(|room| whole == 0 && *room < reader.size_bytes());
@@ -188,7 +199,7 @@ impl Room {
     /// disk. A disk that other programs have exhausted is no reason to give up history.
     pub fn limit(&self, size: u64, quota: SpaceQuota) -> Option<u64> {
         let measured = self.measured.lock();
-        let room = measured.common.filter(|_| !measured.own.is_exhausted);
+        let room = measured.with_learners.filter(|_| !measured.own.is_exhausted);
         let quota = Some(quota.size()).filter(|quota| *quota > 0);
         quota.into_iter().chain(room.map(|room| size + COPIES * room)).min()
     }

@@ -99,12 +99,22 @@ impl<T, R> Core<T, R> {
                 .round_trips
                 .last(*member)
                 .and_then(|it| it.as_micros().try_into().ok()),
+            // A member whose snapshot does not fit must not stop the writes of the others.
+            room: told.room.filter(|_| !self.needs_snapshot(*member)),
             ..*told
         });
         self.resources.reported = told.collect();
         // The leader responds like the others, so that all figures of a report are of one moment.
         self.resources.told.insert(self.member, own);
         self.resources.reported.clone()
+    }
+
+    /// Returns whether a follower of this leader cannot go on from the log.
+    fn needs_snapshot(&self, member: MemberId) -> bool {
+        let raft = &self.raw.raft;
+        let progress = raft.prs().get(member.get()).filter(|_| member != self.member);
+        progress.is_some_and(|it| it.matched + 1 < raft.raft_log.first_index())
+            || self.repairs.is_requested_by(member)
     }
 
     /// Handles the resources in the leader's health report. A leader of an earlier version sends

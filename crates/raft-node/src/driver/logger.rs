@@ -133,6 +133,13 @@ impl Logger {
         }
     }
 
+    pub(super) fn snapshot_not_received(&self, peer: MemberId, size: u64, cause: String) {
+        let member = self.member;
+        defer(Level::WARN, move || {
+            warn!(%member, %peer, is_outgoing = false, size, %cause, "snapshot transfer failed");
+        });
+    }
+
     pub(super) fn stopped(&self, cause: &StopCause) {
         let member = self.member;
         let cause = cause.clone();

@@ -167,7 +167,10 @@ impl<R> SnapshotExchange<R> {
         };
         let collected = self.collect(from, source, &mut received);
         let part = received.as_ref().map(|it| it.staged.part()).unwrap_or_default();
-        self.monitor.logger.snapshot_ended(from, false, part.size, collected.is_ok());
+        match &collected {
+            Ok(_) => self.monitor.logger.snapshot_ended(from, false, part.size, true),
+            Err(cause) => self.monitor.logger.snapshot_not_received(from, part.size, cause.clone()),
+        }
         let id = self.shelf.lock().keep(received);
         self.mailbox.report(match collected {
             Ok(position) => Input::SnapshotStaged { id, from, head, position },

@@ -150,3 +150,20 @@ fn the_snapshot_of_a_new_leader_does_not_wait_for_that_of_the_old_one() {
         );
     }
 }
+
+#[test]
+fn the_room_of_a_member_does_not_count_while_it_needs_a_snapshot() {
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.elect();
+    let behind = (leader + 1) % 3;
+    cluster.report_room();
+    cluster.cut(behind);
+    write(&mut cluster, leader, 60);
+    cluster.slow_snapshots(PAUSE);
+    cluster.heal();
+    cluster.run_for(PAUSE * 2 / 3);
+    assert_eq!(cluster.rooms_count(leader), 2);
+    cluster.run_for(PAUSE * 2);
+    assert_eq!(cluster.applied(behind), cluster.applied(leader));
+    assert_eq!(cluster.rooms_count(leader), 3);
+}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_raft_node::core::{CoreError, Input, OfferReply, SnapshotEnd, SnapshotOrder};
-use quorate_types::{Instant, LogPosition, MemberId, SnapshotPart};
+use quorate_raft_node::core::{CoreError, DiskRoom, Input, OfferReply, SnapshotEnd, SnapshotOrder};
+use quorate_types::{ByteSize, Instant, LogPosition, MemberId, SnapshotPart};
 
 use super::{Cluster, State};
 use crate::peer_message::{PeerBody, RaftMessage};
@@ -155,6 +155,19 @@ impl Cluster {
     /// Sets how long snapshot streams take from now on.
     pub(crate) fn slow_snapshots(&mut self, time: Duration) {
         self.snapshot_time = time;
+    }
+
+    /// Makes all members report the room on their disks.
+    pub(crate) fn report_room(&mut self) {
+        for member in &mut self.members {
+            member.core.set_resources(ByteSize::new(0), None);
+            member.core.set_room(DiskRoom::default(), u64::MAX);
+        }
+    }
+
+    /// Returns the number of members whose room is in the last health report that `member` has.
+    pub(crate) fn rooms_count(&self, member: usize) -> usize {
+        self.members[member].core.resources().iter().filter(|used| used.room.is_some()).count()
     }
 
     pub(super) fn deliver_snapshot(&mut self, stream: Stream) -> Result<(), CoreError> {

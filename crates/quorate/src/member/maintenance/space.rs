@@ -93,8 +93,9 @@ impl SpaceMaintenance {
         member.attend_to_room();
         let was_full = std::mem::replace(&mut self.was_full, member.is_disk_full());
         if self.was_full && !was_full {
-            let member = member.member_id;
-            defer(Level::WARN, move || warn!(%member, problem = %Problem::DiskFull, "no room"));
+            let fullest = member.room.measured.lock().fullest.unwrap_or(member.member_id);
+            let (member, problem) = (member.member_id, Problem::DiskFull);
+            defer(Level::WARN, move || warn!(%member, %fullest, %problem, "no room"));
         }
         let facts = SpaceFacts {
             member: member.member_id,

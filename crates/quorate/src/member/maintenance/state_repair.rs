@@ -67,7 +67,8 @@ impl StateRepair {
     /// Reports when no other member replaces a damaged state.
     fn look_at_need(&mut self, member: &Member, reader: &Reader, waits: bool) {
         let now = member.driver.now();
-        let is_idle = waits && member.driver.snapshots().is_empty();
+        // Without room no snapshot begins, however intact the others are.
+        let is_idle = waits && member.driver.snapshots().is_empty() && member.room.fits(BEGIN_SIZE);
         self.waits_since = self.waits_since.or(Some(now)).filter(|_| is_idle);
         let patience = member.election_timeout * TIMEOUTS_BEFORE_ADVICE;
         let needs_backup = match waits {
@@ -93,3 +94,6 @@ fn peers_of(members: &Members, own: &Member) -> Vec<PeerAddress> {
 
 /// Several peers have been asked for a snapshot by then.
 const TIMEOUTS_BEFORE_ADVICE: u32 = 10;
+
+/// The room for the first blocks of a snapshot.
+const BEGIN_SIZE: u64 = 8 << 20;
