@@ -78,7 +78,7 @@ impl World<'_> {
                 self.log_damaged(place, last)
             }
             DiskOperation::StateDamage => {
-                let (path, detail) = ("state".into(), "scrubbed".into());
+                let (path, detail) = ("memory-engine/state".into(), "scrubbed".into());
                 let damage = StorageError::Corrupt { path, offset: 0, detail };
                 self.state_failed(place, &MachineError::new(damage))
             }
