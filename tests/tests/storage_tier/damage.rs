@@ -95,8 +95,11 @@ fn a_failed_flush_is_final_and_flushed_data_is_found_after_opening() {
         let present = generation(folder.path());
         let hidden = folder.path().join("hidden");
         fs::rename(&present, &hidden).expect("can be renamed");
-        let failure = engine.flush().expect_err("the folder is gone");
+        // A folder that is only missing would be damage, which a snapshot repairs.
+        fs::write(&present, "").expect("writable");
+        let failure = engine.flush().expect_err("the folder is a file");
         assert!(matches!(failure, StorageError::Io { .. }), "seed {seed}: {failure:?}");
+        fs::remove_file(&present).expect("can be removed");
         fs::rename(&hidden, &present).expect("can be renamed");
         // After the disk has recovered, another flush could only hide what the failed one lost.
         for refused in [engine.flush(), engine.write(&last), engine.restore().map(drop)] {

@@ -90,7 +90,7 @@ impl EngineUnderTest for FolderHarness {
     fn crash(&mut self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
         let path = self.path();
         if self.hidden().exists() {
-            let _ = fs::remove_dir_all(&path);
+            fs::remove_file(&path).unwrap();
             fs::rename(self.hidden(), &path).unwrap();
         }
         self.life += 1;
@@ -102,6 +102,8 @@ impl EngineUnderTest for FolderHarness {
 
     fn fail_next_flush(&mut self) -> bool {
         fs::rename(self.path(), self.hidden()).unwrap();
+        // A folder that is only missing would be repaired.
+        fs::write(self.path(), "").unwrap();
         true
     }
 }
