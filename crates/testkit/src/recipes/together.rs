@@ -105,11 +105,12 @@ fn simulation(quota: u64) -> Sim {
     sim
 }
 
-/// Runs all trials. They begin again once if tiny limits have made a member refuse a request.
+/// Runs all trials. They begin again once if tiny limits have made a member refuse a request, or
+/// if the log is so short that a healthy member has got its own write in a snapshot.
 fn run_trials(me: &Actor) -> Outcome {
     let all = || FEATURES.iter().try_for_each(|it| (it.trial)(me.through(|db| db)));
     match all() {
-        Err(ActorError::Request(Error::Overloaded)) => {
+        Err(ActorError::Request(Error::Overloaded | Error::AnswerLost)) => {
             me.sleep(secs(3));
             all()
         }
