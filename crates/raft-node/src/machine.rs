@@ -150,8 +150,8 @@ pub trait DamageHandler: Send + Sync {
 
 /// What a state machine must do with its damaged state before it applies further entries.
 /// Applications must not use it.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub enum RepairOrder {
     /// Use it again if it is usable, beginning with the entries that were held back. Failed reads
     /// begin no repair from then on.

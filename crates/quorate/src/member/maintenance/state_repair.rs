@@ -70,9 +70,9 @@ impl StateRepair {
         // Without room no snapshot begins, however intact the others are.
         let is_idle = waits && member.driver.snapshots().is_empty() && member.room.fits(BEGIN_SIZE);
         self.waits_since = self.waits_since.or(Some(now)).filter(|_| is_idle);
-        let patience = member.election_timeout * TIMEOUTS_BEFORE_ADVICE;
+        let wait_max = member.election_timeout * TIMEOUTS_BEFORE_ADVICE;
         let needs_backup = match waits {
-            true => self.waits_since.is_some_and(|since| now >= since + patience),
+            true => self.waits_since.is_some_and(|since| now >= since + wait_max),
             false => reader.damage().is_some(),
         };
         if member.repairs.set_needs_backup(needs_backup)

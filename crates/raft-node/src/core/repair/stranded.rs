@@ -38,7 +38,7 @@ impl<T, R> Core<T, R> {
 
     /// Strands the member when each peer has had its turn, and asks all peers from then on.
     pub(super) fn pump_stranding(&mut self, now: Instant) {
-        let is_over = |since: Instant| now - since >= self.patience();
+        let is_over = |since: Instant| now - since >= self.snapshot_wait_max();
         if self.repairs.own.as_ref().is_some_and(|it| it.may_strand && is_over(it.waits_since))
             && self.snapshots.incoming.sender().is_none()
             && !self.snapshots.incoming.has_staged()
@@ -76,7 +76,7 @@ impl<T, R> Core<T, R> {
 
     /// Returns how long a repair waits for a snapshot. That doubles after each vain attempt,
     /// because a peer may be slow.
-    fn patience(&self) -> Duration {
+    fn snapshot_wait_max(&self) -> Duration {
         let peers = self.membership_shown.members().len().saturating_sub(1).max(1);
         let turns = u32::try_from(peers).unwrap_or(u32::MAX).saturating_mul(TIMEOUTS_PER_PEER);
         let factor = 1 << self.repairs.stranding.count.min(DOUBLINGS_MAX);
