@@ -79,10 +79,12 @@ impl Queue {
     ///   the whole time.
     /// - Otherwise the [errors of every request](crate::Client#errors).
     pub fn add(&self, item: impl Into<Bytes>) -> LazyRequest<()> {
+        self.add_ranked(String::new(), item.into())
+    }
+
+    fn add_ranked(&self, rank: String, item: Bytes) -> LazyRequest<()> {
         let items = self.items.clone();
-        let item = item.into();
-        let seam = items.client().seam();
-        LazyRequest::new(seam, async move { items.add(String::new(), item).await })
+        LazyRequest::new(items.client().seam(), async move { items.add(rank, item).await })
     }
 
     /// Takes the oldest item, and waits for one as long as necessary. If the handle is dropped
@@ -182,7 +184,7 @@ impl Queue {
 /// ```
 #[derive(Clone)]
 pub struct PriorityQueue {
-    items: Items,
+    queue: Queue,
 }
 
 impl std::fmt::Debug for PriorityQueue {
@@ -201,7 +203,7 @@ impl PriorityQueue {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
-        Self { items: Items::new(client, name.into(), rank(0).len()) }
+        Self { queue: Queue { items: Items::new(client, name.into(), rank(0).len()) } }
     }
 
     /// Adds an item after those of the same priority; see [`Queue::add`].
@@ -219,10 +221,7 @@ impl PriorityQueue {
     ///
     /// As [`Queue::add`].
     pub fn add(&self, priority: u32, item: impl Into<Bytes>) -> LazyRequest<()> {
-        let items = self.items.clone();
-        let item = item.into();
-        let seam = items.client().seam();
-        LazyRequest::new(seam, async move { items.add(rank(priority), item).await })
+        self.queue.add_ranked(rank(priority), item.into())
     }
 
     /// Takes the first item, and waits for one as long as necessary; see [`Queue::take`].
@@ -241,9 +240,7 @@ impl PriorityQueue {
     ///
     /// As [`Queue::take`].
     pub fn take(&self) -> LazyRequest<Bytes> {
-        let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.take(None).await })
-            .then(|item| Ok(item.expect("there is no time limit")))
+        self.queue.take()
     }
 
     /// Takes the first item, or returns `None` if there is none within `timeout`; see
@@ -262,8 +259,7 @@ impl PriorityQueue {
     ///
     /// As [`Queue::take`].
     pub fn take_timeout(&self, timeout: Duration) -> LazyRequest<Option<Bytes>> {
-        let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.take(Some(timeout)).await })
+        self.queue.take_timeout(timeout)
     }
 
     /// Takes the first item if there is one; otherwise returns `None`.
@@ -282,7 +278,7 @@ impl PriorityQueue {
     ///
     /// As [`Queue::take`].
     pub fn try_take(&self) -> LazyRequest<Option<Bytes>> {
-        self.take_timeout(Duration::ZERO)
+        self.queue.try_take()
     }
 
     /// Returns the number of items in the queue.
@@ -300,8 +296,7 @@ impl PriorityQueue {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn count(&self) -> LazyRequest<u64> {
-        let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.count().await })
+        self.queue.count()
     }
 }
 
