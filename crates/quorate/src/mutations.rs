@@ -29,7 +29,7 @@ seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), pl
 // client/recipes/election.rs
 seed! { in take:
     mutant!(M100, { self.untold.clear() });
-    self.untold.push_back(event.kv);
+    self.untold.push_back((response.header, event.kv));
 }
 
 // client/recipes/items.rs
@@ -42,13 +42,15 @@ seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
 seed! { in is_lost: mutant!(M261, self.is_gone(found), false) }
 
 // client/recipes/place.rs
-seed! { in take_only: mutant!(M260, place.is_tied(prefix).await?, false) }
-seed! { in wait_turn: mutant!(M35, self.confirm().await, Ok(())) }
-seed! { in wait_turn:
-    self.wait_departures(watch.from_revision(revision + 1), before, departures).await?;
-    mutant!(M88, { return self.confirm().await });
-}
+seed! { in take_only: mutant!(M260, place.queued.is_tied(prefix.as_bytes()).await?, false) }
 seed! { in served: mutant!(M107, self.give_up().await?, drop(self)) }
+
+// client/recipes/queue_key.rs
+seed! { in wait_turn: mutant!(M35, self.confirm(session).await, Ok(Some(Default::default()))) }
+seed! { in wait_turn:
+    wait_departures(changes, before, allowed).await?;
+    mutant!(M88, { return self.confirm(session).await });
+}
 
 // client/recipes/registry.rs
 seed! { in take_back: if let Some(making) = mutant!(M118, making, None) }

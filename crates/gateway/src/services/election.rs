@@ -1,12 +1,12 @@
 //! The service `Election`.
 
-use std::collections::VecDeque;
+use std::future::poll_fn;
 
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, unfold};
 use quorate::error::KvError;
-use quorate::{Client, Error, Streamed, Watch, Watcher, create_revision, delete};
+use quorate::recipes::{Observer, QueueKey};
+use quorate::{Client, Error};
 use tonic::{Request, Response, Status};
 
 use crate::proto::v3electionpb::election_server::Election;
@@ -15,7 +15,7 @@ use crate::proto::v3electionpb::{
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 use crate::services::access::{Access, header};
-use crate::services::queue::{self, Place, below, first, raw, wait_for};
+use crate::services::queue::{Place, below, raw};
 
 #[tonic::async_trait]
 impl Election for Access {
@@ -26,9 +26,8 @@ impl Election for Access {
         let (client, CampaignRequest { name, lease, value }) = self.admit(request).await?;
         let place = Place::take(&self.operator, &client, &name, lease, value).await?;
         let header = Some(place.served().await?);
-        let rev = place.revision;
-        let lease = place.lease;
-        let leader = Some(LeaderKey { name, key: place.keep(), rev, lease });
+        let QueueKey { key, revision: rev, lease, .. } = place.keep();
+        let leader = Some(LeaderKey { name, key, rev, lease });
         Ok(Response::new(CampaignResponse { header, leader }))
     }
 
@@ -37,8 +36,7 @@ impl Election for Access {
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
         let (client, ProclaimRequest { leader, value }) = self.admit(request).await?;
-        let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(no_leader_given)?;
-        if !queue::set(&client, (&key, rev), value, lease).await? {
+        if !leader_key(client.clone(), leader)?.set(value).await.map_err(raw)? {
             return Err(Status::unknown("election: not leader"));
         }
         Ok(Response::new(ProclaimResponse { header: Some(header(&client).await?) }))
@@ -49,9 +47,10 @@ impl Election for Access {
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        let (header, leader) = first(&client, &request.name).await?;
+        let found = client.range(QueueKey::first(below(&request.name))).await.map_err(raw)?;
+        let leader = found.kvs.into_iter().next();
         let kv = Some(leader.ok_or_else(|| Status::unknown("election: no leader"))?);
-        Ok(Response::new(LeaderResponse { header: Some(header), kv }))
+        Ok(Response::new(LeaderResponse { header: Some(found.header), kv }))
     }
 
     type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
@@ -61,12 +60,22 @@ impl Election for Access {
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
         let (client, LeaderRequest { name }) = self.admit(request).await?;
-        let observer = Observer { client, name, leader: None, told: VecDeque::new() };
-        let leaders = unfold(Some(observer), |observer| async move {
-            let mut observer = observer?;
-            let told = observer.next().await;
-            let is_over = told.is_err();
-            Some((told, (!is_over).then_some(observer)))
+        let observe = move || Observer::below(&client, below(&name));
+        let leaders = unfold(Some((observe(), observe)), |state| async move {
+            let (mut observer, observe) = state?;
+            loop {
+                match poll_fn(|context| observer.poll_with_header(context)).await {
+                    Some(Ok((header, kv))) => {
+                        let leader = LeaderResponse { header: Some(header), kv: Some(kv) };
+                        return Some((Ok(leader), Some((observer, observe))));
+                    }
+                    // The stream goes on with the current leader.
+                    Some(Err(Error::Refused(KvError::Compacted { .. }))) | None => {
+                        observer = observe();
+                    }
+                    Some(Err(error)) => return Some((Err(raw(error)), None)),
+                }
+            }
         });
         Ok(Response::new(leaders.boxed()))
     }
@@ -76,67 +85,12 @@ impl Election for Access {
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        let LeaderKey { key, rev, .. } = request.leader.ok_or_else(no_leader_given)?;
-        let own = create_revision(key.clone()).equals(rev);
-        let resigned = client.txn().when(own).then(delete(key)).commit().await.map_err(raw)?;
+        let resigned = leader_key(client, request.leader)?.remove().await.map_err(raw)?;
         Ok(Response::new(ResignResponse { header: Some(resigned.header) }))
     }
 }
 
-/// Follows the leader of an election and its proclaimed values.
-struct Observer {
-    client: Client,
-    name: Bytes,
-    /// Watches the current leader.
-    leader: Option<Streamed<Watcher>>,
-    told: VecDeque<LeaderResponse>,
-}
-
-impl Observer {
-    async fn next(&mut self) -> Result<LeaderResponse, Status> {
-        loop {
-            if let Some(told) = self.told.pop_front() {
-                return Ok(told);
-            }
-            match &mut self.leader {
-                Some(leader) => match leader.next().await {
-                    Some(Ok(response)) => self.hear(response),
-                    Some(Err(Error::Refused(KvError::Compacted { .. }))) | None => {
-                        self.leader = None;
-                    }
-                    Some(Err(error)) => return Err(raw(error)),
-                },
-                None => self.find().await?,
-            }
-        }
-    }
-
-    fn hear(&mut self, response: quorate::api::WatchResponse) {
-        for event in response.events {
-            if event.is_delete() {
-                self.leader = None;
-                return;
-            }
-            self.told
-                .push_back(LeaderResponse { header: Some(response.header), kv: Some(event.kv) });
-        }
-    }
-
-    /// Finds the next leader, or waits until there is a candidate.
-    async fn find(&mut self) -> Result<(), Status> {
-        let (header, leader) = first(&self.client, &self.name).await?;
-        let next = header.revision + 1;
-        let Some(leader) = leader else {
-            let candidates = Watch::prefix(below(&self.name)).from_revision(next).without_deletes();
-            return wait_for(&self.client, candidates).await;
-        };
-        let watch = Watch::key(leader.key.clone()).from_revision(next);
-        self.leader = Some(self.client.watch(watch).await.map_err(raw)?.stream());
-        self.told.push_back(LeaderResponse { header: Some(header), kv: Some(leader) });
-        Ok(())
-    }
-}
-
-fn no_leader_given() -> Status {
-    Status::unknown("\"leader\" field must be provided")
+fn leader_key(client: Client, leader: Option<LeaderKey>) -> Result<QueueKey, Status> {
+    let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
+    Ok(QueueKey { client, key: leader.key, lease: leader.lease, revision: leader.rev })
 }

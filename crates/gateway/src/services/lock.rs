@@ -14,7 +14,7 @@ impl Lock for Access {
         let (client, LockRequest { name, lease }) = self.admit(request).await?;
         let place = Place::take(&self.operator, &client, &name, lease, Bytes::new()).await?;
         let header = Some(place.served().await?);
-        Ok(Response::new(LockResponse { header, key: place.keep() }))
+        Ok(Response::new(LockResponse { header, key: place.keep().key }))
     }
 
     async fn unlock(

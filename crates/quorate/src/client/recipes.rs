@@ -51,6 +51,7 @@ mod namespace;
 mod ownership;
 mod place;
 mod queue;
+mod queue_key;
 mod registry;
 mod rw_lock;
 mod semaphore;
@@ -66,6 +67,8 @@ pub use guard::Guard;
 pub use live_config::{LiveConfig, LiveState};
 pub use mutex::Mutex;
 pub use queue::{PriorityQueue, Queue};
+#[doc(hidden)]
+pub use queue_key::QueueKey;
 pub use registry::{Instance, InstanceChange, Instances, Registration, ServiceRegistry};
 pub use rw_lock::RwLock;
 pub use semaphore::Semaphore;

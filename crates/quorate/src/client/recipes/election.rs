@@ -5,16 +5,16 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{Compare, KeyValue, SortOrder, SortTarget};
+use quorate_kv_api::{Compare, KeyValue, RangeResponse, ResponseHeader};
 
 use super::RecipeError;
 use super::limit::Limit;
 use super::place::Place;
+use super::queue_key::QueueKey;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
-use crate::client::request::Range;
 use crate::client::streamed::Streamed;
 use crate::client::watch::{Watch, WatchResponse, Watcher};
 use crate::error::Error;
@@ -138,7 +138,7 @@ impl Election {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn leader(&self, client: &Client) -> Pending<Option<KeyValue>> {
-        client.range(self.oldest()).then(|found| Ok(found.kvs.into_iter().next()))
+        client.range(QueueKey::first(self.prefix())).then(|found| Ok(found.kvs.into_iter().next()))
     }
 
     /// Observes the leader and its proclamations: returns the current one, then every change; see
@@ -158,15 +158,11 @@ impl Election {
     ///
     /// The errors of [`Client::watch`], as the last item.
     pub fn observe(&self, client: &Client) -> Observer {
-        Observer::new(client, self)
+        Observer::below(client, self.prefix().into())
     }
 
     fn prefix(&self) -> String {
         format!("{}/", self.name)
-    }
-
-    fn oldest(&self) -> Range {
-        Range::prefix(self.prefix()).sort(SortTarget::Create, SortOrder::Ascend).limit(1)
     }
 }
 
@@ -333,24 +329,26 @@ impl std::fmt::Debug for Leadership {
 /// ```
 pub struct Observer {
     client: Client,
-    election: Election,
+    prefix: Bytes,
     state: ObserverState,
     /// Values that are known and were not delivered yet.
-    untold: VecDeque<KeyValue>,
+    untold: VecDeque<LeaderValue>,
 }
 
 impl std::fmt::Debug for Observer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Observer").field("election", &self.election).finish_non_exhaustive()
+        f.debug_struct("Observer").field("prefix", &self.prefix).finish_non_exhaustive()
     }
 }
 
-/// The oldest key, if there is one, and the revision at which it was read.
-type Oldest = (Option<KeyValue>, i64);
+/// The key of a leader, and the header of the response that had it.
+type LeaderValue = (ResponseHeader, KeyValue);
 
 enum ObserverState {
     /// Reads the oldest key.
-    Looking(Pending<Oldest>),
+    Looking(Pending<RangeResponse>),
+    /// Opens the watch of this leader, or that of all candidates.
+    Opening(Pending<Watcher>, Option<LeaderValue>),
     /// There is no leader: waits for a candidate.
     Waiting(Watcher),
     /// Watches the key of the leader.
@@ -360,37 +358,47 @@ enum ObserverState {
 }
 
 impl Observer {
-    fn new(client: &Client, election: &Election) -> Self {
-        let state = ObserverState::Looking(oldest(client, election));
-        let client = client.clone();
-        let election = election.clone();
-        Self { client, election, state, untold: VecDeque::new() }
+    /// Follows the leader among the keys below `prefix`. Applications must not use it.
+    #[doc(hidden)]
+    pub fn below(client: &Client, prefix: Bytes) -> Self {
+        let state = ObserverState::Looking(client.range(QueueKey::first(prefix.clone())));
+        Self { client: client.clone(), prefix, state, untold: VecDeque::new() }
     }
 
-    /// Continues until there is something to deliver.
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<KeyValue, Error>>> {
+    /// Continues until there is something to deliver. Applications must not use it.
+    #[doc(hidden)]
+    pub fn poll_with_header(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<LeaderValue, Error>>> {
         loop {
             if let Some(leader) = self.untold.pop_front() {
                 return Poll::Ready(Some(Ok(leader)));
             }
             let next = match &mut self.state {
                 ObserverState::Looking(pending) => {
-                    let found = ready!(pending.poll_result(context));
-                    found.and_then(|(leader, revision)| self.follow(leader, revision))
+                    ready!(pending.poll_result(context)).map(|found| self.follow(found))
                 }
-                ObserverState::Waiting(watcher) => {
-                    let response = ready!(watcher.poll_next(context));
-                    response.map_or(Ok(ObserverState::Ended), |response| {
-                        response
-                            .map(|_| ObserverState::Looking(oldest(&self.client, &self.election)))
-                    })
+                ObserverState::Opening(pending, leader) => {
+                    let watcher = ready!(pending.poll_result(context));
+                    match leader.take() {
+                        Some(leader) => {
+                            self.untold.push_back(leader);
+                            watcher.map(ObserverState::Following)
+                        }
+                        None => watcher.map(ObserverState::Waiting),
+                    }
                 }
+                ObserverState::Waiting(watcher) => match ready!(watcher.poll_next(context)) {
+                    Some(response) => response.map(|_| self.look()),
+                    None => Ok(ObserverState::Ended),
+                },
                 ObserverState::Following(watcher) => match ready!(watcher.poll_next(context)) {
                     Some(Ok(response)) => {
                         if !self.take(response) {
                             continue;
                         }
-                        Ok(ObserverState::Looking(oldest(&self.client, &self.election)))
+                        Ok(self.look())
                     }
                     Some(Err(error)) => Err(error),
                     None => Ok(ObserverState::Ended),
@@ -407,17 +415,19 @@ impl Observer {
         }
     }
 
+    fn look(&self) -> ObserverState {
+        ObserverState::Looking(self.client.range(QueueKey::first(self.prefix.clone())))
+    }
+
     /// Watches the key of the leader, or waits for a candidate.
-    fn follow(&mut self, leader: Option<KeyValue>, revision: i64) -> Result<ObserverState, Error> {
-        let Some(leader) = leader else {
-            let watch = Watch::prefix(self.election.prefix()).without_deletes();
-            // A watch from a known revision completes immediately.
-            let watcher = self.client.watch(watch.from_revision(revision + 1)).wait()?;
-            return Ok(ObserverState::Waiting(watcher));
+    fn follow(&self, found: RangeResponse) -> ObserverState {
+        let leader = found.kvs.into_iter().next();
+        let watch = match &leader {
+            Some(leader) => Watch::key(leader.key.clone()),
+            None => Watch::prefix(self.prefix.clone()).without_deletes(),
         };
-        let watch = Watch::key(leader.key.clone()).from_revision(revision + 1);
-        self.untold.push_back(leader);
-        Ok(ObserverState::Following(self.client.watch(watch).wait()?))
+        let opening = self.client.watch(watch.from_revision(found.header.revision + 1));
+        ObserverState::Opening(opening, leader.map(|leader| (found.header, leader)))
     }
 
     /// Accepts the proclamations of the leader. Returns whether its leadership has ended.
@@ -427,17 +437,10 @@ impl Observer {
             if event.is_delete() {
                 return true;
             }
-            self.untold.push_back(event.kv);
+            self.untold.push_back((response.header, event.kv));
         }
         false
     }
-}
-
-fn oldest(client: &Client, election: &Election) -> Pending<Oldest> {
-    client.range(election.oldest()).then(|found| {
-        let revision = found.header.revision;
-        Ok((found.kvs.into_iter().next(), revision))
-    })
 }
 
 impl Iterator for Observer {
@@ -446,7 +449,7 @@ impl Iterator for Observer {
     fn next(&mut self) -> Option<Self::Item> {
         let seam = self.client.seam();
         let mut told = None;
-        seam.block_on(None, &mut |context| self.poll(context).map(|next| told = next));
+        seam.block_on(None, &mut |context| self.poll_next(context).map(|next| told = next));
         told
     }
 }
@@ -475,7 +478,7 @@ impl Observer {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<KeyValue, Error>>> {
-        self.poll(context)
+        self.poll_with_header(context).map_ok(|(_, leader)| leader)
     }
 
     /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.

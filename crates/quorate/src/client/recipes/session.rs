@@ -9,6 +9,7 @@ use quorate_types::Instant;
 
 use super::RecipeError;
 use super::making::{Making, TakeBack};
+use super::queue_key::QueueKey;
 use crate::client::Client;
 use crate::client::background::{in_background, persist};
 use crate::client::lazy_request::LazyRequest;
@@ -206,12 +207,9 @@ impl Session {
         })
     }
 
-    /// Returns the key of the session under a prefix, as etcd's clients write it: the lease in
-    /// hexadecimal digits, with its sign and without leading zeros.
+    /// Returns the key of the session under a prefix.
     pub(super) fn key_under(&self, prefix: &str) -> String {
-        let lease = self.lease();
-        let sign = if lease < 0 { "-" } else { "" };
-        format!("{prefix}{sign}{:x}", lease.unsigned_abs())
+        prefix.to_owned() + &QueueKey::suffix(self.lease())
     }
 
     /// Returns the same key, or one with a number appended if that key is being deleted: a late
