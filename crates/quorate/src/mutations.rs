@@ -87,9 +87,9 @@ seed! { in flush: mutant!(M59, self.0.flush(), Ok(())) }
 
 // member/maintenance/auto_compaction.rs
 seed! { in look: mutant!(M99, revision - keep, revision) }
-seed! { in sample_before: mutant!(M98, now.saturating_since(*at) >= retention, true) }
-seed! { in look: mutant!(M308, now + self.revisions_interval, Instant::MAX) }
-seed! { in look: mutant!(M309, self.samples.push_back((now, revision)), ()) }
+seed! { in sample: mutant!(M98, now.saturating_since(*at) >= retention, true) }
+seed! { in begin_check: mutant!(M308, now + self.revisions_interval, Instant::MAX) }
+seed! { in sample: mutant!(M309, self.samples.push_back((now, revision)), ()) }
 
 // member/maintenance/hash_check.rs
 seed! { in step: if mutant!(M310, leads, false) }

@@ -27,7 +27,7 @@ use crate::bootstrap::data::HeldData;
 use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::member::Member;
 use crate::member::last_backup::NotedBackup;
-use crate::member::maintenance::auto_compaction::{AutoCompaction, AutoCompactor};
+use crate::member::maintenance::auto_compaction::{AutoCompaction, Compactor};
 use crate::member::maintenance::certificate::ExpiryWatch;
 use crate::member::maintenance::damage_alarm::DamageAlarm;
 use crate::member::maintenance::hash_check::Comparer;
@@ -46,7 +46,7 @@ pub struct Maintenance {
     lessors: [Lessor; 2],
     sweeper: GarbageCollector,
     sweep_records_max: usize,
-    compactor: AutoCompactor,
+    compactor: Compactor,
     /// The time of the next check of the leases.
     next_lease_tick: Instant,
     comparer: Comparer,
@@ -122,7 +122,7 @@ impl Maintenance {
             lessors,
             sweeper: store.sweeper(),
             sweep_records_max: config.sweep_records_max,
-            compactor: AutoCompactor::new(config.auto_compaction, config.revisions_interval),
+            compactor: Compactor::new(config.auto_compaction, config.revisions_interval),
             next_lease_tick: Instant::ZERO,
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
             comparer: Comparer::new(store.reader(), config.member, config.hash_check_interval),

@@ -1,4 +1,4 @@
-//! Automatic compaction by the leader.
+//! The schedule of automatic compactions, and the revisions that are old enough for them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,51 +19,70 @@ pub enum AutoCompaction {
     Revisions(i64),
 }
 
-/// Decides when a leader compacts.
+/// Decides when a leader compacts, and knows which revisions this member saw long enough ago.
 #[derive(Debug)]
-pub(crate) struct AutoCompactor {
+pub(crate) struct Compactor {
     mode: AutoCompaction,
     /// How often to check the number of revisions.
     revisions_interval: Duration,
     /// The time of the next check.
     next: Instant,
-    /// Observed revisions, oldest first; only in periodic mode.
+    /// The least time between two samples.
+    sample_interval: Duration,
+    /// Observed revisions within the period, oldest first; only in periodic mode.
     samples: VecDeque<(Instant, i64)>,
+    /// The newest sample that has left the period.
+    expired: Option<i64>,
 }
 
-impl AutoCompactor {
+impl Compactor {
     pub(crate) fn new(mode: AutoCompaction, revisions_interval: Duration) -> Self {
-        Self { mode, revisions_interval, next: Instant::ZERO, samples: VecDeque::new() }
+        Self {
+            mode,
+            revisions_interval,
+            next: Instant::ZERO,
+            sample_interval: Duration::ZERO,
+            samples: VecDeque::new(),
+            expired: None,
+        }
     }
 
-    /// Samples the revision of the store, on followers too, so that a new leader knows the past.
-    /// Returns the revision to compact to, if a compaction is due.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M99, M308, M309))]
+    /// Creates a periodic compactor for a caller that also samples between the checks.
+    pub(super) fn keeping(period: Duration) -> Self {
+        let periodic = Self::new(AutoCompaction::Periodic(period), REVISIONS_INTERVAL);
+        Self { sample_interval: period / SAMPLE_PARTS, ..periodic }
+    }
+
+    /// Checks the revision of the store. Returns the one to compact to, if a compaction is due.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M99))]
     pub(crate) fn look(
         &mut self,
         now: Instant,
         revision: i64,
         compact_revision: i64,
     ) -> Option<i64> {
-        if now < self.next {
+        if !self.begin_check(now) {
             return None;
         }
         let target = match self.mode {
-            AutoCompaction::Off => {
-                self.next = Instant::MAX;
-                return None;
-            }
-            AutoCompaction::Revisions(keep) => {
-                self.next = now + self.revisions_interval;
-                revision - keep
-            }
-            AutoCompaction::Periodic(retention) => {
-                self.next = now + (retention / 10).min(SAMPLE_INTERVAL_MAX);
-                self.samples.push_back((now, revision));
-                self.sample_before(now, retention)?
-            }
+            AutoCompaction::Revisions(keep) => revision - keep,
+            _ => self.sample(now, revision)?,
         };
         (target > compact_revision.max(1)).then_some(target)
+    }
+
+    /// Returns whether a check is due, and then schedules the next one.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M308))]
+    pub(super) fn begin_check(&mut self, now: Instant) -> bool {
+        if now < self.next {
+            return false;
+        }
+        self.next = match self.mode {
+            AutoCompaction::Off => Instant::MAX,
+            AutoCompaction::Revisions(_) => now + self.revisions_interval,
+            AutoCompaction::Periodic(period) => now + (period / SLACK_PARTS).min(INTERVAL_MAX),
+        };
+        true
     }
 
     /// Returns the time of the next check.
@@ -71,10 +90,14 @@ impl AutoCompactor {
         self.next
     }
 
-    /// Returns the newest revision that is known to be at least `retention` old, and drops older
-    /// samples.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M98))]
-    fn sample_before(&mut self, now: Instant, retention: Duration) -> Option<i64> {
+    /// Notes the revision, on followers too, so that a new leader knows the past. Returns the
+    /// newest sample that has left the period since the last call.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M98, M309))]
+    pub(super) fn sample(&mut self, now: Instant, revision: i64) -> Option<i64> {
+        let AutoCompaction::Periodic(retention) = self.mode else { return None };
+        if self.samples.back().is_none_or(|(at, _)| now >= *at + self.sample_interval) {
+            self.samples.push_back((now, revision));
+        }
         let mut found = None;
         while let Some((at, revision)) = self.samples.front()
             && now.saturating_since(*at) >= retention
@@ -82,15 +105,27 @@ impl AutoCompactor {
             found = Some(*revision);
             self.samples.pop_front();
         }
+        self.expired = found.or(self.expired);
         found
     }
+
+    /// Returns the newest revision that this member has not seen being written within the period.
+    pub(super) fn old_revision(&self) -> Option<i64> {
+        self.expired.or(self.samples.front().map(|(_, revision)| *revision))
+    }
 }
+
+/// The history grows by one of so many parts before it is compacted again.
+pub(super) const SLACK_PARTS: u32 = 10;
+
+/// How many revisions are sampled in a period at most, if not only at the checks.
+const SAMPLE_PARTS: u32 = 100;
 
 /// As in etcd.
 pub(crate) const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
 
 /// As in etcd.
-const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 #[cfg(test)]
 mod tests {
@@ -100,8 +135,8 @@ mod tests {
         Instant::ZERO + Duration::from_secs(seconds)
     }
 
-    fn compactor(mode: AutoCompaction) -> AutoCompactor {
-        AutoCompactor::new(mode, REVISIONS_INTERVAL)
+    fn compactor(mode: AutoCompaction) -> Compactor {
+        Compactor::new(mode, REVISIONS_INTERVAL)
     }
 
     #[test]

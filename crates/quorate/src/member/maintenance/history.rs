@@ -4,7 +4,6 @@
 //! A compaction cannot be undone, so no single clock makes a revision old. Most members' times of
 //! day must say so, and so must the time for which this member has been running.
 
-use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::delivery::ReleaseRequest;
@@ -12,6 +11,7 @@ use quorate_kv_api::{CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, NativeC
 use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{ByteSize, Instant};
 
+use super::auto_compaction::{Compactor, SLACK_PARTS};
 use crate::member::space_quota::SpaceQuota;
 use crate::operation::clocks;
 
@@ -55,7 +55,6 @@ pub struct HistoryMaintenance {
     /// The earliest time of the next look at the store.
     next_look: Instant,
     next_mark: Instant,
-    next_age_check: Instant,
     next_size_check: Instant,
     /// Revisions up to this one are older than the member's knowledge, and get no time from it.
     unknown_until: i64,
@@ -66,9 +65,8 @@ pub struct HistoryMaintenance {
     other_clocks: Vec<SystemTime>,
     /// The first look at the store, the time of day then, and that of the last mark.
     opened: Option<(Instant, SystemTime, SystemTime)>,
-    /// Revisions that this member has seen, and when. Only the first may be older than the kept
-    /// duration.
-    seen: VecDeque<(Instant, i64)>,
+    /// Proposes what is old by the running time; the time marks must agree.
+    compactor: Compactor,
 }
 
 impl std::fmt::Debug for HistoryMaintenance {
@@ -86,14 +84,13 @@ impl HistoryMaintenance {
             size_seen: 0,
             next_look: Instant::ZERO,
             next_mark: Instant::ZERO,
-            next_age_check: Instant::ZERO,
             next_size_check: Instant::ZERO,
             unknown_until: reader.revision(),
             marked: (0, 0),
             compacted: None,
             other_clocks: Vec::new(),
             opened: None,
-            seen: VecDeque::new(),
+            compactor: Compactor::keeping(kept.map_or(Duration::ZERO, |kept| kept.duration)),
             reader,
         }
     }
@@ -150,7 +147,7 @@ impl HistoryMaintenance {
             self.marked = (last.revision, size);
         }
         self.opened.get_or_insert((now, time, last.time()));
-        self.note_revision(now, revision);
+        self.compactor.sample(now, revision);
         if !leads {
             return Ok(work);
         }
@@ -195,17 +192,6 @@ impl HistoryMaintenance {
         Ok(revision.map(|revision| ReleaseRequest { revision }))
     }
 
-    /// Notes the revision now and then, on followers too, so that a new leader knows the past.
-    fn note_revision(&mut self, now: Instant, revision: i64) {
-        let Some(KeptHistory { duration, .. }) = self.kept else { return };
-        if self.seen.back().is_none_or(|(at, _)| now >= *at + duration / SEEN_PARTS) {
-            self.seen.push_back((now, revision));
-        }
-        while self.seen.get(1).is_some_and(|(at, _)| now >= *at + duration) {
-            self.seen.pop_front();
-        }
-    }
-
     /// Returns the newest revision that is older than the kept duration, if a check is due.
     fn by_age(
         &mut self,
@@ -213,11 +199,11 @@ impl HistoryMaintenance {
         now: Instant,
         time: SystemTime,
     ) -> Result<Option<i64>, StoreError> {
-        if now < self.next_age_check {
+        if !self.compactor.begin_check(now) {
             return Ok(None);
         }
-        self.next_age_check = now + (kept.duration / SLACK_PARTS).min(AGE_INTERVAL_MAX);
-        let (Some((opened, began, marked)), Some((_, seen))) = (self.opened, self.seen.front())
+        let (Some((opened, began, marked)), Some(seen)) =
+            (self.opened, self.compactor.old_revision())
         else {
             return Ok(None);
         };
@@ -232,7 +218,7 @@ impl HistoryMaintenance {
         // A mark that is earlier than the first one was made by a clock that was behind.
         let first = self.reader.first_time_mark()?.map_or(0, |mark| mark.time_us);
         let is_old =
-            |mark: &TimeMark| mark.revision <= *seen && (first..=oldest).contains(&mark.time_us);
+            |mark: &TimeMark| mark.revision <= seen && (first..=oldest).contains(&mark.time_us);
         Ok(self.reader.last_time_mark_with(is_old)?.map(|mark| mark.revision))
     }
 
@@ -261,14 +247,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The precision of times. Each mark costs a log entry and 50 bytes.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The history grows by one of so many parts before it is compacted again.
-const SLACK_PARTS: u32 = 10;
-
-/// How many revisions are noted in the kept duration.
-const SEEN_PARTS: u32 = 100;
-
-const AGE_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 /// The leader looks at the history whenever one of so many parts of the quota was written.
 const QUOTA_PARTS: u64 = 32;
