@@ -1,26 +1,23 @@
 //! A client of a running etcd, or of a member's gateway.
 
-mod connecting;
 pub(crate) mod messages;
 
 use std::fs::File;
 use std::io::Write as _;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
 use prost::Message;
+use quorate_discovery::Credentials;
+use quorate_discovery::grpc::{Connection, SetupError, WatchRequest};
 use quorate_kv_api::{RangeRequest, RangeResponse, ResponseHeader};
 use tokio::runtime::{Builder, Runtime};
-use tonic::client::Grpc;
-use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::transport::Uri;
+use tonic::{Code, Status, Streaming};
 
 use crate::arguments::Access;
 use crate::failure::Failure;
 use crate::progress;
-use messages::{Login, SnapshotPart, Token};
+use messages::{SnapshotPart, WatchResponse};
 
 /// A blocking client of one cluster.
 pub(crate) struct Remote {
@@ -29,13 +26,6 @@ pub(crate) struct Remote {
     /// The members; the first one is in use.
     urls: Vec<String>,
     access: Access,
-}
-
-/// A connection with the token of its user.
-#[derive(Clone)]
-pub(crate) struct Connection {
-    channel: Channel,
-    token: Option<AsciiMetadataValue>,
 }
 
 /// The reason why work with a cluster has ended.
@@ -51,7 +41,7 @@ impl Remote {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(|it| Failure::new(format!("cannot start a thread: {it}")))?;
         let urls: Vec<String> = urls.split(',').map(|url| url.trim().to_owned()).collect();
-        let connection = Connection::new(&runtime, &urls[0], access)?;
+        let connection = connection(&runtime, &urls[0], access)?;
         let mut remote = Self { connection, runtime, urls, access: access.clone() };
         let mut connected = remote.log_in();
         for _ in 1..remote.urls.len() {
@@ -66,7 +56,7 @@ impl Remote {
     /// Connects to the next member, and logs in again.
     pub(crate) fn reconnect(&mut self) -> Result<(), Stop> {
         self.urls.rotate_left(1);
-        self.connection = Connection::new(&self.runtime, self.url(), &self.access)?;
+        self.connection = connection(&self.runtime, self.url(), &self.access)?;
         self.log_in()
     }
 
@@ -89,20 +79,13 @@ impl Remote {
         self.within(timeout, self.connection.call(method, request)).unwrap_or_else(timed_out)
     }
 
-    /// Opens a stream of responses. With `stays_open`, further requests seem to follow.
-    pub(crate) fn stream<Out: Message + Default + 'static>(
-        &self,
-        method: &str,
-        request: impl Message + 'static,
-        stays_open: bool,
-    ) -> Result<Streaming<Out>, Status> {
-        let requests = stream::iter([request]).chain(stream::pending());
-        let requests = requests.take(if stays_open { usize::MAX } else { 1 });
-        let opening = async {
-            let (mut client, request, path) = self.connection.prepare(method, requests).await?;
-            Ok(client.streaming(request, path, ProstCodec::default()).await?.into_inner())
-        };
-        self.within(LONG_TIMEOUT, opening).unwrap_or_else(timed_out)
+    /// Opens a watch of all keys.
+    pub(crate) fn watch(&self, start_revision: i64) -> Result<Streaming<WatchResponse>, Status> {
+        let all = WatchRequest::new(("\0".into(), "\0".into()), start_revision, true);
+        // Otherwise a member that is cut off from its cluster would just send no events.
+        let connection = self.connection.requiring_leader();
+        self.within(LONG_TIMEOUT, connection.stream("Watch/Watch", all, true))
+            .unwrap_or_else(timed_out)
     }
 
     /// Runs a future; `None` if it takes longer than `timeout`.
@@ -119,7 +102,8 @@ impl Remote {
     /// Writes a snapshot of the member into `file`.
     pub(crate) fn download(&self, mut file: &File) -> Result<(), Stop> {
         let bar = progress::bar("downloading", 0);
-        let mut parts = self.stream::<SnapshotPart>("Maintenance/Snapshot", (), false)?;
+        let parts = self.connection.stream::<SnapshotPart>("Maintenance/Snapshot", (), false);
+        let mut parts = self.within(LONG_TIMEOUT, parts).unwrap_or_else(timed_out)?;
         while let Some(part) =
             self.within(LONG_TIMEOUT, parts.message()).unwrap_or_else(timed_out)?
         {
@@ -159,53 +143,14 @@ impl Remote {
             let (name, password) = given.or_else(from_environment).ok_or_else(|| {
                 Failure::usage("--user needs NAME:PASSWORD, or the password in QUORATE_PASSWORD")
             })?;
-            match self.call::<Token>("Auth/Authenticate", Login { name: name.into(), password }) {
-                Ok(Token { token }) => self.connection.token = token.parse().ok(),
-                Err(status) if status.message().ends_with("authentication is not enabled") => {}
-                Err(status) => return Err(status.into()),
-            }
+            let login = self.connection.log_in(name, &password);
+            self.connection = self.within(CALL_TIMEOUT, login).unwrap_or_else(timed_out)?;
         }
         match self.header() {
             // The user may have the keys that it needs, but not this one.
             Err(status) if status.code() != Code::PermissionDenied => Err(status.into()),
             _ => Ok(()),
         }
-    }
-}
-
-impl Connection {
-    fn new(runtime: &Runtime, url: &str, access: &Access) -> Result<Self, Failure> {
-        let _inside = runtime.enter();
-        Ok(Self { channel: connecting::channel(url, access)?, token: None })
-    }
-
-    pub(crate) async fn call<Out: Message + Default + 'static>(
-        &self,
-        method: &str,
-        request: impl Message + 'static,
-    ) -> Result<Out, Status> {
-        let (mut client, request, path) = self.prepare(method, request).await?;
-        Ok(client.unary(request, path, ProstCodec::default()).await?.into_inner())
-    }
-
-    async fn prepare<In>(
-        &self,
-        method: &str,
-        message: In,
-    ) -> Result<(Grpc<Channel>, Request<In>, http::uri::PathAndQuery), Status> {
-        let mut client =
-            Grpc::new(self.channel.clone()).max_decoding_message_size(RESPONSE_SIZE_MAX);
-        client.ready().await.map_err(|error| Status::from_error(error.into()))?;
-        let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("token", token.clone());
-        }
-        if method == "Watch/Watch" {
-            // Otherwise a member that is cut off from its cluster would just send no events.
-            request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
-        }
-        let path = format!("/etcdserverpb.{method}").parse().expect("methods are valid paths");
-        Ok((client, request, path))
     }
 }
 
@@ -240,10 +185,37 @@ impl From<quorate::backup::BackupError> for Stop {
     }
 }
 
+fn connection(runtime: &Runtime, url: &str, access: &Access) -> Result<Connection, Failure> {
+    let invalid = || Failure::usage(format!("{url} is not of the form http://HOST:PORT"));
+    let uri = url.parse::<Uri>().ok().filter(|uri| uri.port().is_some()).ok_or_else(invalid)?;
+    let mut credentials = Credentials::default();
+    match (uri.scheme_str(), &access.cacert) {
+        (Some("http"), _) => {}
+        (Some("https"), Some(authorities)) => credentials = credentials.trusting(authorities),
+        (Some("https"), None) => {
+            let failure = Failure::usage("an https URL needs --cacert");
+            return Err(failure.advice("Give etcd's --trusted-ca-file."));
+        }
+        _ => return Err(invalid()),
+    }
+    if let (Some(certificate), Some(key)) = (&access.cert, &access.key) {
+        credentials = credentials.certificate(certificate, key);
+    }
+    let _inside = runtime.enter();
+    Connection::new(url, &credentials, CONNECT_TIMEOUT, RESPONSE_SIZE_MAX).map_err(|error| {
+        match error {
+            SetupError::InvalidUrl => invalid(),
+            SetupError::Read(file, cause) => Failure::io("read", &file, &cause),
+            SetupError::Unusable(detail) => Failure::usage(format!("cannot use {detail}")),
+        }
+    })
+}
+
 fn timed_out<T>() -> Result<T, Status> {
     Err(Status::deadline_exceeded("no response in time"))
 }
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// For calls that read the whole store. Pings detect a lost member much earlier.

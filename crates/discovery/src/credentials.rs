@@ -10,7 +10,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use crate::error::DiscoveryError;
+use crate::grpc::SetupError;
 
 /// Credentials for the etcd of [`Discovery::token`](crate::Discovery::token). Files are PEM.
 ///
@@ -47,8 +47,9 @@ impl Credentials {
     }
 
     /// Reads the files, and returns the settings of TLS for gRPC.
-    pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, DiscoveryError> {
-        let read = |file: &Path| std::fs::read(file).map_err(|it| invalid(file.display(), it));
+    pub(crate) fn tls(&self) -> Result<ClientConfig, SetupError> {
+        let read =
+            |file: &Path| std::fs::read(file).map_err(|it| SetupError::Read(file.into(), it));
         let verifier: Arc<dyn ServerCertVerifier> = match &self.authorities {
             Some(file) => {
                 let trust = Trust::new(read_bundle(&read(file)?));
@@ -66,8 +67,8 @@ impl Credentials {
             .with_custom_certificate_verifier(verifier);
         let mut config = match &self.certificate {
             Some((certificate, key)) => {
-                let key =
-                    PrivateKeyDer::from_pem_file(key).map_err(|it| invalid(key.display(), it))?;
+                let key = PrivateKeyDer::from_pem_slice(&read(key)?)
+                    .map_err(|it| invalid(key.display(), it))?;
                 let own = certified_key(read_bundle(&read(certificate)?), key);
                 config.with_client_cert_resolver(
                     own.map_err(|it| invalid(certificate.display(), it))?,
@@ -76,12 +77,12 @@ impl Credentials {
             None => config.with_no_client_auth(),
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Arc::new(config))
+        Ok(config)
     }
 }
 
-fn invalid(what: impl Display, cause: impl Display) -> DiscoveryError {
-    DiscoveryError::InvalidCredentials { detail: format!("{what}: {cause}") }
+fn invalid(what: impl Display, cause: impl Display) -> SetupError {
+    SetupError::Unusable(format!("{what}: {cause}"))
 }
 
 impl fmt::Debug for Credentials {

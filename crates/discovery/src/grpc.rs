@@ -1,159 +1,192 @@
-//! Blocking gRPC calls to an etcd, each on a connection of its own. A discovery makes only a few.
+//! A gRPC client of etcd, which the program `quorate` shares. Applications must not use it.
 
-use std::fmt::Display;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
-use h2::client::SendRequest;
+use futures_util::{StreamExt as _, stream};
+use hyper_util::rt::TokioIo;
 use prost::Message;
-use rustls::ClientConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use ureq::http::{HeaderMap, Request, Uri};
+use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Request, Status, Streaming};
+use tonic_prost::ProstCodec;
+use ureq::http::uri::PathAndQuery;
 
-use crate::http::BODY_SIZE_MAX;
+use crate::credentials::Credentials;
 
-/// An etcd, and the way to call it.
-pub(crate) struct Endpoint {
-    /// A URL without a path.
-    pub(crate) url: String,
-    pub(crate) tls: Option<Arc<ClientConfig>>,
-    /// Name and password.
-    pub(crate) user: Option<(String, String)>,
-    pub(crate) timeout: Duration,
+/// A connection to one server, with the token of its user. It connects with its first call.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    client: Grpc<Channel>,
+    token: Option<AsciiMetadataValue>,
+    requires_leader: bool,
 }
 
-/// Why a call has no response.
-pub(crate) enum Failure {
-    TimedOut,
-    /// etcd does not accept the user, or the lack of one. A retry would not help.
-    Denied(String),
-    Broken(String),
+/// Why a [`Connection`] cannot be created.
+#[derive(Debug)]
+pub enum SetupError {
+    /// The URL has no valid host.
+    InvalidUrl,
+    /// A file of the credentials cannot be read.
+    Read(std::path::PathBuf, io::Error),
+    /// A part of the credentials is invalid: its name, and the cause.
+    Unusable(String),
 }
 
-/// A message whose first two fields are bytes or texts, as all requests of a discovery begin.
+impl Connection {
+    /// Creates a connection on the current runtime of `tokio`. It does not log in.
+    ///
+    /// # Errors
+    ///
+    /// [`SetupError`].
+    pub fn new(
+        url: &str,
+        credentials: &Credentials,
+        connect_timeout: Duration,
+        response_size_max: usize,
+    ) -> Result<Self, SetupError> {
+        let uri: Uri = url.parse().map_err(|_| SetupError::InvalidUrl)?;
+        let endpoint = Endpoint::from(uri.clone())
+            .connect_timeout(connect_timeout)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT);
+        let channel = if uri.scheme_str() == Some("https") {
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+            let name = ServerName::try_from(host.clone()).map_err(|_| SetupError::InvalidUrl)?;
+            let address = (host, uri.port_u16().unwrap_or(443));
+            let tls = TlsConnector::from(Arc::new(credentials.tls()?));
+            endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+                let (tls, name, address) = (tls.clone(), name.clone(), address.clone());
+                async move {
+                    let socket = TcpStream::connect(address).await?;
+                    socket.set_nodelay(true)?;
+                    Ok::<_, io::Error>(TokioIo::new(tls.connect(name, socket).await?))
+                }
+            }))
+        } else {
+            endpoint.connect_lazy()
+        };
+        let client = Grpc::new(channel).max_decoding_message_size(response_size_max);
+        Ok(Self { client, token: None, requires_leader: false })
+    }
+
+    /// Returns the same connection, whose calls and streams fail at a member without a leader.
+    #[must_use]
+    pub fn requiring_leader(&self) -> Self {
+        Self { requires_leader: true, ..self.clone() }
+    }
+
+    /// Returns the same connection with the token of a user, if the server has users enabled.
+    ///
+    /// # Errors
+    ///
+    /// The status of the server or of the connection.
+    pub async fn log_in(&self, name: &str, password: &str) -> Result<Self, Status> {
+        match self.call::<Pair>("Auth/Authenticate", Pair::new(name, password)).await {
+            Ok(Pair { second, .. }) => Ok(Self { token: second.try_into().ok(), ..self.clone() }),
+            Err(status) if status.message().ends_with("authentication is not enabled") => {
+                Ok(self.clone())
+            }
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Calls a method such as `KV/Range`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::log_in`].
+    pub async fn call<Out: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<Out, Status> {
+        let (mut client, request, path) = self.prepare(method, request).await?;
+        Ok(client.unary(request, path, ProstCodec::default()).await?.into_inner())
+    }
+
+    /// Opens a stream of responses. With `stays_open`, further requests seem to follow.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::log_in`].
+    pub async fn stream<Out: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+        stays_open: bool,
+    ) -> Result<Streaming<Out>, Status> {
+        let requests = stream::iter([request]).chain(stream::pending());
+        let requests = requests.take(if stays_open { usize::MAX } else { 1 });
+        let (mut client, request, path) = self.prepare(method, requests).await?;
+        Ok(client.streaming(request, path, ProstCodec::default()).await?.into_inner())
+    }
+
+    async fn prepare<In>(
+        &self,
+        method: &str,
+        message: In,
+    ) -> Result<(Grpc<Channel>, Request<In>, PathAndQuery), Status> {
+        let mut client = self.client.clone();
+        client.ready().await.map_err(|error| Status::from_error(error.into()))?;
+        let mut request = Request::new(message);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        if self.requires_leader {
+            request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
+        }
+        let path = format!("/etcdserverpb.{method}").parse().expect("methods are valid paths");
+        Ok((client, request, path))
+    }
+}
+
+/// A message whose first two fields are bytes, texts or messages, as many of etcd's begin.
 #[derive(Message)]
 pub(crate) struct Pair {
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) first: Vec<u8>,
+    first: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    pub(crate) second: Vec<u8>,
+    second: Vec<u8>,
 }
 
 impl Pair {
-    pub(crate) fn encoded(first: impl AsRef<[u8]>, second: impl AsRef<[u8]>) -> Vec<u8> {
-        Self { first: first.as_ref().into(), second: second.as_ref().into() }.encode_to_vec()
+    pub(crate) fn new(first: &str, second: &str) -> Self {
+        Self { first: first.into(), second: second.into() }
     }
 }
 
-impl Endpoint {
-    /// Calls a method, and returns the message of the response that follows `skipped` others.
-    pub(crate) fn call(
-        &self,
-        method: &str,
-        request: &[u8],
-        skipped: u32,
-    ) -> Result<Bytes, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let call = async {
-            let connection = self.connect().await?;
-            let token = self.authenticate(connection.clone()).await?;
-            self.exchange(connection, token, method, request, skipped).await
-        };
-        let timed = async { tokio::time::timeout(self.timeout, call).await };
-        runtime.map_err(broken)?.block_on(timed).unwrap_or(Err(Failure::TimedOut))
-    }
+/// `WatchRequest`, with the fields that create a watch.
+#[derive(Message)]
+pub struct WatchRequest {
+    #[prost(message, required, tag = "1")]
+    create: WatchCreate,
+}
 
-    async fn connect(&self) -> Result<SendRequest<Bytes>, Failure> {
-        let url: Uri = self.url.parse().map_err(broken)?;
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
-        let stream = TcpStream::connect((host, port)).await.map_err(broken)?;
-        let Some(tls) = self.tls.clone() else { return handshake(stream).await };
-        let name = host.to_owned().try_into().map_err(broken)?;
-        handshake(TlsConnector::from(tls).connect(name, stream).await.map_err(broken)?).await
-    }
+#[derive(Message)]
+struct WatchCreate {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    range_end: String,
+    #[prost(int64, tag = "3")]
+    start_revision: i64,
+    #[prost(bool, tag = "8")]
+    fragment: bool,
+}
 
-    /// Returns the token of the user, if there is one and etcd needs it.
-    async fn authenticate(
-        &self,
-        connection: SendRequest<Bytes>,
-    ) -> Result<Option<Vec<u8>>, Failure> {
-        let Some((name, password)) = &self.user else { return Ok(None) };
-        let request = Pair::encoded(name, password);
-        match self.exchange(connection, None, "Auth/Authenticate", &request, 0).await {
-            Err(Failure::Broken(text)) if text.ends_with("authentication is not enabled") => {
-                Ok(None)
-            }
-            response => Ok(Some(Pair::decode(response?).map_err(broken)?.second)),
-        }
-    }
-
-    async fn exchange(
-        &self,
-        connection: SendRequest<Bytes>,
-        token: Option<Vec<u8>>,
-        method: &str,
-        request: &[u8],
-        mut skipped: u32,
-    ) -> Result<Bytes, Failure> {
-        let mut head = Request::post(format!("{}/etcdserverpb.{method}", self.url))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers");
-        if let Some(token) = token {
-            head = head.header("token", token);
-        }
-        let head = head.body(()).map_err(broken)?;
-        let mut connection = connection.ready().await.map_err(broken)?;
-        let (response, mut requests) = connection.send_request(head, false).map_err(broken)?;
-        let frame = [&[0], &(request.len() as u32).to_be_bytes()[..], request].concat();
-        requests.send_data(frame.into(), true).map_err(broken)?;
-        let (head, mut body) = response.await.map_err(broken)?.into_parts();
-        let mut received = BytesMut::new();
-        // The window is never reopened, so it limits the size of the response.
-        while let Some(data) = body.data().await {
-            received.extend_from_slice(&data.map_err(broken)?);
-            while let Some(message) = take_message(&mut received) {
-                if skipped == 0 {
-                    return Ok(message);
-                }
-                skipped -= 1;
-            }
-        }
-        Err(failure(&body.trailers().await.map_err(broken)?.unwrap_or(head.headers)))
+impl WatchRequest {
+    /// Creates a watch of a range of keys. With `fragment`, the server splits large responses.
+    pub fn new((key, range_end): (String, String), start_revision: i64, fragment: bool) -> Self {
+        Self { create: WatchCreate { key, range_end, start_revision, fragment } }
     }
 }
 
-async fn handshake(
-    io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> Result<SendRequest<Bytes>, Failure> {
-    let mut builder = h2::client::Builder::new();
-    builder
-        .initial_window_size(BODY_SIZE_MAX as u32)
-        .initial_connection_window_size(BODY_SIZE_MAX as u32);
-    let (requests, connection) = builder.handshake(io).await.map_err(broken)?;
-    tokio::spawn(connection);
-    Ok(requests)
-}
-
-/// Removes the first message, if it is complete. It follows a flag and its size.
-fn take_message(received: &mut BytesMut) -> Option<Bytes> {
-    let size = received.get(1..5)?.get_u32() as usize;
-    (received.len() - 5 >= size).then(|| received.split_to(5 + size).freeze().slice(5..))
-}
-
-fn failure(trailers: &HeaderMap) -> Failure {
-    let text = |name| trailers.get(name).and_then(|value| value.to_str().ok());
-    let message = text("grpc-message").unwrap_or("no response of gRPC").replace("%20", " ");
-    match text("grpc-status") {
-        // A wrong password or a missing user, and a missing permission.
-        Some("3" | "7") => Failure::Denied(message),
-        _ => Failure::Broken(message),
-    }
-}
-
-fn broken(error: impl Display) -> Failure {
-    Failure::Broken(error.to_string())
-}
+/// etcd disconnects clients that ping more often than every 5 seconds.
+const PING_INTERVAL: Duration = Duration::from_secs(15);
+const PING_TIMEOUT: Duration = Duration::from_secs(30);

@@ -17,7 +17,8 @@ mod discovery;
 mod dns;
 mod dns_query;
 mod error;
-mod grpc;
+#[doc(hidden)]
+pub mod grpc;
 mod http;
 mod registration;
 mod resolver;

@@ -230,7 +230,7 @@ const LAYERS: [Layer; 15] = [
         package: "quorate-cli",
         may_import: &[
             "quorate-types",
-            "quorate-pki",
+            "quorate-discovery",
             "quorate-storage",
             "quorate-kv-api",
             "quorate-etcd-files",

@@ -4,22 +4,6 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_kv_api::Event;
 
-/// `AuthenticateRequest`.
-#[derive(Message)]
-pub(crate) struct Login {
-    #[prost(string, tag = "1")]
-    pub(crate) name: String,
-    #[prost(string, tag = "2")]
-    pub(crate) password: String,
-}
-
-/// `AuthenticateResponse`.
-#[derive(Message)]
-pub(crate) struct Token {
-    #[prost(string, tag = "2")]
-    pub(crate) token: String,
-}
-
 /// `AuthStatusResponse`.
 #[derive(Message)]
 pub(crate) struct AuthStatus {
@@ -45,25 +29,6 @@ pub(crate) struct SnapshotPart {
     pub(crate) blob: Bytes,
 }
 
-/// `WatchRequest`.
-#[derive(Message)]
-pub(crate) struct WatchRequest {
-    #[prost(message, required, tag = "1")]
-    create: WatchCreate,
-}
-
-#[derive(Message)]
-struct WatchCreate {
-    #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    range_end: Vec<u8>,
-    #[prost(int64, tag = "3")]
-    start_revision: i64,
-    #[prost(bool, tag = "8")]
-    fragment: bool,
-}
-
 /// `WatchResponse`.
 #[derive(Message)]
 pub(crate) struct WatchResponse {
@@ -78,13 +43,4 @@ pub(crate) struct WatchResponse {
     pub(crate) is_fragment: bool,
     #[prost(message, repeated, tag = "11")]
     pub(crate) events: Vec<Event>,
-}
-
-impl WatchRequest {
-    /// Creates a watch of all keys.
-    pub(crate) fn all_from(start_revision: i64) -> Self {
-        let create =
-            WatchCreate { key: vec![0], range_end: vec![0], start_revision, fragment: true };
-        Self { create }
-    }
 }

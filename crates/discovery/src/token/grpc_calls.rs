@@ -1,14 +1,14 @@
-//! The requests to a registry, as gRPC.
+//! The requests to a registry, as gRPC. They are few, so each has a connection of its own.
 
+use std::error::Error;
 use std::time::Duration;
 
-use bytes::Bytes;
-use prost::Message as _;
+use tonic::{Code, Status};
 
 use super::{Answered, Method, Registry};
 use crate::error::DiscoveryError;
-use crate::grpc::{Endpoint, Failure, Pair};
-use crate::http::WAIT_TIMEOUT;
+use crate::grpc::{Connection, Pair, SetupError, WatchRequest};
+use crate::http::{BODY_SIZE_MAX, WAIT_TIMEOUT};
 
 impl Registry<'_> {
     /// Sends a request once. Returns `None` if it must be repeated.
@@ -18,63 +18,75 @@ impl Registry<'_> {
         key: &str,
         second: &str,
     ) -> Result<Option<Answered>, DiscoveryError> {
-        let request = Pair::encoded(key, second);
-        match self.call(method.grpc, request, 0, self.token.timeout)? {
-            Ok(response) => Answered::decode(response)
-                .map(Some)
-                .map_err(|error| DiscoveryError::InvalidAnswer { detail: error.to_string() }),
-            Err(failure) => self.recover(failure).map(|()| None),
+        let request = Pair::new(key, second);
+        let call = async move |etcd: Connection| etcd.call(method.grpc, request).await;
+        let response = self.call(self.token.timeout, call)?;
+        match response.unwrap_or_else(|| Err(Status::deadline_exceeded("request timed out"))) {
+            Ok(response) => Ok(Some(response)),
+            Err(status) => self.recover(&status).map(|()| None),
         }
     }
 
     /// Waits as [`Self::wait`] does.
     pub(super) fn wait_by_grpc(&mut self, revision: u64) -> Result<bool, DiscoveryError> {
-        let (key, range_end) = self.span();
-        let create =
-            WatchCreateRequest { key, range_end, start_revision: revision.saturating_add(1) };
-        // The first response only confirms the watch.
-        match self.call(
-            "Watch/Watch",
-            Pair::encoded(create.encode_to_vec(), ""),
-            1,
-            WAIT_TIMEOUT,
-        )? {
-            Ok(_) => Ok(true),
-            Err(Failure::TimedOut) => Ok(false),
-            Err(failure) => self.recover(failure).map(|()| false),
+        let request = WatchRequest::new(self.span(), revision.saturating_add(1) as i64, false);
+        let watch = async move |etcd: Connection| {
+            let mut responses = etcd.stream::<()>("Watch/Watch", request, false).await?;
+            // The first response only confirms the watch.
+            responses.message().await?;
+            responses.message().await?.ok_or_else(|| Status::unavailable("the watch has ended"))
+        };
+        match self.call(WAIT_TIMEOUT, watch)? {
+            Some(Err(status)) => self.recover(&status).map(|()| false),
+            response => Ok(response.is_some()),
         }
     }
 
-    fn call(
+    /// Connects, logs in, and runs `work`. Returns `None` if that takes longer than `timeout`.
+    fn call<T: Send + 'static>(
         &self,
-        method: &'static str,
-        request: Vec<u8>,
-        skipped: u32,
         timeout: Duration,
-    ) -> Result<Result<Bytes, Failure>, DiscoveryError> {
-        let url = self.token.endpoints[self.endpoint].trim_end_matches('/').to_owned();
-        let credentials = &self.token.credentials;
-        let tls = url.starts_with("https://").then(|| credentials.tls()).transpose()?;
-        let endpoint = Endpoint { url, tls, user: credentials.user.clone(), timeout };
-        self.course.run(move || endpoint.call(method, &request, skipped))
+        work: impl AsyncFnOnce(Connection) -> Result<T, Status> + Send + 'static,
+    ) -> Result<Option<Result<T, Status>>, DiscoveryError> {
+        let url = self.token.endpoints[self.endpoint].clone();
+        let credentials = self.token.credentials.clone();
+        self.course.run(move || {
+            let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime,
+                Err(error) => return Some(Err(error.into())),
+            };
+            let call = async {
+                // The timeout of the whole call comes first.
+                let etcd = Connection::new(&url, &credentials, Duration::MAX, BODY_SIZE_MAX);
+                let mut etcd = etcd.map_err(refusal)?;
+                if let Some((name, password)) = &credentials.user {
+                    etcd = etcd.log_in(name, password).await?;
+                }
+                work(etcd).await
+            };
+            runtime.block_on(async { tokio::time::timeout(timeout, call).await.ok() })
+        })
     }
 
-    fn recover(&mut self, failure: Failure) -> Result<(), DiscoveryError> {
-        let cause = match failure {
-            Failure::Denied(detail) => return Err(DiscoveryError::InvalidCredentials { detail }),
-            Failure::TimedOut => "request timed out".to_owned(),
-            Failure::Broken(cause) => cause,
-        };
-        self.try_next_endpoint(format!("gRPC at {}: {cause}", self.token.endpoints[self.endpoint]))
+    fn recover(&mut self, status: &Status) -> Result<(), DiscoveryError> {
+        let root = std::iter::successors(status.source(), |cause| (*cause).source()).last();
+        let detail = root.map_or(status.message().to_owned(), ToString::to_string);
+        // A wrong password, a missing user or a missing permission, unless only HTTP says so.
+        let is_denied = matches!(status.code(), Code::InvalidArgument | Code::PermissionDenied);
+        if is_denied && !detail.starts_with("grpc-status header missing") {
+            return Err(DiscoveryError::InvalidCredentials { detail });
+        }
+        self.try_next_endpoint(format!("gRPC at {}: {detail}", self.token.endpoints[self.endpoint]))
     }
 }
 
-#[derive(prost::Message)]
-struct WatchCreateRequest {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(string, tag = "2")]
-    range_end: String,
-    #[prost(uint64, tag = "3")]
-    start_revision: u64,
+/// Converts an error to the status that the server would have for it.
+fn refusal(error: SetupError) -> Status {
+    match error {
+        SetupError::InvalidUrl => Status::unavailable("invalid host"),
+        SetupError::Read(file, cause) => {
+            Status::invalid_argument(format!("{}: {cause}", file.display()))
+        }
+        SetupError::Unusable(detail) => Status::invalid_argument(detail),
+    }
 }

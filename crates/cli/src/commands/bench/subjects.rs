@@ -7,11 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate::Client;
+use quorate_discovery::grpc::Connection;
 use quorate_kv_api::{PutRequest, RangeRequest, RangeResponse};
 
 use crate::arguments::Access;
 use crate::failure::Failure;
-use crate::remote::{Connection, Remote};
+use crate::remote::Remote;
 
 pub(super) static VALUE: [u8; 256] = [b'v'; 256];
 

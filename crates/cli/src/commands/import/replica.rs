@@ -12,7 +12,7 @@ use tonic::{Code, Status, Streaming};
 use super::download;
 use crate::failure::Failure;
 use crate::progress;
-use crate::remote::messages::{AuthStatus, Names, WatchRequest, WatchResponse};
+use crate::remote::messages::{AuthStatus, Names, WatchResponse};
 use crate::remote::{Remote, Stop};
 use crate::source::Scratch;
 
@@ -33,7 +33,7 @@ pub(super) fn is_overtaken(stop: &Stop) -> bool {
 impl<'a> Replica<'a> {
     pub(super) fn new(import: &'a mut Import, remote: &'a Remote) -> Result<Self, Stop> {
         let position = (import.revision(), 0);
-        let watch = remote.stream("Watch/Watch", WatchRequest::all_from(position.0 + 1), true)?;
+        let watch = remote.watch(position.0 + 1)?;
         Ok(Self { import, remote, watch, position })
     }
 
