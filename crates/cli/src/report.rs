@@ -6,8 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use indicatif::BinaryBytes;
+use quorate::backup::BackupInfo;
 use serde_json::{Map, Value};
 
+use crate::commands::describe_backup;
 use crate::failure::Failure;
 
 /// Named values in the order in which they are shown.
@@ -29,6 +31,8 @@ pub(crate) struct Output {
     out: BufWriter<Stdout>,
     is_json: bool,
     has_header: bool,
+    /// Returns the words for the content of a backup.
+    pub(crate) describe_backup: fn(&BackupInfo) -> String,
 }
 
 impl Record {
@@ -115,7 +119,7 @@ impl Field {
 
 impl Output {
     pub(crate) fn new(is_json: bool) -> Self {
-        Self { out: BufWriter::new(io::stdout()), is_json, has_header: false }
+        Self { out: BufWriter::new(io::stdout()), is_json, has_header: false, describe_backup }
     }
 
     /// Writes `text`, or `record` if JSON is wanted.

@@ -1,0 +1,42 @@
+//! The program `quorate`: members, backups, inspection, and migration from and to etcd. See
+//! `docs/cli.md`. This library only serves the program and its alias.
+
+mod arguments;
+mod commands;
+mod compat;
+mod failure;
+mod progress;
+mod remote;
+mod report;
+mod source;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Parser as _;
+
+use arguments::Arguments;
+use failure::Failure;
+use report::Output;
+
+/// Runs the program; the first word is its name. Applications must not use it.
+#[doc(hidden)]
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    if words.first().is_some_and(|name| Path::new(name).ends_with("backup")) {
+        return compat::backup(words);
+    }
+    // etcd's flags follow other rules than ours.
+    if words.get(1).is_some_and(|command| command == "member") {
+        return quorate_member::main(words.into_iter().skip(1));
+    }
+    let arguments = match Arguments::try_parse_from(&words) {
+        Ok(arguments) => arguments,
+        Err(error) if error.use_stderr() && words.iter().any(|it| it == "--json") => {
+            return Failure::usage(error.to_string().trim_end()).show(true);
+        }
+        Err(error) => error.exit(),
+    };
+    let is_json = arguments.json;
+    commands::run(arguments, &mut Output::new(is_json)).unwrap_or_else(|it| it.show(is_json))
+}
