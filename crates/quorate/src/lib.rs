@@ -79,7 +79,9 @@ mod member;
 #[cfg(feature = "mutants")]
 mod mutations;
 mod operation;
+#[doc(hidden)]
 pub mod seam;
+#[doc(hidden)]
 pub mod simulation;
 mod status;
 
@@ -108,8 +110,10 @@ pub use operation::{backup, members, migration, repair};
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
+#[doc(hidden)]
+pub use quorate_transport as transport;
+pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;
-pub use quorate_transport::{self as transport, hub};
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 
 // For the programs of this workspace; applications must not use them.

@@ -398,7 +398,8 @@ impl Config {
     }
 
     /// Connects to the other members through a transport that the application provides. `make`
-    /// creates it once the ids of the cluster and the member are known.
+    /// creates it once the ids of the cluster and the member are known. The crate of
+    /// [`Transport`] is also available as `quorate::transport`.
     #[must_use]
     pub fn over(
         mut self,

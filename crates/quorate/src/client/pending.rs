@@ -65,6 +65,7 @@ impl<T> Pending<T> {
     }
 
     /// Creates a handle of a request in flight; for implementations of [`Seam`](crate::seam::Seam).
+    #[doc(hidden)]
     pub fn waiting(wait: Box<dyn Wait<T>>) -> Self {
         Self(Some(Phase::Waiting(wait)))
     }

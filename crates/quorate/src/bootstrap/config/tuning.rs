@@ -308,7 +308,7 @@ impl Config {
     ///
     /// ```
     /// use std::time::Duration;
-    /// use quorate::{Config, transport::tcp::TcpTuning};
+    /// use quorate::{Config, settings::TcpTuning};
     /// let far_away = TcpTuning { connect_timeout: Duration::from_secs(10), ..Default::default() };
     /// let config = Config::new("data").tcp(far_away);
     /// # let _ = config;
