@@ -10,7 +10,24 @@ pub mod tidy;
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
-/// The code of the guide in `docs/guide`, compiled and run.
+/// The first program of the README and the guide. It writes to the working folder, so it runs here
+/// instead of there.
+///
+/// ```
+/// mod greeter {
+///     include!(concat!(env!("CARGO_MANIFEST_DIR"), "/guide/greeter.rs"));
+///     pub const MAIN: fn() -> Result<(), Box<dyn std::error::Error>> = main;
+/// }
+/// let folder = tempfile::tempdir()?;
+/// std::env::set_current_dir(folder.path())?;
+/// greeter::MAIN()?;
+/// assert!(folder.path().join("data/IDENTITY").exists());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[cfg(doctest)]
+mod first_program {}
+
+/// The code of the guide and of the pages for operators, compiled and run.
 #[cfg(doctest)]
 mod guide {
     macro_rules! chapters {
@@ -32,7 +49,8 @@ mod guide {
         permissions: "permissions.md",
         limits: "limits.md",
         sizing: "sizing.md",
-        operations: "operations.md",
+        operations: "../../operations.md",
+        security: "../../security.md",
         dead_members: "dead_members.md",
         testing: "testing.md",
     }

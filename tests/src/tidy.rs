@@ -8,6 +8,7 @@
 //! bodies of macros are checked like any other code.
 
 mod calls;
+mod doctests;
 mod errors_sections;
 mod layers;
 mod length;
@@ -22,6 +23,7 @@ mod tokens;
 mod words;
 
 pub use calls::{forbidden_calls, pure_core_calls};
+pub use doctests::hidden_doctest_lines;
 pub use errors_sections::errors_sections;
 pub use layers::layers;
 pub use length::{file_lengths, function_lengths, line_widths};

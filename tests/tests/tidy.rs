@@ -3,6 +3,9 @@
 //! Each failure lists every violation as `file:line: rule`. The rules and their own tests are in
 //! `tests/src/tidy`.
 
+#[path = "tidy/settings.rs"]
+mod settings;
+
 use std::path::Path;
 
 use quorate_tests::tidy::{self, Project, Violation};
@@ -60,6 +63,21 @@ fn files_contain_no_paths_of_a_developers_machine() {
 #[test]
 fn text_uses_plain_words() {
     check(tidy::plain_words);
+}
+
+#[test]
+fn code_in_pages_has_no_hidden_lines() {
+    check(tidy::hidden_doctest_lines);
+}
+
+#[test]
+fn the_first_program_of_the_pages_is_the_one_that_runs_as_a_test() {
+    let program = include_str!("../guide/greeter.rs");
+    let readme = include_str!("../../README.md");
+    for page in [readme, include_str!("../../docs/guide/src/first_steps.md")] {
+        let (_, first) = page.split_once("```rust").expect("the page has code");
+        assert!(first.starts_with(&format!(",no_run\n{program}```")), "{first}");
+    }
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl Folder {
         }
         let folder = env::temp_dir().join(format!("quorate-openssl-{}", std::process::id()));
         fs::create_dir_all(&folder).expect("there is room");
-        let manual = include_str!("../../../../docs/operations.md");
+        let manual = include_str!("../../../../docs/security.md");
         let (_, commands) = manual.split_once("<!-- certificates -->\n```sh\n").expect("a mark");
         let (commands, _) = commands.split_once("```").expect("the commands end");
         let commands = (1..=3).fold(commands.to_owned(), |commands, member| {

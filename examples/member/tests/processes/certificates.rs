@@ -18,7 +18,7 @@ impl Authority {
         }
         let folder = cluster.folder.path().join(name);
         fs::create_dir(&folder).expect("it is new");
-        let manual = include_str!("../../../../docs/operations.md");
+        let manual = include_str!("../../../../docs/security.md");
         let (_, commands) = manual.split_once("<!-- certificates -->\n```sh\n").expect("a mark");
         let (commands, _) = commands.split_once("```").expect("the commands end");
         let commands = (1..=3).fold(commands.to_owned(), |commands, member| {

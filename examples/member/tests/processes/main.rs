@@ -17,6 +17,7 @@ mod kills;
 mod lines;
 mod links;
 mod load;
+mod manual;
 mod moves;
 #[path = "../../../../tests/common/ports.rs"]
 mod ports;
