@@ -29,7 +29,7 @@ pub use layers::layers;
 pub use length::{file_lengths, function_lengths, line_widths};
 pub use messages::{Message, message_forms, messages};
 pub use mutants::mutants;
-pub use parts::client_imports;
+pub use parts::part_order;
 pub use project::{Project, SourceFile, Violation};
 pub use text::{crate_docs, machine_paths};
 pub use words::plain_words;

@@ -16,8 +16,8 @@ fn crates_depend_only_on_lower_layers() {
 }
 
 #[test]
-fn the_client_uses_no_other_part_of_its_crate() {
-    check(tidy::client_imports);
+fn parts_of_a_crate_use_only_earlier_parts() {
+    check(tidy::part_order);
 }
 
 #[test]

@@ -3,13 +3,11 @@
 //! [`needs`] lists what an operation requires, and [`decide`] compares that list with the rights of
 //! the caller. Commands are decided when they are applied, reads on the state that they read.
 
-pub(crate) mod audit;
 mod by_name;
 mod change;
 pub(crate) mod decide;
 mod key_set;
 pub(crate) mod needs;
-pub(crate) mod read;
 pub(crate) mod rows;
 pub(crate) mod stored;
 

@@ -6,15 +6,11 @@
 //! renewal that precedes it in the log wins.
 
 mod lessor;
-mod lookahead;
-mod read;
-mod record;
+pub(crate) mod record;
 mod set;
 mod timing;
 
 pub use lessor::Lessor;
-pub use lookahead::RenewalLookahead;
-pub use read::LeaseReading;
 pub(crate) use record::{
     Lease, attached_key, attachment, attachments, decode_lease, lease_key, user_key,
 };

@@ -75,53 +75,57 @@
 //! A command carries its caller, and is authorized when it is applied. For reads, see
 //! [`Reader::authorized`].
 
+mod apply;
 mod auth;
 mod budget;
-mod cluster;
-mod codec;
-mod commands;
 mod error;
+mod history;
 mod keys;
 mod lease;
+mod members;
 #[cfg(feature = "mutants")]
 mod mutations;
-mod past;
-mod prefixes;
-mod query;
+mod read;
 mod snapshot;
 mod store;
+mod tables;
 mod transfer;
+mod usage;
 mod v2;
 mod watch;
 
 use quorate_storage::Table;
 
-pub use auth::audit::{AuditOutcome, AuditRecord, Journal};
+pub use apply::audit::{AuditOutcome, AuditRecord, Journal};
 pub use auth::needs::Operation;
 pub use auth::{AuthState, Realm, User};
 pub use budget::ReadLimits;
-pub use cluster::comparison::HashMark;
-pub use cluster::membership::{Members, RemovedMember};
-pub use cluster::new_cluster::NewCluster;
 pub use error::{RequestError, StoreError};
-pub use keys::garbage::GarbageCollector;
+pub use history::changes::{HistoryCursor, HistoryPage, HistoryQuery};
+pub use history::differences::{DiffPage, DiffQuery};
+pub use history::holds::DeliveryState;
 pub use keys::hash::{Hashing, StoreHash};
 pub use keys::range::RangeReading;
 pub use keys::read_only_txn::TxnReading;
-pub use lease::{LeaseReading, Lessor, LessorTiming, RenewalLookahead};
-pub use past::changes::{HistoryCursor, HistoryPage, HistoryQuery};
-pub use past::differences::{DiffPage, DiffQuery};
-pub use past::holds::DeliveryState;
-pub use prefixes::LimitedPrefixes;
-pub use query::{NativeQuery, NativeResponse, QueryView};
-pub use snapshot::{SnapshotReader, StagedSnapshot};
+pub use lease::{Lessor, LessorTiming};
+pub use members::comparison::HashMark;
+pub use members::membership::{Members, RemovedMember};
+pub use read::Reader;
 #[doc(hidden)]
-pub use store::census::Census;
-pub use store::metrics::StoreMetrics;
-pub use store::reader::Reader;
+pub use read::census::Census;
+pub use read::leases::LeaseReading;
+pub use read::metrics::StoreMetrics;
+pub use read::query::{NativeQuery, NativeResponse, QueryView};
+pub use read::renewals::RenewalLookahead;
+pub use read::v2_events::{TreeNews, TreeSubscription};
+pub use read::v2_nodes::TreeReading;
+pub use snapshot::new_cluster::NewCluster;
+pub use snapshot::{SnapshotReader, StagedSnapshot};
+pub use store::garbage::GarbageCollector;
 pub use store::{Outcome, Store};
 pub use transfer::{Exporter, Loader};
-pub use v2::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
+pub use usage::LimitedPrefixes;
+pub use v2::{TreeCounts, TreeHistory};
 pub use watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
 
 /// The former name of [`GarbageCollector`].
@@ -134,7 +138,7 @@ pub type Ranging = RangeReading;
 
 /// The newest format of the tables that this version reads and writes. Not for applications.
 #[doc(hidden)]
-pub const STATE_FORMAT: u32 = store::meta::FORMAT;
+pub const STATE_FORMAT: u32 = tables::meta::FORMAT;
 
 /// The tables that an engine must provide for a [`Store`], in the order of a snapshot:
 ///

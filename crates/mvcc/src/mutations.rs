@@ -43,7 +43,7 @@ seed! { in decode:
         RealmHead { is_enabled: false, ..RealmHead::decode(record).ok()? })
 }
 
-// cluster/membership.rs
+// members/membership.rs
 seed! { in change: mutant!(M133, request.after != self.changed, false) }
 seed! { in remove:
     mutant!(M132, { removed.id = 0 });
@@ -51,16 +51,16 @@ seed! { in remove:
 }
 seed! { in promote: mutant!(M131, std::mem::take(&mut member.replaces), 0) }
 
-// cluster/sessions.rs
+// members/sessions.rs
 seed! { in admit:
     session.raise_floor(mutant!(M51, floor, floor + 1));
     mutant!(M73, fresh, true)
 }
 
-// commands/compaction.rs
+// apply/compaction.rs
 seed! { in check_holds: mutant!(M254, self.cluster.alarms.is_full(), false) }
 
-// commands/delivery.rs
+// apply/delivery.rs
 seed! { in advance:
     mutant!(M220, advance.position, delivery::Position::at(advance.position.revision + 1))
 }
@@ -69,12 +69,12 @@ seed! { in claim:
     self.hold(caller, hold)?;
 }
 
-// commands/restore.rs
+// apply/restore.rs
 seed! { in restores: mutant!(M250, !difference.is_skipped(), !difference.is_bookkeeping) }
 seed! { in check_restore: mutant!(M252, space_of(&put), 0) }
 seed! { in check_restore: mutant!(M256, put.lease != 0, false) }
 
-// commands/keys.rs
+// apply/keys.rs
 seed! { in put: mutant!(M66, old.attributes.create_revision, revision.main) }
 seed! { in put: mutant!(M83, self.changeset.add_version(key, old.revision, revision.main), ()) }
 seed! { in doomed:
@@ -85,14 +85,14 @@ seed! { in txn:
     mutant!(M12, check(&*self.changeset, self.head, request, &mut path)?, path.rewind())
 }
 
-// commands/leases.rs
+// apply/leases.rs
 seed! { in execute: mutant!(M84, lease.renewed_at == LogIndex::new(self.renewed_at), true) }
 seed! { in end_lease:
     mutant!(M85, { keys.truncate(keys.len().saturating_sub(usize::from(is_last))) });
     for key in &keys
 }
 
-// keys/garbage.rs
+// store/garbage.rs
 seed! { in collect: mutant!(M09, self.target - 1, self.target) }
 seed! { in collect: let is_garbage = main <= mutant!(M10, last, self.target); }
 
@@ -129,7 +129,7 @@ seed! { in sort: kvs.sort_by(|a, b| mutant!(M38d, compare(b, a), compare(a, b)))
 // keys/txn.rs
 seed! { in step: return Ok(Some(mutant!(M68, holds, holds || kv.version == 0))); }
 
-// lease/lookahead.rs
+// read/renewals.rs
 seed! { in responses: entry.commands.iter().filter(|_| mutant!(M340, at > index, false)) }
 seed! { in responses: mutant!(M342, self.reader.shared.lessor().postpone(id, now), ()) }
 seed! { in renewed: Obstacle::Revocation => mutant!(M341, true, false), }
@@ -177,21 +177,21 @@ seed! { in load:
 }
 seed! { in open: mutant!(M313, take_back_parts(&shared, &derived.head, &mut derived.leases)?, ()) }
 
-// past/differences.rs
+// history/differences.rs
 seed! { in content: mutant!(M217, kv.lease, 0) }
 seed! { in is_bookkeeping: mutant!(M251, is_marked || is_position || is_failed_key(key), false) }
 
-// past/holds.rs
+// history/holds.rs
 seed! { in strictest: floor.max(mutant!(M219, position - 1, position)) }
 
-// past/holds/hold.rs
+// history/holds/hold.rs
 seed! { in is_idle: mutant!(M253, position >= last, false) }
 seed! { in add_changes: mutant!(M257, self.is_idle(), true) }
 
-// prefixes/accounts.rs
+// usage/accounts.rs
 seed! { in end_command: if mutant!(M218, !is_applied, false) }
 
-// store/changeset.rs
+// apply/changeset.rs
 seed! { in drain: headers.set(key, mutant!(M79, header, header.or(headers.get(key).flatten()))); }
 seed! { in keep_value: mutant!(M216, old.is_single_copy, false) }
 
@@ -201,7 +201,7 @@ seed! { in replace: mutant!(M143, self.lessor.replace(tree.timers.leases()), ())
 // v2/change.rs
 seed! { in remove: mutant!(M138, self.timers.remove_all(&below(&key)), ()) }
 
-// v2/follow.rs
+// read/v2_events.rs
 seed! { in tree_news: mutant!(M144, wait.index < head.oldest, false) }
 seed! { in tree_news:
     mutant!(M145, wait.wants(&event), {
@@ -217,7 +217,7 @@ seed! { in queries:
 // v2/paths.rs
 seed! { in below: let end = mutant!(M139, after(key), [key, &[0xff]].concat().into()); }
 
-// v2/read.rs
+// read/v2_nodes.rs
 seed! { in walk: mutant!(M140, is_hidden || !self.is_recursive, !self.is_recursive) }
 
 // v2/timers.rs
@@ -230,7 +230,7 @@ seed! { in reset:
 }
 seed! { in register: mutant!(M36, from.revision <= state.revision, false) }
 
-// watch/follow.rs
+// read/watch.rs
 seed! { in watch_now:
     mutant!(M05, {
         let revision = self.shared().announcer().outlook(query.from, 0).revision;

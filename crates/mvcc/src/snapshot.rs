@@ -6,6 +6,8 @@
 
 mod block;
 mod marks;
+pub(crate) mod meta_records;
+pub(crate) mod new_cluster;
 mod reader;
 mod staged;
 
@@ -14,7 +16,10 @@ pub use staged::StagedSnapshot;
 
 /// Decodes a block and returns the number of its rows.
 #[cfg(test)]
-pub(crate) fn decode_block(block: &[u8], number: u64) -> Result<usize, crate::codec::Malformed> {
+pub(crate) fn decode_block(
+    block: &[u8],
+    number: u64,
+) -> Result<usize, crate::tables::codec::Malformed> {
     Ok(match block::decode(block, number)? {
         block::Block::Rows(rows) => rows.rows().count(),
         block::Block::Head(_) | block::Block::End(_) => 0,

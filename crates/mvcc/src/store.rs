@@ -1,16 +1,10 @@
 //! The writer, which applies log entries.
 
+#[cfg(test)]
+mod fuzz_tests;
+pub(crate) mod garbage;
 #[cfg(feature = "mutants")]
 mod mutations;
-
-pub(crate) mod census;
-pub(crate) mod changeset;
-pub(crate) mod damage;
-pub(crate) mod large_run;
-pub(crate) mod meta;
-pub(crate) mod metrics;
-pub(crate) mod reader;
-pub(crate) mod shared;
 
 use std::sync::Arc;
 
@@ -19,19 +13,21 @@ use quorate_kv_api::{CommandResponse, KvError};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
 
-use crate::auth::audit::Journal;
+use crate::apply::audit::Journal;
+use crate::apply::changeset::Changeset;
+use crate::apply::cluster_state::ClusterState;
+use crate::apply::execute::Execution;
+use crate::apply::large_run::PART_SIZE;
 use crate::budget::ReadLimits;
-use crate::cluster::ClusterState;
-use crate::cluster::sessions::Sessions;
-use crate::commands::execute::Execution;
 use crate::keys::metadata_cache::{HEADERS_SIZE, MetadataCache};
 use crate::keys::response::Room;
 use crate::lease::{Leases, Lessor};
-use crate::store::changeset::Changeset;
-use crate::store::large_run::PART_SIZE;
-use crate::store::meta::{HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY, UNFINISHED_KEY};
-use crate::store::reader::Reader;
-use crate::store::shared::SharedState;
+use crate::members::sessions::Sessions;
+use crate::read::Reader;
+use crate::read::shared::SharedState;
+use crate::snapshot::new_cluster::NewCluster;
+use crate::tables::meta::{self, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY, UNFINISHED_KEY};
+use crate::usage::accounts::count_imported;
 use crate::v2::{Tree, TreeBoard, TreeHistory};
 use crate::{
     GarbageCollector, LEASES, META, SESSIONS, SnapshotReader, StagedSnapshot, StoreError, TABLES,
@@ -86,13 +82,13 @@ impl Store {
             meta::initialise(&mut batch);
             engine.write(&batch)?;
         }
-        meta::upgrade(&*engine)?;
+        upgrade(&*engine)?;
         let mut derived = Derived::load(&*engine.view()?)?;
         derived.tree.take_back(&*engine)?;
         let lessor = Lessor::new(derived.leases.iter());
         let board = TreeBoard::new(&derived.tree);
         let shared = SharedState::new(engine, &derived.head, derived.swept, lessor, board);
-        shared.publish_cluster(&derived.cluster);
+        derived.cluster.publish(&shared);
         shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&shared, &derived.head, &mut derived.leases)?;
         Ok(Self {
@@ -204,6 +200,17 @@ impl Store {
         self.shared.engine()
     }
 
+    /// Converts this store durably into that of a new cluster. The log must then start at
+    /// [`NewCluster::start`] of the applied position.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`]. The call can then be repeated.
+    pub fn into_new_cluster(self, cluster: &NewCluster) -> Result<(), StoreError> {
+        self.check_running()?;
+        cluster.convert(&**self.engine())
+    }
+
     /// Returns a handle for reads, which can be used in other threads.
     pub fn reader(&self) -> Reader {
         Reader::new(self.shared.clone(), self.read_limits)
@@ -311,10 +318,10 @@ impl Store {
         self.write_run(&head, batch)?;
         self.shared.lessor().tell(&leases, self.leases.count());
         if has_cluster_changed {
-            self.shared.publish_cluster(&self.cluster);
+            self.cluster.publish(&self.shared);
         }
         if parted.is_some() || tree.as_ref().is_some_and(|tree| tree.is_parted) {
-            self.shared.reveal();
+            self.shared.tables.reveal();
         }
         self.publish_life();
         self.shared.publish(&head);
@@ -334,7 +341,7 @@ impl Store {
     fn write_run(&mut self, head: &Head, mut batch: WriteBatch) -> Result<(), StoreError> {
         let has_auth_changed = self.cluster.auth.write_changed(&mut batch);
         if has_auth_changed {
-            self.shared.conceal()?;
+            self.shared.tables.conceal()?;
         }
         self.shared.begin(head.revision);
         self.engine().write(&batch)?;
@@ -374,17 +381,17 @@ impl Store {
         self.shared.key_counts.clear(i64::MAX);
         // A damaged state has no readers, and its engine may refuse a view.
         if !is_repair {
-            self.shared.conceal().map_err(|failure| self.stop(failure.into()))?;
+            self.shared.tables.conceal().map_err(|failure| self.stop(failure.into()))?;
         }
         restore.commit().map_err(|failure| self.stop(failure.into()))?;
-        meta::upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
+        upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
         let view = self.engine().view().map_err(|failure| self.stop(failure.into()))?;
         let mut derived = Derived::load(&*view).map_err(|failure| self.stop(failure))?;
         self.shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&self.shared, &derived.head, &mut derived.leases)
             .map_err(|failure| self.stop(failure))?;
         sweeping.restart();
-        self.shared.publish_cluster(&derived.cluster);
+        derived.cluster.publish(&self.shared);
         derived.tree.set_history(self.tree.history());
         self.tree = derived.tree;
         self.cluster = derived.cluster;
@@ -478,7 +485,7 @@ fn take_back_parts(
         let mut batch = WriteBatch::new();
         batch.delete(META, UNFINISHED_KEY);
         shared.engine().write(&batch)?;
-        shared.reveal();
+        shared.tables.reveal();
     }
     Ok(())
 }
@@ -499,4 +506,10 @@ fn advance(head: &mut Head, position: LogPosition) {
     assert!(position.index > index, "indexes grow: {position} follows {}", head.applied);
     assert!(position.term >= term, "terms grow: {position} follows {}", head.applied);
     head.applied = position;
+}
+
+/// Upgrades the tables of an earlier version, and completes the records of an import.
+fn upgrade(engine: &dyn Engine) -> Result<(), StoreError> {
+    meta::upgrade(engine)?;
+    count_imported(engine)
 }

@@ -9,8 +9,8 @@ pub use loader::Loader;
 use quorate_storage::Table;
 
 use crate::auth::rows::V2_PREFIX;
-use crate::cluster::membership::MEMBERS_KEY;
-use crate::store::meta::is_native_record;
+use crate::members::membership::MEMBERS_KEY;
+use crate::snapshot::meta_records::is_native_record;
 use crate::v2::TREE_KEY;
 use crate::{META, NODE_EVENTS, NODE_TTLS, NODES};
 

@@ -10,19 +10,15 @@
 
 mod board;
 mod change;
-mod follow;
-mod head;
-mod paths;
-mod read;
-mod rows;
+pub(crate) mod head;
+pub(crate) mod paths;
+pub(crate) mod rows;
 mod timers;
-mod writer;
+pub(crate) mod writer;
 
 pub(crate) use board::TreeBoard;
 pub use board::TreeCounts;
-pub use follow::{TreeNews, TreeSubscription};
 pub use head::TreeHistory;
 pub(crate) use head::{TREE_KEY, TreeHead};
-pub use read::TreeReading;
 pub(crate) use timers::Timer;
 pub(crate) use writer::Tree;

@@ -9,18 +9,17 @@
 //! newest revision is delivered, and a watch that has received everything up to that revision waits
 //! for the next one.
 
-mod announcer;
-mod collect;
-mod follow;
-mod recent;
+pub(crate) mod announcer;
+pub(crate) mod collect;
+pub(crate) mod recent;
 mod subscription;
-mod waiters;
+pub(crate) mod waiters;
 
 use quorate_kv_api::{Event, KeySpan};
 
 pub(crate) use announcer::{Announcer, Registration};
 pub(crate) use collect::key_before;
-pub(crate) use recent::{Moment, decode};
+pub(crate) use recent::Moment;
 pub use subscription::Subscription;
 pub(crate) use waiters::Waiter;
 

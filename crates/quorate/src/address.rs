@@ -1,5 +1,8 @@
 //! Addresses of a member: one, or several in one text, separated by commas.
 
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+
 /// Returns the individual addresses of a text.
 pub(crate) fn each(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').filter(|address| !address.is_empty())
@@ -36,6 +39,26 @@ pub(crate) fn for_tcp(text: &str) -> String {
 
 /// The beginning of an address that requires TLS.
 pub(crate) const ENCRYPTED: &str = "https://";
+
+/// Returns whether two texts name the same addresses, after resolving host names if necessary.
+pub(crate) fn are_same_places(one: &str, other: &str) -> bool {
+    let one = for_tcp(one);
+    let other = for_tcp(other);
+    if joined([one.as_str()]) == joined([other.as_str()]) {
+        return true;
+    }
+    let resolve = |addresses: &str| -> Vec<BTreeSet<SocketAddr>> {
+        let resolved = each(addresses)
+            .map(|address| address.to_socket_addrs().map(Iterator::collect).unwrap_or_default());
+        resolved.collect()
+    };
+    let one = resolve(&one);
+    let other = resolve(&other);
+    let are_among = |places: &[BTreeSet<SocketAddr>], others: &[BTreeSet<SocketAddr>]| {
+        places.iter().all(|place| others.iter().any(|other| !place.is_disjoint(other)))
+    };
+    one.len() == other.len() && are_among(&one, &other) && are_among(&other, &one)
+}
 
 #[cfg(test)]
 mod tests {

@@ -36,8 +36,13 @@ pub(crate) mod history;
 
 pub(crate) mod alarm;
 
+mod health;
+
+pub mod members;
+
 pub(crate) mod background;
 pub(crate) mod lazy_request;
+pub(crate) mod liveness;
 pub(crate) mod pending;
 pub(crate) mod request;
 pub(crate) mod seam;

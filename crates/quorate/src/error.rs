@@ -1,5 +1,8 @@
 //! Errors of requests, of the configuration and of opening a member.
 
+mod cluster;
+pub(crate) mod recipe;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,8 +18,8 @@ pub use quorate_transport::TransportError;
 use quorate_types::MemberId;
 use thiserror::Error;
 
-pub use crate::bootstrap::cluster::ParseClusterError;
-use crate::client::recipes::RecipeError;
+pub use self::cluster::ParseClusterError;
+use self::recipe::RecipeError;
 
 /// The reason why a request failed.
 ///

@@ -72,25 +72,25 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod address;
-mod bootstrap;
 mod client;
+mod config;
+mod data;
 pub mod error;
+mod ids;
 mod member;
 #[cfg(feature = "mutants")]
 mod mutations;
-mod operation;
 #[doc(hidden)]
 pub mod seam;
 #[doc(hidden)]
 pub mod simulation;
 mod status;
+mod tools;
 
-pub use bootstrap::cluster::Cluster;
-pub use bootstrap::config::Config;
-pub use bootstrap::data::memory::MemoryData;
 pub use client::cached::{Cached, CachedView};
 pub use client::lazy_request::LazyRequest;
 pub use client::lease::{Lease, LeaseKeeper};
+pub use client::members;
 pub use client::pending::Pending;
 pub use client::request::{
     Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
@@ -101,12 +101,14 @@ pub use client::txn::{Txn, nested};
 pub use client::typed;
 pub use client::watch::{Watch, Watcher};
 pub use client::{Client, recipes, tree};
+pub use config::Config;
+pub use config::cluster::Cluster;
+pub use config::memory::MemoryData;
+pub use data::descriptors;
 #[doc(inline)]
 pub use error::{Error, OpenError};
-pub use member::descriptors;
 pub use member::node::Node;
-pub use operation::operator::Operator;
-pub use operation::{backup, members, migration, repair};
+pub use member::operator::Operator;
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
@@ -115,6 +117,7 @@ pub use quorate_transport as transport;
 pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
+pub use tools::{backup, migration, repair};
 
 // For the programs of this workspace; applications must not use them.
 #[doc(hidden)]
@@ -152,9 +155,9 @@ pub mod auth {
 
     pub use crate::client::auth::Auth;
     pub use crate::client::auth::password::{PasswordError, PasswordHash};
-    pub use crate::operation::audit::{Audit, Missed};
     #[doc(hidden)]
-    pub use crate::operation::logins::Logins;
+    pub use crate::member::logins::Logins;
+    pub use crate::member::monitoring::audit::{Audit, Missed};
 }
 
 /// The past of keys.
@@ -179,9 +182,9 @@ pub mod settings {
     pub use quorate_mvcc::TreeHistory;
     pub use quorate_transport::tcp::TcpTuning;
 
-    pub use crate::bootstrap::config::Data;
-    pub use crate::bootstrap::engine::Engine;
-    pub use crate::member::maintenance::auto_compaction::AutoCompaction;
+    pub use crate::config::Data;
+    pub use crate::config::engine::Engine;
+    pub use crate::config::maintenance::AutoCompaction;
 }
 
 /// Authentication and encryption between members.
@@ -207,11 +210,11 @@ pub mod monitoring {
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
     pub use crate::client::known::Known;
-    pub use crate::operation::change_stream::{ChangeStream, Leader};
-    pub use crate::operation::metrics::Metrics;
+    pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
+    pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
-    pub use crate::operation::metrics::page::Page;
-    pub use crate::operation::problems::Problem;
+    pub use crate::member::monitoring::metrics::page::Page;
+    pub use crate::member::monitoring::problems::Problem;
     pub use crate::status::{Consensus, Progress, Status};
 
     /// The former name of [`ChangeStream`].

@@ -4,17 +4,19 @@
 pub(crate) mod admission;
 pub(crate) mod audit_log;
 pub(crate) mod damage;
-pub mod descriptors;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
-pub(crate) mod last_backup;
+mod join;
 pub(crate) mod leadership;
+pub(crate) mod logins;
 pub(crate) mod long_reads;
 pub(crate) mod machine;
 pub(crate) mod maintenance;
+pub(crate) mod monitoring;
 pub(crate) mod no_network;
 pub(crate) mod node;
 pub(crate) mod open_store;
+pub(crate) mod operator;
 pub(crate) mod parked;
 pub(crate) mod renewals;
 pub(crate) mod repairs;
@@ -37,17 +39,17 @@ use quorate_raft_node::driver::{Completion, Driver, StopCause, Timers};
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::{ClusterId, Instant, MemberId};
 
-use crate::bootstrap::given_addresses::GivenAddresses;
 use crate::client::seam::Response;
+use crate::data::given_addresses::GivenAddresses;
 use crate::error::Error;
 use crate::member::admission::PrefixAdmission;
 use crate::member::audit_log::AuditLog;
 use crate::member::foreign_tasks::ForeignTasks;
+use crate::member::monitoring::problems::Problem;
 use crate::member::open_store::OpenStore;
 use crate::member::repairs::Repairs;
 use crate::member::space_quota::SpaceQuota;
 use crate::member::tokens::Tokens;
-use crate::operation::problems::Problem;
 use crate::status::{Consensus, Progress, Status};
 
 /// The result of a command, as consensus returns it.

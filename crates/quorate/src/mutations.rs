@@ -121,8 +121,8 @@ seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }
 seed! { in refuses: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
 seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
-// operation/liveness.rs
+// client/liveness.rs
 seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
 
-// operation/members.rs
+// client/members.rs
 seed! { in settled: mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true) }

@@ -2,10 +2,11 @@
 
 pub use quorate_mvcc::LessorTiming;
 
-pub use crate::bootstrap::given_addresses::GivenAddresses;
+pub use crate::config::maintenance::KeptHistory;
+pub use crate::data::given_addresses::GivenAddresses;
 pub use crate::member::admission::{PrefixAdmission, Rates};
 pub use crate::member::machine::KvMachine;
-pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork, KeptHistory};
+pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork};
 pub use crate::member::maintenance::membership::MemberFacts;
 #[doc(hidden)]
 pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};

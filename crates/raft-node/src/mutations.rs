@@ -2,7 +2,7 @@
 
 use quorate_types::seed;
 
-// core/appends.rs
+// core/log/appends.rs
 seed! { in start:
     added! {
         if self.held.is_some() {
@@ -13,15 +13,15 @@ seed! { in start:
 }
 seed! { in finish: mutant!(M41a, self.in_flight.is_empty(), true) }
 
-// core/bootstrap.rs
+// core/membership/bootstrap.rs
 seed! { in look_for_commands: self.bootstrap.is_due = mutant!(M162, is_due, false); }
 
-// core/check.rs
+// core/messages/check.rs
 seed! { in contradiction: mutant!(M61, term > message.term, false) }
 
-// core/convert.rs
+// core/messages/convert.rs
 seed! { in from_wire:
-    added! { .or(mutant!(M17b, None, super::mutations::read_kind(wire.kind))) }
+    added! { .or(mutant!(M17b, None, crate::core::mutations::read_kind(wire.kind))) }
     .ok_or_else(|| format!("raft message kind {} is not allowed between members", wire.kind))?;
 }
 seed! { in from_wire: mutant!(M17b, message.term == 0, false) }
@@ -29,17 +29,17 @@ seed! { in from_wire: mutant!(M17b, message.term == 0, false) }
 // core/elections.rs
 seed! { in awaits_votes: mutant!(M322, is_in_flight, false) && self.leader().is_none() }
 
-// core/flushes.rs
+// core/log/flushes.rs
 seed! { in finish: self.is_under_way = mutant!(M42a, false, true); }
 seed! { in on_flushed: let through = self.purgeable(mutant!(M58, position, self.applied)); }
 
-// core/forwarded.rs
+// core/proposals/forwarded.rs
 seed! { in add: mutant!(M95, !self.known.insert(id), false) }
 
-// core/health_report.rs
+// core/health/report.rs
 seed! { in report_health: mutant!(M151, self.tell_silent_peers(now), self.tell_unless_leader(now)) }
 
-// core/lease_reads.rs
+// core/reads/lease.rs
 seed! { in new: let promised_until = now + mutant!(M112, owed, Duration::ZERO); }
 seed! { in may_read_by_clock: mutant!(M93, self.promises.transferred_in == raft.term, false) }
 seed! { in may_read_by_clock:
@@ -47,7 +47,7 @@ seed! { in may_read_by_clock:
 }
 seed! { in promised_against: mutant!(M92, now < self.promises.promised_until, false) }
 
-// core/lost_majority.rs
+// core/membership/lost_majority.rs
 seed! { in tell_end_of_log: mutant!(M163, self.send(follower, PeerBody::Dismissal(notice)), ()) }
 
 // core/messages.rs
@@ -69,7 +69,7 @@ seed! { in open:
 }
 seed! { in notice_leadership: mutant!(M72, self.reads.restart(), ()) }
 
-// core/open_snapshots.rs
+// core/snapshots/open.rs
 seed! { in hear: mutant!(M119, part.name != Some(picture.name), false) }
 
 // core/opening.rs
@@ -91,10 +91,10 @@ seed! { in checked_hard_state:
 seed! { in checked_hard_state: mutant!(M18, commit.max(applied.index), commit) }
 seed! { in raft_config: mutant!(M24, ReadOnlyOption::Safe, ReadOnlyOption::LeaseBased) }
 
-// core/pace.rs
+// core/proposals/pace.rs
 seed! { in room: mutant!(M192, self.window.min(most), most) }
 
-// core/peers.rs
+// core/membership/peers.rs
 seed! { in update: self.is_new = mutant!(M149, false, self.is_new); }
 seed! { in hear: mutant!(M129, refusal.is_some(), false) }
 seed! { in hear: mutant!(M134, changed < known && !self.was_told(from, now), false) }
@@ -126,7 +126,7 @@ seed! { in expire:
 }
 seed! { in expire: let error = if mutant!(M56, ever_sent, false) }
 
-// core/quorum_check.rs
+// core/membership/quorum_check.rs
 seed! { in quorum_answers: mutant!(M128, target.has_majority(is_alive), true) }
 
 // core/reads.rs
@@ -178,11 +178,11 @@ seed! { in append_later:
 }
 seed! { in hard_state: vote: mutant!(M39, state.vote, 0) }
 
-// core/received_snapshots.rs
+// core/snapshots/received.rs
 seed! { in is_of: mutant!(M119, self.name == *name, true) }
 seed! { in give_up: mutant!(M121, now - kept.since > pause_max, false) }
 
-// core/reconfiguration.rs
+// core/membership/reconfiguration.rs
 seed! { in apply_membership_changes:
     mutant!(M29, {
         if before == result {
@@ -207,7 +207,7 @@ seed! { in propose_change:
     self.after_raft();
 }
 
-// core/flushes.rs, damage
+// core/log/flushes.rs, damage
 seed! { in purge_damaged:
     last.min(mutant!(M375, self.flushes.durable, self.applied.index))
 }
@@ -252,14 +252,14 @@ seed! { in on_snapshot_staged:
 seed! { in on_snapshot_staged: mutant!(M148, self.reconfiguration.clear(), ()) }
 seed! { in end_answered_elsewhere: for id in mutant!(M122, applied, Vec::new()) }
 
-// core/tail.rs
+// core/log/tail.rs
 seed! { in append: mutant!(M76, drop(self.terms.split_off(&first)), ()) }
 seed! { in shrink: mutant!(M75, self.unapplied.index, u64::MAX) }
 
 // core/ticks.rs
 seed! { in advance_clock: mutant!(M77, !self.appends.replacing(), true) }
 
-// core/transfers.rs
+// core/elections/transfers.rs
 seed! { in yield_if_stalled: if !mutant!(M94, stalled, false) || !self.leads() }
 seed! { in yield_if_stalled: mutant!(M321, is_ahead && lag * BETTER_FACTOR <= writing, true) }
 

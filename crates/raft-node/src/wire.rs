@@ -3,7 +3,7 @@
 //! Field numbers are fixed in `docs/wire_format.md`. Bytes from a peer are decoded in this module
 //! only.
 
-mod introduction;
+mod contact_request;
 mod scan;
 
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use quorate_types::{
 };
 use raft::eraftpb;
 
-pub(crate) use self::introduction::{Arrival, Introduction, Seniority};
+pub(crate) use self::contact_request::{Arrival, Introduction, Seniority};
 use self::scan::Fields;
 use crate::core::DiskRoom;
 

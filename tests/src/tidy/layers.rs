@@ -164,7 +164,7 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 15] = [
+const LAYERS: [Layer; 16] = [
     Layer { folder: "pki", package: "quorate-pki", may_import: &[] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
     Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
@@ -226,6 +226,17 @@ const LAYERS: [Layer; 15] = [
         ],
     },
     Layer {
+        folder: "member",
+        package: "quorate-member",
+        may_import: &[
+            "quorate-kv-api",
+            "quorate",
+            "quorate-gateway",
+            "quorate-testkit",
+            ETCD_TESTS,
+        ],
+    },
+    Layer {
         folder: "cli",
         package: "quorate-cli",
         may_import: &[
@@ -238,14 +249,11 @@ const LAYERS: [Layer; 15] = [
             "quorate-raft-node",
             "quorate",
             "quorate-gateway",
-            MEMBER,
+            "quorate-member",
             ETCD_TESTS,
         ],
     },
 ];
-
-/// The program `member`, which is published although it is among the examples.
-const MEMBER: &str = "quorate-member";
 
 /// Finds and calls etcd. Cargo refuses to publish a crate whose own code depends on it.
 const ETCD_TESTS: &str = "quorate-etcd-tests";
@@ -333,7 +341,7 @@ mod tests {
     fn the_table_lets_no_crate_import_its_own_layer_or_a_higher_one() {
         for (position, layer) in LAYERS.iter().enumerate() {
             let lower = &LAYERS[..position];
-            for import in layer.may_import.iter().filter(|it| ![MEMBER, ETCD_TESTS].contains(it)) {
+            for import in layer.may_import.iter().filter(|it| **it != ETCD_TESTS) {
                 assert!(lower.iter().any(|lower| lower.package == *import), "{import}");
             }
         }

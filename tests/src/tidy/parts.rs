@@ -1,39 +1,216 @@
-//! The rule that keeps the client independent of a running member.
+//! The order of the parts of a crate. A part is a module of the crate's root, and may use only the
+//! parts before it. Test code may use all of them.
 
+mod names;
+
+use syn::{ImplItem, Item, Type, Visibility};
+
+use self::names::{RootNames, paths_from_root};
 use super::project::{Project, Violation};
+use super::rust_file::RustFile;
 
-/// Finds code in the client's part of `quorate` that names another part of that crate. Such code
-/// could not run in the simulator.
+/// The source folders of the crates, each with its parts, lowest first.
+const ORDERS: [(&str, &str); 2] = [
+    (
+        "crates/mvcc/src/",
+        "error budget tables lease keys watch members usage history auth v2 snapshot read apply \
+         store transfer mutations",
+    ),
+    (
+        "crates/quorate/src/",
+        "address ids error status client config data member tools simulation seam mutations",
+    ),
+];
+
+/// Finds code that uses a later part of its crate: by a path, by a name that the root of the crate
+/// re-exports, or by a method that the later part adds to a type.
 #[must_use]
-pub fn client_imports(project: &Project) -> Vec<Violation> {
-    let mut violations = Vec::new();
-    for file in project.rust_sources().filter(|file| file.path.starts_with(CLIENT)) {
-        let code = file.text.lines().take_while(|line| *line != "mod tests {");
-        for (index, line) in code.enumerate().filter(|(_, line)| !line.trim().starts_with("//")) {
-            let is_permitted = |path: &str| PERMITTED.iter().any(|it| path.starts_with(it));
-            if !line.split("crate::").skip(1).all(is_permitted) {
-                let rule = format!("the client may only use {}", PERMITTED.join(", "));
-                violations.push(Violation::new(&file.path, index + 1, rule));
+pub fn part_order(project: &Project) -> Vec<Violation> {
+    let (files, mut violations) = project.parsed();
+    for (folder, order) in ORDERS {
+        let order: Vec<&str> = order.split_whitespace().collect();
+        let mut root_names = RootNames::new(&order);
+        let mut members = Vec::new();
+        for file in &files {
+            let Some(path) = file.source.path.strip_prefix(folder) else { continue };
+            let modules = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/');
+            let modules: Vec<&str> = modules.collect();
+            match order.iter().position(|part| *part == modules[0]) {
+                Some(rank) => members.push(PartFile { file, rank, depth: modules.len() }),
+                None if path == "lib.rs" => root_names.add(&file.syntax),
+                None => violations.push(file.violation(1, "this part has no rank in `ORDERS`")),
             }
         }
+        for member in &members {
+            violations.extend(member.paths_to_later_parts(&root_names, &order));
+            violations.extend(member.calls_by_earlier_parts(&members, &order));
+        }
     }
+    violations.sort();
+    violations.dedup();
     violations
 }
 
-const CLIENT: &str = "crates/quorate/src/client";
+/// A file of a part.
+struct PartFile<'a> {
+    file: &'a RustFile<'a>,
+    /// The position of the part in the order.
+    rank: usize,
+    /// The number of modules from the root of the crate to the file.
+    depth: usize,
+}
 
-const PERMITTED: [&str; 3] = ["client::", "error::", "status::"];
+impl PartFile<'_> {
+    fn paths_to_later_parts(&self, root_names: &RootNames, order: &[&str]) -> Vec<Violation> {
+        let mut violations = Vec::new();
+        for name in paths_from_root(self.file, self.depth) {
+            let rule = match root_names.rank(&name.text) {
+                _ if self.file.test_code.contains(name.line) => continue,
+                Some(rank) if rank <= self.rank => continue,
+                Some(rank) => format!("`{}` may not use `{}`", order[self.rank], order[rank]),
+                None => format!("`{}` hides which part is used", name.text),
+            };
+            violations.push(self.file.violation(name.line, &rule));
+        }
+        violations
+    }
+
+    /// Finds calls of the methods that this file adds to types of earlier parts. Only their names
+    /// are compared, from the part of the type on.
+    fn calls_by_earlier_parts(&self, all: &[Self], order: &[&str]) -> Vec<Violation> {
+        let mut violations = Vec::new();
+        for (owner, method) in self.shared_methods() {
+            let homes = all.iter().filter(|it| it.rank <= self.rank && it.defines(&owner));
+            let Some(home) = homes.map(|it| it.rank).max() else { continue };
+            for caller in all.iter().filter(|it| (home..self.rank).contains(&it.rank)) {
+                let (earlier, later) = (order[caller.rank], order[self.rank]);
+                let rule = format!("`{earlier}` may not call `{owner}::{method}` of `{later}`");
+                let lines = caller.calls(&method).into_iter();
+                violations.extend(lines.map(|line| caller.file.violation(line, &rule)));
+            }
+        }
+        violations
+    }
+
+    /// Returns the types and the names of the inherent methods that are not private.
+    fn shared_methods(&self) -> Vec<(String, String)> {
+        let mut methods = Vec::new();
+        for item in &self.file.syntax.items {
+            let Item::Impl(block) = item else { continue };
+            let Type::Path(owner) = &*block.self_ty else { continue };
+            let Some(owner) = owner.path.segments.last() else { continue };
+            for item in &block.items {
+                if let ImplItem::Fn(method) = item
+                    && !matches!(method.vis, Visibility::Inherited)
+                {
+                    methods.push((owner.ident.to_string(), method.sig.ident.to_string()));
+                }
+            }
+        }
+        methods
+    }
+
+    fn defines(&self, name: &str) -> bool {
+        self.file.syntax.items.iter().any(|item| match item {
+            Item::Struct(item) => item.ident == name,
+            Item::Enum(item) => item.ident == name,
+            _ => false,
+        })
+    }
+
+    /// Returns the lines outside tests that call a method of this name, or name it by a path.
+    fn calls(&self, method: &str) -> Vec<usize> {
+        let calls = self.file.tokens.windows(4).filter(|window| {
+            let [first, second, name, next] = [0, 1, 2, 3].map(|at| window[at].text.as_str());
+            let is_call = second == "." && matches!(next, "(" | ":");
+            name == method && (is_call || [first, second] == [":", ":"] && next != ":")
+        });
+        let lines = calls.map(|window| window[2].line);
+        lines.filter(|line| !self.file.test_code.contains(*line)).collect()
+    }
+}
 
 #[cfg(test)]
 mod tests {
     use super::super::SourceFile;
     use super::*;
 
+    const ROOT: &str = "mod member;
+        pub use client::Client;
+        pub use {config::Config, member::node::{Node, Owner as Holder}};
+        pub use quorate_types::MemberId;
+        pub type Server = Node;
+        const SIZE: usize = 1;
+        pub mod monitoring { pub use crate::member::Metrics; }";
+
+    /// Returns the violations of a crate with [`ROOT`] and these files.
+    fn violations(files: &[(&str, &str)]) -> Vec<String> {
+        let folder = "crates/quorate/src/";
+        let files = files.iter().chain(&[("lib.rs", ROOT)]).map(|(path, text)| SourceFile {
+            path: format!("{folder}{path}"),
+            text: (*text).to_owned(),
+        });
+        let found = part_order(&Project::from_files(files.collect()));
+        found.iter().map(|violation| violation.to_string().replace(folder, "")).collect()
+    }
+
     #[test]
-    fn other_parts_are_found_also_through_re_exports() {
-        let text = "use crate::error::Error;\n/// crate::Node\nuse crate::member::A;\ncrate::Node";
-        let file = SourceFile { path: format!("{CLIENT}/a.rs"), text: text.to_owned() };
-        let found = client_imports(&Project::from_files(vec![file]));
-        assert_eq!(found.iter().map(|violation| violation.line).collect::<Vec<_>>(), [3, 4]);
+    fn each_way_to_name_a_later_part_is_refused() {
+        for (path, text) in [
+            ("config.rs", "use crate::member::Member;"),
+            ("config.rs", "pub use crate::{error::Error, {member::{A, B}}};"),
+            ("config.rs", "struct A { b: crate::member::Member }"),
+            ("config.rs", "fn f() { vec![crate::member::f()]; }"),
+            ("config.rs", "use super::member;"),
+            ("config.rs", "mod inner { use super::super::member; }"),
+            ("config/mod.rs", "use self::super::member;"),
+            ("config/file.rs", "use super::super::{client::Client, member::Member};"),
+            ("config/file.rs", "use super::{Config, super::member::Member};"),
+            ("config.rs", "use crate::Node;"),
+            ("config.rs", "use crate::{Client, Holder as Other};"),
+            ("config.rs", "use crate::Server;"),
+            ("config.rs", "use crate::monitoring::Metrics;"),
+        ] {
+            let expected = format!("{path}:1: `config` may not use `member`");
+            assert_eq!(violations(&[(path, text)]), [expected], "{text}");
+        }
+    }
+
+    #[test]
+    fn names_that_hide_their_part_and_unknown_parts_are_refused() {
+        for text in ["use crate::*;", "use crate as root;", "use super::{self as root};"] {
+            let found = violations(&[("config.rs", text)]);
+            assert!(found.len() == 1 && found[0].contains("hides"), "{text}: {found:?}");
+        }
+        assert_eq!(
+            violations(&[("new/a.rs", "")]),
+            ["new/a.rs:1: this part has no rank in `ORDERS`"]
+        );
+    }
+
+    #[test]
+    fn calls_of_methods_that_a_later_part_adds_are_refused() {
+        let added = ("member.rs", "impl Config { pub(crate) fn start(&self) {} fn own(&self) {} }");
+        let check = |text: &str| {
+            let config = format!("pub struct Config; fn f(config: Config) {{ {text}; }}");
+            violations(&[added, ("config.rs", &config), ("tools.rs", "fn f() { a.start(); }")])
+        };
+        let expected = ["config.rs:1: `config` may not call `Config::start` of `member`"];
+        assert_eq!(check("config.start()"), expected);
+        assert_eq!(check("all.map(Config::start)"), expected);
+        assert!(check("range.start; other.own()").is_empty());
+    }
+
+    #[test]
+    fn earlier_parts_comments_and_tests_pass() {
+        for text in [
+            "use crate::{Client, Config, MemberId, SIZE, client::member::Member};",
+            "use super::member; pub(crate) fn f() {} pub(super) fn g() {}",
+            "mod inner { use super::super::member; }",
+            "/// [`crate::Node`]\nfn f() { g(\"crate::member\"); }",
+            "#[cfg(test)]\nmod tests { use crate::Node; }",
+        ] {
+            assert_eq!(violations(&[("config/file.rs", text)]), [""; 0], "{text}");
+        }
     }
 }

@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use quorate_storage::View;
 
-use crate::codec::Decoder;
 use crate::keys::record::Revision;
+use crate::tables::codec::Decoder;
 use crate::{META, StoreError};
 
 /// The key in the table `meta`.

@@ -6,7 +6,6 @@ use quorate_kv_api::{KeyValue, KvError};
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
-use crate::codec::put_varint;
 use crate::keys::bump;
 use crate::keys::range::Walk;
 use crate::keys::record::{
@@ -14,7 +13,8 @@ use crate::keys::record::{
     encode_version_key, key_value,
 };
 use crate::keys::source::ViewSource;
-use crate::store::meta::Head;
+use crate::tables::codec::put_varint;
+use crate::tables::meta::Head;
 use crate::{HISTORY, LIVE, RequestError, StoreError, VERSIONS};
 
 /// A hash of the store's history. If two stores have different hashes at the same revision and

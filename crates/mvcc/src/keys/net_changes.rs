@@ -12,10 +12,9 @@ use quorate_kv_api::KeySpan;
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
-use crate::keys::record::{Change, HistoryRecord, Revision};
+use crate::keys::record::{Change, HistoryRecord, Revision, decode_history};
 use crate::keys::response::live_range;
 use crate::keys::source::Source;
-use crate::watch::decode;
 use crate::{HISTORY, StoreError};
 
 /// The keys of a span that some consecutive revisions have changed.
@@ -95,7 +94,7 @@ impl NetChanges {
                 return Ok(());
             }
             budget.spend(record.len());
-            let record = decode(self.next, record)?;
+            let record = decode_history(self.next, record)?;
             if span.contains(record.key()) {
                 self.add(self.next, &record);
             }

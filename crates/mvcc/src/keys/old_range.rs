@@ -10,12 +10,12 @@ use quorate_kv_api::KeySpan;
 
 use crate::StoreError;
 use crate::budget::Budget;
-use crate::codec::following;
 use crate::keys::net_changes::NetChanges;
 use crate::keys::record::decode_live;
 use crate::keys::response::{Found, live_range, visit_current};
 use crate::keys::source::Source;
 use crate::keys::versions::{Old, OldVersions, old_version};
+use crate::tables::codec::following;
 
 /// The changes since the revision of a read, as far as they are read.
 pub(crate) struct Shortcut {

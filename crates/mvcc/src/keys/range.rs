@@ -5,11 +5,11 @@ use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse};
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
-use crate::codec::following;
 use crate::keys::old_range::{Shortcut, collect_at, collect_before, collect_key_at};
 use crate::keys::response::{Found, Room, live_range, respond, starting_at, visit_current};
 use crate::keys::source::{Source, ViewSource};
-use crate::store::meta::Head;
+use crate::tables::codec::following;
+use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
 
 /// Reads a range from `source` at the position `head`. The size of the response is subtracted

@@ -11,7 +11,7 @@ use crate::keys::range::Walk;
 use crate::keys::response::{Found, Room, respond};
 use crate::keys::source::ViewSource;
 use crate::keys::txn::{Comparing, check_range};
-use crate::store::meta::Head;
+use crate::tables::meta::Head;
 
 /// An incremental read-only transaction on one consistent view.
 pub struct TxnReading {

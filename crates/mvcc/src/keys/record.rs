@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use quorate_kv_api::KeyValue;
 
-use crate::codec::{
-    Decoder, Malformed, escaped_len, put_escaped, put_varint, unescape, varint_len,
-};
 use crate::keys::rows::Row;
 use crate::keys::single_copy::{DIGEST_LEN, ValueDigest};
-use crate::{LIVE, StoreError};
+use crate::tables::codec::{
+    Decoder, Malformed, escaped_len, put_escaped, put_varint, unescape, varint_len,
+};
+use crate::{HISTORY, LIVE, StoreError};
 
 /// The version byte of the records in this file.
 pub(crate) const RECORD_VERSION: u8 = 1;
@@ -372,6 +372,12 @@ fn decode_attributes(decoder: &mut Decoder<'_>) -> Result<Attributes, Malformed>
 /// Decodes the part of a record of `live` before its value.
 pub(crate) fn decode_live(key: &[u8], record: &[u8]) -> Result<LiveHeader, StoreError> {
     LiveHeader::decode(record).map_err(|detail| StoreError::corrupt(LIVE, key, detail))
+}
+
+/// Decodes the record of `history` at a revision.
+pub(crate) fn decode_history(at: Revision, record: Bytes) -> Result<HistoryRecord, StoreError> {
+    let corrupt = |detail| StoreError::corrupt(HISTORY, &at.to_key(), detail);
+    HistoryRecord::decode(record).map_err(corrupt)
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use quorate_kv_api::{
 };
 use quorate_storage::KeyRange;
 
-use crate::codec::following;
 use crate::keys::record::{Attributes, Change, HistoryRecord, Revision, decode_live, key_value};
 use crate::keys::single_copy::value_is_missing;
 use crate::keys::source::Source;
+use crate::tables::codec::following;
 use crate::{HISTORY, StoreError};
 
 /// The space left in a response, and whether a caller needs its content.

@@ -7,11 +7,11 @@ use quorate_kv_api::{
 };
 
 use crate::budget::Budget;
-use crate::codec::following;
 use crate::keys::record::decode_live;
 use crate::keys::response::{starting_at, visit_current};
 use crate::keys::source::Source;
-use crate::store::meta::Head;
+use crate::tables::codec::following;
+use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
 
 /// The selected branch of each transaction: first the outermost one, then those nested in its

@@ -5,9 +5,9 @@ use quorate_kv_api::KeySpan;
 use quorate_storage::{KeyRange, Scan};
 
 use crate::budget::Budget;
-use crate::codec::{Malformed, following, put_escaped};
 use crate::keys::record::{OldVersion, REVISION_LEN, Revision, encode_version_key, user_key};
 use crate::keys::source::Source;
+use crate::tables::codec::{Malformed, following, put_escaped};
 use crate::{StoreError, VERSIONS};
 
 /// Iterates over the rows of `versions` that were current at one revision, in key order. There is

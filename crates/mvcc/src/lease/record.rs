@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_storage::KeyRange;
 use quorate_types::LogIndex;
 
-use crate::codec::{Decoder, Malformed, VARINT_LEN_MAX, put_varint};
+use crate::tables::codec::{Decoder, Malformed, VARINT_LEN_MAX, put_varint};
 use crate::{LEASES, StoreError};
 
 /// The version byte of the records in this file.

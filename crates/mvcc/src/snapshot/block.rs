@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::{LogIndex, LogPosition, SnapshotPart, Term};
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::tables::codec::{Decoder, Malformed, put_varint};
 
 /// The version of the stream format.
 pub(crate) const STREAM_VERSION: u8 = 1;

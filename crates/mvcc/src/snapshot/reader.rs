@@ -9,19 +9,19 @@ use bytes::Bytes;
 use quorate_storage::{KeyRange, View};
 use quorate_types::{ByteSize, LogPosition, SnapshotPart};
 
-use crate::codec::following;
 use crate::snapshot::block::{
     BLOCK_OVERHEAD_MAX, Builder, EndBlock, HeadBlock, ROW_OVERHEAD_MAX, extend_part,
 };
 use crate::snapshot::marks::{Marks, Next, Place};
-use crate::store::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
+use crate::tables::codec::following;
+use crate::tables::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
 use crate::{META, StoreError, TABLES};
 
 /// A snapshot of the whole store, read as a stream of blocks. The engine keeps the data of the
 /// snapshot until it is dropped.
 pub struct SnapshotReader {
     view: Arc<dyn View>,
-    /// The format of the tables, which may be older than [`FORMAT`](crate::store::meta::FORMAT).
+    /// The format of the tables, which may be older than [`FORMAT`](crate::tables::meta::FORMAT).
     format: u32,
     head: Head,
     membership: Bytes,

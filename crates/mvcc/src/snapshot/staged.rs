@@ -6,12 +6,13 @@ use bytes::Bytes;
 use quorate_storage::{Engine, Restore, StorageError, Table};
 use quorate_types::{LogPosition, SnapshotPart};
 
-use crate::cluster::new_cluster::{NewCluster, Succession};
-use crate::cluster::sessions::Sessions;
-use crate::codec::Malformed;
 use crate::lease::decode_lease;
+use crate::members::sessions::Sessions;
 use crate::snapshot::block::{Block, EndBlock, HeadBlock, RowsBlock, decode, extend_part};
-use crate::store::meta::{self, FORMAT, FORMAT_KEY, HEAD_KEY, Head};
+use crate::snapshot::meta_records::check_record;
+use crate::snapshot::new_cluster::{NewCluster, Succession};
+use crate::tables::codec::Malformed;
+use crate::tables::meta::{FORMAT, FORMAT_KEY, HEAD_KEY, Head};
 use crate::v2::Timer;
 use crate::{LEASES, META, NODE_TTLS, SESSIONS, StoreError, TABLES};
 
@@ -248,7 +249,7 @@ fn check_row(table: Table, key: &[u8], value: &[u8], seen: &mut Seen) -> Result<
             let value = Bytes::copy_from_slice(value);
             seen.has_format |= key == FORMAT_KEY;
             // The head precedes all records that depend on it.
-            meta::check_record(key, value, seen.head.as_ref()).map_err(malformed)
+            check_record(key, value, seen.head.as_ref()).map_err(malformed)
         }
         _ => Ok(()),
     }

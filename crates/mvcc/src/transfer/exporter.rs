@@ -11,16 +11,16 @@ use quorate_types::LogPosition;
 use super::is_plain_row;
 use crate::auth::rows::AuthRows;
 use crate::budget::Budget;
-use crate::cluster::alarm::{ALARMS_KEY, Alarms};
+use crate::history::holds::{HOLD_PREFIX, Hold};
+use crate::history::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::keys::bump;
 use crate::keys::record::{
     Change, HistoryRecord, OldVersion, Revision, encode_version_key, key_value,
 };
 use crate::keys::source::ViewSource;
 use crate::lease::decode_lease;
-use crate::past::holds::{HOLD_PREFIX, Hold};
-use crate::past::timeline::{TIMELINE_KEY, TimelineHead};
-use crate::store::meta::{self, FORMAT_KEY, Head, SWEPT_KEY};
+use crate::members::alarm::{ALARMS_KEY, Alarms};
+use crate::tables::meta::{self, FORMAT_KEY, Head, SWEPT_KEY};
 use crate::{HISTORY, LEASES, META, NODE_EVENTS, NODE_TTLS, NODES, Reader, StoreError, VERSIONS};
 
 /// Reads one consistent view of a store in steps. The engine keeps the view until this is dropped.

@@ -11,17 +11,18 @@ use quorate_types::{LogIndex, LogPosition};
 
 use super::is_plain_row;
 use crate::auth::stored::replace_stored;
-use crate::cluster::alarm::replace_alarms;
-use crate::cluster::membership::{MEMBERS_KEY, Members};
+use crate::history::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::record::{
     Attributes, Change, HistoryRecord, LiveRecord, Revision, decode_live, encode_version_key,
 };
 use crate::keys::rows::{Ended, Row as _};
 use crate::lease::{Lease, attached_key, attachment, attachments, lease_key};
-use crate::past::timeline::{TIMELINE_KEY, TimelineHead};
-use crate::prefixes::accounts::{LIMIT_PREFIX, without_usage};
-use crate::store::meta::{self, FORMAT, FORMAT_KEY, HEAD_KEY, Head, REVISION_MAX};
+use crate::members::alarm::replace_alarms;
+use crate::members::membership::{MEMBERS_KEY, Members};
+use crate::snapshot::meta_records::check_record;
+use crate::tables::meta::{FORMAT, FORMAT_KEY, HEAD_KEY, Head, REVISION_MAX};
+use crate::usage::accounts::{LIMIT_PREFIX, without_usage};
 use crate::v2::Timer;
 use crate::{
     HISTORY, LEASE_KEYS, LEASES, LIVE, META, NODE_TTLS, Store, StoreError, TABLES, VERSIONS,
@@ -333,7 +334,7 @@ fn add_row(batch: &mut WriteBatch, row: &StoredRow) -> Result<(), StoreError> {
         META if key == TIMELINE_KEY => TimelineHead::load(Some(value.clone()))?.import(batch),
         META if key.starts_with(LIMIT_PREFIX) => batch.put(META, key, without_usage(key, value)?),
         META => {
-            meta::check_record(key, value.clone(), None)?;
+            check_record(key, value.clone(), None)?;
             batch.put(META, key, value);
         }
         NODE_TTLS => {

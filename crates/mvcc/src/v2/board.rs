@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_kv_api::TreeAction;
 use quorate_types::ByteSize;
 
-use crate::Reader;
 use crate::lease::Lessor;
-use crate::store::meta::Head;
+use crate::tables::meta::Head;
 use crate::v2::writer::{Tree, TreeChanges};
 use crate::watch::Announcer;
 
@@ -62,24 +61,21 @@ impl TreeBoard {
         self.announcer.reset(&head(tree.head.index));
     }
 
+    /// Returns the operation counts.
+    pub(crate) fn counts(&self) -> TreeCounts {
+        let [succeeded, refused] = self
+            .counts
+            .each_ref()
+            .map(|counts| counts.each_ref().map(|it| it.load(Ordering::Relaxed)));
+        TreeCounts { succeeded, refused, waiting: self.announcer.waiting_count() as u64 }
+    }
+
     /// Counts a successful or refused operation.
     pub(crate) fn count(&self, action: TreeAction, is_refused: bool) {
         let counts = &self.counts[usize::from(is_refused)];
         if let Some(count) = usize::try_from(action as i32).ok().and_then(|at| counts.get(at)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-    }
-}
-
-impl Reader {
-    /// Returns the operation counts of the v2 store.
-    pub(crate) fn tree_counts(&self) -> TreeCounts {
-        let board = self.shared().tree();
-        let [succeeded, refused] = board
-            .counts
-            .each_ref()
-            .map(|counts| counts.each_ref().map(|it| it.load(Ordering::Relaxed)));
-        TreeCounts { succeeded, refused, waiting: board.announcer.waiting_count() as u64 }
     }
 }
 

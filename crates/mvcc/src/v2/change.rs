@@ -7,7 +7,7 @@ use quorate_kv_api::{
 use quorate_types::LogIndex;
 
 use crate::lease::Lease;
-use crate::store::shared::SharedState;
+use crate::tables::shared::SharedTables;
 use crate::v2::Tree;
 use crate::v2::paths::{ancestors, below, node_key, path_of};
 use crate::{NODE_TTLS, RequestError, StoreError};
@@ -32,7 +32,7 @@ impl Tree {
     /// Executes a request, or refuses it without any change.
     pub(crate) fn change(
         &mut self,
-        shared: &SharedState,
+        tables: &SharedTables,
         request: &TreeRequest,
         log_index: LogIndex,
     ) -> Result<TreeEvent, RequestError> {
@@ -50,7 +50,7 @@ impl Tree {
         if path == "/" && action != TreeAction::CompareAndDelete {
             return Err(self.refuse(TreeErrorKind::RootReadOnly, "/"));
         }
-        let place = self.find(shared, &path)?;
+        let place = self.find(tables, &path)?;
         let mut change = Change { action, path, before: None, is_refresh: request.refresh };
         let before = match (action, place) {
             (TreeAction::Set, Place::Node(node)) if node.is_dir => {
@@ -65,12 +65,12 @@ impl Tree {
             (_, Place::Node(node)) => Some(node),
         };
         if let Some(before) = &before {
-            self.check(shared, request, &change.path, before)?;
+            self.check(tables, request, &change.path, before)?;
         }
         change.before = before;
         Ok(match action.removes() {
-            true => self.remove(shared, change, request.time)?,
-            false => self.write(shared, change, request, log_index)?,
+            true => self.remove(tables, change, request.time)?,
+            false => self.write(tables, change, request, log_index)?,
         })
     }
 
@@ -78,7 +78,7 @@ impl Tree {
     /// expired.
     pub(crate) fn expire(
         &mut self,
-        shared: &SharedState,
+        tables: &SharedTables,
         id: i64,
         renewed_at: LogIndex,
     ) -> Result<(), StoreError> {
@@ -89,7 +89,7 @@ impl Tree {
         let key = timer.node.clone();
         let corrupt = |detail| StoreError::corrupt(NODE_TTLS, &id.to_be_bytes(), detail);
         let path = path_of(&key).map_err(corrupt)?;
-        let before = self.rows.get(shared.engine().as_ref(), &key)?;
+        let before = self.rows.get(tables.engine().as_ref(), &key)?;
         let mut before = before.ok_or_else(|| corrupt("node is missing"))?;
         before.path.clone_from(&path);
         if let Some(ttl) = &mut before.ttl {
@@ -97,13 +97,13 @@ impl Tree {
         }
         let before = Some(before);
         let change = Change { action: TreeAction::Expire, path, before, is_refresh: false };
-        self.remove(shared, change, 0)?;
+        self.remove(tables, change, 0)?;
         Ok(())
     }
 
     /// Looks up a node.
-    fn find(&self, shared: &SharedState, path: &str) -> Result<Place, RequestError> {
-        let engine = shared.engine().as_ref();
+    fn find(&self, tables: &SharedTables, path: &str) -> Result<Place, RequestError> {
+        let engine = tables.engine().as_ref();
         if path == "/" {
             let root = TreeNode { path: path.into(), is_dir: true, ..TreeNode::default() };
             return Ok(Place::Node(root));
@@ -126,7 +126,7 @@ impl Tree {
     /// Checks the conditions of a request against an existing node.
     fn check(
         &self,
-        shared: &SharedState,
+        tables: &SharedTables,
         request: &TreeRequest,
         path: &str,
         node: &TreeNode,
@@ -149,7 +149,7 @@ impl Tree {
                 if !request.is_dir {
                     return refuse(TreeErrorKind::NotFile);
                 }
-                match self.rows.has_content(shared.engine().as_ref(), &node_key(path))? {
+                match self.rows.has_content(tables.engine().as_ref(), &node_key(path))? {
                     true => refuse(TreeErrorKind::NotEmpty),
                     false => Ok(()),
                 }
@@ -165,7 +165,7 @@ impl Tree {
     /// Creates or changes a node.
     fn write(
         &mut self,
-        shared: &SharedState,
+        tables: &SharedTables,
         change: Change,
         request: &TreeRequest,
         log_index: LogIndex,
@@ -197,7 +197,7 @@ impl Tree {
             nodes: Vec::new(),
         };
         if before.is_none() {
-            self.make_directories(shared, &node.path, index)?;
+            self.make_directories(tables, &node.path, index)?;
         }
         // As in etcd, changing the time to live of a directory does not change its modified index.
         let unchanged = before.as_ref().filter(|before| keeps_kind && before.is_dir);
@@ -212,14 +212,14 @@ impl Tree {
         self.timers.set(&key, ttl.map(|ttl| (index as i64, lease(ttl))));
         let prev_node = before.map(|before| aged(before, request.time));
         let event = TreeEvent { action: action.into(), node, prev_node, is_refresh };
-        self.record(shared, &event)?;
+        self.record(tables, &event)?;
         Ok(event)
     }
 
     /// Creates the missing parent directories of a new node.
     fn make_directories(
         &mut self,
-        shared: &SharedState,
+        tables: &SharedTables,
         path: &str,
         index: u64,
     ) -> Result<(), StoreError> {
@@ -231,7 +231,7 @@ impl Tree {
         };
         for directory in ancestors(path) {
             let key = node_key(directory);
-            if self.rows.get(shared.engine().as_ref(), &key)?.is_none() {
+            if self.rows.get(tables.engine().as_ref(), &key)?.is_none() {
                 self.rows.set(key, &made);
             }
         }
@@ -242,7 +242,7 @@ impl Tree {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M138))]
     fn remove(
         &mut self,
-        shared: &SharedState,
+        tables: &SharedTables,
         change: Change,
         time: i64,
     ) -> Result<TreeEvent, StoreError> {
@@ -253,7 +253,7 @@ impl Tree {
             self.timers.remove_all(&below(&key));
         }
         self.timers.set(&key, None);
-        let has_content = before.is_dir && self.rows.has_content(&**shared.engine(), &key)?;
+        let has_content = before.is_dir && self.rows.has_content(&**tables.engine(), &key)?;
         self.rows.remove(&key, has_content);
         let node = TreeNode {
             path,
@@ -264,7 +264,7 @@ impl Tree {
         };
         let prev_node = Some(before);
         let event = TreeEvent { action: action.into(), node, prev_node, is_refresh: false };
-        self.record(shared, &event)?;
+        self.record(tables, &event)?;
         Ok(event)
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_storage::KeyRange;
 
-use crate::codec::Malformed;
+use crate::tables::codec::Malformed;
 
 /// Encodes the key of a node: the parts of its path separated by zero bytes. A directory therefore
 /// sorts before its content, and its content before the next sibling. The root, which has no row,

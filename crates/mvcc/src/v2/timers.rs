@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_storage::{KeyRange, StorageError, WriteBatch};
 
-use crate::codec::Decoder;
 use crate::lease::{Lease, lease_key};
+use crate::tables::codec::Decoder;
 use crate::{NODE_TTLS, StoreError};
 
 /// The time to live of a node, and the node's key.

@@ -10,7 +10,7 @@ use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::lease::Lease;
-use crate::store::shared::SharedState;
+use crate::tables::shared::SharedTables;
 use crate::v2::head::{TREE_KEY, TreeHead, TreeHistory};
 use crate::v2::paths::node_key;
 use crate::v2::rows::Rows;
@@ -90,7 +90,7 @@ impl Tree {
     /// Records an event and increases the index.
     pub(crate) fn record(
         &mut self,
-        shared: &SharedState,
+        tables: &SharedTables,
         event: &TreeEvent,
     ) -> Result<(), StoreError> {
         self.head.index += 1;
@@ -105,9 +105,9 @@ impl Tree {
         let told =
             (!event.is_refresh).then(|| (node_key(&event.node.path), event.action().removes()));
         self.moments.push(Arc::new(Moment::of_node(index as i64, told)));
-        self.forget(shared.engine().as_ref())?;
+        self.forget(tables.engine().as_ref())?;
         if self.events_size >= PART_SIZE.bytes() {
-            self.relieve(shared)?;
+            self.relieve(tables)?;
         }
         Ok(())
     }
@@ -140,12 +140,12 @@ impl Tree {
     /// Writes the events before the rest of the run. They contain the previous state of nodes,
     /// which may be much larger than the commands. Readers do not see them before the run is
     /// written.
-    fn relieve(&mut self, shared: &SharedState) -> Result<(), StoreError> {
-        shared.conceal()?;
+    fn relieve(&mut self, tables: &SharedTables) -> Result<(), StoreError> {
+        tables.conceal()?;
         self.is_parted = true;
         let mut batch = WriteBatch::new();
         self.drain_events(&mut batch);
-        shared.engine().write(&batch)?;
+        tables.engine().write(&batch)?;
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use quorate_types::ByteSize;
 
 use crate::StoreError;
 use crate::keys::record::{HistoryRecord, Revision};
-use crate::store::meta::Head;
+use crate::tables::meta::Head;
 use crate::watch::recent::{Moment, RECENT_SIZE, Recent};
 use crate::watch::subscription::Subscription;
 use crate::watch::waiters::{ASLEEP, Lookout, Slot, Waiter, Waiters, Wake};

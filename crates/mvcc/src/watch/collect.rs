@@ -13,7 +13,7 @@ use crate::keys::range::range;
 use crate::keys::record::{Change, HistoryRecord, Revision, key_value};
 use crate::keys::response::{Room, put_at};
 use crate::keys::source::ViewSource;
-use crate::store::meta::Head;
+use crate::tables::meta::Head;
 use crate::watch::{WatchBatch, WatchPosition, WatchQuery};
 use crate::{RequestError, StoreError};
 

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use quorate_types::ByteSize;
 
 use crate::keys::record::{Attributes, HistoryRecord, Revision};
-use crate::{HISTORY, StoreError};
 
 /// Enough for the last seconds of a busy store.
 pub(crate) const RECENT_SIZE: ByteSize = ByteSize::mib(16);
@@ -70,11 +69,6 @@ impl Moment {
 
 fn event_size(record: &HistoryRecord) -> u64 {
     record.encoded().len() as u64 + EVENT_SIZE
-}
-
-pub(crate) fn decode(at: Revision, record: Bytes) -> Result<HistoryRecord, StoreError> {
-    let corrupt = |detail| StoreError::corrupt(HISTORY, &at.to_key(), detail);
-    HistoryRecord::decode(record).map_err(corrupt)
 }
 
 /// The events of the newest revisions without a gap, up to a size limit.

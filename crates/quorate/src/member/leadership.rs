@@ -6,11 +6,11 @@ use std::time::Duration;
 use quorate_types::{Instant, MemberId};
 
 use crate::client::Client;
+use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
 use crate::client::seam::Task;
 use crate::error::Error;
 use crate::member::Member;
-use crate::operation::liveness::Liveness;
 
 /// Starts a transfer of leadership to `to`, and waits until there is a new leader; see
 /// [`Node::transfer_leader`](crate::Node::transfer_leader).

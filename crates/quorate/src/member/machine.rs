@@ -22,7 +22,7 @@ use quorate_types::{
 };
 
 use crate::address;
-use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::data::given_addresses::GivenAddresses;
 use crate::member::audit_log::AuditLog;
 use crate::member::damage::StoreDamage;
 use crate::member::maintenance::growth::GrowthSignal;

@@ -23,11 +23,12 @@ use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};
 use quorate_types::{Instant, MemberId};
 
-use crate::bootstrap::data::HeldData;
-use crate::bootstrap::given_addresses::GivenAddresses;
+use crate::config::Config;
+use crate::config::maintenance::AutoCompaction;
+use crate::data::HeldData;
+use crate::data::given_addresses::GivenAddresses;
 use crate::member::Member;
-use crate::member::last_backup::NotedBackup;
-use crate::member::maintenance::auto_compaction::{AutoCompaction, Compactor};
+use crate::member::maintenance::auto_compaction::{Compactor, REVISIONS_INTERVAL};
 use crate::member::maintenance::certificate::ExpiryWatch;
 use crate::member::maintenance::damage_alarm::DamageAlarm;
 use crate::member::maintenance::hash_check::Comparer;
@@ -35,8 +36,10 @@ use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
 use crate::member::maintenance::replacement::Replacement;
 use crate::member::maintenance::scrubber::Scrubber;
-use crate::operation::problems::{LoggedAlarms, LoggedDisagreements};
-use crate::operation::resources::ResourceMeter;
+use crate::member::monitoring::problems::{LoggedAlarms, LoggedDisagreements};
+use crate::member::monitoring::resources::ResourceMeter;
+use crate::member::repairs::NotedBackup;
+use crate::member::space_quota::SpaceQuota;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
 /// [`Self::step`] is called by a thread of the member, or by a simulator.
@@ -54,9 +57,9 @@ pub struct Maintenance {
     membership: Option<MembershipMaintenance>,
     replacement: Option<Replacement>,
     /// It needs the time of day, so only the thread of a member calls it.
-    pub(crate) history: Option<HistoryMaintenance>,
+    history: Option<HistoryMaintenance>,
     /// It needs the disk, so the thread of a member calls it on its own.
-    pub(crate) space: space::SpaceMaintenance,
+    space: space::SpaceMaintenance,
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
 }
@@ -132,6 +135,33 @@ impl Maintenance {
             space: space::SpaceMaintenance::default(),
             paused_until: None,
         }
+    }
+
+    /// Creates the background maintenance of a member with this configuration.
+    pub(crate) fn configured(
+        config: &Config,
+        store: &Store,
+        member: MemberId,
+        quota: SpaceQuota,
+    ) -> Self {
+        let settings = MaintenanceConfig {
+            leases: LessorTiming {
+                election_timeout: config.election_timeout,
+                checkpoint_interval: config.lease_checkpoint_interval,
+                ..LessorTiming::default()
+            },
+            auto_compaction: config.auto_compaction,
+            revisions_interval: REVISIONS_INTERVAL,
+            sweep_records_max: SWEEP_RECORDS_MAX,
+            member,
+            hash_check_interval: config.hash_check_interval,
+        };
+        let mut maintenance = Self::new(store, settings);
+        maintenance.history =
+            Some(HistoryMaintenance::new(store.reader(), config.kept_history).within(quota));
+        let kept_size = config.kept_history.map(|kept| kept.size.bytes());
+        maintenance.space = space::SpaceMaintenance::new(config.compact_when_full, kept_size);
+        maintenance.replacing_dead_members(config.replace_dead_members)
     }
 
     /// Adds the maintenance of the membership.
@@ -263,7 +293,7 @@ pub(crate) fn run(
     let mut certificate = ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
-    let mut backup = NotedBackup::open(member, place);
+    let mut backup = NotedBackup::open(&member.repairs, place);
     while driver.stop_cause().is_none() {
         let now = driver.now();
         // From here on, a nudge ends the next wait.
@@ -279,7 +309,7 @@ pub(crate) fn run(
         resources.look(member, now);
         member.given.remember(place);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
-        backup.look(member, place);
+        backup.look(&member.repairs, place);
         if scrubber.look(member, place, now) {
             repair.scrub();
         }
@@ -292,7 +322,7 @@ pub(crate) fn run(
             break;
         }
     }
-    backup.look(member, place);
+    backup.look(&member.repairs, place);
     scrubber.finish(member, place);
     Ok(())
 }
@@ -337,7 +367,7 @@ const LEASE_BURST_PAUSE: Duration = Duration::from_millis(50);
 
 /// The number of history records that one step of garbage collection examines, which takes a
 /// millisecond or two.
-pub(crate) const SWEEP_RECORDS_MAX: usize = 1_000;
+const SWEEP_RECORDS_MAX: usize = 1_000;
 
 /// The pause between two steps of garbage collection, which leaves disk bandwidth to other work.
 const SWEEP_PAUSE: Duration = Duration::from_millis(1);

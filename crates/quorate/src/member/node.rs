@@ -13,30 +13,33 @@ use quorate_transport::{PeerAddress, Transport};
 use quorate_types::{ClusterId, DataId, MemberId};
 
 use crate::address;
-use crate::bootstrap::config::{Config, Network};
-use crate::bootstrap::data::{OpenData, draw_number};
-use crate::bootstrap::given_addresses::GivenAddresses;
-use crate::bootstrap::identity::Identity;
-use crate::bootstrap::join;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::seam::Wait as _;
+use crate::config::identity::Identity;
+use crate::config::{Config, Network};
+use crate::data::OpenData;
+use crate::data::given_addresses::GivenAddresses;
 use crate::error::OpenError;
+use crate::ids::draw_number;
 use crate::member::Member;
 use crate::member::admission::PrefixAdmission;
 use crate::member::foreign_tasks::{self, ForeignTasks};
+use crate::member::join;
 use crate::member::leadership::HandOver;
 use crate::member::machine::KvMachine;
+use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
+use crate::member::monitoring::problems::Problem;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
+use crate::member::operator::Operator;
+use crate::member::repairs::Repairs;
 use crate::member::requests::MemberSeam;
 use crate::member::room::Room;
 use crate::member::shutdown::{self, Owner};
 use crate::member::space_quota::SpaceQuota;
-use crate::operation::operator::Operator;
-use crate::operation::problems::Problem;
 
 /// A member of a cluster, running in this process. Dropping it stops the member.
 ///
@@ -105,7 +108,7 @@ impl Node {
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let (birth, room) = (draw_number(), Arc::new(Room::on(disk)));
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
-        let maintenance = config.maintenance(&store, identity.member_id, space_quota);
+        let maintenance = Maintenance::configured(&config, &store, identity.member_id, space_quota);
         let machine = KvMachine::new(store).bootstrapping(identity.founders());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
@@ -141,7 +144,7 @@ impl Node {
             tcp,
             given,
             store: OpenStore::new(reader),
-            repairs: data.repairs,
+            repairs: Repairs::of_opening(data.repairs),
             audit,
             tokens,
             recent_size: Mutex::default(),

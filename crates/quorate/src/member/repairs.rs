@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use quorate_mvcc::StoreError;
 use quorate_storage::Repair;
 use quorate_transport::events::defer;
 use tracing::{Level, warn};
 
+use crate::data::last_backup::BackupInfo;
+use crate::data::repairs::{damaged_file, log};
+use crate::data::{HeldData, last_backup};
 use crate::member::maintenance::scrubber::Scrubbing;
-use crate::operation::backup::BackupInfo;
-use crate::operation::metrics::Metrics;
-use crate::operation::metrics::page::Page;
-use crate::operation::problems::Problem;
+use crate::member::monitoring::metrics::Metrics;
+use crate::member::monitoring::metrics::page::Page;
+use crate::member::monitoring::problems::Problem;
 
 /// The repairs since a member was opened. A handle: clones share one record.
 #[derive(Clone, Default, Debug)]
@@ -33,12 +34,20 @@ struct Record {
 }
 
 impl Repairs {
+    /// Creates the record with the repairs of the opening.
+    pub(crate) fn of_opening(logged: Vec<Repair>) -> Self {
+        let repairs = Self::default();
+        logged.into_iter().for_each(|repair| repairs.record(repair));
+        repairs
+    }
+
     /// Records a repair, and logs it.
     pub(crate) fn note(&self, repair: Repair) {
-        let file = repair.path.display().to_string();
-        let remedy = repair.remedy.name();
-        let text = repair.to_string();
-        defer(Level::WARN, move || warn!(%file, remedy, "{text}"));
+        log(&repair);
+        self.record(repair);
+    }
+
+    fn record(&self, repair: Repair) {
         let mut record = self.0.lock();
         record.count += 1;
         if record.newest.len() == KEPT_MAX {
@@ -92,6 +101,29 @@ impl Repairs {
     }
 }
 
+/// The backup that the note has.
+pub(crate) struct NotedBackup(Option<BackupInfo>);
+
+impl NotedBackup {
+    /// Reads the note, and records its backup.
+    pub(crate) fn open(repairs: &Repairs, place: &HeldData) -> Self {
+        let noted = last_backup::load(place);
+        noted.iter().for_each(|backup| repairs.note_backup(backup));
+        Self(noted)
+    }
+
+    /// Writes the note if the member has made a newer backup.
+    pub(crate) fn look(&mut self, repairs: &Repairs, place: &HeldData) {
+        let newest = repairs.last_backup();
+        if newest != self.0
+            && let Some(Err(error)) = newest.as_ref().map(|it| last_backup::save(place, it))
+        {
+            defer(Level::WARN, move || warn!(%error, "cannot record the backup"));
+        }
+        self.0 = newest;
+    }
+}
+
 /// Adds the metrics of damage, repairs and scrubbing.
 pub(crate) fn render(metrics: &Metrics, text: &mut Page) {
     text.count("quorate_scrubs_total", "complete readings of all files", metrics.scrubs_count);
@@ -112,14 +144,6 @@ pub(crate) fn render(metrics: &Metrics, text: &mut Page) {
     all.sort();
     for same in all.chunk_by(|one, other| one == other) {
         text.sample(name, &same[0], same.len());
-    }
-}
-
-/// Returns the file that a failure of the store names.
-pub(crate) fn damaged_file(damage: &StoreError) -> Option<&Path> {
-    match damage {
-        StoreError::Storage(cause) => cause.corruption().map(|(path, _)| path),
-        _ => None,
     }
 }
 

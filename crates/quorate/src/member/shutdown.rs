@@ -13,9 +13,9 @@ use quorate_raft_node::driver::{
 use quorate_transport::events::defer;
 use tracing::{Level, warn};
 
-use crate::bootstrap::data::HeldData;
-use crate::bootstrap::data::seal::Seal;
 use crate::client::seam::Wait;
+use crate::config::seal::Seal;
+use crate::data::HeldData;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::maintenance::scrubber::Scrubber;

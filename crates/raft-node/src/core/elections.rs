@@ -7,6 +7,10 @@
 //!   or its vote, and afterwards for as long again, which is what the others probably need.
 //! - A candidate whose time is over still counts the votes of its term while it asks for pre-votes.
 
+pub(super) mod horizon;
+pub(super) mod role_change;
+pub(super) mod transfers;
+
 use std::collections::BTreeSet;
 
 use quorate_types::Instant;

@@ -1,12 +1,15 @@
 //! Handles messages from peers.
 
+pub(super) mod check;
+pub(super) mod convert;
+
 use bytes::Bytes;
 use quorate_types::{Instant, MemberId};
 use raft::eraftpb::{Message, MessageType};
 
-use super::check::Verdict;
-use super::lost_majority::is_of_leader;
-use super::{Core, CoreError, check, convert};
+use self::check::Verdict;
+use super::{Core, CoreError};
+use crate::core::membership::lost_majority::is_of_leader;
 use crate::wire::{HealthReportRequest, PeerBody, PeerMessage, TransferLeader, WireCommand};
 
 impl<T, R> Core<T, R> {

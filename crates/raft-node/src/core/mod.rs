@@ -8,54 +8,25 @@
 //! The core makes every decision about the protocol: timeouts and retries, batching, the read
 //! queue, and when to flush, to purge the log and to send a snapshot.
 
-mod appends;
-mod bootstrap;
-mod check;
 mod config;
-mod convert;
-mod copies;
-mod early_responses;
 mod elections;
 mod error;
-mod fetches;
-mod flushes;
-mod forwarded;
-mod health_report;
-mod horizon;
-mod in_flight;
-mod introductions;
-mod known_change;
-mod lease_reads;
-mod log_sizes;
-mod lost_majority;
+mod health;
+mod log;
+mod membership;
 mod messages;
 #[cfg(feature = "mutants")]
 mod mutations;
-mod observations;
-mod open_snapshots;
 mod opening;
 mod order;
 mod outputs;
-mod pace;
-mod peers;
-mod probes;
 mod proposals;
-mod quorum_check;
 mod reads;
 mod ready;
-mod received_snapshots;
-mod reconfiguration;
 mod repair;
 mod requests;
-mod resources;
-mod retention;
-mod rivals;
-mod role_change;
-mod round_trips;
 mod snapshots;
-mod tail;
 mod ticks;
-mod transfers;
 
 use std::sync::Arc;
 
@@ -64,50 +35,50 @@ use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix
 use raft::{RawNode, StateRole};
 
 pub use self::config::{CoreConfig, Tuning};
-pub use self::copies::OwnAddress;
+pub use self::elections::role_change::{RoleCause, RoleChange};
 pub use self::error::CoreError;
-pub use self::health_report::{HealthReport, MemberReport};
-pub use self::observations::Observations;
+pub use self::health::observations::Observations;
+pub use self::health::report::{HealthReport, MemberReport};
+pub use self::health::resources::{DiskRoom, MemberResources};
+use self::log::probes::Probes;
+pub use self::membership::copies::OwnAddress;
+pub use self::membership::rivals::Conflict;
 pub use self::outputs::{
     Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundIntroduction, Outputs,
     Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
-use self::probes::Probes;
 pub use self::proposals::IsUrgent;
-pub use self::resources::{DiskRoom, MemberResources};
-pub use self::rivals::Conflict;
-pub use self::role_change::{RoleCause, RoleChange};
 
-use self::appends::Appends;
-use self::bootstrap::Bootstrap;
-use self::copies::Copies;
-use self::early_responses::EarlyResponses;
 use self::elections::Election;
-use self::fetches::Fetches;
-use self::flushes::Flushes;
-use self::forwarded::Forwarded;
-use self::horizon::TermHorizon;
-use self::introductions::Introductions;
-use self::known_change::KnownChange;
-use self::lease_reads::Promises;
-use self::lost_majority::RefusedLeader;
-use self::observations::Clocks;
+use self::elections::horizon::TermHorizon;
+use self::elections::role_change::{Hints, Standing};
+use self::elections::transfers::Transfers;
+use self::health::observations::Clocks;
+use self::health::resources::Resources;
+use self::health::round_trips::RoundTrips;
+use self::log::appends::Appends;
+use self::log::fetches::Fetches;
+use self::log::flushes::Flushes;
+use self::log::retention::Retention;
+pub(crate) use self::log::tail::Tail;
+use self::membership::bootstrap::Bootstrap;
+use self::membership::contact_requests::Introductions;
+use self::membership::copies::Copies;
+use self::membership::known_change::KnownChange;
+use self::membership::lost_majority::RefusedLeader;
+use self::membership::peers::Peers;
+use self::membership::quorum_check::QuorumCheck;
+use self::membership::reconfiguration::Reconfiguration;
+use self::membership::rivals::Rivals;
 use self::opening::{first_hard_state, first_number, raft_config};
-use self::pace::Pace;
-use self::peers::Peers;
 use self::proposals::Proposals;
-use self::quorum_check::QuorumCheck;
+use self::proposals::early_responses::EarlyResponses;
+use self::proposals::forwarded::Forwarded;
+use self::proposals::pace::Pace;
 use self::reads::Reads;
-use self::reconfiguration::Reconfiguration;
+use self::reads::lease::Promises;
 use self::repair::Repairs;
-use self::resources::Resources;
-use self::retention::Retention;
-use self::rivals::Rivals;
-use self::role_change::{Hints, Standing};
-use self::round_trips::RoundTrips;
 use self::snapshots::SnapshotTransfers;
-pub(crate) use self::tail::Tail;
-use self::transfers::Transfers;
 use crate::membership::Membership;
 use crate::wire::PeerBody;
 

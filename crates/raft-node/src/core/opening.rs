@@ -6,8 +6,8 @@ use raft::ReadOnlyOption;
 
 use crate::wire::NUMBER_MAX;
 
-use super::reconfiguration::surely_committed;
 use super::{CoreError, Recovered, Tuning, config};
+use crate::core::membership::reconfiguration::surely_committed;
 
 /// Returns the number of the first command of a member that was opened with `seed`. Its read
 /// requests and snapshots are numbered from there, too. An earlier incarnation that the disk has

@@ -11,8 +11,8 @@ use quorate_types::{
 };
 use thiserror::Error;
 
-use super::health_report::HealthReport;
-use super::role_change::RoleChange;
+use crate::core::elections::role_change::RoleChange;
+use crate::core::health::report::HealthReport;
 use crate::membership::Membership;
 use crate::membership::target::TargetMembership;
 

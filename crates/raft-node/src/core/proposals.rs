@@ -1,7 +1,10 @@
 //! Commands of this member's callers, from arrival to response.
 
+pub(super) mod early_responses;
+pub(super) mod forwarded;
 #[cfg(feature = "mutants")]
 mod mutations;
+pub(super) mod pace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

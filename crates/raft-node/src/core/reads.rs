@@ -6,6 +6,7 @@
 //! network never reaches the `raft` crate: if one came twice, the crate's queue would confirm newer
 //! reads with old responses.
 
+pub(super) mod lease;
 #[cfg(feature = "mutants")]
 mod mutations;
 

@@ -7,7 +7,8 @@ use raft::Ready;
 use raft::eraftpb::{self, MessageType};
 
 use super::outputs::{Append, Install, Outbound};
-use super::{Core, CoreError, convert};
+use super::{Core, CoreError};
+use crate::core::messages::convert;
 use crate::wire::{PeerBody, to_log_entry};
 
 impl<T, R> Core<T, R> {

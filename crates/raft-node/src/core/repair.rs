@@ -22,8 +22,9 @@ use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType, Snapshot}
 
 use self::stranded::Stranding;
 use super::outputs::Install;
-use super::reconfiguration::surely_committed;
-use super::{Core, Recovered, convert};
+use super::{Core, Recovered};
+use crate::core::membership::reconfiguration::surely_committed;
+use crate::core::messages::convert;
 use crate::membership::Membership;
 use crate::wire::{PeerBody, PeerMessage, SnapshotRequest, ViewPart};
 

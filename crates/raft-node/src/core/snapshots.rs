@@ -1,16 +1,20 @@
 //! Snapshot transfers to slow peers and from peers.
 
+mod open;
+mod received;
+
 use bytes::Bytes;
 use quorate_types::{CommandId, Instant, LogIndex, LogPosition, MemberId, SnapshotPart};
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
-use super::check::Verdict;
-use super::open_snapshots::{Heard, OpenSnapshots};
 use super::outputs::{OfferReply, ProposeError, SnapshotEnd, SnapshotOrder};
-use super::received_snapshots::Parts;
 use super::repair::Repairs;
-use super::{Core, CoreError, check, convert};
+use super::{Core, CoreError};
+use crate::core::messages::check::Verdict;
+use crate::core::messages::{check, convert};
+use crate::core::snapshots::open::{Heard, OpenSnapshots};
+use crate::core::snapshots::received::Parts;
 use crate::membership::Membership;
 use crate::wire::{PeerBody, PeerMessage, RaftMessage, ViewName, ViewPart};
 

@@ -1,7 +1,7 @@
 //! A simulated cluster: a few cores, their disks and the messages between them.
 
-#[path = "introductions.rs"]
-mod introductions;
+#[path = "contact_requests.rs"]
+mod contact_requests;
 #[path = "state.rs"]
 mod state;
 #[path = "stores.rs"]

@@ -154,7 +154,7 @@ fn every_public_call_is_simulated() {
 fn a_new_call_is_missed_wherever_it_is() {
     let code = "impl Client {\n    pub fn count(&self) {\n    }\n}\n\
                 impl<T: Into<Bytes>> Novel<T> {\n    pub async fn get(&self) {\n    }\n}\n";
-    let missed = unsimulated(&functions("operation/novel.rs", code));
+    let missed = unsimulated(&functions("tools/novel.rs", code));
     assert_eq!(missed, ["novel::count of Client", "novel::get of Novel"]);
 }
 

@@ -5,19 +5,7 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 
-/// Whether the cluster compacts its history automatically. The leader decides, so the setting
-/// should be equal on all members.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum AutoCompaction {
-    /// Compacts only on request.
-    #[default]
-    Off,
-    /// Keeps the history of this period, 1 s to 10 years; etcd's mode `periodic`. It compacts at
-    /// intervals of a tenth of the period, but at least every hour.
-    Periodic(Duration),
-    /// Keeps this many revisions, at least 1; etcd's mode `revision`. It checks every five minutes.
-    Revisions(i64),
-}
+use crate::config::maintenance::AutoCompaction;
 
 /// Decides when a leader compacts, and knows which revisions this member saw long enough ago.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
 use tracing::{Level, error};
 
-use crate::operation::problems::Problem;
+use crate::member::monitoring::problems::Problem;
 
 /// Raises the alarm `Corrupt` after a read found damage, and repeats that until the alarm is
 /// active. It is not raised again after it was cleared, because the operator then knows of the

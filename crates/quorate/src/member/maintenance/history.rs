@@ -12,17 +12,9 @@ use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{ByteSize, Instant};
 
 use super::auto_compaction::{Compactor, SLACK_PARTS};
+use crate::config::maintenance::KeptHistory;
+use crate::member::monitoring::clocks;
 use crate::member::space_quota::SpaceQuota;
-use crate::operation::clocks;
-
-/// How much history a cluster keeps; see [`Config::keep_history`](crate::Config::keep_history).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct KeptHistory {
-    /// The age of the oldest changes to keep.
-    pub duration: Duration,
-    /// The size of the changes to keep.
-    pub size: ByteSize,
-}
 
 /// The commands that a [`HistoryMaintenance`] wants proposed.
 #[derive(Clone, Copy, Debug, Default)]

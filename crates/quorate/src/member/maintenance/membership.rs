@@ -13,8 +13,8 @@ use quorate_raft_node::BootstrapMember;
 use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, LogIndex, MemberId};
 
-use crate::bootstrap::given_addresses::GivenAddresses;
-use crate::operation::liveness::Liveness;
+use crate::client::liveness::Liveness;
+use crate::data::given_addresses::GivenAddresses;
 
 /// What a member knows about itself and the bootstrap members.
 #[derive(Clone, PartialEq, Debug)]

@@ -10,8 +10,8 @@ use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
 use tracing::{Level, warn};
 
-use crate::operation::liveness::{ALIVE_WITHIN, Liveness};
-use crate::operation::problems::Problem;
+use crate::client::liveness::{ALIVE_WITHIN, Liveness};
+use crate::member::monitoring::problems::Problem;
 
 /// Observes which voters are silent. Every member does, so that a new leader need not start again.
 #[derive(Debug)]

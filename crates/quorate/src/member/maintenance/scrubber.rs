@@ -15,9 +15,9 @@ use quorate_transport::events::defer;
 use quorate_types::{DataId, Instant};
 use tracing::{Level, info, warn};
 
-use crate::bootstrap::config::Config;
-use crate::bootstrap::data::{HeldData, OpenData};
-use crate::bootstrap::identity::Identity;
+use crate::config::Config;
+use crate::config::identity::Identity;
+use crate::data::{HeldData, OpenData};
 use crate::member::Member;
 
 /// Decides when a pass begins. Dropping it ends the pass after its present step.

@@ -12,9 +12,9 @@ use tracing::{Level, warn};
 
 use super::{CHORE_TIMEOUT, SWEEP_PAUSE, SWEEP_RECORDS_MAX, compaction_up_to};
 use crate::member::Member;
+use crate::member::monitoring::problems::Problem;
 use crate::member::room::{COPIES, Room};
 use crate::member::space_quota::SpaceQuota;
-use crate::operation::problems::Problem;
 
 /// What callers need to know of the history.
 #[derive(Clone, Copy, Default)]

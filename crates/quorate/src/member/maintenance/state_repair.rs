@@ -10,8 +10,8 @@ use quorate_types::{Instant, MemberId};
 use tracing::{Level, error, info, warn};
 
 use crate::address;
-use crate::bootstrap::data::HeldData;
-use crate::bootstrap::data::lost_state::replacement_of;
+use crate::data::HeldData;
+use crate::data::lost_state::replacement_of;
 use crate::member::Member;
 
 /// What the last look has seen.

@@ -1,0 +1,89 @@
+//! Replicated state about the cluster itself: members, alarms, and the hash comparison that may
+//! raise an alarm.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quorate_storage::{View, WriteBatch};
+
+use crate::auth::rows::AuthRows;
+use crate::history::holds::Holds;
+use crate::history::timeline::Timeline;
+use crate::members::alarm::{ALARMS_KEY, Alarms};
+use crate::members::comparison::{COMPARISON_KEY, Comparison};
+use crate::members::membership::{MEMBERS_KEY, Members};
+use crate::read::shared::SharedState;
+use crate::tables::meta::{self, FORMAT_KEY};
+use crate::usage::accounts::Accounts;
+use crate::{META, StoreError};
+
+/// The state of the table `meta` that commands change.
+#[derive(Debug, Default)]
+pub(crate) struct ClusterState {
+    pub(crate) alarms: Alarms,
+    pub(crate) comparison: Comparison,
+    pub(crate) auth: AuthRows,
+    pub(crate) timeline: Timeline,
+    pub(crate) holds: Holds,
+    pub(crate) accounts: Accounts,
+    members: Arc<Members>,
+    /// Whether the members may have changed since the last write.
+    members_touched: bool,
+}
+
+impl ClusterState {
+    /// Loads the state from the tables.
+    pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
+        Ok(Self {
+            alarms: Alarms::load(view.get(META, ALARMS_KEY)?)?,
+            comparison: Comparison::load(view.get(META, COMPARISON_KEY)?)?,
+            members: Arc::new(Members::load(view.get(META, MEMBERS_KEY)?)?),
+            members_touched: false,
+            auth: AuthRows::load(view)?,
+            timeline: Timeline::load(view)?,
+            holds: Holds::load(view)?,
+            accounts: Accounts::load(view)?,
+        })
+    }
+
+    pub(crate) fn members(&self) -> &Arc<Members> {
+        &self.members
+    }
+
+    /// Returns the members for modification.
+    pub(crate) fn members_mut(&mut self) -> &mut Members {
+        self.members_touched = true;
+        Arc::make_mut(&mut self.members)
+    }
+
+    /// Publishes the members, the alarms, the comparison and the limits to readers.
+    pub(crate) fn publish(&self, shared: &SharedState) {
+        *shared.comparison.lock() = self.comparison.clone();
+        *shared.limited_prefixes.write() = self.accounts.prefixes.clone();
+        shared.has_limits.store(self.accounts.prefixes.count() > 0, Ordering::Release);
+        let members = self.members().clone();
+        let alarms = self.alarms.list();
+        let members_before = std::mem::replace(&mut *shared.members.lock(), members.clone());
+        let alarms_before = std::mem::replace(&mut *shared.alarms.lock(), alarms.clone());
+        if alarms_before != alarms || !Arc::ptr_eq(&members_before, &members) {
+            shared.announcer().cluster_changed();
+        }
+    }
+
+    /// Appends the changed records to `batch`, except users; returns whether any of them must be
+    /// published to readers.
+    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> bool {
+        let alarms = self.alarms.write_changed(batch);
+        let comparison = self.comparison.write_changed(batch);
+        let members = std::mem::take(&mut self.members_touched) && self.members.are_kept();
+        if members {
+            self.members.write(batch);
+            let format = meta::members_format(self.members.version());
+            batch.put(META, FORMAT_KEY, format);
+        }
+        self.timeline.write_changed(batch);
+        self.holds.write_changed(batch);
+        let limits = self.accounts.write_changed(batch);
+        alarms || comparison || members || limits
+    }
+}

@@ -1,0 +1,76 @@
+//! Execution of a single command.
+
+use quorate_kv_api::{CommandResponse, ResponseHeader};
+use quorate_types::CommandId;
+
+use crate::RequestError;
+use crate::apply::changeset::Changeset;
+use crate::apply::cluster_state::ClusterState;
+use crate::keys::record::Revision;
+use crate::keys::response::Room;
+use crate::tables::meta::Head;
+use crate::v2::Tree;
+
+/// A command that can be executed.
+pub(crate) trait Execute {
+    /// Executes the command. A change increases the revision by one. If the command fails after its
+    /// first change, the caller must roll back its changes.
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError>;
+
+    /// Returns whether the command could increase the difference between members with different
+    /// data.
+    fn changes_content(&self) -> bool {
+        true
+    }
+}
+
+/// The execution of one command. All its changes share one main revision.
+pub(crate) struct Execution<'a, 'p> {
+    /// Keys and leases.
+    pub(crate) changeset: &'a mut Changeset<'p>,
+    /// The head of the store before the command.
+    pub(crate) head: &'a mut Head,
+    /// Members, alarms and the hash comparison.
+    pub(crate) cluster: &'a mut ClusterState,
+    /// The v2 store.
+    pub(crate) tree: &'a mut Tree,
+    /// The id of the command.
+    pub(crate) id: CommandId,
+    /// The space left in the response.
+    pub(crate) room: Room,
+    /// The number of changes so far, which is the sub revision of the next change.
+    changes: i64,
+}
+
+impl<'a, 'p> Execution<'a, 'p> {
+    pub(crate) fn new(
+        changeset: &'a mut Changeset<'p>,
+        head: &'a mut Head,
+        (cluster, tree): (&'a mut ClusterState, &'a mut Tree),
+        id: CommandId,
+        room: Room,
+    ) -> Self {
+        Self { changeset, head, cluster, tree, id, room, changes: 0 }
+    }
+
+    /// Returns the revision that ranges within the command see.
+    pub(crate) fn revision(&self) -> i64 {
+        if self.changes > 0 { self.head.revision + 1 } else { self.head.revision }
+    }
+
+    pub(crate) fn header(&self) -> ResponseHeader {
+        ResponseHeader::at(self.revision())
+    }
+
+    /// Returns the number of changes so far.
+    pub(crate) fn changes(&self) -> i64 {
+        self.changes
+    }
+
+    /// Returns the revision for the next change.
+    pub(crate) fn next_revision(&mut self) -> Revision {
+        let revision = Revision::new(self.head.revision + 1, self.changes);
+        self.changes += 1;
+        revision
+    }
+}

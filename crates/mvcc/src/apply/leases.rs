@@ -1,0 +1,154 @@
+//! Commands about leases.
+
+use bytes::Bytes;
+use quorate_kv_api::{
+    CommandResponse, KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
+    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
+    LeaseRevokeResponse, ResponseHeader,
+};
+use quorate_types::LogIndex;
+
+use crate::apply::execute::{Execute, Execution};
+use crate::lease::{Lease, attached_key, attachments, user_key};
+use crate::tables::codec::following;
+use crate::{LEASE_KEYS, RequestError, StoreError};
+
+impl Execute for LeaseGrantRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        let renewed_at = execution.index();
+        let leases = &mut execution.changeset.leases;
+        let id = match self.id {
+            0 => leases.free_id(renewed_at, execution.id.sequence),
+            lease if leases.contains(lease) => return Err(KvError::LeaseExists { lease }.into()),
+            id => id,
+        };
+        assert_ne!(id, 0, "a lease has an id");
+        assert!(!leases.contains(id), "the id {id} of a new lease is free");
+        let ttl = self.ttl;
+        leases.set(id, Lease { granted_ttl: ttl, renewed_at, remaining_ttl: None });
+        let header = execution.header();
+        Ok(LeaseGrantResponse { header, id, ttl, error: String::new() }.into())
+    }
+}
+
+impl Execute for LeaseRevokeRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        if !execution.changeset.leases.contains(self.id) {
+            return Err(KvError::LeaseNotFound { lease: self.id }.into());
+        }
+        execution.end_lease(self.id)?;
+        Ok(LeaseRevokeResponse { header: execution.header() }.into())
+    }
+}
+
+/// Renews a lease. As in etcd, a missing lease is not an error.
+impl Execute for LeaseKeepAliveRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        let id = self.id;
+        let renewed_at = execution.index();
+        let mut ttl = 0;
+        if let Some(lease) = execution.changeset.leases.get(id) {
+            ttl = lease.granted_ttl;
+            execution.changeset.leases.set(id, Lease { renewed_at, remaining_ttl: None, ..lease });
+        }
+        Ok(LeaseKeepAliveResponse { header: execution.header(), id, ttl }.into())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}
+
+/// Deletes an expired lease, unless it was renewed after the leader found it expired.
+impl Execute for LeaseExpireRequest {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M84))]
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        if self.of_node {
+            let renewed_at = LogIndex::new(self.renewed_at);
+            execution.tree.expire(&execution.changeset.shared.tables, self.id, renewed_at)?;
+            return Ok(ResponseHeader::at(execution.revision()).into());
+        }
+        let found = execution.changeset.leases.get(self.id);
+        let is_over = |lease: Lease| lease.renewed_at == LogIndex::new(self.renewed_at);
+        if found.is_some_and(is_over) {
+            execution.end_lease(self.id)?;
+        }
+        Ok(ResponseHeader::at(execution.revision()).into())
+    }
+}
+
+/// Records remaining times to live, except for leases renewed since they were measured.
+impl Execute for LeaseCheckpointRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        for checkpoint in &self.checkpoints {
+            let id = checkpoint.id;
+            let remaining_ttl = checkpoint.remaining_ttl;
+            let found = match self.of_nodes {
+                true => execution.tree.timers.get(id).map(|timer| timer.lease),
+                false => execution.changeset.leases.get(id),
+            };
+            if let Some(lease) = found
+                && lease.renewed_at == LogIndex::new(checkpoint.renewed_at)
+                && lease.can_remain(remaining_ttl)
+            {
+                let lease = Lease { remaining_ttl: Some(remaining_ttl), ..lease };
+                match self.of_nodes {
+                    true => execution.tree.timers.note(id, lease),
+                    false => execution.changeset.leases.set(id, lease),
+                }
+            }
+        }
+        Ok(ResponseHeader::at(execution.revision()).into())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Removes a lease and deletes its keys in key order.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M85))]
+    fn end_lease(&mut self, id: i64) -> Result<(), StoreError> {
+        assert!(self.changeset.leases.contains(id), "lease {id} exists until it ends");
+        assert_eq!(self.changes(), 0, "lease {id} ends in a revision of its own");
+        let mut rows = attachments(id);
+        loop {
+            let mut keys = Vec::new();
+            for row in self.changeset.lease_keys_scan(&rows)?.take(ENDED_MAX) {
+                keys.push(user_key(&row?.0));
+            }
+            let is_last = keys.len() < ENDED_MAX;
+            for key in &keys {
+                self.delete_attached(id, key)?;
+            }
+            match keys.last() {
+                Some(last) if !is_last => rows.start = attached_key(id, &following(last)),
+                _ => break,
+            }
+        }
+        self.changeset.leases.remove(id);
+        Ok(())
+    }
+
+    /// Deletes a key that is attached to a lease.
+    fn delete_attached(&mut self, id: i64, key: &Bytes) -> Result<(), StoreError> {
+        match self.old(key, false)? {
+            (Some(header), record) if header.attributes.lease == id => {
+                self.delete(key, &header, &record)
+            }
+            _ => {
+                let row = attached_key(id, key);
+                Err(StoreError::corrupt(LEASE_KEYS, &row, "key is not attached to the lease"))
+            }
+        }
+    }
+
+    /// Returns the log index of the command.
+    fn index(&self) -> LogIndex {
+        self.head.applied.index
+    }
+}
+
+/// The number of keys collected before they are deleted.
+const ENDED_MAX: usize = 1000;

@@ -1,0 +1,68 @@
+//! Membership commands. They do not change the stored data, so no alarm blocks them: resolving an
+//! alarm may require a membership change.
+
+use quorate_kv_api::{
+    CommandResponse, KvError, MemberPublishRequest, MembersChangeRequest, MembersFoundRequest,
+    MembersResponse, ResponseHeader, VersionRequest,
+};
+
+use crate::RequestError;
+use crate::apply::execute::{Execute, Execution};
+
+impl Execute for MembersFoundRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        let index = execution.head.applied.index.get();
+        execution.cluster.members_mut().found(self, index)?;
+        Ok(ResponseHeader::at(execution.revision()).into())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}
+
+impl Execute for MembersChangeRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        let index = execution.head.applied.index.get();
+        let members = execution.cluster.members_mut();
+        members.change(self, index)?;
+        Ok(MembersResponse {
+            members: members.list().cloned().collect(),
+            changed: members.changed(),
+            version: members.version(),
+            header: execution.header(),
+        }
+        .into())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}
+
+/// Updates the attributes of a member. A member can publish only its own.
+impl Execute for MemberPublishRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        let told = self.member.as_ref().ok_or(KvError::InvalidMember)?;
+        if told.id != execution.id.origin.get() {
+            return Err(KvError::InvalidMember.into());
+        }
+        execution.cluster.members_mut().publish(told)?;
+        Ok(ResponseHeader::at(execution.revision()).into())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}
+
+impl Execute for VersionRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        execution.cluster.members_mut().raise_version(self.version)?;
+        Ok(ResponseHeader::at(execution.revision()).into())
+    }
+
+    fn changes_content(&self) -> bool {
+        false
+    }
+}

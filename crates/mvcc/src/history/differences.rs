@@ -1,0 +1,250 @@
+//! The keys that differ between two revisions, in key order.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_kv_api::delivery::{POSITION, is_failed_key};
+use quorate_kv_api::{Difference, KeySpan, KeyValue, bookkeeping};
+
+use super::PAGE_SIZE;
+use crate::StoreError;
+use crate::budget::Budget;
+use crate::keys::net_changes::NetChanges;
+use crate::keys::record::{Revision, decode_live, key_value};
+use crate::keys::response::{put_at, starting_at, visit_current};
+use crate::keys::source::Source;
+use crate::keys::versions::{Old, OldVersions};
+use crate::tables::codec::following;
+
+/// Selects a page of differences.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DiffQuery {
+    /// The keys.
+    pub span: KeySpan,
+    /// The revision of [`Difference::before`].
+    pub from: i64,
+    /// The revision of [`Difference::after`]. It may be the earlier one.
+    pub to: i64,
+}
+
+/// Some differences. It may be empty although more follow.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DiffPage {
+    /// The differences, in key order.
+    pub differences: Vec<Difference>,
+    /// The first key of the next page; `None` after the last one.
+    pub next: Option<Bytes>,
+}
+
+impl DiffQuery {
+    /// Returns the query for the keys from `next` on.
+    #[must_use]
+    pub fn continued(&self, next: Bytes) -> Self {
+        Self { span: starting_at(&as_range(&self.span), next), ..*self }
+    }
+}
+
+/// Returns whether a key has a hold.
+pub(crate) type HasHold<'a> = &'a dyn Fn(&[u8]) -> Result<bool, StoreError>;
+
+/// Reads one page. Both revisions must be readable.
+pub(crate) fn read_page(
+    source: &dyn Source,
+    has_hold: HasHold<'_>,
+    query: &DiffQuery,
+    records_max: usize,
+) -> Result<DiffPage, StoreError> {
+    let Versions { changed, next } = Versions::read(source, query, records_max)?;
+    let mut differences = Vec::new();
+    let mut size = 0;
+    for (key, [before, after]) in changed {
+        if size >= PAGE_SIZE {
+            return Ok(DiffPage { differences, next: Some(key) });
+        }
+        let before = before.map(|version| version.load(source, &key)).transpose()?;
+        let after = after.map(|version| version.load(source, &key)).transpose()?;
+        size += before.iter().chain(&after).map(|kv| key.len() + kv.value.len()).sum::<usize>();
+        if before.as_ref().map(content) == after.as_ref().map(content) {
+            continue;
+        }
+        let lease = after.as_ref().map_or(0, |after| after.lease);
+        let mut difference = Difference::default();
+        difference.has_lease_ended = lease != 0 && !source.has_lease(lease)?;
+        difference.key = key;
+        difference.before = before;
+        difference.after = after;
+        difference.is_bookkeeping = is_bookkeeping(&difference, has_hold)?;
+        differences.push(difference);
+    }
+    Ok(DiffPage { differences, next })
+}
+
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M251))]
+fn is_bookkeeping(difference: &Difference, has_hold: HasHold<'_>) -> Result<bool, StoreError> {
+    let Difference { key, before, after, .. } = difference;
+    let is_marked = before.iter().chain(after).any(|kv| bookkeeping::is_marked(&kv.value));
+    // Up to cluster version 5, the value of a position has no mark.
+    let is_position = key.ends_with(POSITION.as_bytes()) && has_hold(key)?;
+    Ok(is_marked || is_position || is_failed_key(key))
+}
+
+/// Returns whether any key has different versions at the two revisions, even with equal values.
+pub(crate) fn has_other_version(
+    source: &dyn Source,
+    mut query: DiffQuery,
+    records_max: usize,
+) -> Result<bool, StoreError> {
+    loop {
+        let Versions { changed, next } = Versions::read(source, &query, records_max)?;
+        match next {
+            Some(next) if changed.is_empty() => query = query.continued(next),
+            _ => return Ok(!changed.is_empty()),
+        }
+    }
+}
+
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M217))]
+fn content(kv: &KeyValue) -> (&Bytes, i64) {
+    (&kv.value, kv.lease)
+}
+
+/// The first keys of a span that have different versions at two revisions.
+struct Versions {
+    changed: BTreeMap<Bytes, [Option<Version>; 2]>,
+    /// The first key that was not examined.
+    next: Option<Bytes>,
+}
+
+#[derive(Clone)]
+struct Version {
+    revision: Revision,
+    place: Place,
+}
+
+/// The table from which a version is loaded.
+#[derive(Clone)]
+enum Place {
+    /// The version is current, and this is its record.
+    Live(Bytes),
+    /// The version is superseded.
+    History,
+    /// The version may be current.
+    Unknown,
+}
+
+impl Versions {
+    /// Reads the changes between the revisions if they are few, and else the keys.
+    fn read(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
+        let DiffQuery { span, from, to } = query;
+        let mut changes = NetChanges::new(*from.min(to), *from.max(to));
+        // A few keys in a busy store are cheaper than the changes of all other keys.
+        let share = changes.revisions_left() / SCANS;
+        if share >= SHARE_MIN || span.is_key() {
+            let found = Self::read_keys(source, query, share.min(max))?;
+            if found.next.is_none() || share >= max {
+                return Ok(found);
+            }
+        }
+        if !changes.read_if_few(source, span, max.saturating_mul(SCANS))? {
+            return Self::read_keys(source, query, max);
+        }
+        let mut changed = BTreeMap::new();
+        for (key, change) in changes.of(span).filter(|(_, it)| it.before != it.after) {
+            let earlier = change.before.map(|revision| Version { revision, place: Place::History });
+            let later = change.after.map(|revision| Version { revision, place: Place::Unknown });
+            let sides = if from < to { [earlier, later] } else { [later, earlier] };
+            changed.insert(key.clone(), sides);
+        }
+        Ok(Self { changed, next: None })
+    }
+
+    /// Reads the old versions at each revision, then the current ones. Each of the three scans may
+    /// pause, which ends the span for all of them.
+    fn read_keys(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
+        let whole = as_range(&query.span);
+        let revisions = [query.from, query.to];
+        let mut found = Self { changed: BTreeMap::new(), next: None };
+        if whole.is_empty() {
+            return Ok(found);
+        }
+        for (side, at) in revisions.into_iter().enumerate() {
+            let mut budget = Budget::new(max);
+            let mut old = OldVersions::new(source, &found.examined(&whole), at)?;
+            loop {
+                match old.next(&mut budget)? {
+                    Old::Found(key, revision) => {
+                        budget.spend_keys(key.len() / 1024);
+                        let version = Version { revision, place: Place::History };
+                        found.changed.entry(key).or_default()[side] = Some(version);
+                    }
+                    Old::Reached(_) => {}
+                    Old::Paused(next) => break found.next = Some(next),
+                    Old::End => break,
+                }
+            }
+        }
+        let mut budget = Budget::new(max);
+        visit_current(source, &found.examined(&whole), |key, record| {
+            if budget.is_spent() {
+                found.next = Some(key);
+                return Ok(false);
+            }
+            budget.spend(key.len() + record.len());
+            let revision = decode_live(&key, &record)?.revision;
+            let sides = revisions.map(|at| revision.main <= at);
+            if let [true, false] | [false, true] = sides {
+                let version = Version { revision, place: Place::Live(record) };
+                found.changed.entry(key).or_default()[usize::from(sides[1])] = Some(version);
+            }
+            Ok(true)
+        })?;
+        let examined = found.examined(&whole);
+        let revision = |version: &Option<Version>| version.as_ref().map(|it| it.revision);
+        found.changed.retain(|key, [a, b]| examined.contains(key) && revision(a) != revision(b));
+        found.next = found.next.filter(|next| whole.contains(next));
+        Ok(found)
+    }
+
+    /// Returns the part of `span` before the first pause.
+    fn examined(&self, span: &KeySpan) -> KeySpan {
+        match (span, &self.next) {
+            (KeySpan::From(start) | KeySpan::Range { start, .. }, Some(end)) => {
+                KeySpan::Range { start: start.clone(), end: end.clone() }
+            }
+            _ => span.clone(),
+        }
+    }
+}
+
+impl Version {
+    fn load(self, source: &dyn Source, key: &Bytes) -> Result<KeyValue, StoreError> {
+        // A current value may be missing from `history`.
+        let current = match self.place {
+            Place::Live(record) => Some(record),
+            Place::History => None,
+            Place::Unknown => source.live(key)?,
+        };
+        if let Some(record) = current {
+            let header = decode_live(key, &record)?;
+            if header.revision == self.revision {
+                return Ok(header.key_value(key.clone(), &record));
+            }
+        }
+        let (attributes, value) = put_at(source, self.revision)?;
+        Ok(key_value(key.clone(), self.revision.main, attributes, value))
+    }
+}
+
+/// Turns a single key into a range, so that it can be cut like any other span.
+fn as_range(span: &KeySpan) -> KeySpan {
+    match span {
+        KeySpan::Key(key) => KeySpan::Range { start: key.clone(), end: following(key) },
+        other => other.clone(),
+    }
+}
+
+/// The number of scans for a page of keys. The changes may take as many records as all of them.
+const SCANS: usize = 3;
+
+/// The keys are tried first if each scan may read so many records. Fewer changes are cheap anyway.
+const SHARE_MIN: usize = 32;

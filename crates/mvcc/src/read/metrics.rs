@@ -1,0 +1,65 @@
+//! Metrics of a store.
+
+use std::sync::atomic::Ordering;
+
+use quorate_types::ByteSize;
+
+use crate::{Reader, TreeCounts};
+
+/// The current metrics of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreMetrics {
+    /// The newest revision.
+    pub revision: i64,
+    /// The oldest readable revision; -1 if the store was never compacted.
+    pub compact_revision: i64,
+    /// The revision up to which the garbage of compactions is removed; -1 before the first removal.
+    pub swept: i64,
+    /// The size of the engine on disk, or in memory if it has no disk.
+    pub size: ByteSize,
+    /// The engine's memory usage.
+    pub memory: ByteSize,
+    /// The number of leases.
+    pub leases: usize,
+    /// The number of watches that have received all events and wait for new ones.
+    pub watches_waiting: usize,
+    /// The number of operations on the v2 store.
+    pub tree: TreeCounts,
+}
+
+impl Reader {
+    /// Returns the current metrics.
+    pub fn metrics(&self) -> StoreMetrics {
+        let shared = self.shared();
+        StoreMetrics {
+            revision: self.revision(),
+            compact_revision: self.compact_revision(),
+            swept: self.swept(),
+            size: ByteSize::new(self.size_bytes()),
+            memory: ByteSize::new(shared.engine().memory_bytes()),
+            leases: shared.lessor().count(),
+            watches_waiting: shared.announcer().waiting_count(),
+            tree: shared.tree().counts(),
+        }
+    }
+
+    /// Returns the revision up to which the garbage of compactions is removed; -1 before the first
+    /// removal.
+    pub fn swept(&self) -> i64 {
+        self.shared().swept()
+    }
+
+    /// Returns the bytes of all changes that were applied since the store was opened: keys, values
+    /// and about ten bytes for each.
+    pub fn changes_size(&self) -> u64 {
+        self.shared().changes_size.load(Ordering::Relaxed)
+    }
+
+    /// Returns how often the alarms have changed since the store was opened, by commands or
+    /// snapshots. To wait for the next change, use
+    /// [`Milestone::Cluster`](crate::Milestone::Cluster).
+    pub fn cluster_changes(&self) -> i64 {
+        self.shared().announcer().cluster_changes()
+    }
+}

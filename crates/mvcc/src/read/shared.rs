@@ -1,0 +1,204 @@
+//! The state that the writer shares with readers and garbage collectors.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+use parking_lot::{Mutex, RwLock};
+use quorate_kv_api::AlarmMember;
+use quorate_storage::Engine;
+use quorate_types::LogPosition;
+
+use crate::LimitedPrefixes;
+use crate::auth::AuthState;
+use crate::history::timeline::Trimming;
+use crate::keys::counts::KeyCounts;
+use crate::keys::garbage_index::GarbageIndex;
+use crate::keys::record::Revision;
+use crate::lease::Lessor;
+use crate::members::comparison::Comparison;
+use crate::members::membership::Members;
+use crate::read::damage::Damage;
+use crate::tables::meta::Head;
+use crate::tables::shared::SharedTables;
+use crate::v2::TreeBoard;
+use crate::watch::Announcer;
+
+/// The state published by the writer.
+pub(crate) struct SharedState {
+    pub(crate) tables: SharedTables,
+    pub(crate) damage: Damage,
+    /// The newest revision that is completely in the engine.
+    pub(crate) published: AtomicI64,
+    /// The newest revision that the engine may contain; set before each write.
+    pub(crate) begun: AtomicI64,
+    pub(crate) applied: Mutex<LogPosition>,
+    /// The latest incarnation of this member from which a command was applied.
+    pub(crate) life: AtomicU64,
+    lessor: Lessor,
+    /// The oldest readable revision; that of the engine may be newer.
+    compact_revision: AtomicI64,
+    pub(crate) alarms: Mutex<Vec<AlarmMember>>,
+    pub(crate) comparison: Mutex<Comparison>,
+    pub(crate) members: Mutex<Arc<Members>>,
+    /// The users and roles of the state that readers see. Lock it before the concealed view.
+    pub(crate) auth: RwLock<AuthState>,
+    pub(crate) limited_prefixes: RwLock<Arc<LimitedPrefixes>>,
+    /// Whether there are such prefixes. Every write asks, so that takes no lock.
+    pub(crate) has_limits: AtomicBool,
+    /// The bytes of all changes since the store was opened.
+    pub(crate) changes_size: AtomicU64,
+    sweeping: Mutex<Sweeping>,
+    /// The revision up to which all garbage of compactions is removed.
+    swept: AtomicI64,
+    announcer: Arc<Announcer>,
+    tree: TreeBoard,
+    pub(crate) key_counts: Arc<KeyCounts>,
+}
+
+impl SharedState {
+    pub(crate) fn new(
+        engine: Arc<dyn Engine>,
+        head: &Head,
+        swept: i64,
+        lessor: Lessor,
+        tree: TreeBoard,
+    ) -> Self {
+        let announcer = Announcer::new(head);
+        announcer.set_swept(swept);
+        Self {
+            tables: SharedTables::new(engine),
+            damage: Damage::default(),
+            published: AtomicI64::new(head.revision),
+            begun: AtomicI64::new(head.revision),
+            applied: Mutex::new(head.applied),
+            life: AtomicU64::new(0),
+            lessor,
+            compact_revision: AtomicI64::new(head.compact_revision),
+            alarms: Mutex::default(),
+            comparison: Mutex::default(),
+            members: Mutex::default(),
+            auth: RwLock::default(),
+            limited_prefixes: RwLock::default(),
+            has_limits: AtomicBool::new(false),
+            changes_size: AtomicU64::new(0),
+            sweeping: Mutex::default(),
+            swept: AtomicI64::new(swept),
+            announcer: Arc::new(announcer),
+            tree,
+            key_counts: Arc::new(KeyCounts::new(head.revision)),
+        }
+    }
+
+    pub(crate) fn engine(&self) -> &Arc<dyn Engine> {
+        self.tables.engine()
+    }
+
+    /// Reveals the content of the engine, and publishes its users and roles in the same step.
+    pub(crate) fn reveal_with(&self, auth: &AuthState) {
+        let mut published = self.auth.write();
+        *published = auth.clone();
+        self.tables.reveal();
+    }
+
+    /// Wakes all waiting watches, which then check their permissions again.
+    pub(crate) fn wake_watches(&self) {
+        self.announcer.wake_watches();
+        self.tree.announcer.wake_watches();
+    }
+
+    pub(crate) fn lessor(&self) -> &Lessor {
+        &self.lessor
+    }
+
+    /// Wakes all waiting callers. Must be called when the store will not change any more.
+    pub(crate) fn close(&self) {
+        self.announcer.close();
+        self.tree.announcer.close();
+    }
+
+    /// Returns the announcer of watch events.
+    pub(crate) fn announcer(&self) -> &Arc<Announcer> {
+        &self.announcer
+    }
+
+    /// Returns the published state of the v2 store.
+    pub(crate) fn tree(&self) -> &TreeBoard {
+        &self.tree
+    }
+
+    /// Announces a write that leads to `revision`. Must be called before the write.
+    pub(crate) fn begin(&self, revision: i64) {
+        self.begun.store(revision, Ordering::SeqCst);
+    }
+
+    /// Publishes `head` to readers. Must be called after the write that led to it.
+    pub(crate) fn publish(&self, head: &Head) {
+        let begun = self.begun.load(Ordering::SeqCst);
+        assert!(head.revision <= begun, "revision {} was not announced", head.revision);
+        self.compact_revision.store(head.compact_revision, Ordering::SeqCst);
+        self.published.store(head.revision, Ordering::SeqCst);
+        *self.applied.lock() = head.applied;
+    }
+
+    /// Publishes the latest incarnation of this member from which a command was applied.
+    pub(crate) fn publish_life(&self, life: u64) {
+        self.life.store(life, Ordering::SeqCst);
+    }
+
+    /// Returns the latest published compact revision.
+    pub(crate) fn compact_revision(&self) -> i64 {
+        self.compact_revision.load(Ordering::SeqCst)
+    }
+
+    /// Returns the progress of garbage collection. Lock it while the engine's content is replaced.
+    pub(crate) fn sweeping(&self) -> &Mutex<Sweeping> {
+        &self.sweeping
+    }
+
+    pub(crate) fn swept(&self) -> i64 {
+        self.swept.load(Ordering::SeqCst)
+    }
+
+    /// Publishes that all garbage of compactions up to `revision` is removed, and wakes the callers
+    /// that wait for it.
+    pub(crate) fn announce_swept(&self, revision: i64) {
+        let compacted = self.compact_revision();
+        assert!(revision <= compacted, "swept to {revision}, compacted at {compacted}");
+        self.swept.store(revision, Ordering::SeqCst);
+        self.announcer.set_swept(revision);
+    }
+}
+
+/// The progress of garbage collection. It is locked during each step and during the installation of
+/// a snapshot, so that no step writes data derived from a replaced state.
+#[derive(Debug, Default)]
+pub(crate) struct Sweeping {
+    /// `None` if the next step must start from the persisted progress.
+    pub(crate) position: Option<SweepPosition>,
+    /// Belongs to the target of `position`.
+    pub(crate) index: GarbageIndex,
+    pub(crate) timeline: Trimming,
+    /// Whether the content of the engine is unknown or belongs to another store.
+    pub(crate) is_over: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SweepPosition {
+    /// The compact revision up to which garbage is being removed.
+    pub(crate) target: i64,
+    /// The next record to read.
+    pub(crate) next: Revision,
+}
+
+impl Sweeping {
+    /// Stops garbage collection, because the content of the engine is being replaced or the store
+    /// was dropped.
+    pub(crate) fn end(&mut self) {
+        self.is_over = true;
+    }
+
+    /// Resumes garbage collection with the new content of the engine.
+    pub(crate) fn restart(&mut self) {
+        *self = Self::default();
+    }
+}

@@ -1,0 +1,56 @@
+//! The cost of changing values that are stored once.
+
+use quorate_kv_api::{CommandKind, KeySpan, OpRequest, TxnRequest};
+
+use crate::keys::record::decode_live;
+use crate::keys::response::visit_current;
+use crate::keys::single_copy::VALUE_SIZE_MAX;
+use crate::{Reader, StoreError};
+
+impl Reader {
+    /// Returns whether a command would copy more than `size_max` bytes of values that are stored
+    /// once. All branches of a transaction count. Not for applications.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    #[doc(hidden)]
+    pub fn copies_more_than(
+        &self,
+        command: &CommandKind,
+        size_max: u64,
+    ) -> Result<bool, StoreError> {
+        let mut spans = Vec::new();
+        match command {
+            CommandKind::Put(put) => spans.push(KeySpan::Key(put.key.clone())),
+            CommandKind::DeleteRange(delete) => spans.push(delete.span()),
+            CommandKind::Txn(txn) => add_changed_spans(txn, &mut spans),
+            _ => {}
+        }
+        let are_keys = spans.iter().all(|span| matches!(span, KeySpan::Key(_)));
+        if are_keys && (spans.len() * VALUE_SIZE_MAX) as u64 <= size_max {
+            return Ok(false);
+        }
+        let (source, _) = self.picture()?;
+        let mut size = 0;
+        for span in &spans {
+            visit_current(&source, span, |key, record| {
+                let header = decode_live(&key, &record)?;
+                size += if header.is_single_copy { u64::from(header.value_size) } else { 0 };
+                Ok(size <= size_max)
+            })?;
+        }
+        Ok(size > size_max)
+    }
+}
+
+fn add_changed_spans(txn: &TxnRequest, spans: &mut Vec<KeySpan>) {
+    for op in txn.success.iter().chain(&txn.failure) {
+        match &op.request {
+            Some(OpRequest::Put(put)) => spans.push(KeySpan::Key(put.key.clone())),
+            Some(OpRequest::DeleteRange(delete)) => spans.push(delete.span()),
+            Some(OpRequest::Txn(nested)) => add_changed_spans(nested, spans),
+            Some(OpRequest::Range(_)) | None => {}
+        }
+    }
+}

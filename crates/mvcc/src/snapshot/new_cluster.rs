@@ -1,0 +1,145 @@
+//! Starting a new cluster with the data of another: restored from a backup, or continued by the
+//! only surviving member.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::{Member, prefix_end};
+use quorate_storage::{Direction, Engine, KeyRange, Restore, Table, WriteBatch};
+use quorate_types::{LogIndex, LogPosition, Term};
+
+use crate::auth::rows::AUTH_PREFIX;
+use crate::history::timeline::STRETCH_PREFIX;
+use crate::keys::bump::BUMP_KEY;
+use crate::lease::{Lease, decode_lease};
+use crate::members::membership::{MEMBERS_KEY, Members};
+use crate::snapshot::meta_records::is_native_record;
+use crate::tables::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
+use crate::v2::{TREE_KEY, Timer, TreeHead};
+use crate::{LEASES, META, NODE_EVENTS, NODE_TTLS, SESSIONS, StoreError};
+
+/// The configuration of a new cluster that continues with the data of another.
+///
+/// Keys, their history, leases, users and limits are kept. Sessions, alarms and the hash comparison
+/// are discarded. All previous members are removed, and their ids are never reused.
+#[derive(Clone, PartialEq, Debug)]
+pub struct NewCluster {
+    /// The members of the new cluster. All of them are voters.
+    pub members: Vec<Member>,
+    /// The same membership, encoded for consensus.
+    pub membership: Bytes,
+    /// The amount by which the revision is increased. Unless it is 0, all earlier revisions count
+    /// as compacted.
+    pub revision_bump: u64,
+}
+
+impl NewCluster {
+    /// Converts the tables of an engine durably into those of this cluster.
+    pub(crate) fn convert(&self, engine: &dyn Engine) -> Result<(), StoreError> {
+        let view = engine.view()?;
+        let after_timeline = KeyRange { start: prefix_end(STRETCH_PREFIX), end: None };
+        let before = view.scan(META, &after_timeline, Direction::Forward);
+        let before = before.collect::<Result<BTreeMap<_, _>, _>>()?;
+        let mut batch = WriteBatch::new();
+        batch.delete_range(SESSIONS, KeyRange::all());
+        batch.delete_range(META, after_timeline);
+        if self.revision_bump > 0 {
+            batch.delete_range(NODE_EVENTS, KeyRange::all());
+        }
+        for (key, value) in self.meta_rows(&before)? {
+            batch.put(META, key, value);
+        }
+        engine.write(&batch)?;
+        engine.flush()?;
+        Ok(())
+    }
+
+    /// Returns the position at which the log of the new cluster starts, given the last applied
+    /// position of its state. A member without data starts before the first entry, so the log must
+    /// start later.
+    pub fn start(applied: LogPosition) -> LogPosition {
+        if applied.index.get() > 0 {
+            return applied;
+        }
+        LogPosition::new(Term::new(1), LogIndex::new(1))
+    }
+
+    /// Returns the new rows of the table `meta`, derived from the previous ones.
+    fn meta_rows(
+        &self,
+        before: &BTreeMap<Bytes, Bytes>,
+    ) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
+        let head = Head::read(|key| Ok(before.get(key).cloned()))?;
+        let head = head.bumped(self.revision_bump)?;
+        let head = Head { applied: Self::start(head.applied), ..head };
+        let members = Members::load(before.get(MEMBERS_KEY).cloned())?;
+        let members = members.succeeded_by(&self.members, head.applied.index.get());
+        let mut rows = before.clone();
+        rows.retain(|key, _| {
+            key == SWEPT_KEY
+                || key == BUMP_KEY
+                || key.starts_with(AUTH_PREFIX)
+                || is_native_record(key)
+        });
+        let mut put = |key, row| rows.insert(Bytes::from_static(key), row);
+        if let Some(tree) = before.get(TREE_KEY) {
+            let tree = TreeHead::load(Some(tree.clone()))?.bumped(self.revision_bump);
+            put(TREE_KEY, tree.encode_to_vec().into());
+        }
+        put(FORMAT_KEY, meta::members_format(members.version()));
+        put(HEAD_KEY, head.encode());
+        put(MEMBERSHIP_KEY, self.membership.clone());
+        put(MEMBERS_KEY, members.encode().into());
+        Ok(rows)
+    }
+}
+
+/// Converts the rows of a snapshot into those of a new cluster.
+pub(crate) struct Succession {
+    cluster: NewCluster,
+    /// The rows of the table `meta`, which comes last. It is small without the timeline.
+    meta: BTreeMap<Bytes, Bytes>,
+}
+
+impl Succession {
+    pub(crate) fn new(cluster: NewCluster) -> Self {
+        Self { cluster, meta: BTreeMap::new() }
+    }
+
+    pub(crate) fn put(
+        &mut self,
+        restore: &mut dyn Restore,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StoreError> {
+        match table {
+            SESSIONS => {}
+            META if !key.starts_with(STRETCH_PREFIX) => {
+                self.meta.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            }
+            LEASES => {
+                let (_, lease) = decode_lease(key, value)?;
+                let whole = Lease { remaining_ttl: None, ..lease };
+                restore.put(table, key, &whole.encode())?;
+            }
+            NODE_TTLS => {
+                let (_, mut timer) = Timer::decode_row(key, value)?;
+                timer.lease.remaining_ttl = None;
+                restore.put(table, key, &timer.encode())?;
+            }
+            // Watchers of these events would see indexes decrease.
+            NODE_EVENTS if self.cluster.revision_bump > 0 => {}
+            _ => restore.put(table, key, value)?,
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(self, restore: &mut dyn Restore) -> Result<(), StoreError> {
+        for (key, value) in self.cluster.meta_rows(&self.meta)? {
+            restore.put(META, &key, &value)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,5 @@
+//! The encodings and the records that all parts of the state share.
+
+pub(crate) mod codec;
+pub(crate) mod meta;
+pub(crate) mod shared;

@@ -1,0 +1,81 @@
+//! A member's data without a disk.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
+use quorate_mvcc::TABLES;
+use quorate_storage::memory::{MemoryEngine, MemoryLog};
+use quorate_types::DataId;
+
+use crate::config::identity::Identity;
+use crate::config::seal::Seal;
+use crate::ids::draw_data_id;
+
+/// The data of one member in memory, for tests. Clones share the data, so a member can be closed
+/// and opened again while a clone exists. Only one member at a time may use it.
+///
+/// ```
+/// use quorate::{Config, MemoryData, Node};
+/// let data = MemoryData::new();
+/// let node = Node::open(Config::in_memory(&data))?;
+/// node.put("kept", "until dropped").wait()?;
+/// node.close().wait()?;
+/// let node = Node::open(Config::in_memory(&data))?;
+/// assert!(node.get("kept").wait()?.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone)]
+pub struct MemoryData {
+    pub(crate) engine: MemoryEngine,
+    pub(crate) log: MemoryLog,
+    pub(crate) identity: Arc<Mutex<Option<Identity>>>,
+    /// The id that a data folder has, too.
+    pub(crate) data_id: DataId,
+    /// The reason why no member may open the data.
+    pub(crate) seal: Arc<Mutex<Option<Seal>>>,
+    /// The address of the member that was configured at the previous opening.
+    pub(crate) advertised: Arc<Mutex<Option<String>>>,
+    /// The id under which the member has begun to register with a discovery service.
+    #[cfg(feature = "discovery")]
+    pub(crate) registration: Arc<Mutex<Option<String>>>,
+    /// Whether a member is using the data.
+    pub(crate) in_use: Arc<AtomicBool>,
+}
+
+impl MemoryData {
+    /// Creates empty data.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node};
+    /// let data = MemoryData::new();
+    /// Node::open(Config::in_memory(&data))?.put("k", "v").wait()?;
+    /// assert!(Node::open(Config::in_memory(&data))?.get("k").wait()?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn new() -> Self {
+        Self {
+            engine: MemoryEngine::new(TABLES),
+            log: MemoryLog::new(),
+            identity: Arc::default(),
+            data_id: draw_data_id(),
+            seal: Arc::default(),
+            advertised: Arc::default(),
+            #[cfg(feature = "discovery")]
+            registration: Arc::default(),
+            in_use: Arc::default(),
+        }
+    }
+}
+
+impl Default for MemoryData {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl std::fmt::Debug for MemoryData {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("MemoryData")
+    }
+}

@@ -1,0 +1,85 @@
+//! How a member without data enters its cluster: it discovers the others, joins, or bootstraps.
+
+use std::time::Duration;
+
+use quorate_transport::tcp::runs_other_cluster;
+
+use crate::address::{self, are_same_places};
+use crate::config::identity::Identity;
+use crate::config::{Config, Network, wrong};
+use crate::data::{HeldData, join};
+use crate::error::{ConfigError, OpenError};
+
+impl Config {
+    /// Checks that the described cluster can reach a quorum, as far as its other members run. Call
+    /// it before the first opening, to find a member that should join instead. It contacts the
+    /// other members over TCP, blocks for up to five seconds, and writes nothing.
+    ///
+    /// ```
+    /// quorate::Config::new("data").check_bootstrap()?;
+    /// # Ok::<(), quorate::error::ConfigError>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] if the configuration is invalid, or if at least half of the members belong
+    /// to another cluster.
+    pub fn check_bootstrap(&self) -> Result<(), ConfigError> {
+        self.validate()?;
+        let (Some(cluster), Network::Tcp(security)) = (&self.cluster, &self.network) else {
+            return Ok(());
+        };
+        let identity = self.founding_identity();
+        let ids = (identity.cluster_id, identity.member_id);
+        let foreign: Vec<&str> = std::thread::scope(|scope| {
+            let mut probes = Vec::new();
+            for (name, address) in cluster.members.iter().filter(|(name, _)| **name != self.name) {
+                let address = address::for_tcp(address);
+                let probe = move || {
+                    runs_other_cluster(&address, ids, security, PROBE_TIMEOUT).then_some(&name[..])
+                };
+                probes.extend(std::thread::Builder::new().spawn_scoped(scope, probe));
+            }
+            probes.into_iter().filter_map(|probe| probe.join().ok()?).collect()
+        });
+        if 2 * foreign.len() < cluster.members.len() {
+            return Ok(());
+        }
+        let found = format!("members of another cluster ({})", foreign.join(", "));
+        let expected = "the same members and token everywhere, or a member that joins";
+        Err(wrong("cluster", found, expected.to_owned()))
+    }
+
+    /// Returns the identity of a member that is opened for the first time with this valid
+    /// configuration: of a bootstrap member, or of a member that has just joined an existing
+    /// cluster.
+    pub(crate) fn new_identity(&self, place: &HeldData) -> Result<Identity, OpenError> {
+        if let Some(identity) = place.discover(self)? {
+            return Ok(identity);
+        }
+        if let Some(via) = &self.join {
+            return join::ask(self, via);
+        }
+        self.check_advertised()?;
+        Ok(self.founding_identity())
+    }
+
+    fn founding_identity(&self) -> Identity {
+        let cluster = self.described_cluster();
+        Identity::founding(&self.name, cluster).expect("a valid cluster has this member")
+    }
+
+    /// Rejects a cluster in which the other members would look for this one at a wrong address.
+    fn check_advertised(&self) -> Result<(), ConfigError> {
+        match (&self.address, self.described_address()) {
+            (Some(own), Some(described)) if !are_same_places(own, described) => {
+                let expected = format!("{described:?} as in `cluster`");
+                Err(wrong("address", format!("{own:?}"), expected))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// How long [`Config::check_bootstrap`] waits for a member that neither responds nor refuses.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

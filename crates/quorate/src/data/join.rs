@@ -1,0 +1,129 @@
+//! Joining an existing cluster: the new member sends a join request to any member, which adds it to
+//! the cluster.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_transport::{PeerAddress, TransportError, tcp};
+use quorate_types::{ClusterId, MemberId};
+
+use crate::address;
+use crate::config::first_start::Join;
+use crate::config::identity::{Beginning, Identity};
+use crate::config::{Config, Network};
+use crate::error::OpenError;
+
+/// A join request.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct JoinRequest {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    /// The address at which the other members will reach it.
+    #[prost(string, tag = "2")]
+    pub(crate) address: String,
+    #[prost(bool, tag = "3")]
+    pub(crate) only_listens: bool,
+    /// Whether it replaces a member with this address that has lost its data.
+    #[prost(bool, tag = "4")]
+    pub(crate) takes_over: bool,
+    /// Further addresses. Earlier versions ignore them.
+    #[prost(string, repeated, tag = "5")]
+    pub(crate) more_addresses: Vec<String>,
+}
+
+/// The response to a join request.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct JoinAnswer {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) cluster: u64,
+    #[prost(fixed64, tag = "2")]
+    pub(crate) member: u64,
+    /// The voters before the first entry of the log.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub(crate) founders: Vec<u64>,
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) contacts: Vec<JoinContact>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct JoinContact {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) member: u64,
+    #[prost(string, tag = "2")]
+    pub(crate) address: String,
+    /// Further addresses, as in the request.
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) more_addresses: Vec<String>,
+}
+
+/// Sends the join request, and blocks until the response.
+pub(crate) fn ask(config: &Config, join: &Join) -> Result<Identity, OpenError> {
+    let (address, more_addresses) = split(address::each(&config.own_address()));
+    let request = JoinRequest {
+        name: config.name.clone(),
+        address,
+        more_addresses,
+        only_listens: join.only_listens,
+        takes_over: join.takes_over,
+    };
+    let request: Bytes = request.encode_to_vec().into();
+    let refused = |source| OpenError::NotTakenIn { via: join.via.clone(), cause: source };
+    let answer = match &config.network {
+        Network::Hub(hub) => hub.introduce(&join.via, request, TIMEOUT),
+        Network::Tcp(security) => {
+            tcp::introduce(&address::for_tcp(&join.via), request, security, TIMEOUT)
+        }
+        Network::None | Network::Custom(_) => Err(TransportError::Stopped),
+    };
+    let answer = answer.map_err(refused)?;
+    let malformed = || {
+        let detail = "malformed join response".to_owned();
+        refused(TransportError::Refused { address: join.via.clone(), reason: detail })
+    };
+    JoinAnswer::decode(answer).ok().and_then(|answer| answer.identity(config)).ok_or_else(malformed)
+}
+
+impl JoinAnswer {
+    fn identity(self, config: &Config) -> Option<Identity> {
+        let contacts = self.contacts.into_iter().filter(|contact| contact.member != self.member);
+        let contacts: Option<Vec<PeerAddress>> = contacts
+            .map(|contact| {
+                let address = joined(&contact.address, &contact.more_addresses);
+                Some(PeerAddress { member: MemberId::from_u64(contact.member)?, address })
+            })
+            .collect();
+        let member_id = MemberId::from_u64(self.member)?;
+        // The address at the time of joining, which is compared with the configured address at
+        // later openings.
+        let own = PeerAddress { member: member_id, address: config.own_address() };
+        let mut contacts = contacts?;
+        contacts.push(own);
+        let founders: Option<Vec<MemberId>> =
+            self.founders.into_iter().map(MemberId::from_u64).collect();
+        Some(Identity {
+            name: config.name.clone(),
+            cluster_id: ClusterId::from_u64(self.cluster)?,
+            member_id,
+            beginning: Beginning::Joined {
+                founders: founders.filter(|founders| !founders.is_empty())?,
+                contacts,
+                predecessor: None,
+            },
+        })
+    }
+}
+
+/// Returns the first address, which earlier versions know, and the others.
+pub(crate) fn split<'a>(mut addresses: impl Iterator<Item = &'a str>) -> (String, Vec<String>) {
+    let first = addresses.next().unwrap_or_default().to_owned();
+    (first, addresses.map(str::to_owned).collect())
+}
+
+pub(crate) fn joined(first: &str, more: &[String]) -> String {
+    address::joined([first].into_iter().chain(more.iter().map(String::as_str)))
+}
+
+/// How long a new member waits for the response: twice as long as its cluster has to decide, which
+/// takes three commits in a row, also on slow disks.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);

@@ -1,0 +1,128 @@
+//! Metrics of a member.
+
+mod connections;
+pub(crate) mod page;
+mod prefixes;
+mod prometheus;
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_kv_api::Usage;
+use quorate_mvcc::{NativeQuery, NativeResponse, StoreMetrics};
+use quorate_raft_node::driver::DriverMetrics;
+use quorate_storage::Repair;
+use quorate_transport::tcp::TcpStats;
+
+use crate::data::descriptors;
+use crate::member::Member;
+use crate::member::node::Node;
+use crate::status::Status;
+
+/// The metrics of a member at one moment. All counts start at zero when the member is opened.
+///
+/// ```
+/// let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// node.put("k", "v").wait()?;
+/// let metrics = node.metrics();
+/// assert_eq!(metrics.answered("Put"), 1);
+/// assert!(metrics.render_prometheus().contains("etcd_mvcc_put_total 1\n"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Metrics {
+    /// Its status in the cluster.
+    pub status: Status,
+    /// The work of its threads.
+    pub work: DriverMetrics,
+    /// Statistics of its TCP connections; `None` without TCP.
+    pub connections: Option<TcpStats>,
+    /// The content of its store; `None` once it is closed.
+    pub store: Option<StoreMetrics>,
+    /// The number of running watches.
+    pub watches: u32,
+    /// The space quota in bytes; 0 if there is none.
+    pub space_quota: u64,
+    /// The number of open file descriptors of the process; `None` if the system does not report it.
+    pub descriptors_used: Option<u64>,
+    /// The maximum number of open file descriptors; `None` if there is no limit.
+    pub descriptors_limit: Option<u64>,
+    /// The usage of the [prefixes with limits](crate::Client::set_limits), in order.
+    pub prefixes: Vec<Usage>,
+    /// The number of repairs of damaged files.
+    pub repairs_count: u64,
+    /// The last 16 of them, oldest first.
+    pub repairs: Vec<Repair>,
+    /// How often the [scrubber](crate::Config::scrub_interval) has read all files.
+    pub scrubs_count: u64,
+    /// The bytes that it has verified.
+    pub scrubbed_size: u64,
+    /// The time since it last did, also before a restart; `None` without scrubbing.
+    pub scrub_age: Option<Duration>,
+}
+
+impl Metrics {
+    /// Returns the number of successful requests of a kind: `Put`, `DeleteRange`, `Txn`,
+    /// `LeaseGrant` and so on; `read` for all reads that a quorum has confirmed.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("a", "1").wait()?;
+    /// node.put("b", "2").wait()?;
+    /// assert_eq!(node.metrics().answered("Put"), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn answered(&self, what: &str) -> u64 {
+        let counts = self.work.answered.iter().filter(|(kind, _)| *kind == what);
+        counts.map(|(_, count)| count).sum()
+    }
+}
+
+impl Member {
+    pub(crate) fn metrics(&self) -> Metrics {
+        let scrubbing = self.repairs.scrubbing().clone();
+        Metrics {
+            status: self.status(),
+            work: self.driver.metrics(),
+            connections: self.tcp.as_ref().map(|tcp| tcp.stats()),
+            store: self.reader().ok().map(|reader| reader.metrics()),
+            watches: self.watches.load(Ordering::Relaxed),
+            space_quota: self.space_quota.size(),
+            descriptors_used: descriptors::used(),
+            descriptors_limit: descriptors::limit(),
+            prefixes: self.usage().unwrap_or_default(),
+            repairs_count: self.repairs.count(),
+            repairs: self.repairs.newest(),
+            scrubs_count: scrubbing.count,
+            scrubbed_size: scrubbing.size,
+            scrub_age: scrubbing.age(),
+        }
+    }
+
+    fn usage(&self) -> Option<Vec<Usage>> {
+        let reader = self.reader().ok()?;
+        reader.limited_prefixes()?;
+        let all = NativeQuery::Usage { prefix: Default::default(), with_nested: true };
+        match reader.query_view().ok()?.query(&all).ok()? {
+            NativeResponse::Usage(usage) => Some(usage),
+            _ => None,
+        }
+    }
+}
+
+impl Node {
+    /// Returns the current metrics of the member. The call never blocks for long, so it can be made
+    /// at any rate.
+    ///
+    /// ```
+    /// # use quorate::Watch;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let watcher = node.watch(Watch::all()).wait()?;
+    /// assert_eq!(node.metrics().watches, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn metrics(&self) -> Metrics {
+        self.operator.metrics()
+    }
+}

@@ -1,0 +1,251 @@
+//! Problems that keep a member from serving normally.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use quorate_kv_api::{AlarmMember, AlarmType};
+use quorate_mvcc::StoreError;
+use quorate_raft_node::core::Conflict;
+use quorate_raft_node::driver::StopCause;
+use quorate_storage::Repair;
+use quorate_transport::events::defer;
+use quorate_types::{ClusterId, MemberId};
+use tracing::{Level, info, warn};
+
+use crate::data::last_backup;
+use crate::data::last_backup::BackupInfo;
+use crate::member::Member;
+use crate::member::monitoring::clocks;
+use crate::status::{Progress, Status};
+
+/// A problem that keeps a member from serving normally. Its `Display` is a readable description.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Problem {
+    /// The member has stopped.
+    Stopped(StopCause),
+    /// The member knows no leader: writes and linearizable reads wait.
+    NoLeader,
+    /// An alarm is active, which rejects writes on all members.
+    Alarm(AlarmMember),
+    /// The member's state is damaged. With [`StoreError::Repairing`] it waits for a snapshot from
+    /// another member; otherwise it serves what it can read.
+    Damage(StoreError),
+    /// The disk of this or another member is full. Writes that need space are refused until there
+    /// is room.
+    DiskFull,
+    /// The member has to apply many committed log entries. Local reads are stale.
+    Behind {
+        /// The number of entries.
+        entries: u64,
+    },
+    /// A voter does not respond. This is reported only with
+    /// [`Config::replace_dead_members`](crate::Config::replace_dead_members).
+    MemberDown {
+        /// The voter.
+        member: MemberId,
+        /// The learner that will take its place; `None` if there is none that safely can.
+        successor: Option<MemberId>,
+        /// The time until the replacement.
+        replaced_in: Duration,
+    },
+    /// A member was opened without the data that the cluster knows, and may have created a second
+    /// cluster. This lasts until it is removed or replaced.
+    MemberLostData {
+        /// The member.
+        member: MemberId,
+    },
+    /// A copy of a member's data folder has tried to take part within the last minute.
+    MemberCopied {
+        /// The member.
+        member: MemberId,
+    },
+    /// Within the last minute, another cluster has answered at the address of a member, or has
+    /// looked for one of its members here.
+    OtherCluster {
+        /// The other cluster.
+        cluster: ClusterId,
+    },
+    /// A member's time of day differs by more than 10 s from that of most members. Of two members,
+    /// each reports the other.
+    ClockDiffers {
+        /// The member.
+        member: MemberId,
+        /// The difference.
+        by: Duration,
+        /// Whether its time is the later one.
+        is_ahead: bool,
+    },
+    /// The member has repaired damage on its disk within the last ten minutes. The disk may be
+    /// failing.
+    Repaired(Repair),
+    /// The store has used half of its quota or disk, and its history may fill the rest.
+    HistoryGrows {
+        /// The share of the history in the store.
+        percent: u8,
+    },
+    /// The member's state is damaged or lost, and no other member has sent an intact one.
+    NeedsBackup {
+        /// The newest backup that this member has written, if any.
+        newest: Option<BackupInfo>,
+    },
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stopped(cause) => write!(f, "the member has stopped: {cause}"),
+            Self::NoLeader => f.write_str("no leader is known; writes and linearizable reads wait"),
+            Self::Alarm(AlarmMember { member_id, alarm }) => {
+                let what = match AlarmType::try_from(*alarm) {
+                    Ok(AlarmType::NoSpace) => "has no space left",
+                    Ok(AlarmType::Corrupt) => {
+                        "has different data than the other members, or damage"
+                    }
+                    _ => "has an unknown alarm",
+                };
+                match MemberId::from_u64(*member_id) {
+                    Some(member) => write!(f, "member {member} {what}; writes are rejected"),
+                    None => write!(f, "an unknown member {what}; writes are rejected"),
+                }
+            }
+            Self::Damage(error @ StoreError::Repairing { .. }) => write!(f, "{error}"),
+            Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
+            Self::NeedsBackup { newest } => {
+                let advice = last_backup::advice(newest.as_ref());
+                write!(f, "no running member has an intact state; start one, or {advice}")
+            }
+            Self::Repaired(repair) => repair.fmt(f),
+            Self::DiskFull => f.write_str(
+                "a member's disk is full, apart from the room to rewrite its data; free space to \
+                 resume writes",
+            ),
+            Self::HistoryGrows { percent } => write!(
+                f,
+                "space is running out, and {percent} % of the store is history; compact it, or set \
+                 compact_when_full or keep_history"
+            ),
+            Self::Behind { entries } => write!(f, "the member is {entries} log entries behind"),
+            Self::MemberDown { member, successor: Some(learner), replaced_in } => write!(
+                f,
+                "member {member} does not respond; learner {learner} replaces it in {} s",
+                replaced_in.as_secs()
+            ),
+            Self::MemberDown { member, successor: None, .. } => write!(
+                f,
+                "member {member} does not respond, and no learner can replace it; start it, or \
+                 add a learner"
+            ),
+            Self::MemberLostData { member } => write!(
+                f,
+                "member {member} was opened without its data; empty its folder, and let it rejoin"
+            ),
+            Self::MemberCopied { member } => write!(
+                f,
+                "a copy of the data folder of member {member} was opened and refused; detach \
+                 copies before they start"
+            ),
+            Self::OtherCluster { cluster } => write!(
+                f,
+                "cluster {cluster} uses an address of this cluster's members; if both should be \
+                 one, empty the folders of one, and let its members join the other"
+            ),
+            Self::ClockDiffers { member, by, is_ahead } => write!(
+                f,
+                "the clock of member {member} is {} s {} the others",
+                by.as_secs(),
+                if *is_ahead { "ahead of" } else { "behind" }
+            ),
+        }
+    }
+}
+
+impl Member {
+    /// Returns the problems of the member, the worst first.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let Status { consensus, damage, progress, .. } = self.status();
+        let consensus = match consensus {
+            Ok(consensus) => consensus,
+            Err(cause) => return vec![Problem::Stopped(cause)],
+        };
+        let alarms = self.reader().map_or_else(|_| Vec::new(), |reader| reader.alarms());
+        let is_catching_up = progress.iter().any(|it| matches!(it, Progress::CatchingUp { .. }));
+        let no_leader = consensus.leader.is_none().then_some(Problem::NoLeader);
+        let mut problems: Vec<Problem> = no_leader.into_iter().collect();
+        let repairing = self.reader().ok().and_then(|reader| reader.check_intact().err());
+        problems.extend(repairing.or(damage).map(Problem::Damage));
+        problems.extend(self.repairs.need_of_backup());
+        problems.extend(alarms.into_iter().map(Problem::Alarm));
+        problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
+        problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
+        problems.extend(self.members_down.lock().iter().cloned());
+        problems.extend(self.disagreements());
+        problems.extend(self.repairs.problems());
+        problems.extend(
+            self.room.history_share.lock().percent.map(|percent| Problem::HistoryGrows { percent }),
+        );
+        problems
+    }
+
+    /// Returns the processes that claim the place of a member, and the clocks that differ.
+    fn disagreements(&self) -> Vec<Problem> {
+        let conflicts = self.driver.observations().conflicts.into_iter();
+        let conflicts = conflicts.map(|conflict| match conflict {
+            Conflict::LostData { member } => Problem::MemberLostData { member },
+            Conflict::Copy { member } => Problem::MemberCopied { member },
+            Conflict::OtherCluster { cluster } => Problem::OtherCluster { cluster },
+        });
+        let own = (self.member_id, SystemTime::now());
+        conflicts.chain(clocks::disagreements(own, &self.other_clocks())).collect()
+    }
+
+    /// Returns the times of day of the other members that have told theirs lately.
+    pub(crate) fn other_clocks(&self) -> Vec<(MemberId, SystemTime)> {
+        let times = self.driver.observations().times_of_day(self.driver.now()).into_iter();
+        let time = |(member, since)| Some((member, SystemTime::UNIX_EPOCH.checked_add(since)?));
+        times.filter_map(time).collect()
+    }
+}
+
+/// The disagreements with other members that were logged.
+#[derive(Default)]
+pub(crate) struct LoggedDisagreements(Vec<Problem>);
+
+impl LoggedDisagreements {
+    /// Logs those that are new since the last call.
+    pub(crate) fn look(&mut self, member: &Member) {
+        use Problem::ClockDiffers;
+        let is_same = |one: &Problem, other: &Problem| match (one, other) {
+            (ClockDiffers { member, .. }, ClockDiffers { member: other, .. }) => member == other,
+            _ => one.to_string() == other.to_string(),
+        };
+        let before = std::mem::replace(&mut self.0, member.disagreements());
+        for problem in self.0.iter().filter(|it| !before.iter().any(|known| is_same(it, known))) {
+            let member = member.member_id;
+            let problem = problem.to_string();
+            defer(Level::WARN, move || warn!(%member, %problem, "members disagree"));
+        }
+    }
+}
+
+/// The alarms that were logged.
+#[derive(Default)]
+pub(crate) struct LoggedAlarms(Vec<AlarmMember>);
+
+impl LoggedAlarms {
+    /// Logs the alarms that were raised or cleared since the last call.
+    pub(crate) fn look(&mut self, member: &Member) {
+        let Ok(alarms) = member.reader().map(|reader| reader.alarms()) else { return };
+        let before = std::mem::replace(&mut self.0, alarms);
+        for raised in self.0.iter().filter(|alarm| !before.contains(alarm)) {
+            let alarm = Problem::Alarm(*raised);
+            let member = member.member_id;
+            defer(Level::WARN, move || warn!(%member, %alarm, "alarm raised"));
+        }
+        for cleared in before.iter().filter(|alarm| !self.0.contains(alarm)) {
+            let of = cleared.member_id;
+            let member = member.member_id;
+            defer(Level::INFO, move || info!(%member, "alarm of member {of:016x} cleared"));
+        }
+    }
+}

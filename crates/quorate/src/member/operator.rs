@@ -1,0 +1,134 @@
+//! The administration handle of a member.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::Member as MemberRecord;
+use quorate_mvcc::RemovedMember;
+use quorate_types::{ClusterId, MemberId};
+
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::member::Member;
+use crate::member::leadership;
+use crate::member::monitoring::change_stream::{self, ChangeStream, Leader};
+use crate::member::monitoring::metrics::Metrics;
+use crate::member::monitoring::problems::Problem;
+
+/// A handle for administration: a [`Client`] with the additional methods of a
+/// [`Node`](crate::Node). It is cheap to clone and can be used from any thread. It does not keep
+/// the member open.
+///
+/// ```
+/// let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let operator = node.operator();
+/// let page = std::thread::spawn(move || operator.metrics().render_prometheus());
+/// assert!(page.join().unwrap().contains("etcd_server_has_leader"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone)]
+pub struct Operator {
+    pub(crate) member: Arc<Member>,
+    pub(crate) client: Client,
+}
+
+impl Operator {
+    /// Returns the id of the member.
+    pub fn member_id(&self) -> MemberId {
+        self.member.member_id
+    }
+
+    /// Returns the id of the member's cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.member.cluster_id
+    }
+
+    /// Returns whether `member` was removed from the cluster, as far as this member knows; `false`
+    /// once it is closed.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// assert!(!node.operator().was_removed(node.member_id()));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn was_removed(&self, member: MemberId) -> bool {
+        let is_meant = |removed: &RemovedMember| removed.id == member.get();
+        self.member.reader().is_ok_and(|it| it.members().removed().iter().any(is_meant))
+    }
+
+    /// Returns the member's election timeout; see [`Config`](crate::Config::election_timeout).
+    pub fn election_timeout(&self) -> Duration {
+        self.member.election_timeout
+    }
+
+    /// Returns the problems of the member; see [`Node::problems`](crate::Node::problems).
+    pub fn problems(&self) -> Vec<Problem> {
+        self.member.problems()
+    }
+
+    /// Returns whether the member has known a leader since it was opened.
+    pub fn has_been_led(&self) -> bool {
+        self.member.driver.has_been_led()
+    }
+
+    /// Returns the time since the member last knew a leader, or since its opening if it never did;
+    /// `None` while it knows one.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let operator = node.operator();
+    /// node.put("k", "v").wait()?;
+    /// assert!(operator.has_been_led() && operator.leaderless_for().is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn leaderless_for(&self) -> Option<Duration> {
+        self.member.driver.leaderless_for()
+    }
+
+    /// Responds to HTTP `GET` requests at the TCP port for members, with the JSON text that `pages`
+    /// returns for their path and the members. The gateway calls this.
+    #[doc(hidden)]
+    pub fn serve_peer_pages(&self, pages: fn(&str, &[MemberRecord]) -> Option<String>) {
+        let Some(tcp) = &self.member.tcp else { return };
+        let member = Arc::downgrade(&self.member);
+        tcp.serve_pages(move |path| {
+            let members = member.upgrade()?.reader().ok()?.members();
+            pages(path, &members.list().cloned().collect::<Vec<_>>())
+        });
+    }
+
+    /// Returns the metrics of the member; see [`Node::metrics`](crate::Node::metrics).
+    pub fn metrics(&self) -> Metrics {
+        self.member.metrics()
+    }
+
+    /// Watches the leader; see [`Node::leader_changes`](crate::Node::leader_changes).
+    pub fn leader_changes(&self) -> ChangeStream<Leader> {
+        change_stream::leader_changes(&self.member)
+    }
+
+    /// Transfers leadership to another member; see
+    /// [`Node::transfer_leader`](crate::Node::transfer_leader).
+    ///
+    /// # Errors
+    ///
+    /// As [`Node::transfer_leader`](crate::Node::transfer_leader).
+    pub fn transfer_leader(&self, to: MemberId) -> Pending<MemberId> {
+        leadership::transfer(&self.member, &self.client, to)
+    }
+}
+
+impl Deref for Operator {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
+
+impl std::fmt::Debug for Operator {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Operator({:?}, {})", self.member.name, self.member_id())
+    }
+}

@@ -1,0 +1,131 @@
+//! Creation of a new cluster's data from a backup.
+
+use std::io::Read;
+
+use quorate_mvcc::{NewCluster, StagedSnapshot};
+
+use super::file::Head;
+use super::reading::Reading;
+use super::{BackupError, BackupInfo};
+use crate::config::Config;
+use crate::config::identity::Predecessor;
+use crate::data::OpenData;
+use crate::error::{ConfigError, OpenError};
+use crate::tools::migration::import;
+use crate::tools::migration::restoring::{Sniffed, sniff};
+use crate::tools::successor;
+
+/// Options of a restore. They must be equal for all members of the new cluster.
+///
+/// ```
+/// use quorate::backup::{Restore, restore};
+/// use quorate::{Config, MemoryData, Node};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let mut file = Vec::new();
+/// node.backup(&mut file)?;
+/// let (data, options) = (MemoryData::new(), Restore { bump_revision: 1_000_000 });
+/// restore(&file[..], &Config::in_memory(&data), &options)?;
+/// let restored = Node::open(Config::in_memory(&data))?;
+/// assert!(restored.put("k", "v").wait()?.header.revision > 1_000_000);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Restore {
+    /// The number added to the revision. Default 0: the revisions continue where the backup ends.
+    ///
+    /// Watchers of the old cluster may have seen revisions that are not in the backup, and would
+    /// take new changes for old ones. Set this to at least the number of those revisions plus 2 (a
+    /// million is fine). Such watchers are then told that their revision was compacted, and start
+    /// again. The history before the restore can no longer be read then.
+    pub bump_revision: u64,
+}
+
+/// Creates the data of a member of a new cluster from a backup. Then open the member with the same
+/// configuration.
+///
+/// The cluster has the members of [`Config::cluster`], or only this one. All members restore the
+/// same file with the same cluster description. Their ids are derived from the description, the
+/// backup and the options, and differ from those of every other cluster. A member with another
+/// description or other options therefore ends up in another cluster. Further members can
+/// [join](Config::join) later.
+///
+/// Keys, revisions and leases are preserved; leases start again with their full time to live.
+/// Alarms and the old membership are dropped. Existing data are never overwritten. The backup is
+/// verified while it is read, and takes effect only if all of it is correct. After a failure or a
+/// crash, the data cannot be opened, and the restore can be repeated. It needs memory for one block
+/// and the buffers of the stores, whatever the size of the backup. A snapshot of etcd is copied to
+/// a temporary file first.
+///
+/// ```
+/// # use quorate::{Config, MemoryData, Node, backup};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let mut file = Vec::new();
+/// node.backup(&mut file)?;
+/// let config = Config::in_memory(&MemoryData::new());
+/// backup::restore(&file[..], &config, &backup::Restore::default())?;
+/// let restored = Node::open(config)?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Errors
+///
+/// - The errors of [`verify`](super::verify).
+/// - [`BackupError::Open`] if the configuration is invalid or the data cannot be created, with
+///   [`OpenError::DataExists`] if there are data already.
+/// - [`BackupError::Store`] or [`BackupError::Log`] if the state or the log cannot be written.
+pub fn restore(
+    reader: impl Read,
+    config: &Config,
+    options: &Restore,
+) -> Result<BackupInfo, BackupError> {
+    check(config)?;
+    let file = match sniff(reader)? {
+        Sniffed::Other(reader) => Reading::begin(reader)?,
+        Sniffed::Etcd(mut file) => return import(&mut file, config, &(*options).into()),
+    };
+    let difference = difference(file.head(), options);
+    let identity = successor::identity(&config.name, config.described_cluster(), &difference);
+    let identity = identity.expect("a valid cluster has this member");
+    let cluster = successor::new_cluster(&identity, options.bump_revision);
+    let identity = identity.succeeding(Predecessor::Restored(file.head().cluster_id));
+    let mut data = OpenData::begin_restore(config, identity)?;
+    let staged = StagedSnapshot::begin_succession(&data.engine, cluster);
+    let mut staged = staged.map_err(BackupError::Store)?;
+    let info = file.read_into(&mut staged)?;
+    let mut store = data.open_store()?;
+    store.install(staged).map_err(BackupError::Store)?;
+    drop(store);
+    let start = NewCluster::start(info.applied);
+    successor::begin_log(&mut *data.log, data.data_id, start).map_err(BackupError::Log)?;
+    data.place.seal(None)?;
+    Ok(info)
+}
+
+pub(crate) fn check(config: &Config) -> Result<(), OpenError> {
+    config.validate()?;
+    #[cfg(feature = "discovery")]
+    if config.discovery.is_some() {
+        return Err(OpenError::Config(ConfigError {
+            field: "discovery",
+            found: "set".to_owned(),
+            expected: "none, because all members restore the same `cluster`".to_owned(),
+        }));
+    }
+    match &config.join {
+        None => Ok(()),
+        Some(join) => Err(OpenError::Config(ConfigError {
+            field: "join",
+            found: format!("{:?}", join.via),
+            expected: "none, because a backup becomes a new cluster, which others can join later"
+                .to_owned(),
+        })),
+    }
+}
+
+/// Returns the text that distinguishes the new cluster from all others. It contains everything that
+/// affects the state.
+fn difference(head: &Head, options: &Restore) -> String {
+    let Head { cluster_id, revision, applied, made_at } = head;
+    let bump = options.bump_revision;
+    format!("restored from {cluster_id} at {revision}, {applied}, {made_at}, bumped by {bump}")
+}

@@ -1,0 +1,171 @@
+//! Health reports: the leader's view of all members, sent to each of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_types::{Instant, LogIndex, MemberId};
+
+use crate::core::Core;
+use crate::core::membership::rivals::Conflict;
+use crate::wire::{
+    HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport, WireResources,
+};
+
+/// The leader's health report about all members.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HealthReport {
+    /// When this member made or received the report, by its own clock.
+    pub taken: Instant,
+    /// The last index of the leader's log.
+    pub last: LogIndex,
+    /// The last membership change that a quorum knows, and that therefore survives the loss of any
+    /// minority. `None` if the leader runs an earlier version, which does not report it.
+    pub known_change: Option<LogIndex>,
+    /// All members except those from which the leader has received nothing since it was elected.
+    pub members: Vec<MemberReport>,
+}
+
+/// A member in a [`HealthReport`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemberReport {
+    /// The member.
+    pub member: MemberId,
+    /// The last index up to which it has the leader's log durably.
+    pub matched: LogIndex,
+    /// How long the leader had received nothing from it.
+    pub silent: Duration,
+    /// The newest command version that it supports.
+    pub version: u32,
+}
+
+impl HealthReport {
+    /// Returns the report about one member.
+    pub fn get(&self, member: MemberId) -> Option<&MemberReport> {
+        self.members.iter().find(|reported| reported.member == member)
+    }
+}
+
+impl<T, R> Core<T, R> {
+    /// If this member leads, makes a health report every [`REPORT_INTERVAL`] and sends it to all
+    /// members. Without a leader it only sends its contact list to silent peers, so that members
+    /// with new addresses can find each other.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M151))]
+    pub(in crate::core) fn report_health(&mut self, now: Instant) {
+        let follows = !self.leads() && self.leader().is_some();
+        if follows || now < self.next_health_report {
+            return;
+        }
+        self.next_health_report = now + REPORT_INTERVAL;
+        self.tell_silent_peers(now);
+        if !self.leads() {
+            return;
+        }
+        let last = LogIndex::new(self.raw.raft.raft_log.last_index());
+        let reported = self.membership().members().into_iter().filter_map(|member| {
+            let (silent, version) = match member == self.member {
+                true => (Duration::ZERO, self.peers.sender()?.version),
+                false => self.peers.silence(member, now)?,
+            };
+            let matched = self.raw.raft.prs().get(member.get())?.matched;
+            Some(MemberReport { member, matched: LogIndex::new(matched), silent, version })
+        });
+        let known_change = Some(self.known_change.known());
+        let survey = HealthReport { taken: now, last, known_change, members: reported.collect() };
+        self.copies.note_report(&survey, self.raw.raft.raft_log.committed);
+        let mut told = survey.to_wire(self.report_resources());
+        told.clocks = self.report_clocks(now);
+        told.lost = self.rivals.lost();
+        for MemberReport { member, version, .. } in &survey.members {
+            if *member != self.member && *version > 0 {
+                self.send(*member, PeerBody::HealthReport(told.clone()));
+            }
+        }
+        self.survey = Some(Arc::new(survey));
+    }
+
+    /// Asks the leader to contact all members and to send a health report at once instead of within
+    /// half a second. Call [`Self::poll`] afterwards, as for an input. Leaders of version 0.1.0
+    /// ignore the request.
+    pub fn request_health_report(&mut self, now: Instant) {
+        if self.leads() {
+            self.report_health_soon(now);
+        } else if let Some(leader) = self.leader() {
+            self.send(leader, PeerBody::HealthReportRequest(HealthReportRequest {}));
+        }
+    }
+
+    /// Schedules a health report that a member has requested, unless the last one is too recent.
+    pub(in crate::core) fn report_health_soon(&mut self, now: Instant) {
+        let last = self.next_health_report - REPORT_INTERVAL;
+        if self.leads() && now >= last + REQUESTED_INTERVAL {
+            self.raw.raft.ping();
+            self.next_health_report = now;
+        }
+    }
+
+    /// Handles the leader's health report.
+    pub(in crate::core) fn on_health_report(
+        &mut self,
+        from: MemberId,
+        told: &WireHealthReport,
+        now: Instant,
+    ) {
+        if self.leader() == Some(from) && !self.leads() {
+            let survey = HealthReport::from_wire(told, now);
+            survey.known_change.into_iter().for_each(|known| self.known_change.told(known));
+            self.on_reported_resources(from, &told.resources);
+            self.on_reported_clocks(from, &told.clocks, now);
+            self.copies.note_report(&survey, self.raw.raft.raft_log.committed);
+            for member in told.lost.iter().filter_map(|id| MemberId::from_u64(*id)) {
+                self.rivals.note(Conflict::LostData { member }, now);
+            }
+            self.survey = Some(Arc::new(survey));
+        } else {
+            self.refuse("health report from a member that is not the leader");
+        }
+    }
+}
+
+impl HealthReport {
+    fn to_wire(&self, resources: Vec<WireResources>) -> WireHealthReport {
+        let members = self.members.iter().map(|reported| WireMemberReport {
+            member: reported.member.get(),
+            matched: reported.matched.get(),
+            silent: u64::try_from(reported.silent.as_millis()).unwrap_or(u64::MAX),
+            version: reported.version,
+        });
+        WireHealthReport {
+            last: self.last.get(),
+            known_change: self.known_change.map(LogIndex::get),
+            members: members.collect(),
+            resources,
+            ..WireHealthReport::default()
+        }
+    }
+
+    fn from_wire(told: &WireHealthReport, now: Instant) -> Self {
+        let members = told.members.iter().take(MEMBERS_MAX).filter_map(|reported| {
+            Some(MemberReport {
+                member: MemberId::from_u64(reported.member)?,
+                matched: LogIndex::new(reported.matched),
+                silent: Duration::from_millis(reported.silent),
+                version: reported.version,
+            })
+        });
+        Self {
+            taken: now,
+            last: LogIndex::new(told.last),
+            known_change: told.known_change.map(LogIndex::new),
+            members: members.collect(),
+        }
+    }
+}
+
+/// How often a leader makes a health report.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The shortest interval between reports that members request.
+const REQUESTED_INTERVAL: Duration = Duration::from_millis(5);
+
+/// More than any cluster has.
+pub(crate) const MEMBERS_MAX: usize = 64;

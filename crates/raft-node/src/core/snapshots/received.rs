@@ -1,0 +1,149 @@
+//! Snapshots that this member receives from peers: open streams, the part kept from a broken
+//! stream, and a complete snapshot that waits to be installed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_types::{Instant, LogPosition, MemberId, SnapshotPart};
+
+use crate::core::outputs::OfferReply;
+use crate::wire::{ViewName, ViewPart};
+
+/// All snapshots from peers.
+#[derive(Default)]
+pub(crate) struct Parts {
+    /// The accepted streams, by sender.
+    collecting: BTreeMap<MemberId, Origin>,
+    /// The newest part that may still be completed. One is enough, as only the leader sends
+    /// snapshots.
+    kept: Option<KeptPart>,
+    /// A complete snapshot that the `raft` crate has accepted and that is not installed yet.
+    staged: Option<(u64, LogPosition)>,
+}
+
+/// The source of a snapshot.
+#[derive(Clone, Copy)]
+struct Origin {
+    /// The term in which the sender leads. It drops the snapshot when it stops leading.
+    term: u64,
+    /// Missing if the sender cannot resume a broken stream.
+    name: Option<ViewName>,
+}
+
+struct KeptPart {
+    /// The driver's id for this part.
+    id: u64,
+    from: MemberId,
+    term: u64,
+    name: ViewName,
+    part: SnapshotPart,
+    since: Instant,
+}
+
+impl KeptPart {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M119))]
+    fn is_of(&self, from: MemberId, name: &ViewName) -> bool {
+        self.from == from && self.name == *name
+    }
+}
+
+impl Parts {
+    /// Handles an offer by the leader of `term` to send a snapshot without the part `after`, which
+    /// this member should have. Returns the reply, and the id of an older part that the new
+    /// snapshot replaces.
+    pub(crate) fn accept(
+        &mut self,
+        from: MemberId,
+        term: u64,
+        after: Option<&ViewPart>,
+    ) -> (OfferReply, Option<u64>) {
+        let name = after.and_then(|after| after.name);
+        let held = after.map(ViewPart::part).unwrap_or_default();
+        let (reply, replaced) = if held.blocks == 0 {
+            (OfferReply::Begin, self.kept.take().map(|kept| kept.id))
+        } else {
+            let fits = |kept: &mut KeptPart| {
+                name.is_some_and(|name| kept.is_of(from, &name)) && kept.part == held
+            };
+            match self.kept.take_if(fits) {
+                Some(kept) => (OfferReply::GoOn { id: kept.id }, None),
+                None => return (OfferReply::Refuse, None),
+            }
+        };
+        self.collecting.insert(from, Origin { term, name });
+        (reply, replaced)
+    }
+
+    /// Keeps `part` of a broken stream, which the driver calls `id`. Returns the id of the part to
+    /// discard.
+    pub(crate) fn keep(
+        &mut self,
+        id: u64,
+        from: MemberId,
+        part: SnapshotPart,
+        term: u64,
+        now: Instant,
+    ) -> Option<u64> {
+        let origin = self.collecting.remove(&from).filter(|origin| origin.term == term);
+        let name = origin.and_then(|origin| origin.name).filter(|_| part.blocks > 0);
+        let Some(name) = name else { return Some(id) };
+        let kept = KeptPart { id, from, term, name, part, since: now };
+        self.kept.replace(kept).map(|older| older.id)
+    }
+
+    /// Returns how much of a snapshot this member has. `None` while that is unknown, because the
+    /// member has not noticed yet that the stream broke, or has received everything.
+    pub(crate) fn held(&self, from: MemberId, name: &ViewName) -> Option<SnapshotPart> {
+        let collects = self.collecting.get(&from).is_some_and(|it| it.name == Some(*name));
+        if collects || self.staged.is_some() {
+            return None;
+        }
+        let kept = self.kept.as_ref().filter(|kept| kept.is_of(from, name));
+        Some(kept.map(|kept| kept.part).unwrap_or_default())
+    }
+
+    /// Drops the kept part if its rest will never arrive: the sender no longer leads, this member
+    /// has committed the snapshot's entries, or the stream has paused for too long. Returns the
+    /// part's id.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M121))]
+    pub(crate) fn give_up(
+        &mut self,
+        term: u64,
+        committed: u64,
+        now: Instant,
+        pause_max: Duration,
+    ) -> Option<u64> {
+        let is_over = |kept: &mut KeptPart| {
+            let is_late = now - kept.since > pause_max;
+            kept.term != term || kept.name.index <= committed || is_late
+        };
+        self.kept.take_if(is_over).map(|kept| kept.id)
+    }
+
+    /// Notes that a snapshot from `from` was received completely.
+    pub(crate) fn collected(&mut self, from: MemberId) {
+        self.collecting.remove(&from);
+    }
+
+    /// Returns a peer whose stream is being received.
+    pub(crate) fn sender(&self) -> Option<MemberId> {
+        self.collecting.keys().next().copied()
+    }
+
+    /// Whether a snapshot waits to be installed.
+    pub(crate) fn has_staged(&self) -> bool {
+        self.staged.is_some()
+    }
+
+    pub(crate) fn stage(&mut self, id: u64, position: LogPosition) {
+        assert!(self.staged.is_none(), "one snapshot at a time");
+        self.staged = Some((id, position));
+    }
+
+    /// Returns the id of the staged snapshot, which must be the one at `position`.
+    pub(crate) fn take_staged(&mut self, position: LogPosition) -> u64 {
+        let (id, staged) = self.staged.take().expect("only staged snapshots reach the raft crate");
+        assert_eq!(staged, position, "the raft crate expects another snapshot than the staged one");
+        id
+    }
+}
