@@ -8,17 +8,18 @@ use syn::{ImplItem, Item, Type, Visibility};
 use self::names::{RootNames, paths_from_root};
 use super::project::{Project, Violation};
 use super::rust_file::RustFile;
+use super::tokens::Pattern;
 
 /// The source folders of the crates, each with its parts, lowest first.
 const ORDERS: [(&str, &str); 2] = [
     (
         "crates/mvcc/src/",
         "error budget tables lease keys watch members usage history auth v2 snapshot read apply \
-         store transfer mutations",
+         store transfer compat mutations",
     ),
     (
         "crates/quorate/src/",
-        "address ids error status client config data member tools simulation seam mutations",
+        "address ids error status client config data member tools compat simulation seam mutations",
     ),
 ];
 
@@ -26,13 +27,17 @@ const ORDERS: [(&str, &str); 2] = [
 /// re-exports, or by a method that the later part adds to a type.
 #[must_use]
 pub fn part_order(project: &Project) -> Vec<Violation> {
-    let (files, mut violations) = project.parsed();
+    let mut violations = Vec::new();
     for (folder, order) in ORDERS {
+        let sources = project.rust_sources().filter(|file| file.path.starts_with(folder));
+        let sources = Project::from_files(sources.cloned().collect());
+        let (files, unparsed) = sources.parsed();
+        violations.extend(unparsed);
         let order: Vec<&str> = order.split_whitespace().collect();
         let mut root_names = RootNames::new(&order);
         let mut members = Vec::new();
         for file in &files {
-            let Some(path) = file.source.path.strip_prefix(folder) else { continue };
+            let path = &file.source.path[folder.len()..];
             let modules = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/');
             let modules: Vec<&str> = modules.collect();
             match order.iter().position(|part| *part == modules[0]) {
@@ -75,8 +80,8 @@ impl PartFile<'_> {
         violations
     }
 
-    /// Finds calls of the methods that this file adds to types of earlier parts. Only their names
-    /// are compared, from the part of the type on.
+    /// Finds calls of the methods that this file adds to types of earlier parts. Tokens have no
+    /// types, so a call without the name of the type counts only if no earlier function fits it.
     fn calls_by_earlier_parts(&self, all: &[Self], order: &[&str]) -> Vec<Violation> {
         let mut violations = Vec::new();
         for (owner, method) in self.shared_methods() {
@@ -85,7 +90,14 @@ impl PartFile<'_> {
             for caller in all.iter().filter(|it| (home..self.rank).contains(&it.rank)) {
                 let (earlier, later) = (order[caller.rank], order[self.rank]);
                 let rule = format!("`{earlier}` may not call `{owner}::{method}` of `{later}`");
-                let lines = caller.calls(&method).into_iter();
+                let tokens = &caller.file.tokens;
+                let mut lines = Pattern::new(&format!("{owner}::{method}")).lines_in(tokens);
+                let definition = Pattern::new(&format!("fn {method}"));
+                let mut visible = all.iter().filter(|it| it.rank <= caller.rank);
+                if visible.all(|it| definition.lines_in(&it.file.tokens).is_empty()) {
+                    lines.extend(caller.untyped_calls(&method));
+                }
+                let lines = lines.into_iter().filter(|it| !caller.file.test_code.contains(*it));
                 violations.extend(lines.map(|line| caller.file.violation(line, &rule)));
             }
         }
@@ -110,23 +122,22 @@ impl PartFile<'_> {
         methods
     }
 
+    /// Returns the lines with `.method(` or `Self::method`.
+    fn untyped_calls(&self, method: &str) -> Vec<usize> {
+        let calls = self.file.tokens.windows(5).filter(|window| {
+            let texts = [0, 1, 2, 3, 4].map(|at| window[at].text.as_str());
+            matches!(texts, [_, _, ".", _, "(" | ":"] | ["Self", ":", ":", ..])
+                && texts[3] == method
+        });
+        calls.map(|window| window[3].line).collect()
+    }
+
     fn defines(&self, name: &str) -> bool {
         self.file.syntax.items.iter().any(|item| match item {
             Item::Struct(item) => item.ident == name,
             Item::Enum(item) => item.ident == name,
             _ => false,
         })
-    }
-
-    /// Returns the lines outside tests that call a method of this name, or name it by a path.
-    fn calls(&self, method: &str) -> Vec<usize> {
-        let calls = self.file.tokens.windows(4).filter(|window| {
-            let [first, second, name, next] = [0, 1, 2, 3].map(|at| window[at].text.as_str());
-            let is_call = second == "." && matches!(next, "(" | ":");
-            name == method && (is_call || [first, second] == [":", ":"] && next != ":")
-        });
-        let lines = calls.map(|window| window[2].line);
-        lines.filter(|line| !self.file.test_code.contains(*line)).collect()
     }
 }
 
@@ -198,7 +209,10 @@ mod tests {
         let expected = ["config.rs:1: `config` may not call `Config::start` of `member`"];
         assert_eq!(check("config.start()"), expected);
         assert_eq!(check("all.map(Config::start)"), expected);
-        assert!(check("range.start; other.own()").is_empty());
+        assert_eq!(check("Self::start(&config)"), expected);
+        assert_eq!(check("fn start() {} Config::start(&config)"), expected);
+        assert!(check("range.start; other.own(); Timer::start()").is_empty());
+        assert!(check("impl Timer { fn start(&self) {} } timer.start()").is_empty());
     }
 
     #[test]

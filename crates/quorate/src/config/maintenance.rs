@@ -23,7 +23,7 @@ pub enum AutoCompaction {
     Revisions(i64),
 }
 
-/// How much history a cluster keeps; see [`Config::keep_history`](crate::Config::keep_history).
+/// How much history a cluster keeps; see [`Config::keep_history`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeptHistory {
     /// The age of the oldest changes to keep.

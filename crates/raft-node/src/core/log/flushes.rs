@@ -93,7 +93,8 @@ const ENTRY_OVERHEAD: u64 = 32;
 impl<T, R> Core<T, R> {
     /// Stops relying on the present content of the log store, which is damaged. The state is
     /// flushed with all entries. Those that are not in memory are purged, so followers that need
-    /// them get a snapshot. A [`Fetch`](crate::core::Fetch) that has met the damage needs no response.
+    /// them get a snapshot. A [`Fetch`](crate::core::Fetch) that has met the damage needs no
+    /// response.
     #[doc(hidden)]
     pub fn drop_damaged_log(&mut self) {
         let tail = self.raw.store();
