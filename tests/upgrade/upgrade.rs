@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate::error::KvError;
+use quorate_kv_api::protocol::Command;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -228,6 +229,7 @@ fn update_first(cluster: &Cluster) -> Outcome {
     cluster.replace(0, || cluster.open_start(0), "0.1.0 again")?;
     cluster.replace(0, || cluster.open_present(0), "the present version")?;
     cluster.wait_for_version(1)?;
+    check_later_commands_wait(cluster, 1)?;
     cluster.present(0, |node| {
         let restricted = node.restricted_to("a", quorate::auth::Access::Write);
         assert!(restricted.put("b", "").wait().unwrap_err().is_permission_denied());
@@ -274,6 +276,7 @@ fn update_second(cluster: &Cluster) -> Outcome {
             Ok(node.restore("tenant/", good).wait()?)
         })?;
     }
+    check_later_commands_wait(cluster, 5)?;
     cluster.replace(1, || cluster.open_second(1), "0.1.1 again")?;
     let lag = cluster.second(1, |node| {
         assert_eq!(node.get("tenant/first").wait()?.ok_or("it was not restored")?.value, "good");
@@ -288,6 +291,31 @@ fn update_second(cluster: &Cluster) -> Outcome {
         Err(error) => println!("0.1.1 is refused: {error}"),
     }
     cluster.replace(1, || cluster.open_present(1), "the present version")
+}
+
+/// Proposes each row of the table of commands that the third member, a released one, does not
+/// support. All must be refused, and that member must go on applying the log.
+fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
+    cluster.wait_for_version(version)?;
+    let client = cluster.present(0, |node| Ok(node.client()))?;
+    let mut later = Command::of_each_row();
+    later.retain(|command| command.since() > version);
+    assert!(!later.is_empty(), "no command is newer than cluster version {version}");
+    for command in later {
+        let result = client.backend().submit(command.clone(), Duration::from_secs(60)).wait();
+        let waits = matches!(result, Err(quorate::Error::Refused(KvError::NotKnownToAll)));
+        assert!(waits, "{command:?} beside a member of version {version}: {result:?}");
+    }
+    let written = client.put("after the refusals", "").wait()?.header.revision;
+    let read = match &*cluster.nodes[2].lock().unwrap() {
+        Some(Node::First(node)) => node.get("after the refusals").wait()?.map(|it| it.mod_revision),
+        Some(Node::Second(node)) => {
+            node.get("after the refusals").wait()?.map(|it| it.mod_revision)
+        }
+        _ => return Err("the third member is not a released one".into()),
+    };
+    assert_eq!(read, Some(written));
+    Ok(())
 }
 
 /// A consumer starts beside a member of 0.1.1, and goes on when that is updated.

@@ -196,7 +196,7 @@ impl Builder {
             operator: operator.clone(),
             metrics: counters.clone(),
         };
-        let of_member = *operator.seam().limits();
+        let of_member = *operator.backend().limits();
         let size_max = message_size_max(&limits, of_member.request_bytes_max);
         let grpc = Services::new(&access, TxnLimits { limits: of_member, size_max }, supervision);
         let mut http = pages::all(operator.clone(), counters.clone(), authenticator.clone());

@@ -12,6 +12,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header::{AUTHORIZATION, ORIGIN};
 use http::{Extensions, HeaderMap};
 use quorate::{Client, Error, Operator};
+use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{Api, AuthError, AuthQuery, Constraint, Credentials, Login, ROOT, Secret};
 use quorate_types::Throttle;
 use sha2::{Digest as _, Sha256};
@@ -214,7 +215,7 @@ impl Authenticator {
 /// Checks a right of a client, for work that is neither a command nor a read of the store.
 pub(crate) async fn require(client: &Client, right: AuthQuery) -> Result<(), Error> {
     client.catch_up().await?;
-    client.seam().query_auth(&right).await.map(drop)
+    client.backend().query(Query::Auth(right), client.timeout()).await.map(drop)
 }
 
 /// Parses the value of an `Authorization` header with a user and a password.

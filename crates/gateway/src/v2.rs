@@ -24,7 +24,8 @@ use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
 use quorate::auth::Constraint;
 use quorate::{Client, Error, Operator};
-use quorate_kv_api::{CommandKind, TreeRequest, TreeResponse};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{TreeRequest, TreeResponse};
 
 use crate::calls::Closing;
 use crate::login::Authenticator;
@@ -88,7 +89,7 @@ impl V2 {
 
     /// Changes the v2 store. A client without the permission cannot write to the log.
     async fn write(&self, client: &Client, request: TreeRequest) -> Result<TreeResponse, Error> {
-        self.operator.logins().check(client, &CommandKind::Tree(request.clone())).await?;
+        self.operator.logins().check_command(client, &Command::Tree(request.clone())).await?;
         client.tree().change(request).await
     }
 

@@ -1,162 +1,239 @@
-//! Commands: the payload of log entries.
+//! The table of all commands, and what follows from it.
 
-use bytes::Bytes;
-use prost::Message;
-use prost::encoding::decode_key;
+use bytes::{Buf, Bytes};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, message, skip_field};
 
+use crate::delivery::{DeliveryRequest, ReleaseRequest};
+use crate::protocol::{CommandResponse, Proposal, RestoreResponse};
 use crate::{
-    AlarmRequest, CommandRequest, CompactionRequest, DeleteRangeRequest, HashMarkRequest,
-    HashReportRequest, KeyVisitor, KvError, LeaseCheckpointRequest, LeaseExpireRequest,
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, Limits, MemberPublishRequest,
-    MembersChangeRequest, MembersFoundRequest, PutRequest, TreeRequest, TxnRequest, VersionRequest,
-    proposal,
+    AlarmRequest, AlarmResponse, AuthChange, Caller, CommandRequest, CompactionRequest,
+    CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest,
+    HashMarkRequest, HashReportRequest, HoldRequest, KeyVisitor, KvError, LeaseCheckpointRequest,
+    LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, Limits, MemberPublishRequest,
+    MembersChangeRequest, MembersFoundRequest, MembersResponse, PutRequest, PutResponse,
+    ResponseHeader, RestoreRequest, SetLimitsRequest, TimeMark, TreeRequest, TreeResponse,
+    TxnRequest, TxnResponse, VersionRequest,
 };
 
-/// Lists every command with its kind, request type and protobuf field number, and passes the list
-/// to the macro `$define`. Code that needs all commands uses this table.
+/// Passes the table of all commands to the macro `$define`. A row is
 ///
-/// Numbers up to 1,999 are those of etcd's `InternalRaftRequest`, so that the size of a command,
-/// which [`Limits`](crate::Limits) bounds, equals its size in etcd. Commands with higher numbers do
-/// not exist in etcd.
+/// ```text
+/// Name(request) -> response: field number, cluster version, urgency;
+/// ```
+///
+/// Top numbers up to 1,999 are those of etcd's `InternalRaftRequest`, so that the size of a
+/// command, which [`Limits`] bounds, equals its size in etcd. A new command takes the next nested
+/// number. All members refuse a command until the cluster has its version.
+#[doc(hidden)]
 #[macro_export]
-macro_rules! command_table {
+macro_rules! with_commands {
     ($define:ident) => {
         $define! {
             /// Sets one key.
-            Put(PutRequest) = "4",
+            Put(PutRequest) -> PutResponse: Top(4), 0, Ordinary;
             /// Deletes keys.
-            DeleteRange(DeleteRangeRequest) = "5",
+            DeleteRange(DeleteRangeRequest) -> DeleteRangeResponse: Top(5), 0, Ordinary;
             /// Runs a transaction.
-            Txn(TxnRequest) = "6",
+            Txn(TxnRequest) -> TxnResponse: Top(6), 0, Ordinary;
             /// Drops old revisions.
-            Compaction(CompactionRequest) = "7",
+            Compaction(CompactionRequest) -> CompactionResponse: Top(7), 0, Ordinary;
             /// Creates a lease.
-            LeaseGrant(LeaseGrantRequest) = "8",
+            LeaseGrant(LeaseGrantRequest) -> LeaseGrantResponse: Top(8), 0, Urgent;
             /// Revokes a lease.
-            LeaseRevoke(LeaseRevokeRequest) = "9",
+            LeaseRevoke(LeaseRevokeRequest) -> LeaseRevokeResponse: Top(9), 0, Urgent;
             /// Raises or clears an alarm.
-            Alarm(AlarmRequest) = "10",
+            Alarm(AlarmRequest) -> AlarmResponse: Top(10), 0, Urgent;
             /// Records the remaining time to live of leases.
-            LeaseCheckpoint(LeaseCheckpointRequest) = "11",
+            LeaseCheckpoint(LeaseCheckpointRequest) -> ResponseHeader: Top(11), 0, Urgent;
             /// Renews a lease. In etcd the leader renews leases without a log entry.
-            LeaseKeepAlive(LeaseKeepAliveRequest) = "2000",
+            LeaseKeepAlive(LeaseKeepAliveRequest) -> LeaseKeepAliveResponse: Top(2000), 0, Urgent;
             /// Deletes an expired lease. etcd uses a revocation for this.
-            LeaseExpire(LeaseExpireRequest) = "2001",
+            LeaseExpire(LeaseExpireRequest) -> ResponseHeader: Top(2001), 0, Urgent;
             /// Starts a comparison of the members' hashes.
-            HashMark(HashMarkRequest) = "2002",
+            HashMark(HashMarkRequest) -> ResponseHeader: Top(2002), 0, Ordinary;
             /// Reports the hash of a member.
-            HashReport(HashReportRequest) = "2003",
+            HashReport(HashReportRequest) -> ResponseHeader: Top(2003), 0, Ordinary;
             /// Records the bootstrap members of the cluster.
-            MembersFound(MembersFoundRequest) = "2004",
+            MembersFound(MembersFoundRequest) -> ResponseHeader: Top(2004), 0, Urgent;
             /// Changes the membership.
-            MembersChange(MembersChangeRequest) = "2005",
+            MembersChange(MembersChangeRequest) -> MembersResponse: Top(2005), 1, Urgent;
             /// Publishes a member's own attributes.
-            MemberPublish(MemberPublishRequest) = "2006",
+            MemberPublish(MemberPublishRequest) -> ResponseHeader: Top(2006), 1, Urgent;
             /// Raises the version of the cluster.
-            Version(VersionRequest) = "2007",
+            Version(VersionRequest) -> ResponseHeader: Top(2007), 1, Urgent;
             /// Changes the v2 store.
-            Tree(TreeRequest) = "2008",
+            Tree(TreeRequest) -> TreeResponse: Top(2008), 2, Ordinary;
+            /// Changes users and roles.
+            Auth(AuthChange) -> ResponseHeader: Top(2009), 3, Urgent;
+            /// Puts keys back to an earlier revision.
+            Restore(RestoreRequest) -> RestoreResponse: Nested(1), 5, Ordinary;
+            /// Records the time of a revision.
+            MarkTime(TimeMark) -> ResponseHeader: Nested(2), 5, Ordinary;
+            /// Sets or removes the limits of a prefix.
+            SetLimits(SetLimitsRequest) -> ResponseHeader: Nested(3), 5, Ordinary;
+            /// Keeps compactions behind the position of a consumer.
+            HoldHistory(HoldRequest) -> ResponseHeader: Nested(4), 5, Ordinary;
+            /// Puts keys back to an earlier revision, with options.
+            GuardedRestore(GuardedRestoreRequest) -> RestoreResponse: Nested(5), 6, Ordinary;
+            /// Changes the state of a delivery. The response depends on the step.
+            Delivery(DeliveryRequest) -> CommandResponse: Nested(6), 6, Ordinary;
+            /// Bounds the history that holds keep.
+            ReleaseHistory(ReleaseRequest) -> ResponseHeader: Nested(7), 6, Ordinary;
         }
     };
 }
 
-/// One change proposed to the cluster: the payload that the state machine applies.
-///
-/// A member that finds an unknown command in the log must stop, because it cannot apply what the
-/// others apply. A new kind is therefore proposed only once every member supports it.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Command {
-    /// The change; `None` is refused with [`KvError::MalformedCommand`].
-    #[prost(
-        oneof = "CommandKind",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 2000, 2001, 2002, 2003, 2004, 2005, 2006, 2007, 2008"
-    )]
-    pub kind: Option<CommandKind>,
-    /// The cluster version required before this command may be proposed; 0 if every version of
-    /// Quorate supports it. A member that does not know the command reports this version.
-    #[prost(uint32, tag = "3000")]
-    pub since: u32,
+/// A request that has a row in the table of commands.
+pub trait CommandRow: Into<Command> {
+    /// Its response.
+    type Response: Into<CommandResponse> + TryFrom<CommandResponse> + Send + Unpin + 'static;
+
+    /// The cluster version from which it is applied.
+    const SINCE: u32;
+}
+
+/// The field of a payload that contains a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CommandField {
+    /// A field of the payload itself.
+    Top(u32),
+    /// A field of the message in the field [`NESTING`].
+    Nested(u32),
+}
+
+/// Whether a command may overtake others; see [`Command::is_urgent`].
+#[derive(PartialEq, Eq)]
+enum Urgency {
+    Ordinary,
+    Urgent,
 }
 
 macro_rules! define_commands {
-    ($($(#[$doc:meta])* $kind:ident($request:ident) = $tag:tt,)*) => {
-        /// The change that a [`Command`] asks for.
-        #[derive(Clone, PartialEq, Eq, prost::Oneof)]
-        pub enum CommandKind {
-            $($(#[$doc])* #[prost(message, tag = $tag)] $kind($request),)*
+    ($($(#[$doc:meta])* $name:ident($request:ident) -> $response:ident:
+        $level:ident($number:literal), $since:literal, $urgency:ident;)*) => {
+        /// One change proposed to the cluster, which the state machine applies.
+        #[derive(Clone, PartialEq, Eq, Debug)]
+        pub enum Command {
+            $($(#[$doc])* $name($request),)*
         }
 
-        impl CommandKind {
-            /// Returns the name for log lines and messages: `Put`, `LeaseGrant`.
+        impl Command {
+            /// Returns one command of each row, with default fields.
+            pub fn of_each_row() -> Vec<Self> {
+                vec![$(Self::$name($request::default()),)*]
+            }
+
+            /// Returns the name for log lines and the audit: `Put`, `LeaseGrant`.
             pub fn name(&self) -> &'static str {
+                let name = match self {
+                    $(Self::$name(_) => stringify!($name),)*
+                };
+                // Both forms of a restore are the same to an operator.
+                if matches!(self, Self::GuardedRestore(_)) { "Restore" } else { name }
+            }
+
+            /// Returns the cluster version from which the command is applied: that of its row, or
+            /// a later one that its fields need.
+            pub fn since(&self) -> u32 {
                 match self {
-                    $(Self::$kind(_) => stringify!($kind),)*
+                    $(Self::$name(request) => request.since().max($request::SINCE),)*
                 }
             }
 
             /// Returns the request as a trait object.
             pub fn request(&self) -> &dyn CommandRequest {
                 match self {
-                    $(Self::$kind(request) => request,)*
+                    $(Self::$name(request) => request,)*
                 }
             }
 
-            fn request_mut(&mut self) -> &mut dyn CommandRequest {
+            /// Calls `visit` with each key of the command, and with the end of its range if it can
+            /// have one.
+            pub fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
                 match self {
-                    $(Self::$kind(request) => request,)*
+                    $(Self::$name(request) => request.visit_keys(visit),)*
                 }
             }
 
-            /// Returns one default request of each kind.
-            #[cfg(test)]
-            fn all() -> Vec<Self> {
-                vec![$(Self::$kind($request::default()),)*]
+            /// Returns the field of the command, and the encoded size of that field.
+            pub(crate) fn field(&self) -> (CommandField, usize) {
+                match self {
+                    $(Self::$name(request) => {
+                        (CommandField::$level($number), message::encoded_len($number, request))
+                    })*
+                }
+            }
+
+            /// Appends the field of the command.
+            pub(crate) fn encode_field(&self, payload: &mut Vec<u8>) {
+                match self {
+                    $(Self::$name(request) => message::encode($number, request, payload),)*
+                }
+            }
+
+            /// Reads a field into `command` as protobuf reads a `oneof`, or skips an unknown one.
+            pub(crate) fn merge_field(
+                command: &mut Option<Self>,
+                (field, wire_type): (CommandField, WireType),
+                bytes: &mut impl Buf,
+            ) -> Option<()> {
+                let ctx = DecodeContext::default();
+                match field {
+                    $(CommandField::$level($number) => {
+                        let mut request = match command.take() {
+                            Some(Self::$name(request)) => request,
+                            _ => $request::default(),
+                        };
+                        message::merge(wire_type, &mut request, bytes, ctx).ok()?;
+                        *command = Some(Self::$name(request));
+                        Some(())
+                    })*
+                    CommandField::Top(number) | CommandField::Nested(number) => {
+                        skip_field(wire_type, number, bytes, ctx).ok()
+                    }
+                }
+            }
+        }
+
+        impl CommandField {
+            fn urgency(self) -> Urgency {
+                match self {
+                    $(Self::$level($number) => Urgency::$urgency,)*
+                    Self::Top(_) | Self::Nested(_) => Urgency::Ordinary,
+                }
             }
         }
 
         $(
+        impl CommandRow for $request {
+            type Response = $response;
+            const SINCE: u32 = $since;
+        }
+
         impl From<$request> for Command {
             fn from(request: $request) -> Self {
-                CommandKind::$kind(request).into()
+                Self::$name(request)
             }
         }
         )*
     };
 }
 
-command_table!(define_commands);
-
-impl From<CommandKind> for Command {
-    fn from(kind: CommandKind) -> Self {
-        let since = kind.request().since();
-        Self { kind: Some(kind), since }
-    }
-}
+with_commands!(define_commands);
 
 impl Command {
     /// Checks the command's shape, then its size.
     ///
     /// # Errors
     ///
-    /// - [`KvError::MalformedCommand`] if it is empty.
-    /// - The errors of its request. Put: [`KvError::EmptyKey`], [`KvError::KeyTooLarge`],
-    ///   [`KvError::ValueTooLarge`], [`KvError::ValueProvided`], [`KvError::LeaseProvided`].
-    ///   Deletion: [`KvError::EmptyKey`]. Transaction: those of [`TxnRequest::validate`]. Lease:
-    ///   [`KvError::LeaseTtlTooLarge`]. Alarm: [`KvError::InvalidAlarm`]. Members:
-    ///   [`KvError::InvalidMember`].
+    /// - The errors of [`CommandRequest::check`].
     /// - [`KvError::RequestTooLarge`] if its encoding exceeds [`Limits::request_bytes_max`].
-    ///
-    /// ```
-    /// use quorate_kv_api::{Command, KvError, Limits, PutRequest};
-    /// let limits = Limits::default();
-    /// assert_eq!(Command::from(PutRequest::new("k", "v")).validate(&limits), Ok(()));
-    /// let unnamed = Command::from(PutRequest::new("", "v"));
-    /// assert_eq!(unnamed.validate(&limits), Err(KvError::EmptyKey));
-    /// ```
     pub fn validate(&self, limits: &Limits) -> Result<(), KvError> {
-        self.kind.as_ref().ok_or(KvError::MalformedCommand)?.request().check(limits)?;
+        self.request().check(limits)?;
         let size = self.encoded_len() as u64;
-        if size > u64::from(limits.request_bytes_max) {
+        // A change of users has its own limit.
+        if size > u64::from(limits.request_bytes_max) && !matches!(self, Self::Auth(_)) {
             return Err(KvError::RequestTooLarge { size, limit: limits.request_bytes_max });
         }
         Ok(())
@@ -165,88 +242,70 @@ impl Command {
     /// Returns the maximum number of bytes that the command may add to the store, counted as etcd
     /// does for its space quota: 256 plus key and value for each put, 64 for a lease, 0 for other
     /// commands. A transaction costs as much as its larger branch.
-    ///
-    /// ```
-    /// use quorate_kv_api::{Command, DeleteRangeRequest, PutRequest};
-    /// assert_eq!(Command::from(PutRequest::new("key", "value")).space_cost(), 256 + 8);
-    /// assert_eq!(Command::from(DeleteRangeRequest::key("key")).space_cost(), 0);
-    /// ```
     pub fn space_cost(&self) -> u64 {
-        self.kind.as_ref().map_or(0, |kind| kind.request().space_cost())
-    }
-
-    /// Calls `visit` with a mutable reference to each key of the command, and to the end of its
-    /// range if it can have one.
-    pub fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
-        if let Some(kind) = &mut self.kind {
-            kind.request_mut().visit_keys(visit);
-        }
+        self.request().space_cost()
     }
 
     /// Returns whether an encoded command is urgent: it concerns leases, alarms, members or users.
     /// Such commands are short and other commands depend on them, so they may overtake commands
     /// that write data. Urgent commands keep their order among each other.
-    ///
-    /// ```
-    /// use quorate_kv_api::{Command, LeaseKeepAliveRequest, PutRequest};
-    /// let renewal = Command::from(LeaseKeepAliveRequest { id: 7 });
-    /// assert!(Command::is_urgent(&renewal.to_payload()));
-    /// assert!(!Command::is_urgent(&Command::from(PutRequest::new("k", "v")).to_payload()));
-    /// ```
-    pub fn is_urgent(mut payload: &[u8]) -> bool {
-        // This crate encodes the kind first.
-        let Ok((number, _)) = decode_key(&mut payload) else { return false };
-        URGENT.contains(&number)
+    pub fn is_urgent(payload: &[u8]) -> bool {
+        first_field(payload).is_some_and(|field| field.urgency() == Urgency::Urgent)
     }
 
     /// Returns whether a payload is that of the renewal of a lease, without decoding it.
-    #[doc(hidden)]
-    pub fn is_renewal(mut payload: &[u8]) -> bool {
-        decode_key(&mut payload).is_ok_and(|(number, _)| number == RENEWAL)
+    pub fn is_renewal(payload: &[u8]) -> bool {
+        first_field(payload) == Some(Self::from(LeaseKeepAliveRequest::default()).field().0)
     }
 
-    /// Encodes the command as the payload of a log entry.
+    /// Encodes a command of the application as the payload of a log entry.
     pub fn to_payload(&self) -> Bytes {
-        self.encode_to_vec().into()
+        self.to_payload_of(Caller::application())
+    }
+
+    /// Returns the command in a payload of a trusted source, if this version knows it.
+    pub fn decode(payload: &Bytes) -> Option<Self> {
+        Proposal::decode(payload)?.command
     }
 }
 
-/// The field number of the renewal of a lease.
-const RENEWAL: u32 = 2000;
+/// Returns the field of the command in a payload. Members encode it first.
+fn first_field(mut payload: &[u8]) -> Option<CommandField> {
+    let (number, _) = decode_key(&mut payload).ok()?;
+    if number != NESTING {
+        return Some(CommandField::Top(number));
+    }
+    decode_varint(&mut payload).ok()?;
+    Some(CommandField::Nested(decode_key(&mut payload).ok()?.0))
+}
 
-/// Field numbers of the urgent commands: leases, alarms, members, cluster version, users.
-const URGENT: [u32; 11] = [8, 9, 10, 11, 2000, 2001, 2004, 2005, 2006, 2007, proposal::AUTH];
+/// The number of the field that contains the nested commands.
+pub(crate) const NESTING: u32 = 2010;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::COMMANDS_VERSION;
 
     #[test]
     fn every_command_survives_encoding_and_decoding() {
-        for kind in CommandKind::all() {
-            let command = Command::from(kind);
-            let read = Command::from_payload(command.to_payload());
-            assert_eq!(read, Ok(command), "is its number in the list of the message?");
+        for command in Command::of_each_row() {
+            let payload = command.to_payload();
+            assert_eq!(payload.len(), command.encoded_len());
+            let read = Proposal::from_payload(&payload).unwrap();
+            assert!(read.since <= COMMANDS_VERSION, "no cluster reaches that of {command:?}");
+            assert_eq!((read.since, read.command), (command.since(), Some(command)));
         }
     }
 
     #[test]
-    fn data_and_maintenance_commands_are_not_urgent() {
-        let is_urgent =
-            |kind: &CommandKind| Command::is_urgent(&Command::from(kind.clone()).to_payload());
-        let others: Vec<_> =
-            CommandKind::all().into_iter().filter(|kind| !is_urgent(kind)).collect();
-        let names: Vec<_> = others.iter().map(CommandKind::name).collect();
-        let expected =
-            ["Put", "DeleteRange", "Txn", "Compaction", "HashMark", "HashReport", "Tree"];
-        assert_eq!(names, expected);
+    fn commands_about_leases_alarms_members_and_users_are_urgent() {
+        let mut urgent = Command::of_each_row();
+        urgent.retain(|command| Command::is_urgent(&command.to_payload()));
+        let names: Vec<_> = urgent.iter().map(Command::name).collect();
+        let expected = "LeaseGrant LeaseRevoke Alarm LeaseCheckpoint LeaseKeepAlive LeaseExpire \
+                        MembersFound MembersChange MemberPublish Version Auth";
+        assert_eq!(names.join(" "), expected);
         assert!(!Command::is_urgent(b"") && !Command::is_urgent(b"\xff"));
-    }
-
-    #[test]
-    fn unknown_command_reports_the_version_it_requires() {
-        let unknown = Bytes::from_static(b"\xca\xbb\x01\0\xc0\xbb\x01\x09");
-        let read = Command::from_payload(unknown).expect("fields may be unknown");
-        assert_eq!((read.kind.is_none(), read.since), (true, 9));
     }
 }

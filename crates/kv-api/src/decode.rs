@@ -1,34 +1,14 @@
 //! Decoding of commands from untrusted bytes.
 
-use bytes::Bytes;
-use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::{Command, KvError, Limits, TxnRequest};
+use crate::{KvError, Limits, TxnRequest};
 
-impl Command {
-    /// Decodes the payload of a log entry. Two encoded bytes can produce an operation that takes a
-    /// hundred times as much memory, so the number of operations is checked first.
-    ///
-    /// # Errors
-    ///
-    /// [`KvError::MalformedCommand`], also if a transaction has more than
-    /// [`Limits::COMMAND_PARTS_MAX`] compares and operations.
-    ///
-    /// ```
-    /// use prost::Message;
-    /// use quorate_kv_api::{Command, KvError, PutRequest};
-    /// let command = Command::from(PutRequest::new("k", "v"));
-    /// assert_eq!(Command::from_payload(command.encode_to_vec().into()), Ok(command));
-    /// assert_eq!(Command::from_payload("?".into()), Err(KvError::MalformedCommand));
-    /// ```
-    pub fn from_payload(payload: Bytes) -> Result<Self, KvError> {
-        let parts = parts_of_command(&payload).ok_or(KvError::MalformedCommand)?;
-        if parts > Limits::COMMAND_PARTS_MAX as usize {
-            return Err(KvError::MalformedCommand);
-        }
-        Self::decode(payload).map_err(|_| KvError::MalformedCommand)
-    }
+/// Refuses a payload with more than [`Limits::COMMAND_PARTS_MAX`] operations. Two encoded bytes can
+/// produce an operation that takes a hundred times as much memory.
+pub(crate) fn check_parts(payload: &[u8]) -> Result<(), KvError> {
+    let parts = parts_of_command(payload).filter(|it| *it <= Limits::COMMAND_PARTS_MAX as usize);
+    parts.map(drop).ok_or(KvError::MalformedCommand)
 }
 
 impl TxnRequest {
@@ -141,11 +121,14 @@ const OP_TXN: u32 = 4;
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
+    use crate::protocol::{Command, Proposal};
     use crate::{LeaseCheckpoint, LeaseCheckpointRequest, PutRequest, RangeRequest};
 
     fn parts(command: impl Into<Command>) -> Option<usize> {
-        parts_of_command(&command.into().encode_to_vec())
+        parts_of_command(&command.into().to_payload())
     }
 
     #[test]
@@ -174,11 +157,11 @@ mod tests {
             let mut payload = vec![0x32];
             prost::encoding::encode_varint(ops.len() as u64, &mut payload);
             payload.extend(ops);
-            Command::from_payload(payload.into())
+            Proposal::from_payload(&payload.into())
         };
         assert!(txn(Limits::COMMAND_PARTS_MAX).is_ok());
         assert_eq!(txn(Limits::COMMAND_PARTS_MAX + 1), Err(KvError::MalformedCommand));
         let announced = Bytes::from_static(b"\x32\xff\xff\xff\xff\x0f\x12\0");
-        assert_eq!(Command::from_payload(announced), Err(KvError::MalformedCommand));
+        assert_eq!(Proposal::from_payload(&announced), Err(KvError::MalformedCommand));
     }
 }

@@ -7,6 +7,8 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::bookkeeping::unmarked;
+use crate::validate::check_name;
+use crate::{CommandRequest, HoldRequest, KeyVisitor, KvError, LeaseGrantRequest, Limits};
 
 /// The key of a delivery below its folder. The delivery exists as long as this key does.
 pub const POSITION: &str = "position";
@@ -41,9 +43,25 @@ pub struct DeliveryRequest {
     pub step: Option<DeliveryStep>,
 }
 
+impl CommandRequest for DeliveryRequest {
+    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+        let key = key(&self.folder, POSITION);
+        HoldRequest { key, revisions_max: self.revisions_max }.check(limits)?;
+        check_name(&self.prefix)?;
+        match self.step {
+            Some(DeliveryStep::Claim(ttl)) => LeaseGrantRequest { id: 0, ttl }.check(limits),
+            Some(DeliveryStep::Seek(_) | DeliveryStep::Advance(_)) | None => Ok(()),
+        }
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        visit(&mut self.folder, None);
+        visit(&mut self.prefix, None);
+    }
+}
+
 /// What a [`DeliveryRequest`] does.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
-#[non_exhaustive]
 pub enum DeliveryStep {
     /// Creates the delivery if necessary, moves it to this revision, and displaces its consumer.
     #[prost(int64, tag = "4")]
@@ -78,6 +96,8 @@ pub struct ReleaseRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
 }
+
+impl CommandRequest for ReleaseRequest {}
 
 /// The place after some change. As text it is `REVISION`, or `REVISION+PASSED` within one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -147,6 +167,21 @@ pub fn is_delivered(folder: &[u8], key: &[u8]) -> bool {
         rest == POSITION.as_bytes() || is_below(FAILED) || is_below(CONSUMER)
     });
     !is_own && !is_failed_key(key)
+}
+
+/// The state of a delivery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DeliveryState {
+    /// The position; `None` if the value of the key is none.
+    pub position: Option<Position>,
+    /// A position from which on no change waits; `None` if that is unknown.
+    pub last_change: Option<Position>,
+    /// The modification revision of the key.
+    pub stored_at: i64,
+    /// The lease of the consumer; 0 if there is none.
+    pub consumer: i64,
+    /// Whether another caller has moved the position since the last consumer began.
+    pub is_displaced: bool,
 }
 
 #[cfg(test)]

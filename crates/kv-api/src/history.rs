@@ -4,9 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
-use crate::{
-    DeleteRangeResponse, KeySpan, KeyValue, OpResponse, RangeResponse, ResponseHeader, TxnResponse,
-};
+use crate::validate::{check_key, check_name};
+use crate::{CommandRequest, KeySpan, KeyValue, KeyVisitor, KvError, Limits};
 
 /// One change of one key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -108,6 +107,16 @@ impl RestoreRequest {
     }
 }
 
+impl CommandRequest for RestoreRequest {
+    fn check(&self, _limits: &Limits) -> Result<(), KvError> {
+        check_key(&self.key)
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        visit(&mut self.key, Some(&mut self.range_end));
+    }
+}
+
 /// A restore with the options of cluster version 6.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GuardedRestoreRequest {
@@ -125,6 +134,16 @@ pub struct GuardedRestoreRequest {
     pub restored_size: u64,
 }
 
+impl CommandRequest for GuardedRestoreRequest {
+    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+        self.restore.check(limits)
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        self.restore.visit_keys(visit);
+    }
+}
+
 /// The result of a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -137,33 +156,6 @@ pub struct Restored {
     pub deleted: i64,
     /// The number of keys that were left as they are, because of a lease or as bookkeeping.
     pub skipped: i64,
-}
-
-/// A restore is answered like a transaction with a count of the puts, a count of the skipped keys
-/// and a deletion.
-impl From<Restored> for TxnResponse {
-    fn from(Restored { revision, put, deleted, skipped }: Restored) -> Self {
-        let count = |count| OpResponse::Range(RangeResponse { count, ..RangeResponse::default() });
-        let deletion = DeleteRangeResponse { deleted, ..DeleteRangeResponse::default() };
-        let responses = [count(put), count(skipped), OpResponse::DeleteRange(deletion)];
-        let responses = responses.map(Into::into).into();
-        Self { header: ResponseHeader::at(revision), succeeded: true, responses }
-    }
-}
-
-impl Restored {
-    /// Reads the response to a restore. Returns `None` for any other response.
-    pub fn from_response(response: &TxnResponse) -> Option<Self> {
-        use OpResponse::{DeleteRange, Range};
-        let mut parts = response.responses.iter().flat_map(|op| &op.response);
-        let (Range(put), Range(skipped), DeleteRange(deletion)) =
-            (parts.next()?, parts.next()?, parts.next()?)
-        else {
-            return None;
-        };
-        let revision = response.header.revision;
-        Some(Self { revision, put: put.count, deleted: deletion.deleted, skipped: skipped.count })
-    }
 }
 
 /// The leader's note that the store had reached a revision at some time.
@@ -195,5 +187,50 @@ impl TimeMark {
     pub fn micros(time: SystemTime) -> u64 {
         let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+    }
+}
+
+impl CommandRequest for TimeMark {}
+
+/// Keeps compactions behind the position that a key stores, as long as that key exists.
+///
+/// The value of the key starts with the first revision that its consumer still needs, in decimal
+/// digits. If the key does not exist, it is created with the revision of its own creation.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct HoldRequest {
+    /// The key with the position.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    /// The largest number of revisions to hold. Compactions may pass a position that is older.
+    #[prost(uint64, tag = "2")]
+    pub revisions_max: u64,
+}
+
+impl CommandRequest for HoldRequest {
+    fn check(&self, _limits: &Limits) -> Result<(), KvError> {
+        if self.revisions_max > Limits::HELD_REVISIONS_MAX {
+            return Err(KvError::HoldTooLong { limit: Limits::HELD_REVISIONS_MAX });
+        }
+        check_key(&self.key).and(check_name(&self.key))
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        visit(&mut self.key, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_holds_are_refused() {
+        let check = |key: Vec<u8>, revisions_max| {
+            HoldRequest { key: key.into(), revisions_max }.check(&Limits::default())
+        };
+        assert_eq!(check(Vec::new(), 1), Err(KvError::EmptyKey));
+        assert_eq!(check(vec![1; 1025], 1), Err(KvError::KeyTooLarge { size: 1025, limit: 1024 }));
+        let too_long = KvError::HoldTooLong { limit: Limits::HELD_REVISIONS_MAX };
+        assert_eq!(check(vec![1], u64::MAX), Err(too_long));
     }
 }

@@ -1,9 +1,9 @@
 //! The key-value API as plain data: requests, responses, commands, limits and errors.
 //!
 //! Every message has etcd's field numbers, so requests and responses are encoded as in etcd's gRPC
-//! API. Only [`Command`] is specific to Quorate: it is the payload of one entry of the Raft log.
+//! API. The payload of an entry of the Raft log is specific to Quorate; `command.rs` has its table.
 //!
-//! This crate does no I/O. [`Command::validate`], [`RangeRequest::validate`] and
+//! This crate does no I/O. [`CommandRequest::check`], [`RangeRequest::validate`] and
 //! [`TxnRequest::validate`] are the checks that etcd makes before it proposes a request.
 
 mod alarm;
@@ -12,6 +12,7 @@ mod auth;
 pub mod bookkeeping;
 mod command;
 mod compaction;
+mod compat;
 mod decode;
 #[doc(hidden)]
 pub mod delivery;
@@ -22,10 +23,13 @@ mod lease;
 mod limits;
 mod maintenance;
 mod members;
-mod native;
 mod overlap;
+mod pages;
 mod prefix_limits;
 mod proposal;
+#[doc(hidden)]
+pub mod protocol;
+mod query;
 mod range;
 mod request;
 mod response;
@@ -43,12 +47,17 @@ pub use auth::{
     AUTH_VERSION, Access, Api, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, AuthStep,
     Caller, Constraint, Credentials, GUEST, Login, Permission, ROOT, Secret,
 };
-pub use command::{Command, CommandKind};
 pub use compaction::{CompactionRequest, CompactionResponse};
+#[allow(deprecated, reason = "their released paths")]
+pub use compat::{
+    Command, CommandKind, CommandResponse, NativeCommand, NativeQuery, NativeResponse, Proposal,
+};
 pub use error::KvError;
 #[doc(hidden)]
 pub use history::GuardedRestoreRequest;
-pub use history::{Change, ChangeKind, Difference, RestoreRequest, Restored, TimeMark};
+pub use history::{
+    Change, ChangeKind, Difference, HoldRequest, RestoreRequest, Restored, TimeMark,
+};
 pub use key_value::{KeyValue, ResponseHeader};
 pub use lease::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
@@ -57,32 +66,32 @@ pub use lease::{
     LeaseTimeToLiveResponse,
 };
 pub use limits::Limits;
-pub use maintenance::{HashKvRequest, HashKvResponse, HashMarkRequest, HashReportRequest};
-pub use members::{
-    COMMANDS_VERSION, Member, MemberChange, MemberChangeKind, MemberPublishRequest,
-    MembersChangeRequest, MembersFoundRequest, MembersResponse, VersionRequest,
+pub use maintenance::{
+    HashKvRequest, HashKvResponse, HashMarkRequest, HashReportRequest, StoreHash,
 };
 #[doc(hidden)]
-pub use native::GUARDED_VERSION;
-pub use native::{HoldRequest, NATIVE_VERSION, NativeCommand, SetLimitsRequest};
-pub use prefix_limits::{LimitKind, PrefixLimits, Usage};
-pub use proposal::Proposal;
-pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
+pub use members::GUARDED_VERSION;
+pub use members::{
+    COMMANDS_VERSION, Member, MemberChange, MemberChangeKind, MemberPublishRequest,
+    MembersChangeRequest, MembersFoundRequest, MembersResponse, NATIVE_VERSION, VersionRequest,
+};
+pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};
+pub use prefix_limits::{LimitKind, PrefixLimits, SetLimitsRequest, Usage};
+pub use range::{RangeRequest, RangeResponse, Read, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};
-pub use response::CommandResponse;
 pub use span::{KeySpan, prefix_end};
 pub use stored::{
     Stored, StoredAuth, StoredChange, StoredLease, StoredRole, StoredRow, StoredUser,
     StoredUserOptions,
 };
 pub use tree::{
-    TREE_VERSION, TreeAction, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeResponse, TreeTtl,
-    TreeWait, check_tree_path, tree_path,
+    TREE_VERSION, TreeAction, TreeEvent, TreeNews, TreeNode, TreeRead, TreeRequest, TreeResponse,
+    TreeTtl, TreeWait, check_tree_path, tree_path,
 };
 pub use tree_error::{TreeError, TreeErrorKind};
 pub use txn::{
     Compare, CompareResult, CompareTarget, OpRequest, OpResponse, RequestOp, ResponseOp,
     TargetUnion, TxnRequest, TxnResponse,
 };
-pub use watch::{Event, EventType};
+pub use watch::{Event, EventType, WatchAnswer, WatchBatch, WatchPosition, WatchQuery};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};

@@ -14,7 +14,7 @@ pub struct Limits {
     /// transaction may use what the largest of these three counts leaves over. Default 128, etcd's
     /// `--max-txn-ops`. 0 allows only empty transactions.
     pub txn_ops_max: u32,
-    /// The largest size of an encoded [`Command`](crate::Command) in bytes. Default 1,572,864 (1.5
+    /// The largest size of an encoded command in bytes. Default 1,572,864 (1.5
     /// MiB), etcd's `--max-request-bytes`. Reads are not limited. A member raises the limits of
     /// keys, values and gRPC messages with it, unless they differ from their defaults.
     pub request_bytes_max: u32,

@@ -3,6 +3,7 @@
 //! [`Member`] has etcd's field numbers for the fields that etcd has. The commands are never sent to
 //! clients.
 
+use crate::protocol::CommandRow as _;
 use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 
 /// The newest command version that this build supports, and so the highest version of a cluster
@@ -15,7 +16,7 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 2 | the v2 store |
 /// | 3 | users, roles and callers |
 /// | 4 | the first value of a key is stored once |
-/// | 5 | native commands; the time and the user of each revision |
+/// | 5 | restores, time marks, limits by prefix and holds; the time and the user of each revision |
 /// | 6 | guarded restores; deliveries keep their state in their holds; old versions are counted |
 pub const COMMANDS_VERSION: u32 = 6;
 
@@ -196,7 +197,7 @@ impl CommandRequest for MembersChangeRequest {
     }
 
     fn since(&self) -> u32 {
-        MEMBERS_SINCE
+        Self::SINCE
     }
 }
 
@@ -206,23 +207,27 @@ impl CommandRequest for MemberPublishRequest {
     }
 
     fn since(&self) -> u32 {
-        MEMBERS_SINCE
+        Self::SINCE
     }
 }
 
 impl CommandRequest for VersionRequest {
     fn since(&self) -> u32 {
-        MEMBERS_SINCE
+        Self::SINCE
     }
 }
 
-/// The cluster version that introduced replicated membership.
-const MEMBERS_SINCE: u32 = 1;
+/// The cluster version from which restores, time marks, limits by prefix and holds are applied.
+pub const NATIVE_VERSION: u32 = 5;
+
+/// The cluster version from which restores respect leases, recipes and the quota, and deliveries
+/// keep their state in their holds.
+pub const GUARDED_VERSION: u32 = 6;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Command;
+    use crate::protocol::Command;
 
     #[test]
     fn invalid_members_are_refused_before_the_proposal() {

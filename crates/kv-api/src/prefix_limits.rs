@@ -4,6 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::validate::check_name;
+use crate::{CommandRequest, KeyVisitor, KvError, Limits};
+
 /// The limits of all keys with one prefix. The default has none, and only counts the usage.
 ///
 /// ```
@@ -51,6 +54,27 @@ impl PrefixLimits {
     #[must_use]
     pub fn watches(self, max: u64) -> Self {
         Self { watches_max: Some(max), ..self }
+    }
+}
+
+/// Sets or removes the limits of a prefix.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetLimitsRequest {
+    /// The prefix; empty for all keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: Bytes,
+    /// The limits; `None` removes them, and ends the counting of the prefix.
+    #[prost(message, optional, tag = "2")]
+    pub limits: Option<PrefixLimits>,
+}
+
+impl CommandRequest for SetLimitsRequest {
+    fn check(&self, _limits: &Limits) -> Result<(), KvError> {
+        check_name(&self.prefix)
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        visit(&mut self.prefix, None);
     }
 }
 

@@ -121,3 +121,23 @@ pub struct RangeResponse {
     #[prost(int64, tag = "4")]
     pub count: i64,
 }
+
+/// A read of a range of keys.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Read {
+    /// The keys; they are read from the member's own state if the request is `serializable`.
+    pub range: RangeRequest,
+    /// The minimum revision of the member's own state, for a `serializable` range.
+    pub at_least: Option<i64>,
+    /// Whether a leader may answer under its leader lease, unless the range is `serializable`.
+    pub by_clock: bool,
+    /// Whether the keys beyond the limit are ignored. The count is then the number of returned
+    /// keys.
+    pub is_part: bool,
+}
+
+impl From<RangeRequest> for Read {
+    fn from(range: RangeRequest) -> Self {
+        Self { range, at_least: None, by_clock: false, is_part: false }
+    }
+}

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::{KvError, Limits};
 
-/// A request that can be proposed as a [`Command`](crate::Command). Each one implements this trait
-/// next to its definition and has an entry in `command_table!`.
+/// A request that can be proposed as a command. Each one implements this trait next to its
+/// definition, and has a row in the table of commands.
 pub trait CommandRequest {
     /// Checks the request's fields. The size is checked in the same way for all commands.
     ///
@@ -16,7 +16,7 @@ pub trait CommandRequest {
         Ok(())
     }
 
-    /// Returns the cost as in [`Command::space_cost`](crate::Command::space_cost).
+    /// Returns the maximum number of bytes that the request may add, as the space quota counts.
     fn space_cost(&self) -> u64 {
         0
     }
@@ -25,8 +25,7 @@ pub trait CommandRequest {
     /// range if it can have one.
     fn visit_keys(&mut self, _visit: &mut KeyVisitor<'_>) {}
 
-    /// Returns the cluster version required before this request may be proposed; see
-    /// [`Command::since`](crate::Command).
+    /// Returns the cluster version that the fields need, if that is later than the one in the row.
     fn since(&self) -> u32 {
         0
     }

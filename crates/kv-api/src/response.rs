@@ -3,19 +3,19 @@
 use crate::{
     AlarmResponse, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse,
     LeaseKeepAliveResponse, LeaseRevokeResponse, MembersResponse, PutResponse, ResponseHeader,
-    TreeResponse, TxnResponse,
+    Restored, TreeResponse, TxnResponse,
 };
 
 /// Defines the responses. Each one has a header and is converted back by its type.
 macro_rules! responses {
     ($($(#[$doc:meta])* $kind:ident($response:ident),)*) => {
-        /// The response to a [`Command`](crate::Command). The state machine sets only the revision
-        /// in the header; the member adds cluster, member and term.
+        /// The response to a [`Command`](crate::protocol::Command). The state machine sets only
+        /// the revision in the header; the member adds cluster, member and term.
         #[derive(Clone, PartialEq, Debug)]
         pub enum CommandResponse {
             $($(#[$doc])* $kind($response),)*
-            /// To a command that the leader proposes on its own, such as the expiry of a lease.
-            Chore(ResponseHeader),
+            /// To a command that returns nothing else.
+            Header(ResponseHeader),
         }
 
         impl CommandResponse {
@@ -23,7 +23,7 @@ macro_rules! responses {
             pub fn header(&self) -> &ResponseHeader {
                 match self {
                     $(Self::$kind(response) => &response.header,)*
-                    Self::Chore(header) => header,
+                    Self::Header(header) => header,
                 }
             }
 
@@ -31,7 +31,7 @@ macro_rules! responses {
             pub fn header_mut(&mut self) -> &mut ResponseHeader {
                 match self {
                     $(Self::$kind(response) => &mut response.header,)*
-                    Self::Chore(header) => header,
+                    Self::Header(header) => header,
                 }
             }
         }
@@ -79,10 +79,33 @@ responses! {
     Members(MembersResponse),
     /// To a change of the v2 store.
     Tree(TreeResponse),
+    /// To a restore.
+    Restore(RestoreResponse),
+}
+
+/// The response to a restore.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct RestoreResponse {
+    /// The header.
+    pub header: ResponseHeader,
+    /// What the restore has done.
+    pub restored: Restored,
+}
+
+impl From<Restored> for RestoreResponse {
+    fn from(restored: Restored) -> Self {
+        Self { header: ResponseHeader::at(restored.revision), restored }
+    }
+}
+
+impl From<CommandResponse> for ResponseHeader {
+    fn from(response: CommandResponse) -> Self {
+        *response.header()
+    }
 }
 
 impl From<ResponseHeader> for CommandResponse {
     fn from(header: ResponseHeader) -> Self {
-        Self::Chore(header)
+        Self::Header(header)
     }
 }

@@ -310,6 +310,25 @@ pub const TREE_VERSION: u32 = 2;
 /// The bytes counted for a node in addition to its path and value, as for a key.
 const NODE_COST: u64 = 256;
 
+/// The result of a search for events.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct TreeNews {
+    /// The index of the v2 store.
+    pub index: u64,
+    /// The first matching event, if one was found.
+    pub event: Option<TreeEvent>,
+    /// The index to continue from. All events before it were returned or do not match.
+    pub next: u64,
+}
+
+impl TreeNews {
+    /// Returns whether an event was found or all events were searched. Otherwise continue from
+    /// [`Self::next`].
+    pub fn is_whole(&self) -> bool {
+        self.event.is_some() || self.next > self.index
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -97,12 +97,22 @@ pub(crate) fn check_key(key: &Bytes) -> Result<(), KvError> {
     if key.is_empty() { Err(KvError::EmptyKey) } else { Ok(()) }
 }
 
+/// Checks a key that every member keeps in memory.
+pub(crate) fn check_name(key: &[u8]) -> Result<(), KvError> {
+    let limit = Limits::PREFIX_SIZE_MAX;
+    if key.len() > limit as usize {
+        return Err(KvError::KeyTooLarge { size: key.len() as u64, limit });
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::{Command, Compare, CompareResult, DeleteRangeRequest, PutRequest, TargetUnion};
+    use crate::protocol::Command;
+    use crate::{Compare, CompareResult, DeleteRangeRequest, PutRequest, TargetUnion};
 
     fn check(command: impl Into<Command>, expected: Result<(), KvError>) {
         let command = command.into();
@@ -126,7 +136,6 @@ mod tests {
         check(put, Err(KvError::ValueProvided));
         let put = PutRequest { ignore_lease: true, lease: 1, ..PutRequest::new("k", "v") };
         check(put, Err(KvError::LeaseProvided));
-        check(Command::default(), Err(KvError::MalformedCommand));
     }
 
     #[test]
@@ -181,8 +190,8 @@ mod tests {
         };
         let deepest = Command::from(nested(32));
         check(deepest.clone(), Ok(()));
-        let decoded = Command::decode(&deepest.encode_to_vec()[..]);
-        assert_eq!(decoded, Ok(deepest));
+        let decoded = Command::decode(&deepest.to_payload());
+        assert_eq!(decoded, Some(deepest));
         check(nested(33), Err(KvError::TooDeep { limit: 32 }));
     }
 
@@ -215,7 +224,7 @@ mod tests {
         let bytes = b"\x0a\x01k\x12\x01v\x18\x03\x20\x01\x28\x01\x30\x01";
         assert_eq!(put.encode_to_vec(), bytes);
         let command = Command::from(put);
-        assert_eq!(command.encode_to_vec(), [b"\x22\x0e", &bytes[..]].concat());
+        assert_eq!(command.to_payload(), [b"\x22\x0e", &bytes[..]].concat());
         let compare = Compare {
             range_end: "z".into(),
             ..Compare::key("a", CompareResult::NotEqual, TargetUnion::Lease(9))

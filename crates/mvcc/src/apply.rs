@@ -11,27 +11,11 @@ mod delivery;
 mod dispatch;
 pub(crate) mod execute;
 mod health;
+mod history;
 mod keys;
 pub(crate) mod large_run;
 mod leases;
 mod membership;
-mod native;
 mod restore;
+mod users;
 mod v2;
-
-use quorate_kv_api::{CommandKind, command_table};
-
-use crate::apply::execute::Execute;
-
-macro_rules! define_execution {
-    ($($(#[$doc:meta])* $kind:ident($request:ident) = $tag:tt,)*) => {
-        /// Returns the request of a command as [`Execute`].
-        pub(crate) fn of_kind(kind: &CommandKind) -> &dyn Execute {
-            match kind {
-                $(CommandKind::$kind(request) => request,)*
-            }
-        }
-    };
-}
-
-command_table!(define_execution);

@@ -7,24 +7,24 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use prost::Message;
-//! use quorate_kv_api::{Command, PutRequest, RangeRequest};
+//! use quorate_kv_api::protocol::Command;
+//! use quorate_kv_api::{PutRequest, RangeRequest};
 //! use quorate_mvcc::{Store, TABLES};
 //! use quorate_storage::memory::MemoryEngine;
 //! use quorate_types::{CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand};
 //! use quorate_types::{MemberId, Term};
 //!
 //! let mut store = Store::open(Arc::new(MemoryEngine::new(TABLES)))?;
-//! let put = Command::from(PutRequest::new("k", "v")).encode_to_vec();
+//! let put = Command::from(PutRequest::new("k", "v")).to_payload();
 //! let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: 1 };
-//! let commands = vec![LoggedCommand { id, floor: 1, payload: put.into() }];
+//! let commands = vec![LoggedCommand { id, floor: 1, payload: put }];
 //! let entry = |index| CommittedEntry {
 //!     position: LogPosition::new(Term::new(1), LogIndex::new(index)),
 //!     commands: commands.clone(),
 //!     membership: None,
 //! };
 //! let mut outcomes = Vec::new();
-//! store.apply(&[entry(1), entry(2)], &mut outcomes)?; // a retry: applied once
+//! store.apply_entries(&[entry(1), entry(2)], &mut outcomes)?; // a retry: applied once
 //! assert_eq!(outcomes.len(), 1);
 //!
 //! let found = store.reader().range(&RangeRequest::key("k")).expect("the store can be read");
@@ -78,6 +78,7 @@
 mod apply;
 mod auth;
 mod budget;
+mod compat;
 mod error;
 mod history;
 mod keys;
@@ -100,41 +101,40 @@ pub use apply::audit::{AuditOutcome, AuditRecord, Journal};
 pub use auth::needs::Operation;
 pub use auth::{AuthState, Realm, User};
 pub use budget::ReadLimits;
+#[allow(deprecated, reason = "their released paths")]
+pub use compat::{NativeQuery, NativeResponse, Outcome, Ranging, Sweeper};
 pub use error::{RequestError, StoreError};
-pub use history::changes::{HistoryCursor, HistoryPage, HistoryQuery};
-pub use history::differences::{DiffPage, DiffQuery};
-pub use history::holds::DeliveryState;
-pub use keys::hash::{Hashing, StoreHash};
+pub use keys::hash::Hashing;
 pub use keys::range::RangeReading;
 pub use keys::read_only_txn::TxnReading;
 pub use lease::{Lessor, LessorTiming};
 pub use members::comparison::HashMark;
 pub use members::membership::{Members, RemovedMember};
+#[doc(hidden)]
+pub use quorate_kv_api::delivery::DeliveryState;
+pub use quorate_kv_api::{
+    DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery, StoreHash, TreeNews, WatchBatch,
+    WatchPosition, WatchQuery,
+};
 pub use read::Reader;
 #[doc(hidden)]
 pub use read::census::Census;
 pub use read::leases::LeaseReading;
 pub use read::metrics::StoreMetrics;
-pub use read::query::{NativeQuery, NativeResponse, QueryView};
+pub use read::query::QueryView;
 pub use read::renewals::RenewalLookahead;
-pub use read::v2_events::{TreeNews, TreeSubscription};
+pub use read::v2_events::TreeSubscription;
 pub use read::v2_nodes::TreeReading;
 pub use snapshot::new_cluster::NewCluster;
 pub use snapshot::{SnapshotReader, StagedSnapshot};
+#[doc(hidden)]
+pub use store::CommandOutcome;
+pub use store::Store;
 pub use store::garbage::GarbageCollector;
-pub use store::{Outcome, Store};
 pub use transfer::{Exporter, Loader};
 pub use usage::LimitedPrefixes;
 pub use v2::{TreeCounts, TreeHistory};
-pub use watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
-
-/// The former name of [`GarbageCollector`].
-#[deprecated(since = "0.1.1", note = "use `GarbageCollector`")]
-pub type Sweeper = GarbageCollector;
-
-/// The former name of [`RangeReading`].
-#[deprecated(since = "0.1.1", note = "use `RangeReading`")]
-pub type Ranging = RangeReading;
+pub use watch::{Milestone, Subscription, Watching};
 
 /// The newest format of the tables that this version reads and writes. Not for applications.
 #[doc(hidden)]

@@ -9,7 +9,8 @@ mod mutations;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::{CommandResponse, KvError};
+use quorate_kv_api::KvError;
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
 
@@ -35,7 +36,7 @@ use crate::{
 
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Outcome {
+pub struct CommandOutcome {
     /// The id of the command.
     pub id: CommandId,
     /// The response, or the reason why the command was refused without any effect.
@@ -250,10 +251,11 @@ impl Store {
     /// # Panics
     ///
     /// If the positions are not ascending.
-    pub fn apply(
+    #[doc(hidden)]
+    pub fn apply_entries(
         &mut self,
         entries: &[CommittedEntry],
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<CommandOutcome>,
     ) -> Result<(), StoreError> {
         self.shared.damage.check()?;
         self.check_running()?;
@@ -268,7 +270,7 @@ impl Store {
     fn apply_run(
         &mut self,
         entries: &[CommittedEntry],
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<CommandOutcome>,
     ) -> Result<(), StoreError> {
         let mut head = self.head;
         let mut membership = None;
@@ -288,7 +290,7 @@ impl Store {
                     let rest = (&mut self.cluster, &mut self.tree);
                     let result = Execution::new(&mut changeset, &mut head, rest, command.id, room)
                         .apply(&command.payload, &mut self.journal)?;
-                    outcomes.push(Outcome { id: command.id, result });
+                    outcomes.push(CommandOutcome { id: command.id, result });
                 }
             }
             membership = entry.membership.as_ref().or(membership);

@@ -1,6 +1,6 @@
 //! What an application holds: the client handle, its requests, and the recipes built on them.
 //!
-//! This part reaches a member only through [`seam`], so it runs unchanged in the simulator.
+//! This part reaches a member only through [`backend`], so it runs unchanged in the simulator.
 
 // The page of `Client` lists its methods in the order of these modules.
 pub(crate) mod keys;
@@ -40,23 +40,26 @@ mod health;
 
 pub mod members;
 
+pub(crate) mod backend;
 pub(crate) mod background;
 pub(crate) mod lazy_request;
 pub(crate) mod liveness;
 pub(crate) mod pending;
 pub(crate) mod request;
-pub(crate) mod seam;
 mod staleness;
 pub(crate) mod streamed;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::{Command, CommandResponse, KvError, NativeCommand};
+use quorate_kv_api::KvError;
+use quorate_kv_api::TREE_VERSION;
+use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
 use quorate_types::Instant;
+use quorate_types::Task;
 
+use crate::client::backend::{Backend, ResponsePromise, Runtime, TaskKind};
 use crate::client::pending::Pending;
-use crate::client::seam::{Promise, Request, Response, Seam, Task};
 use crate::client::staleness::Confirmed;
 use crate::error::Error;
 use crate::status::Status;
@@ -101,7 +104,8 @@ use crate::status::Status;
 /// - [`Error::Store`]: the member's state could not be read.
 #[derive(Clone)]
 pub struct Client {
-    seam: Arc<dyn Seam>,
+    backend: Arc<dyn Backend>,
+    runtime: Arc<dyn Runtime>,
     timeout: Duration,
     confirmed: Arc<Confirmed>,
 }
@@ -113,18 +117,23 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Creates a handle to the member behind `seam`, with a request timeout. Applications call
+    /// Creates a handle with a request timeout. Applications call
     /// [`Node::client`](crate::Node::client) instead.
     #[doc(hidden)]
-    pub fn new(seam: Arc<dyn Seam>, timeout: Duration) -> Self {
-        Self { seam, timeout, confirmed: Arc::default() }
+    pub fn over(backend: Arc<dyn Backend>, runtime: Arc<dyn Runtime>, timeout: Duration) -> Self {
+        Self { backend, runtime, timeout, confirmed: Arc::default() }
     }
 
-    /// Returns the seam of this handle, to create another handle or to wrap it in one that observes
-    /// the requests.
+    /// Returns where the requests of this handle go. Applications must not use it.
     #[doc(hidden)]
-    pub fn seam(&self) -> Arc<dyn Seam> {
-        self.seam.clone()
+    pub fn backend(&self) -> &Arc<dyn Backend> {
+        &self.backend
+    }
+
+    /// Returns what runs the tasks of this handle. Applications must not use it.
+    #[doc(hidden)]
+    pub fn runtime(&self) -> Arc<dyn Runtime> {
+        self.runtime.clone()
     }
 
     /// Returns the request timeout of this handle; see [`Self::with_timeout`].
@@ -153,9 +162,9 @@ impl Client {
         Self { timeout, ..self.clone() }
     }
 
-    /// Returns the same handle on another seam.
-    pub(crate) fn with_seam(&self, seam: Arc<dyn Seam>) -> Self {
-        Self { seam, timeout: self.timeout, confirmed: self.confirmed.clone() }
+    /// Returns the same handle on another backend.
+    pub(crate) fn with_backend(&self, backend: Arc<dyn Backend>) -> Self {
+        Self { backend, ..self.clone() }
     }
 
     /// Returns a future that completes after `duration`, measured by [`Self::now`]. Dropping it
@@ -175,9 +184,9 @@ impl Client {
     /// [`Error::Stopped`] if the member stops before that.
     #[doc(hidden)]
     pub fn after(&self, duration: Duration) -> Pending<()> {
-        let (promise, pending) = self.seam.promise();
+        let (promise, pending) = self.runtime.promise();
         let alarm = Delay { at: self.now() + duration, promise: Some(promise) };
-        let task = self.seam.spawn(Box::new(alarm));
+        let task = self.runtime.spawn(TaskKind::Own, Box::new(alarm));
         pending.then(move |_| {
             drop(task);
             Ok(())
@@ -200,7 +209,7 @@ impl Client {
     /// None. A member that is busy reports its previous state, and a member that has stopped
     /// reports the cause in [`Status::consensus`].
     pub fn status(&self) -> Pending<Status> {
-        self.seam.status()
+        self.backend.status(None)
     }
 
     /// Returns the current time of this member. It is monotonic, counts from an arbitrary start,
@@ -214,7 +223,7 @@ impl Client {
     /// ```
     #[doc(hidden)]
     pub fn now(&self) -> Instant {
-        self.seam.now()
+        self.runtime.now()
     }
 
     /// Blocks the calling thread for at least `duration`, measured by [`Self::now`].
@@ -227,37 +236,34 @@ impl Client {
     /// ```
     #[doc(hidden)]
     pub fn sleep(&self, duration: Duration) {
-        self.seam.sleep(duration);
+        self.runtime.sleep(duration);
     }
 
-    pub(crate) fn write<T>(&self, command: Command) -> Pending<T>
-    where
-        T: TryFrom<CommandResponse> + 'static,
-    {
-        match command.validate(self.seam.limits()) {
-            Ok(()) => self.submit(Request::Write(command), Response::into_command),
-            Err(refused) => Pending::ready(Err(refused.into())),
+    /// Validates and proposes a command.
+    pub(crate) fn write<R: CommandRow>(&self, request: R) -> Pending<R::Response> {
+        let command = request.into();
+        if let Err(refused) = command.validate(self.backend.limits()) {
+            return Pending::ready(Err(refused.into()));
         }
+        let pending = match R::SINCE >= TREE_VERSION {
+            true => self.once_supported(command),
+            false => self.backend.submit(command, self.timeout),
+        };
+        pending.then(|response| Ok(response.into_command().expect(IN_KIND)))
     }
 
-    pub(crate) fn write_native(&self, command: NativeCommand) -> Pending<Response> {
-        self.once_supported(move |client| client.seam.submit_native(&command, client.timeout))
-    }
-
-    /// Returns whether the cluster has native commands, but some members lack those of
+    /// Returns whether the cluster has restores and deliveries, but some members lack those of
     /// [`GUARDED_VERSION`](quorate_kv_api::GUARDED_VERSION).
     pub(crate) fn is_before_guards(&self) -> bool {
-        self.seam.cluster_version() == quorate_kv_api::NATIVE_VERSION
+        self.backend.cluster_version() == quorate_kv_api::NATIVE_VERSION
     }
 
     /// Sends a command, and repeats it while the members of a new cluster announce their versions.
-    pub(crate) fn once_supported<T: Send + Unpin + 'static>(
-        &self,
-        send: impl Fn(&Self) -> Pending<T> + Send + 'static,
-    ) -> Pending<T> {
+    fn once_supported(&self, command: Command) -> Pending<Response> {
+        let send = move |client: &Self| client.backend.submit(command.clone(), client.timeout);
         let first = send(self);
         let client = self.clone();
-        Pending::steps(self.seam(), async move {
+        Pending::steps(self.runtime(), async move {
             let until = client.now() + client.timeout().min(KNOWN_WITHIN);
             let mut answer = first.await;
             while let Err(Error::Refused(KvError::NotKnownToAll)) = &answer
@@ -270,20 +276,25 @@ impl Client {
         })
     }
 
-    pub(crate) fn submit<T: 'static>(
+    /// Reads from one view of the member's own state.
+    pub(crate) fn view(&self, query: ViewQuery) -> Pending<Response> {
+        self.backend.query(Query::View(query), self.timeout)
+    }
+
+    /// Starts a query, and picks the result from its response.
+    pub(crate) fn query<T: 'static>(
         &self,
-        request: Request,
+        query: Query,
         pick: impl FnOnce(Response) -> Option<T> + Send + 'static,
     ) -> Pending<T> {
-        let pending = self.seam.submit(request, self.timeout);
-        pending.then(|response| Ok(pick(response).expect("a request is answered in kind")))
+        self.backend.query(query, self.timeout).then(|response| Ok(pick(response).expect(IN_KIND)))
     }
 }
 
 /// A timer that fulfills a promise.
 struct Delay {
     at: Instant,
-    promise: Option<Promise>,
+    promise: Option<ResponsePromise>,
 }
 
 impl Task for Delay {
@@ -292,11 +303,13 @@ impl Task for Delay {
             return Some(self.at);
         }
         if let Some(promise) = self.promise.take() {
-            promise.keep(Ok(Response::Done));
+            promise(Ok(Response::Done));
         }
         None
     }
 }
+
+pub(crate) const IN_KIND: &str = "a request is answered in kind";
 
 /// Members check several times a second whether they have something to announce to the cluster.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);

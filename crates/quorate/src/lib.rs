@@ -73,6 +73,7 @@
 
 mod address;
 mod client;
+mod compat;
 mod config;
 mod data;
 pub mod error;
@@ -80,8 +81,6 @@ mod ids;
 mod member;
 #[cfg(feature = "mutants")]
 mod mutations;
-#[doc(hidden)]
-pub mod seam;
 #[doc(hidden)]
 pub mod simulation;
 mod status;
@@ -101,6 +100,8 @@ pub use client::txn::{Txn, nested};
 pub use client::typed;
 pub use client::watch::{Watch, Watcher};
 pub use client::{Client, recipes, tree};
+#[doc(hidden)]
+pub use compat::seam;
 pub use config::Config;
 pub use config::cluster::Cluster;
 pub use config::memory::MemoryData;
@@ -142,6 +143,15 @@ pub mod api {
     pub use crate::client::request::{Comparand, TxnOp};
     pub use crate::client::scan::Scan;
     pub use crate::client::watch::{Events, WatchResponse};
+}
+
+/// What a [`Client`] stands on. For the crates of this workspace; applications must not use it.
+#[doc(hidden)]
+pub mod backend {
+    pub use crate::client::backend::{
+        Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit, is_local_txn,
+    };
+    pub use crate::client::pending::Wait;
 }
 
 /// Users, roles, permissions and the audit.

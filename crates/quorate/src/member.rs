@@ -31,15 +31,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::{MappedRecursiveRwLockReadGuard, Mutex};
-use prost::Message as _;
-use quorate_kv_api::{Command, CommandKind, CommandResponse, KvError, Limits};
+use quorate_kv_api::protocol::{Command, CommandResponse, Response};
+use quorate_kv_api::{KvError, Limits};
 use quorate_mvcc::{Reader, RequestError, StoreError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completion, Driver, StopCause, Timers};
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::{ClusterId, Instant, MemberId};
 
-use crate::client::seam::Response;
 use crate::data::given_addresses::GivenAddresses;
 use crate::error::Error;
 use crate::member::admission::PrefixAdmission;
@@ -139,8 +138,7 @@ impl Member {
 
     /// Proposes a command, to be replicated and applied.
     pub(crate) fn propose(&self, command: &Command, timeout: Duration) -> Proposed {
-        let name = command.kind.as_ref().map_or("nothing", CommandKind::name);
-        self.driver.propose(name, command.encode_to_vec().into(), timeout)
+        self.driver.propose(command.name(), command.to_payload(), timeout)
     }
 
     /// Returns whether the store has used so much of its quota or disk that space is needed soon.

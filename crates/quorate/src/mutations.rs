@@ -70,7 +70,7 @@ seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
 // client/recipes/transact.rs
 seed! { in commit: mutant!(M115, txn.when(is_unchanged), txn) }
 
-// client/seam.rs
+// client/backend.rs
 seed! { in is_local_txn:
     mutant!(M191, {
         return txn.is_serializable() || txn.success.is_empty() && txn.failure.is_empty();
@@ -118,7 +118,7 @@ seed! { in compact: mutant!(M366, self.history >= size / 16, false) }
 seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }
 
 // member/space_quota.rs
-seed! { in refuses: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
+seed! { in lacks_room: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
 seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
 // client/liveness.rs

@@ -2,15 +2,20 @@
 
 pub use quorate_mvcc::LessorTiming;
 
+#[allow(deprecated, reason = "their released paths")]
+pub use crate::compat::simulation::{KvMachine, MaintenanceWork};
 pub use crate::config::maintenance::KeptHistory;
 pub use crate::data::given_addresses::GivenAddresses;
 pub use crate::member::admission::{PrefixAdmission, Rates};
-pub use crate::member::machine::KvMachine;
+#[doc(hidden)]
+pub use crate::member::machine::StoreMachine;
+#[doc(hidden)]
+pub use crate::member::maintenance::MaintenanceOutput;
 pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork};
 pub use crate::member::maintenance::membership::MemberFacts;
 #[doc(hidden)]
 pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};
-pub use crate::member::maintenance::{Maintenance, MaintenanceConfig, MaintenanceWork};
+pub use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 #[doc(hidden)]
 pub use crate::member::renewals::RENEWAL_CODEC;
 #[doc(hidden)]

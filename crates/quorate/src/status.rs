@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use quorate_kv_api::{AlarmType, Member as MemberRecord};
 use quorate_mvcc::StoreError;
-use quorate_raft_node::Membership;
-use quorate_raft_node::core::{Counters, HealthReport, Probe, Role};
+pub use quorate_raft_node::Membership;
+pub(crate) use quorate_raft_node::core::HealthReport;
+use quorate_raft_node::core::{Counters, Probe, Role};
 use quorate_raft_node::driver::{SnapshotProgress, StopCause};
 use quorate_types::{ByteSize, ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
 
@@ -136,8 +137,7 @@ impl Consensus {
         self.commit.get() - self.applied.index.get()
     }
 
-    /// Converts `probe` into the status at `now`; for implementations of
-    /// [`Seam`](crate::seam::Seam).
+    /// Converts `probe` into the status at `now`.
     pub fn seen(probe: Probe, now: Instant) -> Self {
         Self {
             term: probe.term,

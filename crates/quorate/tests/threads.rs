@@ -3,8 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use quorate::seam::Task;
+use quorate::backend::TaskKind;
 use quorate::{Config, MemoryData, Node};
+use quorate_types::Task;
 
 /// A background task that owns a member.
 struct Holds(Option<Node>);
@@ -32,7 +33,7 @@ fn stopped_members_leave_no_threads() {
             0 => drop(node),
             1 => node.kill(),
             2 => node.close().wait().expect("it closes"),
-            _ => node.client().seam().spawn(Box::new(Holds(Some(node)))).detach(),
+            _ => node.client().runtime().spawn(TaskKind::Own, Box::new(Holds(Some(node)))).detach(),
         }
     }
     let begun = Instant::now();

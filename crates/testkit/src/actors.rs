@@ -2,10 +2,10 @@
 //! therefore deterministic.
 
 pub(crate) mod actor;
+pub(crate) mod backend;
 pub(crate) mod cast;
 pub(crate) mod record;
 pub(crate) mod script;
-pub(crate) mod seam;
 pub(crate) mod stage;
 
 #[cfg(test)]

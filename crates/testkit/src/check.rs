@@ -1,5 +1,7 @@
 //! Checks of what actors observed. Every run also checks the guarantees of the cluster itself.
 
+#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+
 mod handed_out;
 mod holders;
 mod leases;

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message as _;
-use quorate_kv_api::{Command, PutRequest};
+use quorate_kv_api::PutRequest;
+use quorate_kv_api::protocol::Command;
 use quorate_raft_node::core::{CoreError, Input};
 use quorate_types::{Instant, MemberId};
 
@@ -173,7 +173,7 @@ impl Cluster {
         ticket: Option<String>,
         command: Command,
     ) -> Result<(), Violation> {
-        let payload = command.encode_to_vec().into();
+        let payload = command.to_payload();
         let deadline = self.now + PATIENCE;
         self.input(place, Input::Propose { ticket, payload, deadline })
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    AlarmResponse, CommandResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveResponse,
-    MembersResponse, OpResponse, RangeResponse, ResponseOp, TreeResponse, TxnResponse,
+    AlarmResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveResponse, MembersResponse,
+    OpResponse, RangeResponse, ResponseOp, TreeResponse, TxnResponse,
 };
 use quorate_mvcc::{StoreHash, TreeNews, WatchBatch};
 use quorate_types::{CommandId, LogIndex};

@@ -1,7 +1,7 @@
 //! The event loop: members, network and disks in one virtual time.
 
 mod acknowledgements;
-mod actors;
+pub(crate) mod actors;
 mod administration;
 mod audit;
 mod bulk;

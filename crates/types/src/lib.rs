@@ -12,6 +12,7 @@ pub mod mutants;
 mod random;
 mod size;
 mod snapshot;
+mod task;
 mod throttle;
 mod time;
 
@@ -23,5 +24,6 @@ pub use quorate_mutate::{seed, seeded};
 pub use random::SplitMix64;
 pub use size::{ByteSize, ParseByteSizeError};
 pub use snapshot::SnapshotPart;
+pub use task::Task;
 pub use throttle::Throttle;
 pub use time::Instant;

@@ -22,11 +22,13 @@ fuzz_target!(|input: &[u8]| {
     let together = engine();
     let apart = engine();
     let mut outcomes = Vec::new();
-    open(&together).apply(&entries, &mut outcomes).expect("memory does not fail");
+    open(&together).apply_entries(&entries, &mut outcomes).expect("memory does not fail");
     let mut others = Vec::new();
     for entry in &entries {
         let mut store = open(&apart);
-        store.apply(std::slice::from_ref(entry), &mut others).expect("memory does not fail");
+        store
+            .apply_entries(std::slice::from_ref(entry), &mut others)
+            .expect("memory does not fail");
     }
     assert_eq!(outcomes, others);
     assert_eq!(dump(&together), dump(&apart));

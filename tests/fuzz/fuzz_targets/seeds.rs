@@ -12,8 +12,9 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
 use quorate_fuzz::{dump, engine, join, open};
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    AlarmAction, AlarmRequest, Command, CompactionRequest, Compare, CompareResult,
+    AlarmAction, AlarmRequest,  CompactionRequest, Compare, CompareResult,
     DeleteRangeRequest, HashMarkRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, PutRequest, RangeRequest, TargetUnion, TxnRequest,
 };
@@ -143,7 +144,7 @@ fn commands() -> Vec<Vec<u8>> {
         HashMarkRequest::default().into(),
     ];
     let data = |(sequence, command): (u64, &Command)| {
-        let payload = command.encode_to_vec().into();
+        let payload = command.to_payload();
         let command = PeerCommand { origin: 1, incarnation: 1, sequence, floor: 1, payload };
         CommandBatch { commands: vec![command] }.encode_to_vec()
     };

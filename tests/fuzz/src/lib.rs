@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message;
-use quorate_kv_api::{
-    Command, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest,
-};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest};
 use quorate_mvcc::{Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange};
@@ -56,7 +54,7 @@ pub fn engine() -> MemoryEngine {
         .zip(commands)
         .map(|(sequence, command)| {
             let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence };
-            let payload = command.encode_to_vec().into();
+            let payload = command.to_payload();
             let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
             CommittedEntry {
                 position,
@@ -65,7 +63,7 @@ pub fn engine() -> MemoryEngine {
             }
         })
         .collect();
-    store.apply(&entries, &mut Vec::new()).expect("memory does not fail");
+    store.apply_entries(&entries, &mut Vec::new()).expect("memory does not fail");
     engine
 }
 

@@ -19,9 +19,13 @@ const ORDERS: [(&str, &str); 2] = [
     ),
     (
         "crates/quorate/src/",
-        "address ids error status client config data member tools compat simulation seam mutations",
+        "address ids error status client config data member tools compat simulation mutations",
     ),
 ];
+
+/// The crates that only a member needs. The part `client` may not name them.
+const MEMBER_CRATES: [&str; 4] =
+    ["quorate_mvcc", "quorate_raft_node", "quorate_storage", "quorate_transport"];
 
 /// Finds code that uses a later part of its crate: by a path, by a name that the root of the crate
 /// re-exports, or by a method that the later part adds to a type.
@@ -49,6 +53,9 @@ pub fn part_order(project: &Project) -> Vec<Violation> {
         for member in &members {
             violations.extend(member.paths_to_later_parts(&root_names, &order));
             violations.extend(member.calls_by_earlier_parts(&members, &order));
+            if order[member.rank] == "client" {
+                violations.extend(member.crates_of_members());
+            }
         }
     }
     violations.sort();
@@ -78,6 +85,13 @@ impl PartFile<'_> {
             violations.push(self.file.violation(name.line, &rule));
         }
         violations
+    }
+
+    fn crates_of_members(&self) -> Vec<Violation> {
+        let names = self.file.tokens.iter().filter(|it| MEMBER_CRATES.contains(&it.text.as_str()));
+        let names = names.filter(|name| !self.file.test_code.contains(name.line));
+        let rule = |name: &str| format!("`client` may not use `{name}`");
+        names.map(|name| self.file.violation(name.line, &rule(&name.text))).collect()
     }
 
     /// Finds calls of the methods that this file adds to types of earlier parts. Tokens have no
@@ -213,6 +227,13 @@ mod tests {
         assert_eq!(check("fn start() {} Config::start(&config)"), expected);
         assert!(check("range.start; other.own(); Timer::start()").is_empty());
         assert!(check("impl Timer { fn start(&self) {} } timer.start()").is_empty());
+    }
+
+    #[test]
+    fn only_the_client_may_not_name_the_crates_of_a_member() {
+        let text = "use quorate_mvcc::Store;";
+        let found = violations(&[("client/a.rs", text), ("member.rs", text)]);
+        assert_eq!(found, ["client/a.rs:1: `client` may not use `quorate_mvcc`"]);
     }
 
     #[test]

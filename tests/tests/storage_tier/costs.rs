@@ -5,9 +5,9 @@ mod properties;
 mod subject;
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    CommandResponse, OpResponse, PutRequest, RangeRequest, RangeResponse, SortOrder, SortTarget,
-    TxnRequest,
+    OpResponse, PutRequest, RangeRequest, RangeResponse, SortOrder, SortTarget, TxnRequest,
 };
 
 use counting::measure;

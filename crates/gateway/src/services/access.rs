@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate::{Client, Operator};
+use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
 
@@ -44,7 +45,9 @@ impl Access {
     pub(crate) async fn admit<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
         let (Identified { client, is_valid }, message) = self.identify(request).await?;
         if !is_valid {
-            client.seam().query_auth(&AuthQuery::MayInspect).await.map_err(refusal::status)?;
+            let permitted =
+                client.backend().query(Query::Auth(AuthQuery::MayInspect), client.timeout());
+            permitted.await.map_err(refusal::status)?;
         }
         Ok((client, message))
     }

@@ -6,7 +6,7 @@ use quorate::api::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,
     LeaseRevokeResponse, LeaseTimeToLiveResponse,
 };
-use quorate::seam::{Request as SeamRequest, Response as SeamResponse};
+use quorate_kv_api::protocol::{Query, Response as QueryResponse};
 use quorate_kv_api::{LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -62,9 +62,9 @@ impl Lease for Access {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (client, _) = self.admit(request).await?;
-        let known = client.seam().submit_known(SeamRequest::Leases, client.timeout());
-        match known.await.map_err(refusal::status)?.value {
-            SeamResponse::Leases(leases) => Ok(Response::new(leases)),
+        let known = client.backend().query(Query::Known(Box::new(Query::Leases)), client.timeout());
+        match known.await.map_err(refusal::status)?.into_known().0 {
+            QueryResponse::Leases(leases) => Ok(Response::new(leases)),
             other => unreachable!("a request is answered in kind: {other:?}"),
         }
     }

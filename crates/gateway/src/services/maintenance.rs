@@ -6,8 +6,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use quorate::api::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use quorate::monitoring::{Problem, StoreHash};
-use quorate::seam::{Request as SeamRequest, Response as SeamResponse};
 use quorate::{Client, MemberId, Operator};
+use quorate_kv_api::protocol::{Query, Response as QueryResponse};
 use quorate_kv_api::{AuthQuery, HashKvRequest, HashKvResponse};
 use tonic::{Request, Response, Status};
 
@@ -56,8 +56,8 @@ impl Maintenance for Access {
     ) -> Result<Response<DefragmentResponse>, Status> {
         let (client, _) = self.admit_long(request).await?;
         let store = self.operator.metrics().store.ok_or_else(refusal::stopped)?;
-        let swept = SeamRequest::Swept(store.compact_revision);
-        client.seam().submit(swept, client.timeout()).await.map_err(refusal::status)?;
+        let swept = Query::GarbageCollection(store.compact_revision);
+        client.backend().query(swept, client.timeout()).await.map_err(refusal::status)?;
         // As in etcd, this response and that of a leadership transfer have no header.
         Ok(Response::new(DefragmentResponse::default()))
     }
@@ -89,7 +89,8 @@ impl Maintenance for Access {
         let (client, _) = self.admit_root(request).await?;
         // The member may have enabled authentication before it took its view.
         let parts = snapshot::stream(self.operator.backup_source()).then(move |part| {
-            let permitted = client.seam().query_auth(&AuthQuery::MayAdminister);
+            let permitted =
+                client.backend().query(Query::Auth(AuthQuery::MayAdminister), client.timeout());
             async move { permitted.await.map_err(refusal::status).and(part) }
         });
         Ok(Response::new(parts.boxed()))
@@ -189,9 +190,10 @@ pub(crate) fn alarms(operator: &Operator) -> Vec<AlarmMember> {
 
 /// Returns the hash of the store; without a leader, that of this member's state.
 async fn hash(client: &Client, revision: i64) -> Result<StoreHash, Status> {
-    let hash = client.seam().submit_known(SeamRequest::Hash(revision), client.timeout());
-    match hash.await.map_err(refusal::status)?.value {
-        SeamResponse::Hash(hash) => Ok(hash),
+    let hash =
+        client.backend().query(Query::Known(Box::new(Query::Hash(revision))), client.timeout());
+    match hash.await.map_err(refusal::status)?.into_known().0 {
+        QueryResponse::Hash(hash) => Ok(hash),
         other => unreachable!("a request is answered in kind: {other:?}"),
     }
 }

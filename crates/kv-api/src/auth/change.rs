@@ -4,7 +4,7 @@ use std::fmt;
 
 use prost::Message;
 
-use crate::{Api, KvError, Limits, Permission};
+use crate::{Api, CommandRequest, KvError, Limits, Permission};
 
 /// A change of the users and roles of one API. All its steps take effect, or none does.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -134,6 +134,12 @@ impl AuthChange {
     /// [`KvError::RequestTooLarge`] beyond [`Limits::AUTH_CHANGE_SIZE_MAX`].
     pub fn validate(&self) -> Result<(), KvError> {
         check_size(self)
+    }
+}
+
+impl CommandRequest for AuthChange {
+    fn check(&self, _limits: &Limits) -> Result<(), KvError> {
+        self.validate()
     }
 }
 

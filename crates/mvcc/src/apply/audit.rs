@@ -1,9 +1,8 @@
 //! Records of what callers have changed, and of what they were refused.
 
 use bytes::Bytes;
-use quorate_kv_api::{
-    AuthError, Caller, CommandKind, CommandResponse, KvError, Login, NativeCommand, Proposal,
-};
+use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{AuthError, Caller, KvError, Login};
 
 use crate::apply::execute::Execution;
 
@@ -70,40 +69,36 @@ impl Journal {
     pub(crate) fn note(
         &mut self,
         execution: &Execution<'_, '_>,
-        proposal: &Proposal,
+        command: &Command,
         result: &Result<CommandResponse, KvError>,
     ) {
-        let outcome = match (result, &proposal.auth) {
-            (Ok(_), Some(change)) => {
+        let outcome = match (result, command) {
+            (Ok(_), Command::Auth(change)) => {
                 self.logins.extend(change.login.clone());
                 let steps: Vec<String> = change.steps.iter().map(ToString::to_string).collect();
                 let text = format!("{:?}: {}", change.api(), steps.join("; "));
                 (!steps.is_empty()).then_some(AuditOutcome::Administered(text))
             }
             _ if !self.is_auditing => None,
-            (Ok(_), None) => effect(execution, proposal),
+            (Ok(_), _) => effect(execution, command),
             (Err(KvError::Auth(cause)), _) if cause.is_denial() => {
                 Some(AuditOutcome::Denied(cause.clone()))
             }
             (Err(_), _) => None,
         };
         let Some(outcome) = outcome else { return };
-        let caller = proposal.caller.clone();
-        self.records.push(AuditRecord::new(caller, proposal.name(), execution.revision(), outcome));
+        let caller = execution.caller.clone();
+        self.records.push(AuditRecord::new(caller, command.name(), execution.revision(), outcome));
     }
 }
 
-fn effect(execution: &Execution<'_, '_>, proposal: &Proposal) -> Option<AuditOutcome> {
-    if let Some(command @ NativeCommand::SetLimits(_)) = &proposal.native {
-        return Some(AuditOutcome::Administered(format!("{command:?}")));
-    }
-    match &proposal.command.kind {
-        Some(
-            command @ (CommandKind::Compaction(_)
-            | CommandKind::Alarm(_)
-            | CommandKind::MembersChange(_)),
-        ) => Some(AuditOutcome::Administered(format!("{command:?}"))),
-        Some(CommandKind::Tree(request)) => {
+fn effect(execution: &Execution<'_, '_>, command: &Command) -> Option<AuditOutcome> {
+    match command {
+        Command::Compaction(_)
+        | Command::Alarm(_)
+        | Command::MembersChange(_)
+        | Command::SetLimits(_) => Some(AuditOutcome::Administered(format!("{command:?}"))),
+        Command::Tree(request) => {
             Some(AuditOutcome::Changed { keys: vec![request.path.clone().into()], count: 1 })
         }
         _ if execution.changes() == 0 => None,

@@ -1,7 +1,7 @@
 //! Compaction: moving the compact revision. The garbage collector
 //! ([`GarbageCollector`](crate::GarbageCollector)) removes the records later.
 
-use quorate_kv_api::{CommandResponse, CompactionRequest, CompactionResponse, KvError};
+use quorate_kv_api::{CompactionRequest, CompactionResponse, KvError};
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
@@ -9,7 +9,10 @@ use crate::history::holds::strictest;
 use crate::tables::meta::Head;
 
 impl Execute for CompactionRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(
+        &self,
+        execution: &mut Execution<'_, '_>,
+    ) -> Result<CompactionResponse, RequestError> {
         let mut head = *execution.head;
         compact(&mut head, self)?;
         execution.check_holds(self.revision)?;
@@ -17,7 +20,7 @@ impl Execute for CompactionRequest {
         execution.cluster.accounts.compact(self.revision);
         *execution.head = head;
         assert_eq!(execution.changes(), 0, "a compaction keeps the revision");
-        Ok(CompactionResponse { header: execution.header() }.into())
+        Ok(CompactionResponse { header: execution.header() })
     }
 }
 

@@ -8,9 +8,10 @@ use quorate_kv_api::delivery::{
     self, Advance, CONSUMER, DeliveryRequest, DeliveryStep, EXEMPT_RECORD_SIZE_MAX,
     EXEMPT_RECORDS_MAX, FAILED, POSITION,
 };
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    Caller, CommandResponse, HoldRequest, KvError, LeaseGrantRequest, LeaseGrantResponse, Limits,
-    PutRequest, TxnResponse, bookkeeping, prefix_end,
+    Caller, HoldRequest, KvError, LeaseGrantRequest, LeaseGrantResponse, Limits, PutRequest,
+    TxnResponse, bookkeeping, prefix_end,
 };
 use quorate_storage::KeyRange;
 
@@ -43,7 +44,6 @@ impl Execution<'_, '_> {
                 let header = self.header();
                 return Ok(TxnResponse { header, succeeded, responses: Vec::new() }.into());
             }
-            Some(_) => return Err(KvError::MalformedCommand.into()),
         }
         Ok(self.header().into())
     }
@@ -126,11 +126,9 @@ impl Execution<'_, '_> {
         self.hold(caller, hold)?;
         self.track(&hold.key, request)?;
         // The lease is granted in a full store, too: there is at most one for each hold.
-        let response = LeaseGrantRequest { id: 0, ttl }.execute(self)?;
-        if let CommandResponse::LeaseGrant(granted) = &response {
-            self.cluster.holds.change(&hold.key, |hold| hold.set_consumer(granted.id));
-        }
-        Ok(response)
+        let granted = LeaseGrantRequest { id: 0, ttl }.execute(self)?;
+        self.cluster.holds.change(&hold.key, |hold| hold.set_consumer(granted.id));
+        Ok(granted.into())
     }
 
     /// Returns whether the caller is still the consumer.

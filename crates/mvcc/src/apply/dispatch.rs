@@ -1,14 +1,14 @@
 //! The way of a command from its payload to its result.
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
-    AUTH_VERSION, Caller, CommandResponse, GUARDED_VERSION, KvError, NATIVE_VERSION, Proposal,
-    TREE_VERSION,
+    AUTH_VERSION, Caller, GUARDED_VERSION, KvError, Limits, NATIVE_VERSION, TREE_VERSION,
+    with_commands,
 };
 use quorate_storage::KeyRange;
 
-use super::execute::Execution;
-use super::of_kind;
+use super::execute::{Execute as _, Execution};
 use crate::{Journal, Operation, RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -18,12 +18,13 @@ impl Execution<'_, '_> {
         payload: &Bytes,
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
-        let proposal = match Proposal::from_payload(payload) {
+        let Proposal { command, since, caller } = match Proposal::from_payload(payload) {
             Ok(proposal) => proposal,
             Err(refused) => return Ok(Err(refused)),
         };
+        self.caller = caller;
         let before = *self.head;
-        let result = match self.dispatch(&proposal) {
+        let result = match self.dispatch(command.as_ref(), since) {
             Ok(response) => self.cluster.accounts.check().map(|()| response),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(RequestError::Failed(cause)) => return Err(cause),
@@ -33,10 +34,12 @@ impl Execution<'_, '_> {
             && self.changes() > 0
             && self.cluster.members().version() >= NATIVE_VERSION
         {
-            let user = proposal.caller.user().unwrap_or_default();
+            let user = self.caller.user().unwrap_or_default();
             self.cluster.timeline.note_user(before.revision + 1, user);
         }
-        journal.note(&self, &proposal, &result);
+        if let Some(command) = &command {
+            journal.note(&self, command, &result);
+        }
         assert_eq!(self.head.revision, before.revision, "the revision moves after the command");
         match result {
             Ok(_) => self.head.revision = self.revision(),
@@ -57,31 +60,26 @@ impl Execution<'_, '_> {
         self.cluster.members().version() >= GUARDED_VERSION
     }
 
-    fn dispatch(&mut self, proposal: &Proposal) -> Result<CommandResponse, RequestError> {
-        let command = &proposal.command;
+    fn dispatch(
+        &mut self,
+        command: Option<&Command>,
+        since: u32,
+    ) -> Result<CommandResponse, RequestError> {
         // A command that requires a newer cluster version is refused, even by members that support
         // it, so that members of different versions decide in the same way.
-        if command.since > self.cluster.members().version() {
-            let is_about_members = command.since < TREE_VERSION;
+        if since > self.cluster.members().version() {
+            let is_about_members = since < TREE_VERSION;
             let cause =
                 if is_about_members { KvError::MembersNotKept } else { KvError::NotKnownToAll };
             return Err(cause.into());
         }
-        if let Some(change) = &proposal.auth {
-            // No alarm blocks this: root must be able to log in to clear one.
-            self.authorize(&proposal.caller, Operation::Manage(change.api()))?;
-            self.cluster.auth.change(change)?;
-            return Ok(self.header().into());
+        let command = command.ok_or(KvError::MalformedCommand)?;
+        self.authorize(&self.caller, Operation::Apply(command))?;
+        // The checks of earlier commands depend on limits that may differ between members.
+        if command.since() >= NATIVE_VERSION {
+            command.request().check(&Limits::default())?;
         }
-        if let Some(native) = &proposal.native {
-            self.authorize(&proposal.caller, Operation::Native(native))?;
-            return self.native(&proposal.caller, native);
-        }
-        let Some(kind) = &command.kind else { return Err(KvError::MalformedCommand.into()) };
-        self.authorize(&proposal.caller, Operation::Command(kind))?;
-        let executed = of_kind(kind);
-        self.cluster.alarms.check(command, executed.changes_content())?;
-        executed.execute(self)
+        execute(command, self)
     }
 
     pub(super) fn authorize(
@@ -101,3 +99,23 @@ impl Execution<'_, '_> {
         self.cluster.auth.state.authorize(caller, operation, &first)
     }
 }
+
+macro_rules! define_execution {
+    ($($(#[$doc:meta])* $name:ident($request:ident) -> $response:ident:
+        $level:ident($number:literal), $since:literal, $urgency:ident;)*) => {
+        /// Executes a command, unless an alarm blocks it.
+        fn execute(
+            command: &Command,
+            execution: &mut Execution<'_, '_>,
+        ) -> Result<CommandResponse, RequestError> {
+            match command {
+                $(Command::$name(request) => {
+                    execution.cluster.alarms.check(command, request.changes_content())?;
+                    request.execute(execution).map(Into::into)
+                })*
+            }
+        }
+    };
+}
+
+with_commands!(define_execution);

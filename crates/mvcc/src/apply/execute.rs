@@ -1,6 +1,7 @@
 //! Execution of a single command.
 
-use quorate_kv_api::{CommandResponse, ResponseHeader};
+use quorate_kv_api::protocol::CommandRow;
+use quorate_kv_api::{Caller, ResponseHeader};
 use quorate_types::CommandId;
 
 use crate::RequestError;
@@ -12,13 +13,13 @@ use crate::tables::meta::Head;
 use crate::v2::Tree;
 
 /// A command that can be executed.
-pub(crate) trait Execute {
+pub(crate) trait Execute: CommandRow {
     /// Executes the command. A change increases the revision by one. If the command fails after its
     /// first change, the caller must roll back its changes.
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError>;
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<Self::Response, RequestError>;
 
-    /// Returns whether the command could increase the difference between members with different
-    /// data.
+    /// Returns whether the alarm `Corrupt` blocks the command, because it could increase the
+    /// difference between members with different data.
     fn changes_content(&self) -> bool {
         true
     }
@@ -36,6 +37,8 @@ pub(crate) struct Execution<'a, 'p> {
     pub(crate) tree: &'a mut Tree,
     /// The id of the command.
     pub(crate) id: CommandId,
+    /// The caller of the command.
+    pub(crate) caller: Caller,
     /// The space left in the response.
     pub(crate) room: Room,
     /// The number of changes so far, which is the sub revision of the next change.
@@ -50,7 +53,7 @@ impl<'a, 'p> Execution<'a, 'p> {
         id: CommandId,
         room: Room,
     ) -> Self {
-        Self { changeset, head, cluster, tree, id, room, changes: 0 }
+        Self { changeset, head, cluster, tree, id, caller: Caller::default(), room, changes: 0 }
     }
 
     /// Returns the revision that ranges within the command see.

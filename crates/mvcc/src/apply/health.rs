@@ -1,8 +1,7 @@
 //! Commands about cluster health: alarms and the comparison of the members' hashes.
 
 use quorate_kv_api::{
-    AlarmRequest, AlarmResponse, CommandResponse, HashMarkRequest, HashReportRequest,
-    ResponseHeader,
+    AlarmRequest, AlarmResponse, HashMarkRequest, HashReportRequest, ResponseHeader,
 };
 
 use crate::RequestError;
@@ -10,9 +9,9 @@ use crate::apply::execute::{Execute, Execution};
 use crate::members::comparison::{HashMark, UNKNOWN_MEMBER, Verdict};
 
 impl Execute for AlarmRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<AlarmResponse, RequestError> {
         let alarms = execution.cluster.alarms.apply(self)?;
-        Ok(AlarmResponse { header: execution.header(), alarms }.into())
+        Ok(AlarmResponse { header: execution.header(), alarms })
     }
 
     fn changes_content(&self) -> bool {
@@ -22,7 +21,7 @@ impl Execute for AlarmRequest {
 
 /// Starts a hash comparison at the log entry being applied.
 impl Execute for HashMarkRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         let index = execution.head.applied.index.get();
         let revision = execution.head.revision;
         let members = execution.cluster.members().clone();
@@ -30,7 +29,7 @@ impl Execute for HashMarkRequest {
             execution.cluster.alarms.raise_corrupt(UNKNOWN_MEMBER);
         }
         execution.cluster.comparison.begin(HashMark { index, revision });
-        Ok(ResponseHeader::at(revision).into())
+        Ok(ResponseHeader::at(revision))
     }
 
     fn changes_content(&self) -> bool {
@@ -41,7 +40,7 @@ impl Execute for HashMarkRequest {
 /// Records a member's hash. Members that differ from a majority repair themselves. Without a
 /// majority, and in clusters of earlier versions, a difference raises the `Corrupt` alarm.
 impl Execute for HashReportRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         let is_guarded = execution.is_guarded();
         let cluster = &mut *execution.cluster;
         let members = cluster.members().clone();
@@ -56,7 +55,7 @@ impl Execute for HashReportRequest {
                 cluster.alarms.raise_corrupt(member);
             }
         }
-        Ok(ResponseHeader::at(execution.revision()).into())
+        Ok(ResponseHeader::at(execution.revision()))
     }
 
     fn changes_content(&self) -> bool {

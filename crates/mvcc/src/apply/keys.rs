@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    CommandResponse, DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError,
-    OpRequest, OpResponse, PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp,
-    TxnRequest, TxnResponse,
+    DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError, OpRequest, OpResponse,
+    PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 
 use crate::apply::execute::{Execute, Execution};
@@ -19,21 +18,24 @@ use crate::tables::meta::Head;
 use crate::{LIVE, RequestError, StoreError};
 
 impl Execute for PutRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<PutResponse, RequestError> {
         execution.check_put(self)?;
-        Ok(execution.put(self)?.into())
+        execution.put(self)
     }
 }
 
 impl Execute for DeleteRangeRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        Ok(execution.delete_range(self)?.into())
+    fn execute(
+        &self,
+        execution: &mut Execution<'_, '_>,
+    ) -> Result<DeleteRangeResponse, RequestError> {
+        execution.delete_range(self)
     }
 }
 
 impl Execute for TxnRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
-        Ok(execution.txn(self)?.into())
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<TxnResponse, RequestError> {
+        execution.txn(self)
     }
 
     fn changes_content(&self) -> bool {

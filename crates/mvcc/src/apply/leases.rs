@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    CommandResponse, KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
-    LeaseRevokeResponse, ResponseHeader,
+    KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
+    ResponseHeader,
 };
 use quorate_types::LogIndex;
 
@@ -14,7 +14,10 @@ use crate::tables::codec::following;
 use crate::{LEASE_KEYS, RequestError, StoreError};
 
 impl Execute for LeaseGrantRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(
+        &self,
+        execution: &mut Execution<'_, '_>,
+    ) -> Result<LeaseGrantResponse, RequestError> {
         let renewed_at = execution.index();
         let leases = &mut execution.changeset.leases;
         let id = match self.id {
@@ -27,23 +30,29 @@ impl Execute for LeaseGrantRequest {
         let ttl = self.ttl;
         leases.set(id, Lease { granted_ttl: ttl, renewed_at, remaining_ttl: None });
         let header = execution.header();
-        Ok(LeaseGrantResponse { header, id, ttl, error: String::new() }.into())
+        Ok(LeaseGrantResponse { header, id, ttl, error: String::new() })
     }
 }
 
 impl Execute for LeaseRevokeRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(
+        &self,
+        execution: &mut Execution<'_, '_>,
+    ) -> Result<LeaseRevokeResponse, RequestError> {
         if !execution.changeset.leases.contains(self.id) {
             return Err(KvError::LeaseNotFound { lease: self.id }.into());
         }
         execution.end_lease(self.id)?;
-        Ok(LeaseRevokeResponse { header: execution.header() }.into())
+        Ok(LeaseRevokeResponse { header: execution.header() })
     }
 }
 
 /// Renews a lease. As in etcd, a missing lease is not an error.
 impl Execute for LeaseKeepAliveRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(
+        &self,
+        execution: &mut Execution<'_, '_>,
+    ) -> Result<LeaseKeepAliveResponse, RequestError> {
         let id = self.id;
         let renewed_at = execution.index();
         let mut ttl = 0;
@@ -51,7 +60,7 @@ impl Execute for LeaseKeepAliveRequest {
             ttl = lease.granted_ttl;
             execution.changeset.leases.set(id, Lease { renewed_at, remaining_ttl: None, ..lease });
         }
-        Ok(LeaseKeepAliveResponse { header: execution.header(), id, ttl }.into())
+        Ok(LeaseKeepAliveResponse { header: execution.header(), id, ttl })
     }
 
     fn changes_content(&self) -> bool {
@@ -62,24 +71,24 @@ impl Execute for LeaseKeepAliveRequest {
 /// Deletes an expired lease, unless it was renewed after the leader found it expired.
 impl Execute for LeaseExpireRequest {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M84))]
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         if self.of_node {
             let renewed_at = LogIndex::new(self.renewed_at);
             execution.tree.expire(&execution.changeset.shared.tables, self.id, renewed_at)?;
-            return Ok(ResponseHeader::at(execution.revision()).into());
+            return Ok(ResponseHeader::at(execution.revision()));
         }
         let found = execution.changeset.leases.get(self.id);
         let is_over = |lease: Lease| lease.renewed_at == LogIndex::new(self.renewed_at);
         if found.is_some_and(is_over) {
             execution.end_lease(self.id)?;
         }
-        Ok(ResponseHeader::at(execution.revision()).into())
+        Ok(ResponseHeader::at(execution.revision()))
     }
 }
 
 /// Records remaining times to live, except for leases renewed since they were measured.
 impl Execute for LeaseCheckpointRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         for checkpoint in &self.checkpoints {
             let id = checkpoint.id;
             let remaining_ttl = checkpoint.remaining_ttl;
@@ -98,7 +107,7 @@ impl Execute for LeaseCheckpointRequest {
                 }
             }
         }
-        Ok(ResponseHeader::at(execution.revision()).into())
+        Ok(ResponseHeader::at(execution.revision()))
     }
 
     fn changes_content(&self) -> bool {

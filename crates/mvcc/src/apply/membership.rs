@@ -2,18 +2,18 @@
 //! alarm may require a membership change.
 
 use quorate_kv_api::{
-    CommandResponse, KvError, MemberPublishRequest, MembersChangeRequest, MembersFoundRequest,
-    MembersResponse, ResponseHeader, VersionRequest,
+    KvError, MemberPublishRequest, MembersChangeRequest, MembersFoundRequest, MembersResponse,
+    ResponseHeader, VersionRequest,
 };
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
 
 impl Execute for MembersFoundRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         let index = execution.head.applied.index.get();
         execution.cluster.members_mut().found(self, index)?;
-        Ok(ResponseHeader::at(execution.revision()).into())
+        Ok(ResponseHeader::at(execution.revision()))
     }
 
     fn changes_content(&self) -> bool {
@@ -22,7 +22,7 @@ impl Execute for MembersFoundRequest {
 }
 
 impl Execute for MembersChangeRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<MembersResponse, RequestError> {
         let index = execution.head.applied.index.get();
         let members = execution.cluster.members_mut();
         members.change(self, index)?;
@@ -31,8 +31,7 @@ impl Execute for MembersChangeRequest {
             changed: members.changed(),
             version: members.version(),
             header: execution.header(),
-        }
-        .into())
+        })
     }
 
     fn changes_content(&self) -> bool {
@@ -42,13 +41,13 @@ impl Execute for MembersChangeRequest {
 
 /// Updates the attributes of a member. A member can publish only its own.
 impl Execute for MemberPublishRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         let told = self.member.as_ref().ok_or(KvError::InvalidMember)?;
         if told.id != execution.id.origin.get() {
             return Err(KvError::InvalidMember.into());
         }
         execution.cluster.members_mut().publish(told)?;
-        Ok(ResponseHeader::at(execution.revision()).into())
+        Ok(ResponseHeader::at(execution.revision()))
     }
 
     fn changes_content(&self) -> bool {
@@ -57,9 +56,9 @@ impl Execute for MemberPublishRequest {
 }
 
 impl Execute for VersionRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         execution.cluster.members_mut().raise_version(self.version)?;
-        Ok(ResponseHeader::at(execution.revision()).into())
+        Ok(ResponseHeader::at(execution.revision()))
     }
 
     fn changes_content(&self) -> bool {

@@ -1,13 +1,14 @@
 //! Restores: keys get the values that they had at an earlier revision.
 
+use quorate_kv_api::DiffQuery;
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Caller, CommandKind, CommandRequest as _, Difference, GuardedRestoreRequest, KvError,
-    PutRequest, Restored,
+    Caller, CommandRequest as _, Difference, GuardedRestoreRequest, KvError, PutRequest, Restored,
 };
 
 use crate::apply::execute::Execution;
 use crate::history::check_readable;
-use crate::history::differences::{DiffQuery, has_other_version, read_page};
+use crate::history::differences::{has_other_version, read_page};
 use crate::{Operation, RequestError};
 
 impl Execution<'_, '_> {
@@ -62,7 +63,7 @@ impl Execution<'_, '_> {
             let put = PutRequest::new(old.key, old.value).lease(old.lease);
             cost += space_of(&put);
             if put.lease != 0 {
-                execution.authorize(caller, Operation::Command(&CommandKind::Put(put)))?;
+                execution.authorize(caller, Operation::Apply(&Command::Put(put)))?;
             }
             if room.is_some_and(|room| cost > room) { Err(KvError::NoSpace.into()) } else { Ok(()) }
         })?;

@@ -1,12 +1,12 @@
 //! Changes to the v2 store.
 
-use quorate_kv_api::{CommandResponse, TreeRequest, TreeResponse};
+use quorate_kv_api::{TreeRequest, TreeResponse};
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
 
 impl Execute for TreeRequest {
-    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<TreeResponse, RequestError> {
         let shared = execution.changeset.shared;
         let log_index = execution.head.applied.index;
         let changed = execution.tree.change(&shared.tables, self, log_index);
@@ -18,6 +18,6 @@ impl Execute for TreeRequest {
         }
         let header = execution.header();
         let index = execution.tree.head.index;
-        Ok(TreeResponse { header, index, event }.into())
+        Ok(TreeResponse { header, index, event })
     }
 }

@@ -5,20 +5,28 @@
 
 use quorate_kv_api::Access::{Read, Write};
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POSITION};
+use quorate_kv_api::protocol::{Command, Query, ViewQuery};
 use quorate_kv_api::{
-    Access, AlarmAction, Api, AuthQuery, CommandKind, DeleteRangeRequest, GuardedRestoreRequest,
-    KeySpan, LeaseTimeToLiveRequest, NativeCommand, OpRequest, PutRequest, RangeRequest,
-    TxnRequest, prefix_end,
+    Access, AlarmAction, Api, AuthQuery, DeleteRangeRequest, GuardedRestoreRequest, KeySpan,
+    LeaseTimeToLiveRequest, OpRequest, PutRequest, RangeRequest, TreeRead, TreeWait, TxnRequest,
+    prefix_end,
 };
 
-use crate::{NativeQuery, RequestError};
+use crate::RequestError;
 
 /// Something that a caller wants to do.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
+#[allow(deprecated, reason = "three variants keep their released types")]
 pub enum Operation<'a> {
     /// Applies a command.
-    Command(&'a CommandKind),
+    #[doc(hidden)]
+    Apply(&'a Command),
+    /// Reads history or usage.
+    #[doc(hidden)]
+    View(&'a ViewQuery),
+    /// Applies a command of the released form.
+    Command(&'a quorate_kv_api::CommandKind),
     /// Reads keys.
     Range(&'a RangeRequest),
     /// Runs a read-only transaction.
@@ -45,9 +53,9 @@ pub enum Operation<'a> {
     /// Reads users and roles.
     Query(&'a AuthQuery),
     /// Applies a native command.
-    Native(&'a NativeCommand),
+    Native(&'a quorate_kv_api::NativeCommand),
     /// Reads history or usage.
-    NativeQuery(&'a NativeQuery),
+    NativeQuery(&'a quorate_kv_api::NativeQuery),
 }
 
 /// One requirement of an operation.
@@ -81,11 +89,34 @@ pub(super) enum Need<'a> {
 
 type Checked = Result<(), RequestError>;
 
+impl<'a> Operation<'a> {
+    /// Returns what the caller of a query must be permitted to do.
+    #[doc(hidden)]
+    pub fn of(query: &'a Query) -> Self {
+        match query {
+            Query::Range(read) => Self::Range(&read.range),
+            Query::ReadTxn(txn) => Self::Txn(txn),
+            Query::LeaseTimeToLive(request) => Self::TimeToLive(request),
+            Query::Leases => Self::Leases,
+            Query::Alarms | Query::Members | Query::HealthReport => Self::Inspect,
+            Query::Hash(_) | Query::GarbageCollection(_) => Self::Administer,
+            Query::Watch(query) | Query::WatchNow(query) => Self::Watch(&query.span),
+            Query::Tree(TreeRead { path, recursive, .. })
+            | Query::TreeWait(TreeWait { path, recursive, .. }) => {
+                Self::Nodes { path, recursive: *recursive }
+            }
+            Query::Auth(query) => Self::Query(query),
+            Query::View(query) => Self::View(query),
+            Query::Known(query) => Self::of(query),
+        }
+    }
+}
+
 impl Operation<'_> {
     /// Returns the name for the audit: `Put`, `Range`.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Command(command) => command.name(),
+            Self::Apply(command) => command.name(),
             Self::Range(_) => "Range",
             Self::Txn(_) => "Txn",
             Self::Watch(_) => "Watch",
@@ -95,8 +126,20 @@ impl Operation<'_> {
             Self::Inspect | Self::Query(AuthQuery::MayInspect) => "Inspect",
             Self::Administer | Self::Query(AuthQuery::MayAdminister) => "Administer",
             Self::Manage(_) | Self::Query(_) => "Auth",
-            Self::Native(command) => command.name(),
-            Self::NativeQuery(query) => query.name(),
+            Self::View(query) => query.name(),
+            Self::Command(_) | Self::Native(_) | Self::NativeQuery(_) => {
+                self.in_present_form(|it| it.name())
+            }
+        }
+    }
+
+    /// Calls `look` with this operation, after converting a released command or query in it.
+    fn in_present_form<T>(self, look: impl FnOnce(Operation<'_>) -> T) -> T {
+        match self {
+            Self::Command(kind) => look(Operation::Apply(&kind.clone().into())),
+            Self::Native(command) => look(Operation::Apply(&command.clone().into())),
+            Self::NativeQuery(query) => look(Operation::View(&query.clone().into())),
+            other => look(other),
         }
     }
 
@@ -104,7 +147,7 @@ impl Operation<'_> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M203, M204, M205, M212))]
     pub(super) fn needs(self, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
         match self {
-            Self::Command(command) => of_command(command, check),
+            Self::Apply(command) => of_command(command, check),
             // Watches and recipes ask for the revision, whatever keys their caller may read.
             Self::Range(range) if range.is_header_only() => Ok(()),
             Self::Range(range) => check(keys(Read, &range.key, &range.range_end)),
@@ -119,8 +162,10 @@ impl Operation<'_> {
             Self::Administer => check(Need::Root),
             Self::Manage(api) => check(Need::RootOf(api)),
             Self::Query(query) => of_query(query).map_or(Ok(()), check),
-            Self::Native(command) => of_native(command, check),
-            Self::NativeQuery(query) => {
+            Self::Command(_) | Self::Native(_) | Self::NativeQuery(_) => {
+                self.in_present_form(|it| it.needs(check))
+            }
+            Self::View(query) => {
                 query.span().as_ref().map_or(Operation::Inspect, Operation::Watch).needs(check)
             }
         }
@@ -128,30 +173,49 @@ impl Operation<'_> {
 }
 
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M213, M302))]
-fn of_command(command: &CommandKind, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
     match command {
-        CommandKind::Put(put) => of_put(put, check),
-        CommandKind::DeleteRange(delete) => of_delete(delete, check),
-        CommandKind::Txn(txn) => of_txn(txn, check),
-        CommandKind::LeaseGrant(_) => check(Need::AnyUser),
-        CommandKind::LeaseRevoke(request) => check(attached(Write, request.id)),
-        CommandKind::LeaseKeepAlive(request) => check(attached(Write, request.id)),
-        CommandKind::Alarm(alarm) if alarm.action == AlarmAction::Get as i32 => {
-            check(Need::AnyUser)
-        }
-        CommandKind::Tree(request) => {
+        Command::Put(put) => of_put(put, check),
+        Command::DeleteRange(delete) => of_delete(delete, check),
+        Command::Txn(txn) => of_txn(txn, check),
+        Command::LeaseGrant(_) => check(Need::AnyUser),
+        Command::LeaseRevoke(request) => check(attached(Write, request.id)),
+        Command::LeaseKeepAlive(request) => check(attached(Write, request.id)),
+        Command::Alarm(alarm) if alarm.action == AlarmAction::Get as i32 => check(Need::AnyUser),
+        Command::Tree(request) => {
             check(Need::Nodes { access: Write, path: &request.path, recursive: request.recursive })
         }
-        CommandKind::Alarm(_)
-        | CommandKind::Compaction(_)
-        | CommandKind::LeaseCheckpoint(_)
-        | CommandKind::LeaseExpire(_)
-        | CommandKind::HashMark(_)
-        | CommandKind::HashReport(_)
-        | CommandKind::MembersFound(_)
-        | CommandKind::MembersChange(_)
-        | CommandKind::MemberPublish(_)
-        | CommandKind::Version(_) => check(Need::Root),
+        Command::Auth(change) => check(Need::RootOf(change.api())),
+        // A restore needs both rights, because its counts and its condition reveal earlier content.
+        // The leases of its keys are checked when it has found them.
+        Command::Restore(request)
+        | Command::GuardedRestore(GuardedRestoreRequest { restore: request, .. }) => {
+            check(keys(Write, &request.key, &request.range_end))?;
+            check(keys(Read, &request.key, &request.range_end))
+        }
+        Command::HoldHistory(request) => check(keys(Write, &request.key, b"")),
+        Command::Delivery(DeliveryRequest { folder, prefix, step, revisions_max: _ }) => {
+            check(keys(Write, &delivery::key(folder, POSITION), b""))?;
+            if let Some(DeliveryStep::Advance(Advance { position, failed: Some(_), .. })) = step {
+                check(keys(Write, &delivery::failed_key(folder, *position), b""))?;
+            }
+            // The position reveals when the prefix has changed.
+            let first = if prefix.is_empty() { &[0] } else { &prefix[..] };
+            check(keys(Read, first, &prefix_end(prefix)))
+        }
+        Command::Alarm(_)
+        | Command::MarkTime(_)
+        | Command::SetLimits(_)
+        | Command::ReleaseHistory(_)
+        | Command::Compaction(_)
+        | Command::LeaseCheckpoint(_)
+        | Command::LeaseExpire(_)
+        | Command::HashMark(_)
+        | Command::HashReport(_)
+        | Command::MembersFound(_)
+        | Command::MembersChange(_)
+        | Command::MemberPublish(_)
+        | Command::Version(_) => check(Need::Root),
     }
 }
 
@@ -190,29 +254,6 @@ fn of_txn(txn: &TxnRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Chec
         }
     }
     Ok(())
-}
-
-/// A restore needs both rights, because its counts and its condition reveal earlier content.
-/// The leases of its keys are checked when it has found them.
-fn of_native(command: &NativeCommand, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
-    match command {
-        NativeCommand::Restore(request)
-        | NativeCommand::GuardedRestore(GuardedRestoreRequest { restore: request, .. }) => {
-            check(keys(Write, &request.key, &request.range_end))?;
-            check(keys(Read, &request.key, &request.range_end))
-        }
-        NativeCommand::HoldHistory(request) => check(keys(Write, &request.key, b"")),
-        NativeCommand::Delivery(DeliveryRequest { folder, prefix, step, revisions_max: _ }) => {
-            check(keys(Write, &delivery::key(folder, POSITION), b""))?;
-            if let Some(DeliveryStep::Advance(Advance { position, failed: Some(_), .. })) = step {
-                check(keys(Write, &delivery::failed_key(folder, *position), b""))?;
-            }
-            // The position reveals when the prefix has changed.
-            let first = if prefix.is_empty() { &[0] } else { &prefix[..] };
-            check(keys(Read, first, &prefix_end(prefix)))
-        }
-        _ => check(Need::Root),
-    }
 }
 
 fn of_query(query: &AuthQuery) -> Option<Need<'_>> {

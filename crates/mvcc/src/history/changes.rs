@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
+use quorate_kv_api::HistoryCursor;
+use quorate_kv_api::HistoryPage;
+use quorate_kv_api::HistoryQuery;
 use quorate_kv_api::{Change, KeySpan, KvError};
 use quorate_storage::{Direction, KeyRange};
 
@@ -19,43 +22,6 @@ use crate::keys::versions::all_versions;
 use crate::tables::meta::Head;
 use crate::watch::key_before;
 use crate::{HISTORY, RequestError, StoreError, VERSIONS};
-
-/// Selects a page of changes.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HistoryQuery {
-    /// The keys.
-    pub span: KeySpan,
-    /// Only changes after this revision; `None` for all that are not compacted.
-    pub after: Option<i64>,
-    /// The last revision to include.
-    pub last: i64,
-    /// Whether the order is descending.
-    pub newest_first: bool,
-    /// Where the previous page has ended; `None` for the first page.
-    pub from: Option<HistoryCursor>,
-}
-
-/// The place at which a read of the history continues.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HistoryCursor {
-    /// The revision of the next change to examine.
-    pub revision: i64,
-    /// Its number among all changes of that revision.
-    pub event: i64,
-    /// Whether the keys have too many versions to list their revisions first.
-    has_many_versions: bool,
-    /// Whether so many changes were those of the keys that such a list would save little.
-    is_dense: bool,
-}
-
-/// Some changes. It may be empty although more follow.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HistoryPage {
-    /// The changes, in the requested order.
-    pub changes: Vec<Change>,
-    /// The start of the next page; `None` after the last one.
-    pub next: Option<HistoryCursor>,
-}
 
 /// Reads one page. It examines about `records_max` records of the history.
 pub(crate) fn read_page(

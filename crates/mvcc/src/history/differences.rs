@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_kv_api::DiffPage;
+use quorate_kv_api::DiffQuery;
 use quorate_kv_api::delivery::{POSITION, is_failed_key};
 use quorate_kv_api::{Difference, KeySpan, KeyValue, bookkeeping};
 
@@ -11,38 +13,10 @@ use crate::StoreError;
 use crate::budget::Budget;
 use crate::keys::net_changes::NetChanges;
 use crate::keys::record::{Revision, decode_live, key_value};
-use crate::keys::response::{put_at, starting_at, visit_current};
+use crate::keys::response::{put_at, visit_current};
 use crate::keys::source::Source;
 use crate::keys::versions::{Old, OldVersions};
 use crate::tables::codec::following;
-
-/// Selects a page of differences.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DiffQuery {
-    /// The keys.
-    pub span: KeySpan,
-    /// The revision of [`Difference::before`].
-    pub from: i64,
-    /// The revision of [`Difference::after`]. It may be the earlier one.
-    pub to: i64,
-}
-
-/// Some differences. It may be empty although more follow.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DiffPage {
-    /// The differences, in key order.
-    pub differences: Vec<Difference>,
-    /// The first key of the next page; `None` after the last one.
-    pub next: Option<Bytes>,
-}
-
-impl DiffQuery {
-    /// Returns the query for the keys from `next` on.
-    #[must_use]
-    pub fn continued(&self, next: Bytes) -> Self {
-        Self { span: starting_at(&as_range(&self.span), next), ..*self }
-    }
-}
 
 /// Returns whether a key has a hold.
 pub(crate) type HasHold<'a> = &'a dyn Fn(&[u8]) -> Result<bool, StoreError>;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_kv_api::StoreHash;
 use quorate_kv_api::{KeyValue, KvError};
 use quorate_storage::KeyRange;
 
@@ -16,24 +17,6 @@ use crate::keys::source::ViewSource;
 use crate::tables::codec::put_varint;
 use crate::tables::meta::Head;
 use crate::{HISTORY, LIVE, RequestError, StoreError, VERSIONS};
-
-/// A hash of the store's history. If two stores have different hashes at the same revision and
-/// compact revision, their data differs.
-///
-/// Of the changes up to the compact revision, only those still current at the hashed revision are
-/// included. If no key exists at that revision, those current at the compact revision are included
-/// instead, because these are what etcd's table then contains.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct StoreHash {
-    /// CRC-32C over the table name `key` and, for each change in order, the row of etcd's table of
-    /// that name: the revision as key and the marshalled `KeyValue` as value. A store
-    /// whose current values differ from its history has another hash.
-    pub hash: u32,
-    /// The last revision included.
-    pub revision: i64,
-    /// The compact revision; -1 if the store was never compacted.
-    pub compact_revision: i64,
-}
 
 /// The incremental computation of a hash from one consistent view.
 pub struct Hashing {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::Command;
+use quorate_kv_api::protocol::Command;
 use quorate_types::{Instant, Term};
 
 use crate::lease::record::Lease;
@@ -20,8 +20,8 @@ use crate::lease::timing::{LessorTiming, Subject, Timing};
 /// ```
 /// use std::sync::Arc;
 /// use std::time::Duration;
-/// use prost::Message;
-/// use quorate_kv_api::{Command, LeaseExpireRequest, LeaseGrantRequest};
+/// use quorate_kv_api::protocol::Command;
+/// use quorate_kv_api::{LeaseExpireRequest, LeaseGrantRequest};
 /// use quorate_mvcc::{Store, TABLES};
 /// use quorate_storage::memory::MemoryEngine;
 /// use quorate_types::{CommandId, CommittedEntry, Instant, LogIndex, LogPosition, LoggedCommand};
@@ -30,20 +30,20 @@ use crate::lease::timing::{LessorTiming, Subject, Timing};
 /// let term = Term::new(1);
 /// let mut store = Store::open(Arc::new(MemoryEngine::new(TABLES)))?;
 /// let lessor = store.lessor();
-/// assert_eq!(lessor.tick(Instant::ZERO, term, true), []);
+/// assert_eq!(lessor.due_commands(Instant::ZERO, term, true), []);
 ///
-/// let grant = Command::from(LeaseGrantRequest { id: 7, ttl: 5 }).encode_to_vec();
+/// let grant = Command::from(LeaseGrantRequest { id: 7, ttl: 5 }).to_payload();
 /// let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: 1 };
 /// let position = LogPosition::new(term, LogIndex::new(1));
-/// let commands = vec![LoggedCommand { id, floor: 1, payload: grant.into() }];
-/// store.apply(&[CommittedEntry { position, commands, membership: None }], &mut Vec::new())?;
+/// let commands = vec![LoggedCommand { id, floor: 1, payload: grant }];
+/// store.apply_entries(&[CommittedEntry { position, commands, membership: None }], &mut Vec::new())?;
 ///
 /// let granted = Instant::ZERO + Duration::from_secs(1);
-/// assert_eq!(lessor.tick(granted, term, true), []);
+/// assert_eq!(lessor.due_commands(granted, term, true), []);
 /// let end = granted + Duration::from_secs(5);
 /// assert_eq!(lessor.next(), Some(end));
 /// let expire = Command::from(LeaseExpireRequest { id: 7, renewed_at: 1, of_node: false });
-/// assert_eq!(lessor.tick(end, term, true), [expire]);
+/// assert_eq!(lessor.due_commands(end, term, true), [expire]);
 /// # Ok::<(), quorate_mvcc::StoreError>(())
 /// ```
 ///
@@ -86,7 +86,8 @@ impl Lessor {
     ///
     /// [`LeaseExpireRequest`]: quorate_kv_api::LeaseExpireRequest
     /// [`LeaseCheckpointRequest`]: quorate_kv_api::LeaseCheckpointRequest
-    pub fn tick(&self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
+    #[doc(hidden)]
+    pub fn due_commands(&self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
         self.timing.lock().tick(now, term, leads)
     }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType, Command, KvError};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType, KvError};
 use quorate_storage::WriteBatch;
 
 use crate::tables::codec::{Decoder, Malformed, put_varint};

@@ -1,81 +1,17 @@
-//! Native queries: reads that etcd does not have. Each reads a bounded page from one view.
+//! Queries of the history and of usage. Each reads a bounded page from one view.
 
-use bytes::Bytes;
-use quorate_kv_api::{KeySpan, Usage, prefix_end};
+use quorate_kv_api::protocol::{Response, ViewQuery};
 
-use crate::history::changes::{self, HistoryPage, HistoryQuery};
-use crate::history::differences::{self, DiffPage, DiffQuery};
-use crate::history::holds::{DeliveryState, Hold};
+use crate::history::changes::{self};
+use crate::history::differences::{self};
+use crate::history::holds::{Hold, delivery_state};
 use crate::history::{check_readable, timeline};
 use crate::keys::source::ViewSource;
 use crate::tables::meta::Head;
 use crate::usage::accounts::{read_usage, usage_of};
 use crate::{Reader, RequestError, StoreError};
 
-/// A read of the member's own state.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum NativeQuery {
-    /// A page of changes.
-    History(HistoryQuery),
-    /// A page of differences.
-    Diff(DiffQuery),
-    /// The revision of the last time mark up to a time, in microseconds since 1970.
-    RevisionAt(u64),
-    /// The usage of a prefix with limits.
-    Usage {
-        /// The prefix.
-        prefix: Bytes,
-        /// Whether longer prefixes that start with it are included.
-        with_nested: bool,
-    },
-    /// The state of the delivery that has this key.
-    Delivery(Bytes),
-}
-
-/// The response to a [`NativeQuery`] of the same name.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum NativeResponse {
-    /// A page of changes.
-    History(HistoryPage),
-    /// A page of differences.
-    Diff(DiffPage),
-    /// A revision.
-    RevisionAt(i64),
-    /// The prefixes in order.
-    Usage(Vec<Usage>),
-    /// `None` if the delivery does not exist.
-    Delivery(Option<DeliveryState>),
-}
-
-impl NativeQuery {
-    /// Returns the name for the audit: `History`, `Diff`.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::History(_) => "History",
-            Self::Diff(_) => "Diff",
-            Self::RevisionAt(_) => "RevisionAt",
-            Self::Usage { .. } => "Usage",
-            Self::Delivery(_) => "Delivery",
-        }
-    }
-
-    /// Returns the keys that the caller must be permitted to read, if any.
-    pub fn span(&self) -> Option<KeySpan> {
-        match self {
-            Self::History(HistoryQuery { span, .. }) | Self::Diff(DiffQuery { span, .. }) => {
-                Some(span.clone())
-            }
-            Self::RevisionAt(_) => None,
-            Self::Delivery(key) => Some(KeySpan::Key(key.clone())),
-            Self::Usage { prefix, .. } if prefix.is_empty() => Some(KeySpan::From("\0".into())),
-            Self::Usage { prefix, .. } => Some(KeySpan::new(prefix, &prefix_end(prefix))),
-        }
-    }
-}
-
-/// One consistent view of the store, for native queries.
+/// One consistent view of the store, for queries of the history and of usage.
 pub struct QueryView {
     source: ViewSource,
     head: Head,
@@ -101,32 +37,31 @@ impl QueryView {
     ///
     /// [`RequestError::Refused`] if a revision is compacted or in the future, or if a time is
     /// unknown; [`RequestError::Failed`].
-    pub fn query(&self, query: &NativeQuery) -> Result<NativeResponse, RequestError> {
+    #[doc(hidden)]
+    pub fn read(&self, query: &ViewQuery) -> Result<Response, RequestError> {
         let Self { source, head, records_max } = self;
         let view = &*source.view;
         Ok(match query {
-            NativeQuery::History(query) => {
-                NativeResponse::History(changes::read_page(source, head, query, *records_max)?)
+            ViewQuery::History(query) => {
+                Response::History(changes::read_page(source, head, query, *records_max)?)
             }
-            NativeQuery::Diff(query) => {
+            ViewQuery::Diff(query) => {
                 check_readable(head, query.from)?;
                 check_readable(head, query.to)?;
                 // Three scans share the work, and each difference needs further lookups.
                 let has_hold = |key: &[u8]| Ok(Hold::read(view, key)?.is_some());
                 let page = differences::read_page(source, &has_hold, query, records_max / 10)?;
-                NativeResponse::Diff(page)
+                Response::Diff(page)
             }
-            NativeQuery::Delivery(key) => {
-                NativeResponse::Delivery(DeliveryState::read(source, head, key)?)
+            ViewQuery::Delivery(key) => Response::Delivery(delivery_state(source, head, key)?),
+            ViewQuery::RevisionAt(time_us) => {
+                Response::RevisionAt(timeline::revision_at(view, head, *time_us)?)
             }
-            NativeQuery::RevisionAt(time_us) => {
-                NativeResponse::RevisionAt(timeline::revision_at(view, head, *time_us)?)
+            ViewQuery::Usage { prefix, with_nested: true } => {
+                Response::Usage(read_usage(view, prefix)?)
             }
-            NativeQuery::Usage { prefix, with_nested: true } => {
-                NativeResponse::Usage(read_usage(view, prefix)?)
-            }
-            NativeQuery::Usage { prefix, with_nested: false } => {
-                NativeResponse::Usage(usage_of(view, prefix)?.into_iter().collect())
+            ViewQuery::Usage { prefix, with_nested: false } => {
+                Response::Usage(usage_of(view, prefix)?.into_iter().collect())
             }
         })
     }

@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{
-    Caller, CommandKind, DeleteRangeRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    NativeCommand, OpRequest, Proposal, PutRequest, ResponseHeader, RestoreRequest, TxnRequest,
+    Caller, DeleteRangeRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, OpRequest,
+    PutRequest, ResponseHeader, RestoreRequest, TxnRequest,
 };
 use quorate_storage::{KeyRange, View};
 use quorate_types::{CommandId, CommittedEntry, Instant, LogIndex, LoggedCommand};
@@ -86,9 +87,9 @@ impl RenewalLookahead {
             let applied = applied.as_ref().filter(|_| first <= index.next());
             for command in entry.commands.iter().filter(|_| at > index) {
                 let Ok(proposal) = Proposal::from_payload(&command.payload) else { continue };
-                self.note_obstacles(at, &proposal);
+                proposal.command.iter().for_each(|command| self.note_obstacles(at, command));
                 // The state machine reports a state that cannot be read.
-                if let Some(CommandKind::LeaseKeepAlive(request)) = proposal.command.kind
+                if let Some(Command::LeaseKeepAlive(request)) = proposal.command
                     && let Some(applied) = applied
                     && let Ok(Some(lease)) = self.renewed(applied, command, &proposal, request)
                 {
@@ -124,7 +125,7 @@ impl RenewalLookahead {
         let Some(record) = applied.view.get(LEASES, &key)? else { return Ok(None) };
         let (_, lease) = decode_lease(&key, &record)?;
         let caller = &proposal.caller;
-        applied.authorize(caller, &CommandKind::LeaseKeepAlive(request))?;
+        applied.authorize(caller, &Command::LeaseKeepAlive(request))?;
         let stands_in_the_way = |(_, obstacle): &(LogIndex, Obstacle)| match obstacle {
             Obstacle::Revocation => true,
             Obstacle::Expiry { renewed_at } => *renewed_at >= lease.renewed_at,
@@ -133,7 +134,7 @@ impl RenewalLookahead {
             Obstacle::Attachment { key, range_end } => {
                 let (key, range_end) = (key.clone(), range_end.clone());
                 let write = DeleteRangeRequest { key, range_end, prev_kv: false };
-                applied.authorize(caller, &CommandKind::DeleteRange(write)).is_err()
+                applied.authorize(caller, &Command::DeleteRange(write)).is_err()
             }
         };
         let obstacles = [Some(request.id), None].map(|lease| self.obstacles.get(&lease));
@@ -141,26 +142,41 @@ impl RenewalLookahead {
         Ok((!is_blocked && applied.admits(command)?).then_some(lease))
     }
 
-    fn note_obstacles(&mut self, at: LogIndex, proposal: &Proposal) {
-        if proposal.auth.as_ref().is_some_and(|change| !change.steps.is_empty()) {
-            self.note(at, None, Obstacle::Permissions);
-        }
-        match &proposal.native {
-            Some(NativeCommand::Restore(restore)) => self.note_restore(at, restore),
-            Some(NativeCommand::GuardedRestore(guarded)) if guarded.includes_leased => {
-                self.note_restore(at, &guarded.restore);
+    fn note_obstacles(&mut self, at: LogIndex, command: &Command) {
+        match command {
+            Command::Auth(change) if !change.steps.is_empty() => {
+                self.note(at, None, Obstacle::Permissions)
             }
-            _ => {}
-        }
-        match &proposal.command.kind {
-            Some(CommandKind::LeaseRevoke(it)) => self.note(at, Some(it.id), Obstacle::Revocation),
-            Some(CommandKind::LeaseExpire(it)) if !it.of_node => {
+            Command::Restore(restore) => self.note_restore(at, restore),
+            Command::GuardedRestore(it) if it.includes_leased => self.note_restore(at, &it.restore),
+            Command::LeaseRevoke(it) => self.note(at, Some(it.id), Obstacle::Revocation),
+            Command::LeaseExpire(it) if !it.of_node => {
                 let renewed_at = LogIndex::new(it.renewed_at);
                 self.note(at, Some(it.id), Obstacle::Expiry { renewed_at });
             }
-            Some(CommandKind::Put(put)) => self.note_put(at, put),
-            Some(CommandKind::Txn(txn)) => self.note_txn(at, txn),
-            _ => {}
+            Command::Put(put) => self.note_put(at, put),
+            Command::Txn(txn) => self.note_txn(at, txn),
+            Command::Auth(_)
+            | Command::GuardedRestore(_)
+            | Command::LeaseExpire(_)
+            | Command::DeleteRange(_)
+            | Command::Compaction(_)
+            | Command::LeaseGrant(_)
+            | Command::Alarm(_)
+            | Command::LeaseCheckpoint(_)
+            | Command::LeaseKeepAlive(_)
+            | Command::HashMark(_)
+            | Command::HashReport(_)
+            | Command::MembersFound(_)
+            | Command::MembersChange(_)
+            | Command::MemberPublish(_)
+            | Command::Version(_)
+            | Command::Tree(_)
+            | Command::MarkTime(_)
+            | Command::SetLimits(_)
+            | Command::HoldHistory(_)
+            | Command::Delivery(_)
+            | Command::ReleaseHistory(_) => {}
         }
     }
 
@@ -193,9 +209,9 @@ impl RenewalLookahead {
 }
 
 impl Applied {
-    fn authorize(&self, caller: &Caller, command: &CommandKind) -> Result<(), RequestError> {
+    fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), RequestError> {
         let first = |rows: &KeyRange| first_attachment(&*self.view, rows);
-        self.auth.authorize(caller, Operation::Command(command), &first)
+        self.auth.authorize(caller, Operation::Apply(command), &first)
     }
 
     /// Returns whether a command is no duplicate of an applied one. Unapplied commands can also

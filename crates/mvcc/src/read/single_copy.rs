@@ -1,6 +1,7 @@
 //! The cost of changing values that are stored once.
 
-use quorate_kv_api::{CommandKind, KeySpan, OpRequest, TxnRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{KeySpan, OpRequest, TxnRequest};
 
 use crate::keys::record::decode_live;
 use crate::keys::response::visit_current;
@@ -15,16 +16,12 @@ impl Reader {
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     #[doc(hidden)]
-    pub fn copies_more_than(
-        &self,
-        command: &CommandKind,
-        size_max: u64,
-    ) -> Result<bool, StoreError> {
+    pub fn copies_more_than(&self, command: &Command, size_max: u64) -> Result<bool, StoreError> {
         let mut spans = Vec::new();
         match command {
-            CommandKind::Put(put) => spans.push(KeySpan::Key(put.key.clone())),
-            CommandKind::DeleteRange(delete) => spans.push(delete.span()),
-            CommandKind::Txn(txn) => add_changed_spans(txn, &mut spans),
+            Command::Put(put) => spans.push(KeySpan::Key(put.key.clone())),
+            Command::DeleteRange(delete) => spans.push(delete.span()),
+            Command::Txn(txn) => add_changed_spans(txn, &mut spans),
             _ => {}
         }
         let are_keys = spans.iter().all(|span| matches!(span, KeySpan::Key(_)));

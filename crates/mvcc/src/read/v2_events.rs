@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use prost::Message;
+use quorate_kv_api::TreeNews;
+use quorate_kv_api::WatchQuery;
 use quorate_kv_api::{KeySpan, KvError, TreeError, TreeErrorKind, TreeEvent, TreeWait};
 use quorate_storage::{Direction, KeyRange};
 
@@ -10,27 +12,8 @@ use crate::budget::Budget;
 use crate::v2::head::{TREE_KEY, TreeHead};
 use crate::v2::paths::{after, ancestors, node_key};
 use crate::v2::writer::event_key;
-use crate::watch::{Registration, Subscription, Waiter, WatchQuery};
+use crate::watch::{Registration, Subscription, Waiter};
 use crate::{META, NODE_EVENTS, Reader, RequestError, StoreError};
-
-/// The result of a search for events.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct TreeNews {
-    /// The index of the v2 store.
-    pub index: u64,
-    /// The first matching event, if one was found.
-    pub event: Option<TreeEvent>,
-    /// The index to continue from. All events before it were returned or do not match.
-    pub next: u64,
-}
-
-impl TreeNews {
-    /// Returns whether an event was found or all events were searched. Otherwise continue from
-    /// [`Self::next`].
-    pub fn is_whole(&self) -> bool {
-        self.event.is_some() || self.next > self.index
-    }
-}
 
 /// A registered wait for events. Dropping it cancels the wait, but a call that has already started
 /// may still complete.

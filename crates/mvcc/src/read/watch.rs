@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kv_api::KvError;
+use quorate_kv_api::{WatchBatch, WatchPosition, WatchQuery};
 use quorate_storage::{Direction, KeyRange};
 
 use crate::budget::Budget;
@@ -15,7 +16,7 @@ use crate::watch::announcer::{Outlook, Registration, Supply};
 use crate::watch::collect::{Collector, WatchView};
 use crate::watch::recent::Moment;
 use crate::watch::waiters::{Waiter, Wake};
-use crate::watch::{Milestone, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching};
+use crate::watch::{Milestone, Subscription, Watching};
 use crate::{HISTORY, RequestError, StoreError};
 
 impl Reader {

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use parking_lot::Mutex;
+use quorate_kv_api::{WatchPosition, WatchQuery};
 use quorate_types::ByteSize;
 
 use crate::StoreError;
 use crate::keys::record::{HistoryRecord, Revision};
 use crate::tables::meta::Head;
+use crate::watch::Milestone;
 use crate::watch::recent::{Moment, RECENT_SIZE, Recent};
 use crate::watch::subscription::Subscription;
 use crate::watch::waiters::{ASLEEP, Lookout, Slot, Waiter, Waiters, Wake};
-use crate::watch::{Milestone, WatchPosition, WatchQuery};
 
 /// The newest events and all waiting callers. `wake` callbacks are always called without holding
 /// the lock.

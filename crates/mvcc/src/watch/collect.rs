@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use quorate_kv_api::{Event, EventType, KeyValue, RangeRequest};
+use quorate_kv_api::{WatchBatch, WatchPosition, WatchQuery};
 
 use crate::budget::ReadLimits;
 use crate::keys::range::range;
@@ -14,7 +15,6 @@ use crate::keys::record::{Change, HistoryRecord, Revision, key_value};
 use crate::keys::response::{Room, put_at};
 use crate::keys::source::ViewSource;
 use crate::tables::meta::Head;
-use crate::watch::{WatchBatch, WatchPosition, WatchQuery};
 use crate::{RequestError, StoreError};
 
 /// A revision with more bytes of events than this is split into several batches, even if the query

@@ -4,7 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::watch::WatchPosition;
+use quorate_kv_api::WatchPosition;
+
 use crate::watch::announcer::{Announcer, Waiting};
 use crate::watch::waiters::{ASLEEP, Woken};
 

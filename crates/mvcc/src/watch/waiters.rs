@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use quorate_kv_api::KeySpan;
+use quorate_kv_api::{WatchPosition, WatchQuery};
 
 use crate::keys::record::{Change, HistoryRecord};
-use crate::watch::{WatchPosition, WatchQuery};
 
 /// Wakes the owner of a watch. It is never called while a lock is held.
 pub(crate) type Wake = Box<dyn FnOnce() + Send>;

@@ -1,8 +1,9 @@
 //! Alarms: raising, listing, clearing, persistence, and the commands that they block.
 
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    AlarmAction, AlarmMember, AlarmRequest, AlarmType, CommandResponse, CompactionRequest,
-    DeleteRangeRequest, KvError, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    AlarmAction, AlarmMember, AlarmRequest, AlarmType, CompactionRequest, DeleteRangeRequest,
+    KvError, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
 use crate::harness::{Single, dump, open};

@@ -3,7 +3,8 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::{Command, CommandResponse, CompactionRequest, KvError, RangeRequest};
+use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{CompactionRequest, KvError, RangeRequest};
 use quorate_mvcc::{RequestError, Store};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange, Table};
@@ -92,7 +93,7 @@ impl Run {
         let store = self.store.as_mut().expect("it is opened after each crash");
         for store in [store, &mut self.calm] {
             let mut outcomes = Vec::new();
-            store.apply(run, &mut outcomes).expect("memory does not fail");
+            store.apply_entries(run, &mut outcomes).expect("memory does not fail");
             assert_eq!(outcomes.pop().map(|outcome| outcome.result).as_ref(), self.results.last());
         }
     }
@@ -105,7 +106,7 @@ impl Run {
         assert!(store.sweeper().swept() <= swept);
         let applied = store.applied().index.get() as usize;
         let mut outcomes = Vec::new();
-        store.apply(&self.log, &mut outcomes).expect("memory does not fail");
+        store.apply_entries(&self.log, &mut outcomes).expect("memory does not fail");
         let results: Vec<_> = outcomes.into_iter().map(|outcome| outcome.result).collect();
         assert_eq!(results, self.results[applied..]);
         self.store = Some(store);
@@ -116,7 +117,7 @@ impl Run {
         let mut to = open(&to_engine);
         // The target store has already collected garbage of its own.
         let half = &self.log[..self.log.len() / 2];
-        to.apply(half, &mut Vec::new()).expect("memory does not fail");
+        to.apply_entries(half, &mut Vec::new()).expect("memory does not fail");
         let sweeper = to.sweeper();
         sweeper.step(3).expect("memory does not fail");
         let from = self.store();

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use bytes::Bytes;
-use quorate_kv_api::{Command, DeleteRangeRequest, PutRequest, RangeRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_mvcc::{Reader, SnapshotReader, StagedSnapshot, Store};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Engine, Restore, StorageError, Table, View, WriteBatch};
@@ -148,7 +149,7 @@ pub(crate) fn meddling() -> (Arc<Meddling>, Store) {
 
 pub(crate) fn apply(store: &mut Store, index: u64, command: impl Into<Command>) {
     let entry = entry(index, vec![numbered(index, &command.into())]);
-    store.apply(&[entry], &mut Vec::new()).expect("memory does not fail");
+    store.apply_entries(&[entry], &mut Vec::new()).expect("memory does not fail");
 }
 
 /// Reads the key, checks the result, and returns the revision of the response.

@@ -24,15 +24,15 @@ fn a_failed_write_stops_the_store() {
         [entry(sequence, vec![command])]
     };
     let mut outcomes = Vec::new();
-    let error = single.store.apply(&put(2), &mut outcomes).unwrap_err();
+    let error = single.store.apply_entries(&put(2), &mut outcomes).unwrap_err();
     assert!(matches!(error, StoreError::Storage(_)) && error.is_outcome_unknown(), "{error}");
-    let error = single.store.apply(&put(3), &mut outcomes).unwrap_err();
+    let error = single.store.apply_entries(&put(3), &mut outcomes).unwrap_err();
     assert!(matches!(error, StoreError::Stopped { .. }), "{error}");
     assert_eq!(outcomes, []);
 
     single.engine.reopen();
     let mut store = open(&single.engine);
-    store.apply(&put(2), &mut outcomes).unwrap();
+    store.apply_entries(&put(2), &mut outcomes).unwrap();
     assert_eq!(outcomes.len(), 1);
 }
 
@@ -80,7 +80,7 @@ fn corrupt_records_are_reported_with_their_key() {
     for record in [&b"?"[..], b"\x01\x63\x00\x02\x01\x00v"] {
         let mut store = open_with(LIVE, "k", record).unwrap();
         let put = numbered(1, &PutRequest::new("k", "v").into());
-        let error = store.apply(&[entry(1, vec![put])], &mut Vec::new()).unwrap_err();
+        let error = store.apply_entries(&[entry(1, vec![put])], &mut Vec::new()).unwrap_err();
         assert!(
             matches!(&error, StoreError::Corrupt { table: "live", key, .. } if key == "k"),
             "{error}"
@@ -96,7 +96,7 @@ fn inconsistent_lease_keys_are_reported() {
         numbered(2, &PutRequest::new("k", "v").into()),
         numbered(3, &LeaseRevokeRequest { id: 7 }.into()),
     ];
-    let error = store.apply(&[entry(1, commands)], &mut Vec::new()).unwrap_err();
+    let error = store.apply_entries(&[entry(1, commands)], &mut Vec::new()).unwrap_err();
     assert!(matches!(&error, StoreError::Corrupt { table: "lease_keys", .. }), "{error}");
 }
 
@@ -113,5 +113,6 @@ fn read_only_transactions_refuse_writes() {
 #[should_panic(expected = "grow: ")]
 fn positions_must_ascend() {
     let mut store = open(&engine());
-    let _never_returns = store.apply(&[entry(2, vec![]), entry(1, vec![])], &mut Vec::new());
+    let _never_returns =
+        store.apply_entries(&[entry(2, vec![]), entry(1, vec![])], &mut Vec::new());
 }

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message;
-use quorate_kv_api::{
-    Command, CommandResponse, KvError, Member, MembersFoundRequest, RangeRequest,
-};
-use quorate_mvcc::{Outcome, Store, TABLES};
+use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{KvError, Member, MembersFoundRequest, RangeRequest};
+use quorate_mvcc::{CommandOutcome, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange};
 use quorate_types::{
@@ -29,7 +27,7 @@ pub(crate) fn id(sequence: u64) -> CommandId {
 }
 
 pub(crate) fn numbered(sequence: u64, command: &Command) -> LoggedCommand {
-    LoggedCommand { id: id(sequence), floor: 1, payload: command.encode_to_vec().into() }
+    LoggedCommand { id: id(sequence), floor: 1, payload: command.to_payload() }
 }
 
 /// Returns the command that records one member, and sets the version of the cluster.
@@ -90,8 +88,8 @@ impl Single {
     ) -> Result<CommandResponse, KvError> {
         let entry = entry(self.next, vec![numbered(self.next, &command.into())]);
         self.next += 1;
-        let mut outcomes: Vec<Outcome> = Vec::new();
-        self.store.apply(&[entry], &mut outcomes).expect("memory does not fail");
+        let mut outcomes: Vec<CommandOutcome> = Vec::new();
+        self.store.apply_entries(&[entry], &mut outcomes).expect("memory does not fail");
         outcomes.pop().expect("the command is new").result
     }
 

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Command, CommandResponse, KvError, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest,
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest,
-    LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest,
+    KvError, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
+    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
+    PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{SnapshotReader, StagedSnapshot, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
@@ -174,7 +175,7 @@ proptest! {
         let mut applied = 0;
         for length in per_run.into_iter().cycle() {
             let end = story.entries.len().min(applied + length);
-            store.apply(&story.entries[applied..end], &mut outcomes).expect("memory works");
+            store.apply_entries(&story.entries[applied..end], &mut outcomes).expect("memory works");
             applied = end;
             check(&engine, &store, &story.models[applied]);
             if applied == story.entries.len() {
@@ -202,7 +203,7 @@ proptest! {
             let mut rest = &story.entries[..end];
             for &length in per_run.iter().cycle() {
                 let (run, later) = rest.split_at(length.min(rest.len()));
-                store.apply(run, &mut Vec::new()).expect("memory works");
+                store.apply_entries(run, &mut Vec::new()).expect("memory works");
                 rest = later;
                 if rest.is_empty() {
                     break;
@@ -219,14 +220,14 @@ proptest! {
                     // A member that has applied the log from the beginning sends its state.
                     let mut other = open(&crate::harness::engine());
                     let later = story.entries.len().min(end + kept);
-                    other.apply(&story.entries[..later], &mut Vec::new()).expect("memory works");
+                    other.apply_entries(&story.entries[..later], &mut Vec::new()).expect("memory works");
                     copy_to(other.snapshot().expect("memory does not fail"), &mut store);
                 }
             }
             let applied = store.applied().index.get() as usize;
             check(&engine, &store, &story.models[applied]);
         }
-        store.apply(&story.entries, &mut Vec::new()).expect("memory works");
+        store.apply_entries(&story.entries, &mut Vec::new()).expect("memory works");
         check(&engine, &store, &story.models[story.entries.len()]);
     }
 }
@@ -281,11 +282,11 @@ fn chosen_ids_are_the_same_on_all_members() {
         let mut store = open(&engine);
         let entries = [entry(1, commands(20)), entry(2, commands(40))];
         if warm {
-            store.apply(&entries[..1], &mut Vec::new()).unwrap();
+            store.apply_entries(&entries[..1], &mut Vec::new()).unwrap();
             store = open(&engine);
         }
         let mut outcomes = Vec::new();
-        store.apply(&entries, &mut outcomes).unwrap();
+        store.apply_entries(&entries, &mut outcomes).unwrap();
         dumps.push(dump(&engine));
         assert_eq!(store.reader().leases(Instant::ZERO).leases.len(), 40);
     }
@@ -354,7 +355,7 @@ fn renewals_and_expiries_in_either_order() {
     assert_eq!(renewed_at, granted_at + 2);
     assert_eq!(keys(&single, 7), "a");
     let expired = single.apply(LeaseExpireRequest { id: 7, renewed_at, of_node: false });
-    assert!(matches!(expired, Ok(CommandResponse::Chore(header)) if header.revision == 3));
+    assert!(matches!(expired, Ok(CommandResponse::Header(header)) if header.revision == 3));
     // A renewal proposed before the expiry is applied after it.
     assert_eq!((renew(&mut single, 7), single.value("a")), (0, None));
     single.apply(LeaseExpireRequest { id: 7, renewed_at, of_node: false }).unwrap();
@@ -405,8 +406,8 @@ fn many_keys_and_many_leases() {
         let engine = engine();
         let mut store = open(&engine);
         let (first, second) = commands.split_at(split);
-        store.apply(&[entry(1, first.to_vec())], &mut Vec::new()).unwrap();
-        store.apply(&[entry(2, second.to_vec())], &mut Vec::new()).unwrap();
+        store.apply_entries(&[entry(1, first.to_vec())], &mut Vec::new()).unwrap();
+        store.apply_entries(&[entry(2, second.to_vec())], &mut Vec::new()).unwrap();
         assert_eq!(store.reader().revision(), 1 + 10_000 + 5_000);
         let left = dump(&engine);
         assert!(left.iter().all(|row| !["live", "leases", "lease_keys"].contains(&row.0)));
@@ -419,7 +420,7 @@ fn remaining_times_follow_applied_commands() {
     let term = Term::new(1);
     let mut single = Single::new();
     let lessor = single.store.lessor();
-    lessor.tick(second(0), term, true);
+    lessor.due_commands(second(0), term, true);
     grant(&mut single, 7, 10);
     grant(&mut single, 8, 5);
     let ask = |single: &Single, id, now: Instant| {
@@ -428,7 +429,7 @@ fn remaining_times_follow_applied_commands() {
         (response.ttl, response.granted_ttl)
     };
     assert_eq!(ask(&single, 7, second(50)), (10, 10), "nothing is counted before a tick");
-    lessor.tick(second(1), term, true);
+    lessor.due_commands(second(1), term, true);
     assert_eq!(ask(&single, 7, Instant::from_nanos(1_000_000_001)), (9, 10), "it is cut");
     assert_eq!(ask(&single, 7, second(12)), (0, 10));
     assert_eq!(ask(&single, 9, second(12)), (-1, 0));
@@ -438,25 +439,25 @@ fn remaining_times_follow_applied_commands() {
     };
     assert_eq!(order(&single), [8, 7]);
     // The leader's proposal takes effect.
-    let expire = lessor.tick(second(6), term, true);
+    let expire = lessor.due_commands(second(6), term, true);
     assert_eq!(expire.len(), 1);
     single.apply(expire[0].clone()).unwrap();
     assert_eq!((order(&single), ask(&single, 8, second(6))), (vec![7], (-1, 0)));
     single.apply(LeaseKeepAliveRequest { id: 7 }).unwrap();
     assert_eq!(ask(&single, 7, second(6)), (10, 10));
-    assert_eq!(lessor.tick(second(11), term, true), []);
+    assert_eq!(lessor.due_commands(second(11), term, true), []);
     assert_eq!(ask(&single, 7, second(11)), (10, 10));
 
     // A member that installs this state gives every lease its full time plus one second.
     let mut other = Single::new();
     grant(&mut other, 3, 1);
-    other.store.lessor().tick(second(100), term, true);
+    other.store.lessor().due_commands(second(100), term, true);
     copy_to(single.store.snapshot().unwrap(), &mut other.store);
-    assert_eq!(other.store.lessor().tick(second(102), term, true), []);
+    assert_eq!(other.store.lessor().due_commands(second(102), term, true), []);
     assert_eq!((ask(&other, 7, second(102)), order(&other)), ((11, 10), vec![7]));
     // A reopened store does the same.
     let reopened = open(&single.engine);
-    assert_eq!(reopened.lessor().tick(second(200), term, true), []);
+    assert_eq!(reopened.lessor().due_commands(second(200), term, true), []);
     let request = LeaseTimeToLiveRequest { id: 7, keys: false };
     assert_eq!(reopened.reader().time_to_live(&request, second(200)).unwrap().ttl, 11);
     assert_eq!(reopened.lessor().next(), Some(second(201)), "a checkpoint may be due");

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    self as kv_api, Command, CommandKind, CommandResponse, CompactionResponse, Compare,
-    DeleteRangeRequest, DeleteRangeResponse, KeyValue, KvError, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseKeepAliveResponse, LeaseRevokeResponse, OpRequest, OpResponse,
-    PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp,
-    TargetUnion, TxnRequest, TxnResponse,
+    self as kv_api, CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue,
+    KvError, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseRevokeResponse,
+    OpRequest, OpResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
+    ResponseHeader, ResponseOp, TargetUnion, TxnRequest, TxnResponse,
 };
 use quorate_mvcc::WatchPosition;
 
@@ -116,21 +116,18 @@ impl Model {
     }
 
     pub(crate) fn apply(&mut self, command: &Command) -> Result<CommandResponse, KvError> {
-        if let Some(CommandKind::Compaction(request)) = &command.kind {
+        if let Command::Compaction(request) = command {
             return self.compact(request.revision);
         }
         let mut work = self.work();
-        let response = match &command.kind {
-            None => Err(KvError::MalformedCommand),
-            Some(CommandKind::Put(put)) => work
+        let response = match command {
+            Command::Put(put) => work
                 .lease(put.lease)
                 .and_then(|()| work.keeps(put))
                 .map(|()| CommandResponse::Put(work.put(put))),
-            Some(CommandKind::DeleteRange(delete)) => {
-                Ok(CommandResponse::DeleteRange(work.delete(delete)))
-            }
-            Some(CommandKind::Txn(txn)) => work.txn(txn).map(CommandResponse::Txn),
-            Some(kind) => work.about_leases(kind),
+            Command::DeleteRange(delete) => Ok(CommandResponse::DeleteRange(work.delete(delete))),
+            Command::Txn(txn) => work.txn(txn).map(CommandResponse::Txn),
+            kind => work.about_leases(kind),
         }?;
         let leases = work.leases;
         let state = work.state;
@@ -254,10 +251,10 @@ impl Work<'_> {
         }
     }
 
-    fn about_leases(&mut self, kind: &CommandKind) -> Result<CommandResponse, KvError> {
+    fn about_leases(&mut self, kind: &Command) -> Result<CommandResponse, KvError> {
         let renewed_at = self.model.index;
         match kind {
-            CommandKind::LeaseGrant(request) => {
+            Command::LeaseGrant(request) => {
                 let LeaseGrantRequest { id, ttl } = *request;
                 if self.leases.contains_key(&id) {
                     return Err(KvError::LeaseExists { lease: id });
@@ -267,12 +264,12 @@ impl Work<'_> {
                 let error = String::new();
                 Ok(CommandResponse::LeaseGrant(LeaseGrantResponse { header, id, ttl, error }))
             }
-            CommandKind::LeaseRevoke(request) => {
+            Command::LeaseRevoke(request) => {
                 self.lease(request.id)?;
                 self.end(request.id);
                 Ok(CommandResponse::LeaseRevoke(LeaseRevokeResponse { header: self.header() }))
             }
-            CommandKind::LeaseKeepAlive(request) => {
+            Command::LeaseKeepAlive(request) => {
                 let header = self.header();
                 let id = request.id;
                 let ttl = self.leases.get(&id).map_or(0, |lease| lease.ttl);
@@ -281,14 +278,14 @@ impl Work<'_> {
                 }
                 Ok(CommandResponse::LeaseKeepAlive(LeaseKeepAliveResponse { header, id, ttl }))
             }
-            CommandKind::LeaseExpire(request) => {
+            Command::LeaseExpire(request) => {
                 let lease = self.leases.get(&request.id);
                 if lease.is_some_and(|lease| lease.renewed_at == request.renewed_at) {
                     self.end(request.id);
                 }
-                Ok(CommandResponse::Chore(self.header()))
+                Ok(CommandResponse::Header(self.header()))
             }
-            CommandKind::LeaseCheckpoint(request) => {
+            Command::LeaseCheckpoint(request) => {
                 for checkpoint in &request.checkpoints {
                     let remaining = checkpoint.remaining_ttl;
                     if let Some(lease) = self.leases.get_mut(&checkpoint.id)
@@ -299,7 +296,7 @@ impl Work<'_> {
                         lease.remaining = remaining;
                     }
                 }
-                Ok(CommandResponse::Chore(self.header()))
+                Ok(CommandResponse::Header(self.header()))
             }
             _ => Err(KvError::MalformedCommand),
         }

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::delivery::{DeliveryRequest, DeliveryStep, ReleaseRequest};
+use quorate_kv_api::protocol::{Command, Response, ViewQuery};
 use quorate_kv_api::{
-    COMMANDS_VERSION, Caller, Command, GuardedRestoreRequest, HoldRequest, KvError, NativeCommand,
-    PrefixLimits, Proposal, PutRequest, RangeRequest, RestoreRequest, SetLimitsRequest, TimeMark,
+    COMMANDS_VERSION, GuardedRestoreRequest, HoldRequest, KvError, PrefixLimits, PutRequest,
+    RangeRequest, RestoreRequest, SetLimitsRequest, TimeMark,
 };
-use quorate_mvcc::{NativeQuery, NativeResponse, Outcome, Store};
+use quorate_mvcc::{CommandOutcome, Store};
 use quorate_types::{ByteSize, LoggedCommand};
 
 use crate::generate::{command, config, key, range_end};
@@ -15,34 +16,33 @@ use crate::harness::{Row, bootstrap, dump, engine, entry, id, open};
 
 const WORKS: &str = "memory does not fail";
 
-fn native() -> impl Strategy<Value = NativeCommand> {
+fn native() -> impl Strategy<Value = Command> {
     let restore = (key(), range_end(), 0..12_i64, prop::option::of(0..12_i64)).prop_map(
         |(key, range_end, revision, unchanged_since)| {
-            NativeCommand::Restore(RestoreRequest { key, range_end, revision, unchanged_since })
+            Command::Restore(RestoreRequest { key, range_end, revision, unchanged_since })
         },
     );
     let limits =
         (0..4_u64, 0..30_u64).prop_map(|(n, size)| PrefixLimits::default().keys(n).bytes(size));
     let prefix = prop_oneof![Just(Bytes::new()), key()];
     let limit = (prefix, prop::option::weighted(0.8, limits))
-        .prop_map(|(prefix, limits)| NativeCommand::SetLimits(SetLimitsRequest { prefix, limits }));
-    let hold = (key(), 0..5_u64).prop_map(|(key, revisions_max)| {
-        NativeCommand::HoldHistory(HoldRequest { key, revisions_max })
-    });
+        .prop_map(|(prefix, limits)| Command::SetLimits(SetLimitsRequest { prefix, limits }));
+    let hold = (key(), 0..5_u64)
+        .prop_map(|(key, revisions_max)| Command::HoldHistory(HoldRequest { key, revisions_max }));
     let mark = (-1..12_i64, any::<u64>()).prop_map(|(revision, time_us)| {
-        NativeCommand::MarkTime(TimeMark { revision, time_us, after: 0, size: time_us })
+        Command::MarkTime(TimeMark { revision, time_us, after: 0, size: time_us })
     });
     let release =
-        (0..12_i64).prop_map(|revision| NativeCommand::ReleaseHistory(ReleaseRequest { revision }));
+        (0..12_i64).prop_map(|revision| Command::ReleaseHistory(ReleaseRequest { revision }));
     prop_oneof![3 => restore, 2 => limit, 1 => hold, 1 => mark, 3 => delivery(), 1 => release]
 }
 
-fn delivery() -> impl Strategy<Value = NativeCommand> {
+fn delivery() -> impl Strategy<Value = Command> {
     let step = prop_oneof![(0..12_i64).prop_map(DeliveryStep::Seek), Just(DeliveryStep::Claim(5))];
     let prefix = prop_oneof![Just(Bytes::new()), key()];
     (key(), prefix, 0..5_u64, prop::option::of(step)).prop_map(
         |(folder, prefix, revisions_max, step)| {
-            NativeCommand::Delivery(DeliveryRequest { folder, prefix, revisions_max, step })
+            Command::Delivery(DeliveryRequest { folder, prefix, revisions_max, step })
         },
     )
 }
@@ -50,12 +50,12 @@ fn delivery() -> impl Strategy<Value = NativeCommand> {
 fn payload() -> impl Strategy<Value = Bytes> {
     prop_oneof![
         3 => command().prop_map(|command| command.to_payload()),
-        1 => native().prop_map(|command| Proposal::of_native(&command, Caller::application())),
+        1 => native().prop_map(|command| command.to_payload()),
     ]
 }
 
 /// Applies the commands in runs of `run` entries. Returns the outcomes and the final rows.
-fn play(payloads: &[Bytes], run: usize, part_size: ByteSize) -> (Vec<Outcome>, Vec<Row>) {
+fn play(payloads: &[Bytes], run: usize, part_size: ByteSize) -> (Vec<CommandOutcome>, Vec<Row>) {
     let engine = engine();
     let mut store = open(&engine).with_part_size(part_size);
     let logged = |(index, payload): (u64, &Bytes)| {
@@ -64,7 +64,7 @@ fn play(payloads: &[Bytes], run: usize, part_size: ByteSize) -> (Vec<Outcome>, V
     let entries: Vec<_> = (1..).zip(payloads).map(logged).collect();
     let mut outcomes = Vec::new();
     for entries in entries.chunks(run) {
-        store.apply(entries, &mut outcomes).expect(WORKS);
+        store.apply_entries(entries, &mut outcomes).expect(WORKS);
         check_readers(&store);
     }
     while store.sweeper().step(7).expect(WORKS) {}
@@ -77,8 +77,8 @@ fn check_readers(store: &Store) {
     let all = RangeRequest { range_end: "\0".into(), ..RangeRequest::key("\0") };
     let all = reader.range(&all).expect(WORKS);
     assert_eq!(all.header.revision, reader.revision());
-    let query = NativeQuery::Usage { prefix: Bytes::new(), with_nested: true };
-    let Ok(NativeResponse::Usage(found)) = reader.query_view().expect(WORKS).query(&query) else {
+    let query = ViewQuery::Usage { prefix: Bytes::new(), with_nested: true };
+    let Ok(Response::Usage(found)) = reader.query_view().expect(WORKS).read(&query) else {
         panic!("the usage can be read");
     };
     for usage in found {
@@ -93,11 +93,11 @@ fn check_readers(store: &Store) {
 #[test]
 fn a_part_that_only_undoes_changes_does_not_hide_later_runs() {
     let limits = Some(PrefixLimits::default().keys(0));
-    let limit = NativeCommand::SetLimits(SetLimitsRequest { prefix: "a".into(), limits });
+    let limit = Command::SetLimits(SetLimitsRequest { prefix: "a".into(), limits });
     let put = |key| Command::from(PutRequest::new(key, "v"));
     let payloads = [
         bootstrap(COMMANDS_VERSION).to_payload(),
-        Proposal::of_native(&limit, Caller::application()),
+        limit.to_payload(),
         put("a").to_payload(),
         put("b").to_payload(),
     ];
@@ -108,13 +108,26 @@ fn a_part_that_only_undoes_changes_does_not_hide_later_runs() {
 }
 
 #[test]
+fn every_command_waits_for_the_cluster_version_of_its_row() {
+    for command in Command::of_each_row().into_iter().filter(|command| command.since() > 0) {
+        let waits = |version| {
+            let start = (version > 0).then(|| bootstrap(version).to_payload());
+            let payloads: Vec<_> = start.into_iter().chain([command.to_payload()]).collect();
+            let result = play(&payloads, 1, ByteSize::mib(32)).0.pop().unwrap().result;
+            matches!(result, Err(KvError::NotKnownToAll | KvError::MembersNotKept))
+        };
+        assert!(waits(command.since() - 1) && !waits(command.since()), "{command:?}");
+    }
+}
+
+#[test]
 fn restores_that_are_in_flight_together_share_the_room() {
     let put = |value| Command::from(PutRequest::new("k", value)).to_payload();
     let restore = |revision, restored_size| {
         let restore = RestoreRequest { key: "k".into(), revision, ..Default::default() };
         let request =
             GuardedRestoreRequest { restore, room: Some(300), restored_size, ..Default::default() };
-        Proposal::of_native(&NativeCommand::GuardedRestore(request), Caller::application())
+        Command::GuardedRestore(request).to_payload()
     };
     let start = bootstrap(COMMANDS_VERSION).to_payload();
     let payloads = [start, put("1"), put("2"), restore(2, 0), restore(3, 0), restore(3, 259)];

@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proptest::prelude::*;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Command, CommandResponse, DeleteRangeRequest, KeySpan, KvError, LeaseGrantRequest,
-    LeaseRevokeRequest, Limits, PutRequest, RangeRequest, TxnRequest,
+    DeleteRangeRequest, KeySpan, KvError, LeaseGrantRequest, LeaseRevokeRequest, Limits,
+    PutRequest, RangeRequest, TxnRequest,
 };
-use quorate_mvcc::{Outcome, Reader, Store, WatchQuery, Watching};
+use quorate_mvcc::{CommandOutcome, Reader, Store, WatchQuery, Watching};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Engine, Restore, StorageError, Table, View, WriteBatch};
 use quorate_types::{ByteSize, MemberId};
@@ -70,10 +71,10 @@ fn puts(count: u64) -> Vec<Command> {
     (0..count).map(|i| PutRequest::new(format!("k{i:04}"), "v").into()).collect()
 }
 
-fn apply(store: &mut Store, index: u64, command: impl Into<Command>) -> Outcome {
+fn apply(store: &mut Store, index: u64, command: impl Into<Command>) -> CommandOutcome {
     let mut outcomes = Vec::new();
     let entry = entry(index, vec![numbered(index, &command.into())]);
-    store.apply(&[entry], &mut outcomes).expect("memory does not fail");
+    store.apply_entries(&[entry], &mut outcomes).expect("memory does not fail");
     outcomes.pop().expect("the command is new")
 }
 
@@ -99,7 +100,7 @@ fn readers_never_see_a_part_of_a_command() {
     };
     let engine = Told { engine: engine(), tell };
     let mut store = Store::open(Arc::new(engine)).unwrap().with_part_size(ByteSize::kib(64));
-    store.apply(&pack(&puts(1200), &[1200]), &mut Vec::new()).unwrap();
+    store.apply_entries(&pack(&puts(1200), &[1200]), &mut Vec::new()).unwrap();
     assert!(reader.set(store.reader()).is_ok());
     let outcome = apply(&mut store, 1300, all_keys());
     assert!(
@@ -114,7 +115,7 @@ fn readers_never_see_a_part_of_a_command() {
 #[test]
 fn matching_watches_receive_the_whole_run_and_others_are_not_woken() {
     let mut store = open(&engine()).with_part_size(ByteSize::new(0));
-    store.apply(&pack(&puts(50), &[50]), &mut Vec::new()).unwrap();
+    store.apply_entries(&pack(&puts(50), &[50]), &mut Vec::new()).unwrap();
     let watch = |span: KeySpan| {
         let woken = Arc::new(Mutex::new(0));
         let calls = woken.clone();
@@ -223,7 +224,7 @@ proptest! {
             let engine = engine();
             let mut store = open(&engine).with_part_size(ByteSize::new(part_size));
             let mut outcomes = Vec::new();
-            store.apply(&entries, &mut outcomes).expect("memory does not fail");
+            store.apply_entries(&entries, &mut outcomes).expect("memory does not fail");
             let reader = store.reader();
             let first = reader.compact_revision().max(1);
             let everything = WatchQuery::new(KeySpan::From(Bytes::new()), first);
@@ -242,17 +243,17 @@ proptest! {
     ) {
         let entries = pack(&commands, &[2, 1, 3]);
         let calm = engine();
-        open(&calm).apply(&entries, &mut Vec::new()).expect("memory does not fail");
+        open(&calm).apply_entries(&entries, &mut Vec::new()).expect("memory does not fail");
         let engine = engine();
         for (count, kept) in crashes {
             let mut store = open(&engine).with_part_size(ByteSize::new(part_size));
             let end = entries.len().min(store.applied().index.get() as usize + count);
-            store.apply(&entries[..end], &mut Vec::new()).expect("memory does not fail");
+            store.apply_entries(&entries[..end], &mut Vec::new()).expect("memory does not fail");
             drop(store);
             engine.crash_keeping(kept);
         }
         let mut store = open(&engine);
-        store.apply(&entries, &mut Vec::new()).expect("memory does not fail");
+        store.apply_entries(&entries, &mut Vec::new()).expect("memory does not fail");
         prop_assert_eq!(dump(&engine), dump(&calm));
         prop_assert_eq!(hash(&store, 0), hash(&open(&calm), 0));
     }
@@ -263,7 +264,7 @@ proptest! {
 fn responses_to_other_members_have_no_values() {
     for (member, expected) in [(1, 3), (2, 0)] {
         let mut store = open(&engine()).answering_only(MemberId::new(member));
-        store.apply(&pack(&puts(3), &[3]), &mut Vec::new()).unwrap();
+        store.apply_entries(&pack(&puts(3), &[3]), &mut Vec::new()).unwrap();
         let outcome = apply(&mut store, 9, DeleteRangeRequest { prev_kv: true, ..all_keys() });
         assert_eq!(outcome.id, id(9));
         let Ok(CommandResponse::DeleteRange(done)) = outcome.result else {

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use prost::Message;
-use quorate_kv_api::{Command, PutRequest, RangeRequest};
-use quorate_mvcc::{Outcome, RangeReading, ReadLimits, RequestError, Store};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{PutRequest, RangeRequest};
+use quorate_mvcc::{CommandOutcome, RangeReading, ReadLimits, RequestError, Store};
 use quorate_types::{ByteSize, CommittedEntry, LogIndex};
 
 use crate::generate::{any_command, command, config, range, read_txn};
@@ -12,7 +12,11 @@ use crate::harness::{dump, engine, entry, hash, id, numbered, open};
 use crate::model::Model;
 
 /// Splits entries into runs of the given lengths and applies them.
-fn apply_in_runs(store: &mut Store, entries: &[CommittedEntry], lengths: &[usize]) -> Vec<Outcome> {
+fn apply_in_runs(
+    store: &mut Store,
+    entries: &[CommittedEntry],
+    lengths: &[usize],
+) -> Vec<CommandOutcome> {
     let mut outcomes = Vec::new();
     let mut rest = entries;
     for &length in lengths.iter().cycle() {
@@ -20,7 +24,7 @@ fn apply_in_runs(store: &mut Store, entries: &[CommittedEntry], lengths: &[usize
             break;
         }
         let (run, later) = rest.split_at(length.min(rest.len()));
-        store.apply(run, &mut outcomes).expect("memory does not fail");
+        store.apply_entries(run, &mut outcomes).expect("memory does not fail");
         rest = later;
     }
     outcomes
@@ -84,7 +88,7 @@ proptest! {
             // Reopened for each run, so that only the tables persist.
             let mut store = open(&engine);
             let mut outcomes = Vec::new();
-            store.apply(run, &mut outcomes).expect("memory does not fail");
+            store.apply_entries(run, &mut outcomes).expect("memory does not fail");
             for outcome in outcomes {
                 let command = &commands[answered];
                 answered += 1;
@@ -167,7 +171,7 @@ proptest! {
         for length in per_run.into_iter().cycle() {
             let (run, later) = rest.split_at(length.min(rest.len()));
             let mut outcomes = Vec::new();
-            store.apply(run, &mut outcomes).expect("memory does not fail");
+            store.apply_entries(run, &mut outcomes).expect("memory does not fail");
             let applied = &commands[commands.len() - rest.len()..];
             for (outcome, command) in outcomes.into_iter().zip(applied) {
                 prop_assert_eq!(outcome.result, model.apply(command));
@@ -259,10 +263,10 @@ proptest! {
     #[test]
     fn malformed_commands_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let mut store = open(&engine());
-        let mut entry = entry(1, vec![numbered(1, &Command::default())]);
+        let mut entry = entry(1, vec![numbered(1, &quorate_kv_api::HashMarkRequest {}.into())]);
         entry.commands[0].payload = Bytes::from(bytes);
         let mut outcomes = Vec::new();
-        store.apply(&[entry], &mut outcomes).expect("memory does not fail");
+        store.apply_entries(&[entry], &mut outcomes).expect("memory does not fail");
         prop_assert_eq!(outcomes.len(), 1);
     }
 }
@@ -298,11 +302,9 @@ fn too_deeply_nested_commands_are_refused() {
     for _ in 0..200 {
         txn = TxnRequest { success: vec![txn.into()], ..TxnRequest::default() };
     }
-    let payload = Command::from(txn).encode_to_vec();
     let mut store = open(&engine());
-    let mut entry = entry(1, vec![numbered(1, &Command::default())]);
-    entry.commands[0].payload = payload.into();
+    let entry = entry(1, vec![numbered(1, &Command::from(txn))]);
     let mut outcomes = Vec::new();
-    store.apply(&[entry], &mut outcomes).unwrap();
+    store.apply_entries(&[entry], &mut outcomes).unwrap();
     assert_eq!(outcomes[0].result, Err(KvError::MalformedCommand));
 }

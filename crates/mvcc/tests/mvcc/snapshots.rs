@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::{Command, DeleteRangeRequest, PutRequest, RangeRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_mvcc::{ReadLimits, SnapshotReader, StagedSnapshot, Store, StoreError};
 use quorate_types::ByteSize;
 
@@ -245,7 +246,7 @@ fn deduplication_survives_a_snapshot() {
     let put = numbered(1, &Command::from(PutRequest::new("k", "v")));
     let mut membered = entry(1, vec![put.clone()]);
     membered.membership = Some(Bytes::from_static(b"members"));
-    from.apply(&[membered], &mut Vec::new()).unwrap();
+    from.apply_entries(&[membered], &mut Vec::new()).unwrap();
     let snapshot = from.snapshot().unwrap();
     assert_eq!((snapshot.membership(), snapshot.revision()), (Bytes::from_static(b"members"), 2));
     let mut to = Store::open(Arc::new(engine())).unwrap();
@@ -253,7 +254,7 @@ fn deduplication_survives_a_snapshot() {
     to.install(staged).unwrap();
     assert_eq!(to.membership(), "members");
     let mut outcomes = Vec::new();
-    to.apply(&[entry(1, vec![]), entry(2, vec![put])], &mut outcomes).unwrap();
+    to.apply_entries(&[entry(1, vec![]), entry(2, vec![put])], &mut outcomes).unwrap();
     assert_eq!(outcomes, []);
     assert_eq!(to.reader().range(&RangeRequest::key("k")).unwrap().kvs[0].version, 1);
 }

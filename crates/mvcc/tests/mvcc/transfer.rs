@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, Event, EventType, KeyValue, LeaseGrantRequest, Limits, Stored,
-    StoredChange, StoredLease, StoredRow,
+    COMMANDS_VERSION, Event, EventType, KeyValue, LeaseGrantRequest, Limits, Stored, StoredChange,
+    StoredLease, StoredRow,
 };
 use quorate_mvcc::{Loader, Store, StoreError};
 use quorate_storage::memory::MemoryEngine;
@@ -114,14 +115,14 @@ proptest! {
         let entries = pack(&commands, &[2, 1]);
         let (past, future) = entries.split_at((copied_at + 1).min(entries.len()));
         let mut original = open(&engine());
-        original.apply(past, &mut Vec::new()).unwrap();
+        original.apply_entries(past, &mut Vec::new()).unwrap();
         (0..swept).for_each(|_| drop(original.sweeper().step(3)));
         let copy = copy(&original);
         prop_assert_eq!(revisions(&original), revisions(&copy));
         prop_assert_eq!(events(&original).unwrap(), events(&copy).unwrap());
         let results = [original, copy].map(|mut store| {
             let mut outcomes = Vec::new();
-            store.apply(future, &mut outcomes).unwrap();
+            store.apply_entries(future, &mut outcomes).unwrap();
             let before = records(&store);
             while store.sweeper().step(5).unwrap() {}
             assert_eq!(before, records(&store), "garbage is not exported");

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Command, CommandResponse, KvError, LeaseExpireRequest, Member, TREE_VERSION, TreeAction,
-    TreeError, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeWait,
+    KvError, LeaseExpireRequest, Member, TREE_VERSION, TreeAction, TreeError, TreeEvent, TreeNode,
+    TreeRead, TreeRequest, TreeWait,
 };
 use quorate_mvcc::{NewCluster, RequestError, StagedSnapshot, TreeHistory};
 use quorate_types::{ByteSize, CommittedEntry, Instant, Term};
@@ -196,17 +197,16 @@ fn nodes_expire() {
     let lessor = store.store.node_lessor();
     let term = Term::new(1);
     let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-    assert_eq!(lessor.tick(Instant::ZERO, term, true), []);
+    assert_eq!(lessor.due_commands(Instant::ZERO, term, true), []);
     // In the first term, nodes live longer by the election timeout, which is not shown.
     let left = read(&store, "/d/f", false).unwrap().ttl.map(|ttl| ttl.left);
     assert_eq!(left, Some(9));
     // After an election their remaining times are recorded, and none has expired yet.
-    let early = lessor.tick(at(7), term, true);
-    let kinds: Vec<_> = early.into_iter().filter_map(|command| command.kind).collect();
-    assert!(matches!(kinds[..], [quorate_kv_api::CommandKind::LeaseCheckpoint(_)]), "{kinds:?}");
+    let early = lessor.due_commands(at(7), term, true);
+    assert!(matches!(early[..], [Command::LeaseCheckpoint(_)]), "{early:?}");
     let expiries = |seconds| {
-        let mut due = lessor.tick(at(seconds), term, true);
-        due.retain(|it| matches!(it.kind, Some(quorate_kv_api::CommandKind::LeaseExpire(_))));
+        let mut due = lessor.due_commands(at(seconds), term, true);
+        due.retain(|it| matches!(it, Command::LeaseExpire(_)));
         due
     };
     let due = expiries(8);
@@ -347,7 +347,7 @@ proptest! {
         let mut start = 0;
         for end in cuts.into_iter().chain([entries.len()]) {
             let mut store = open(&engine).with_tree_history(bounds);
-            store.apply(&entries[start..end], &mut outcomes).unwrap();
+            store.apply_entries(&entries[start..end], &mut outcomes).unwrap();
             start = end;
         }
         prop_assert_eq!(dump(&engine), dump(&single.engine));

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, DeleteRangeRequest, Event, KeySpan, KeyValue, LeaseGrantRequest,
-    PutRequest, RangeRequest, TxnRequest,
+    COMMANDS_VERSION, DeleteRangeRequest, Event, KeySpan, KeyValue, LeaseGrantRequest, PutRequest,
+    RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{RequestError, Store, StoreError, WatchQuery};
 use quorate_storage::memory::MemoryEngine;
@@ -100,7 +101,7 @@ fn the_values_that_a_command_copies_are_counted() {
     for (command, size) in [(Command::from(all), 30), (txn.into(), 30), (put.into(), 15)] {
         let exceeds = |is_stored_once, size_max| {
             let single = two_keys(is_stored_once);
-            single.store.reader().copies_more_than(command.kind.as_ref().unwrap(), size_max)
+            single.store.reader().copies_more_than(&command, size_max)
         };
         assert!(exceeds(true, size - 1).unwrap());
         assert!(!exceeds(true, size).unwrap());
@@ -165,7 +166,7 @@ proptest! {
             let mut store = open(&engine).with_part_size(ByteSize::new(part_size));
             let mut outcomes = Vec::new();
             for (number, run) in pack(&all, &[2, 1]).chunks(per_run).enumerate() {
-                store.apply(run, &mut outcomes).expect("memory does not fail");
+                store.apply_entries(run, &mut outcomes).expect("memory does not fail");
                 store.sweeper().step(3).expect("memory does not fail");
                 if number < old_runs {
                     store_once(&engine);

@@ -1,8 +1,7 @@
 //! Reads far into the history, full batches, large revisions and refused requests.
 
-use quorate_kv_api::{
-    Command, DeleteRangeRequest, Event, KeySpan, KvError, PutRequest, TxnRequest,
-};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{DeleteRangeRequest, Event, KeySpan, KvError, PutRequest, TxnRequest};
 use quorate_mvcc::{
     ReadLimits, RequestError, Store, StoreError, WatchBatch, WatchPosition, WatchQuery, Watching,
 };
@@ -15,7 +14,7 @@ use crate::properties::pack;
 /// Creates a store with these commands applied, which keeps `ring` bytes of events in memory.
 fn store(commands: &[Command], ring: u64) -> Store {
     let mut store = open(&engine()).with_recent_events_size(ByteSize::new(ring));
-    store.apply(&pack(commands, &[100]), &mut Vec::new()).expect("memory does not fail");
+    store.apply_entries(&pack(commands, &[100]), &mut Vec::new()).expect("memory does not fail");
     store
 }
 
@@ -203,6 +202,6 @@ fn failed_stores_wake_their_watches() {
     let watching = store.reader().watch(&query, Box::new(move || wake.send(()).unwrap()));
     assert!(matches!(&watching, Ok(Watching::Waiting(_))));
     engine.fail_next_write(std::io::ErrorKind::StorageFull);
-    assert!(store.apply(&pack(&[put("k", "v")], &[1]), &mut Vec::new()).is_err());
+    assert!(store.apply_entries(&pack(&[put("k", "v")], &[1]), &mut Vec::new()).is_err());
     assert!(woken.try_recv().is_ok());
 }

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 
-use quorate_kv_api::{Command, DeleteRangeRequest, Event, KeySpan, PutRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{DeleteRangeRequest, Event, KeySpan, PutRequest};
 use quorate_mvcc::{
     Milestone, Reader, RequestError, Store, StoreError, WatchPosition, WatchQuery, Watching,
 };
@@ -141,7 +142,7 @@ fn check(ring: u64, write: impl FnOnce(Store, &[CommittedEntry])) {
 }
 
 fn apply(store: &mut Store, run: &[CommittedEntry]) {
-    store.apply(run, &mut Vec::new()).expect("memory does not fail");
+    store.apply_entries(run, &mut Vec::new()).expect("memory does not fail");
 }
 
 /// The size of events in memory: none, a few, all.

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use proptest::prelude::*;
 use prost::Message;
-use quorate_kv_api::{Command, CommandKind, Event, KeySpan, KvError, OpRequest, TxnRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Event, KeySpan, KvError, OpRequest, TxnRequest};
 use quorate_mvcc::{
     Milestone, RequestError, Store, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching,
 };
@@ -44,7 +45,7 @@ fn compact_revision(engine: &MemoryEngine) -> i64 {
 /// the log here.
 fn any_present_command() -> impl Strategy<Value = Command> {
     command().prop_map(|mut command| {
-        if let Some(CommandKind::Txn(txn)) = &mut command.kind {
+        if let Command::Txn(txn) = &mut command {
             read_the_present(txn);
         }
         command
@@ -269,7 +270,7 @@ impl World {
         let applied = self.store().applied().index.get() as usize;
         let end = self.entries.len().min(applied.saturating_add(count));
         let entries = self.entries[applied.min(end)..end].to_vec();
-        self.store().apply(&entries, &mut Vec::new()).expect("memory does not fail");
+        self.store().apply_entries(&entries, &mut Vec::new()).expect("memory does not fail");
     }
 
     fn compact(&mut self, left: i64) {
@@ -387,7 +388,7 @@ fn milestones_wake_their_waiters_once() {
     let next = store.reader().wait_for(Milestone::Revision(2), wake());
     let later = store.reader().wait_for(Milestone::Revision(3), wake());
     assert!(next.is_some() && later.is_some());
-    store.apply(&entries, &mut Vec::new()).unwrap();
+    store.apply_entries(&entries, &mut Vec::new()).unwrap();
     assert_eq!(calls.load(Ordering::Relaxed), 1);
     drop(store);
     assert_eq!(calls.load(Ordering::Relaxed), 2);

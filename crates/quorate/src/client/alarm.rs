@@ -80,7 +80,7 @@ impl Client {
     /// [`KvError::InvalidAlarm`](crate::error::KvError::InvalidAlarm) for an unknown action or
     /// kind, and the [errors of every request](crate::Client#errors).
     pub fn alarm_with(&self, request: AlarmRequest) -> Pending<AlarmResponse> {
-        self.write(request.into())
+        self.write(request)
     }
 
     fn alarm(

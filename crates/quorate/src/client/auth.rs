@@ -3,6 +3,7 @@
 pub(crate) mod password;
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
     Access, Api, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, Constraint, Permission,
     ResponseHeader,
@@ -61,14 +62,10 @@ impl Client {
     }
 
     /// Returns a handle whose caller has a further constraint.
-    ///
-    /// # Panics
-    ///
-    /// If the handle has a custom seam without [`narrowed`](crate::seam::Seam::narrowed).
     #[doc(hidden)]
     #[must_use]
     pub fn narrowed(&self, constraint: Constraint) -> Self {
-        self.with_seam(self.seam.narrowed(constraint).expect("a seam must implement `narrowed`"))
+        self.with_backend(self.backend.narrowed(constraint))
     }
 
     /// Returns the users and roles of the cluster. A namespace does not apply to them.
@@ -397,12 +394,7 @@ impl Auth {
     /// Those of its steps.
     #[doc(hidden)]
     pub fn change(&self, change: AuthChange) -> Pending<ResponseHeader> {
-        if let Err(refused) = change.validate() {
-            return Pending::ready(Err(refused.into()));
-        }
-        let send = move |client: &Client| client.seam.change_auth(&change, client.timeout);
-        let changed = self.client.once_supported(send);
-        changed.then(|response| Ok(*response.header().expect("a command has a header")))
+        self.client.write(change)
     }
 
     /// Answers any query, for gateways.
@@ -413,9 +405,14 @@ impl Auth {
     #[doc(hidden)]
     pub fn query(&self, query: AuthQuery) -> Pending<(ResponseHeader, AuthInfo)> {
         let current = self.client.range(Range::header_only());
-        let seam = self.client.seam();
-        Pending::steps(self.client.seam(), async move {
-            Ok((current.await?.header, seam.query_auth(&query).await?))
+        let client = self.client.clone();
+        Pending::steps(self.client.runtime(), async move {
+            let header = current.await?.header;
+            let info = client.query(Query::Auth(query), |response| match response {
+                Response::Auth(info) => Some(info),
+                _ => None,
+            });
+            Ok((header, info.await?))
         })
     }
 

@@ -6,10 +6,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_types::Instant;
+use quorate_types::Task;
 
 use crate::client::Client;
+use crate::client::backend::TaskKind;
 use crate::client::pending::Pending;
-use crate::client::seam::Task;
 use crate::error::Error;
 
 /// Runs `work`: the first step on the calling thread and the rest in the background, until it is
@@ -17,7 +18,7 @@ use crate::error::Error;
 pub(crate) fn in_background(client: &Client, work: impl Future<Output = ()> + Send + 'static) {
     let mut work = Work(Box::pin(work));
     if work.step(client.now()).is_some() {
-        client.seam().spawn(Box::new(work)).detach();
+        client.runtime().spawn(TaskKind::Own, Box::new(work)).detach();
     }
 }
 

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use self::follow::{Follow, Parse, Shared};
 pub use self::view::CachedView;
 use crate::client::Client;
+use crate::client::backend::{TaskHandle, TaskKind};
 use crate::client::lazy_request::LazyRequest;
-use crate::client::seam::TaskHandle;
 use crate::error::Error;
 
 impl Client {
@@ -62,11 +62,11 @@ impl Client {
         let client = self.clone();
         let prefix = prefix.into();
         let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
-        LazyRequest::new(self.seam(), async move {
+        LazyRequest::new(self.runtime(), async move {
             let mut follow = Follow::new(client.clone(), prefix, parse);
             poll_fn(|context| follow.poll_loaded(context)).await?;
             let shared = follow.shared();
-            let task = Arc::new(client.seam().spawn_foreign(Box::new(follow)));
+            let task = Arc::new(client.runtime().spawn(TaskKind::Foreign, Box::new(follow)));
             Ok(Cached { client, shared, _task: task })
         })
     }
@@ -131,7 +131,7 @@ impl<T: Send + Sync + 'static> Cached<T> {
     /// [failure](Self::failure) of the updates.
     pub fn at_least(&self, revision: i64) -> LazyRequest<Arc<CachedView<T>>> {
         let cached = self.clone();
-        LazyRequest::new(self.client.seam(), async move {
+        LazyRequest::new(self.client.runtime(), async move {
             let client = &cached.client;
             let deadline = client.now() + client.timeout();
             while cached.revision() < revision {

@@ -32,7 +32,7 @@ impl Client {
     /// The [errors of every request](crate::Client#errors).
     pub fn health(&self) -> LazyRequest<Vec<MemberHealth>> {
         let client = self.clone();
-        LazyRequest::new(self.seam(), async move {
+        LazyRequest::new(self.runtime(), async move {
             let alarms = client.alarms();
             let members = client.members();
             let alarms = alarms.await?.alarms;

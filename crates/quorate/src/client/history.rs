@@ -1,11 +1,11 @@
 //! Requests about the whole history: compaction and hashes.
 
+use quorate_kv_api::StoreHash;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{CompactionRequest, CompactionResponse};
-use quorate_mvcc::StoreHash;
 
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::client::seam::{Request, Response};
 
 impl Client {
     /// Compacts the history up to `revision`: older versions of keys that were overwritten or
@@ -46,18 +46,21 @@ impl Client {
     ///
     /// As [`Self::compact`].
     pub fn compact_with(&self, request: CompactionRequest) -> Pending<CompactionResponse> {
-        let compacted = self.write(request.into());
+        let compacted = self.write(request);
         if !request.physical {
             return compacted;
         }
         let client = self.clone();
-        Pending::steps(self.seam.clone(), async move {
+        Pending::steps(self.runtime(), async move {
             let response = compacted.await?;
             let swept =
-                client.submit(Request::Swept(request.revision), |response| match response {
-                    Response::Done => Some(()),
-                    _ => None,
-                });
+                client.query(
+                    Query::GarbageCollection(request.revision),
+                    |response| match response {
+                        Response::Done => Some(()),
+                        _ => None,
+                    },
+                );
             swept.await?;
             Ok(response)
         })
@@ -82,7 +85,7 @@ impl Client {
     /// [`KvError::FutureRevision`](crate::error::KvError::FutureRevision) if the revision was
     /// compacted or does not exist yet, and the [errors of every request](crate::Client#errors).
     pub fn hash(&self, revision: i64) -> Pending<StoreHash> {
-        self.submit(Request::Hash(revision), |response| match response {
+        self.query(Query::Hash(revision), |response| match response {
             Response::Hash(hash) => Some(hash),
             _ => None,
         })

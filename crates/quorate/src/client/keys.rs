@@ -1,6 +1,8 @@
 //! Reads and writes of keys.
 
 use bytes::Bytes;
+use quorate_kv_api::Read;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
     DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeResponse,
 };
@@ -8,7 +10,6 @@ use quorate_kv_api::{
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
-use crate::client::seam::{Read, Request, Response};
 
 impl Client {
     /// Sets `key` to `value`. The key must not be empty; the value may be. Key and value together
@@ -48,7 +49,7 @@ impl Client {
     /// lease that does not exist; and [`KvError::KeyNotFound`](crate::error::KvError::KeyNotFound)
     /// if the request uses `keep_value` or `keep_lease` and the key does not exist.
     pub fn put_with(&self, request: PutRequest) -> Pending<PutResponse> {
-        self.write(request.into())
+        self.write(request)
     }
 
     /// Reads a key and its value with their revisions; `None` if the key does not exist. For a
@@ -128,7 +129,7 @@ impl Client {
     /// [`KvError::ResponseTooLarge`](crate::error::KvError::ResponseTooLarge) if the previous
     /// values are requested and do not fit into one response; nothing is deleted then.
     pub fn delete_with(&self, request: DeleteRangeRequest) -> Pending<DeleteRangeResponse> {
-        self.write(request.into())
+        self.write(request)
     }
 
     /// Reads a range of keys with their values in one response, in ascending order of the keys
@@ -176,10 +177,10 @@ impl Client {
         read: Read,
         pick: impl FnOnce(RangeResponse) -> T + Send + 'static,
     ) -> Pending<T> {
-        if let Err(refused) = read.range.validate(self.seam.limits()) {
+        if let Err(refused) = read.range.validate(self.backend.limits()) {
             return Pending::ready(Err(refused.into()));
         }
-        self.submit(Request::Range(read), move |response| match response {
+        self.query(Query::Range(read), move |response| match response {
             Response::Range(range) => Some(pick(range)),
             _ => None,
         })

@@ -2,13 +2,11 @@
 
 use std::ops::Deref;
 
-use quorate_kv_api::{
-    AlarmResponse, CommandResponse, MembersResponse, RangeRequest, ResponseHeader,
-};
+use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::{AlarmResponse, MembersResponse, RangeRequest, ResponseHeader};
 
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::client::seam::{Request, Response};
 
 /// Information about the cluster, and whether it is current.
 ///
@@ -32,15 +30,9 @@ pub struct Known<T> {
 }
 
 impl<T> Known<T> {
-    /// Creates a value that a quorum has confirmed; for implementations of
-    /// [`Seam`](crate::seam::Seam).
+    /// Creates a value that a quorum has confirmed.
     pub fn current(value: T) -> Self {
         Self { value, is_current: true }
-    }
-
-    /// Applies `change` to the value.
-    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Known<U> {
-        Known { value: change(self.value), is_current: self.is_current }
     }
 }
 
@@ -66,7 +58,7 @@ impl Client {
     ///
     /// As [`Self::members`].
     pub fn known_members(&self) -> Pending<Known<MembersResponse>> {
-        self.known(Request::Members)
+        self.known(Query::Members, Response::into_command)
     }
 
     /// Returns the alarms as [`Self::alarms`] does, and whether they are current.
@@ -83,7 +75,7 @@ impl Client {
     ///
     /// As [`Self::alarms`].
     pub fn known_alarms(&self) -> Pending<Known<AlarmResponse>> {
-        self.known(Request::Alarms)
+        self.known(Query::Alarms, Response::into_command)
     }
 
     /// Waits until this member has applied all acknowledged writes, unless there is no leader.
@@ -94,17 +86,17 @@ impl Client {
     /// [`Error::Stopped`](crate::Error::Stopped), [`Error::Overloaded`](crate::Error::Overloaded).
     #[doc(hidden)]
     pub fn catch_up(&self) -> Pending<Known<ResponseHeader>> {
-        let request = Request::Range(RangeRequest::header_only().into());
-        let pending = self.seam().submit_known(request, self.timeout());
-        pending.then(|known| Ok(known.map(|range| *range.header().expect("a range has a header"))))
+        self.known(Query::Range(RangeRequest::header_only().into()), |it| it.header().copied())
     }
 
-    fn known<T: TryFrom<CommandResponse> + 'static>(&self, request: Request) -> Pending<Known<T>> {
-        let pending = self.seam().submit_known(request, self.timeout());
-        pending.then(|known| {
-            Ok(known.map(|response: Response| {
-                response.into_command().expect("a request is answered in kind")
-            }))
+    fn known<T: 'static>(
+        &self,
+        query: Query,
+        pick: fn(Response) -> Option<T>,
+    ) -> Pending<Known<T>> {
+        self.query(Query::Known(Box::new(query)), move |response| {
+            let (response, is_current) = response.into_known();
+            Some(Known { value: pick(response)?, is_current })
         })
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 
+use crate::client::backend::Runtime;
 use crate::client::pending::{Pending, Wait};
-use crate::client::seam::Seam;
 use crate::error::Error;
 
 /// A sequence of several requests. Await it on any runtime, or block on it with [`Self::wait`] or
@@ -91,10 +91,10 @@ impl<T> LazyRequest<T> {
 
 impl<T: Send + 'static> LazyRequest<T> {
     pub(crate) fn new(
-        seam: Arc<dyn Seam>,
+        runtime: Arc<dyn Runtime>,
         steps: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Self {
-        Self(Pending::steps(seam, steps))
+        Self(Pending::steps(runtime, steps))
     }
 
     /// Returns the same sequence with `finish` applied to its result.
@@ -123,17 +123,22 @@ impl<T> std::fmt::Debug for LazyRequest<T> {
 impl<T: Send + 'static> Pending<T> {
     /// Creates a request part of which runs on the waiting thread or task. That part must have no
     /// effect that others can see, because it may never run.
-    pub(crate) fn steps(
-        seam: Arc<dyn Seam>,
+    ///
+    /// # Errors
+    ///
+    /// Those of `steps`.
+    #[doc(hidden)]
+    pub fn steps(
+        runtime: Arc<dyn Runtime>,
         steps: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Self {
-        Self::waiting(Box::new(Sequence { seam, steps: Box::pin(steps) }))
+        Self::waiting(Box::new(Sequence { runtime, steps: Box::pin(steps) }))
     }
 }
 
 /// The implementation of a sequence: a future that sends one request after the other.
 struct Sequence<T> {
-    seam: Arc<dyn Seam>,
+    runtime: Arc<dyn Runtime>,
     steps: Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>,
 }
 
@@ -141,7 +146,7 @@ impl<T: Send> Sequence<T> {
     fn wait_until(&mut self, until: Option<Instant>) -> Option<Result<T, Error>> {
         let mut result = None;
         let steps = &mut self.steps;
-        self.seam.block_on(until, &mut |context| {
+        self.runtime.wait(until, &mut |context| {
             steps.as_mut().poll(context).map(|ended| result = Some(ended))
         });
         result
@@ -154,7 +159,7 @@ impl<T: Send> Wait<T> for Sequence<T> {
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
-        let until = self.seam.now() + timeout;
+        let until = self.runtime.now() + timeout;
         self.wait_until(Some(until))
     }
 

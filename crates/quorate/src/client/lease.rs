@@ -9,19 +9,21 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 };
-use quorate_raft_node::driver::wake;
 use quorate_types::Instant;
+use quorate_types::Task;
 
 pub use handle::Lease;
 
 use crate::client::Client;
+use crate::client::backend::{Runtime, TaskHandle, TaskKind};
 use crate::client::pending::Pending;
-use crate::client::seam::{Request, Response, Seam, Task, TaskHandle, Wait};
+use crate::client::pending::Wait;
 use crate::error::Error;
 
 impl Client {
@@ -67,8 +69,8 @@ impl Client {
     /// As [`Self::lease_grant`], and [`KvError::LeaseExists`](crate::error::KvError::LeaseExists)
     /// if there is a lease with that id.
     pub fn lease_grant_with(&self, mut request: LeaseGrantRequest) -> Pending<LeaseGrantResponse> {
-        request.ttl = request.ttl.max(self.seam().limits().lease_ttl_min);
-        self.write(request.into())
+        request.ttl = request.ttl.max(self.backend.limits().lease_ttl_min);
+        self.write(request)
     }
 
     /// Revokes a lease and deletes all keys attached to it, in one revision.
@@ -86,7 +88,7 @@ impl Client {
     /// [`KvError::LeaseNotFound`](crate::error::KvError::LeaseNotFound) if there is no such lease,
     /// and the [errors of every request](crate::Client#errors).
     pub fn lease_revoke(&self, lease: i64) -> Pending<LeaseRevokeResponse> {
-        self.write(LeaseRevokeRequest { id: lease }.into())
+        self.write(LeaseRevokeRequest { id: lease })
     }
 
     /// Renews a lease once, for its full time to live. [`LeaseKeepAliveResponse::ttl`] is 0 if the
@@ -105,7 +107,7 @@ impl Client {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn lease_keep_alive(&self, lease: i64) -> Pending<LeaseKeepAliveResponse> {
-        self.write(LeaseKeepAliveRequest { id: lease }.into())
+        self.write(LeaseKeepAliveRequest { id: lease })
     }
 
     /// Renews a lease in the background until the keeper is dropped or the lease is lost. The first
@@ -139,8 +141,13 @@ impl Client {
     ) -> LeaseKeeper {
         let ttl = Duration::from_secs(ttl_seconds.max(1).unsigned_abs());
         let now = self.now();
-        let shared = Arc::new(Liveness::default());
-        shared.set_alive_until(since + ttl);
+        let shared = Arc::new(Liveness {
+            runtime: self.runtime(),
+            lost: AtomicBool::new(false),
+            alive_until: AtomicU64::new((since + ttl).as_nanos()),
+            waiting: Mutex::default(),
+            numbers: AtomicU64::new(0),
+        });
         let keeping = Keeping {
             client: self.clone(),
             lease,
@@ -149,8 +156,8 @@ impl Client {
             next: now,
             shared: shared.clone(),
         };
-        let task = self.seam().spawn(Box::new(keeping));
-        LeaseKeeper { lease, shared, seam: self.seam(), _task: task }
+        let task = self.runtime().spawn(TaskKind::Own, Box::new(keeping));
+        LeaseKeeper { lease, shared, _task: task }
     }
 
     /// Returns the remaining time to live of a lease in seconds, as measured by this member; -1 if
@@ -169,7 +176,7 @@ impl Client {
     /// The [errors of every request](crate::Client#errors).
     pub fn lease_time_to_live(&self, lease: i64, keys: bool) -> Pending<LeaseTimeToLiveResponse> {
         let request = LeaseTimeToLiveRequest { id: lease, keys };
-        self.submit(Request::LeaseTimeToLive(request), |response| match response {
+        self.query(Query::LeaseTimeToLive(request), |response| match response {
             Response::LeaseTimeToLive(found) => Some(found),
             _ => None,
         })
@@ -188,7 +195,7 @@ impl Client {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn leases(&self) -> Pending<LeaseLeasesResponse> {
-        self.submit(Request::Leases, |response| match response {
+        self.query(Query::Leases, |response| match response {
             Response::Leases(leases) => Some(leases),
             _ => None,
         })
@@ -211,13 +218,12 @@ impl Client {
 pub struct LeaseKeeper {
     lease: i64,
     shared: Arc<Liveness>,
-    seam: Arc<dyn Seam>,
     /// Renews the lease until it is dropped.
     _task: TaskHandle,
 }
 
-#[derive(Default)]
 struct Liveness {
+    runtime: Arc<dyn Runtime>,
     lost: AtomicBool,
     /// The earliest time at which the lease may expire, in nanoseconds. The time to live counts
     /// from the moment when the last acknowledged renewal was sent, or later.
@@ -231,7 +237,7 @@ impl Liveness {
     fn lose(&self) {
         self.lost.store(true, Ordering::SeqCst);
         let waiting = std::mem::take(&mut *self.waiting.lock());
-        waiting.into_values().for_each(wake);
+        waiting.into_values().for_each(|waker| self.runtime.wake(waker));
     }
 
     /// Returns whether the lease may be lost. It does not rely on the background task: in a process
@@ -279,7 +285,7 @@ impl LeaseKeeper {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.shared.is_lost_at(self.seam.now())
+        self.shared.is_lost_at(self.shared.runtime.now())
     }
 
     /// Marks the lease as lost, because it is about to be revoked.
@@ -303,23 +309,20 @@ impl LeaseKeeper {
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
         let shared = self.shared.clone();
-        let seam = self.seam.clone();
         let number = shared.numbers.fetch_add(1, Ordering::Relaxed);
-        Pending::waiting(Box::new(Loss { shared, seam, number }))
+        Pending::waiting(Box::new(Loss { shared, number }))
     }
 }
 
 /// A wait for the loss of a lease. Dropping it removes its waker.
 struct Loss {
     shared: Arc<Liveness>,
-    seam: Arc<dyn Seam>,
     number: u64,
 }
 
 impl Loss {
     fn wait_until(&mut self, until: Option<Instant>) -> bool {
-        let seam = self.seam.clone();
-        seam.block_on(until, &mut |context| self.poll(context).map(|_| ()))
+        self.shared.runtime.clone().wait(until, &mut |context| self.poll(context).map(|_| ()))
     }
 }
 
@@ -330,7 +333,7 @@ impl Wait<()> for Loss {
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<(), Error>> {
-        let until = self.seam.now() + timeout;
+        let until = self.shared.runtime.now() + timeout;
         self.wait_until(Some(until)).then_some(Ok(()))
     }
 
@@ -338,7 +341,7 @@ impl Wait<()> for Loss {
         let former = self.shared.waiting.lock().insert(self.number, context.waker().clone());
         drop(former);
         // Checked last: the lease is marked as lost before the wakers run.
-        let is_lost = self.shared.is_lost_at(self.seam.now());
+        let is_lost = self.shared.is_lost_at(self.shared.runtime.now());
         if is_lost { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_kv_api::{Member, MemberChangeKind};
-use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId};
 
 use crate::error::Error;
+use crate::status::HealthReport;
 
 /// The health of the members, from the latest report of the leader.
 pub(crate) struct Liveness<'a> {

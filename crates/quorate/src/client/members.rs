@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
+use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest};
 pub use quorate_kv_api::{Member, MembersResponse};
-pub use quorate_raft_node::Membership;
-use quorate_raft_node::core::{CoreError, HealthReport};
-use quorate_raft_node::driver::StopCause;
 use quorate_types::{Instant, MemberId};
 use sha1::{Digest as _, Sha1};
 
 use crate::address;
 use crate::client::Client;
+use crate::client::backend::Unique;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
-use crate::client::seam::Unique;
 use crate::error::Error;
+use crate::error::{CoreError, StopCause};
 use crate::ids::first_eight;
+use crate::status::HealthReport;
 pub use crate::status::MemberHealth;
+pub use crate::status::Membership;
 
 /// A member to be added.
 ///
@@ -160,7 +161,7 @@ impl Client {
     ///
     /// [`Config::join`]: crate::Config::join
     pub fn add_member(&self, member: NewMember) -> LazyRequest<Member> {
-        let added = member.into_member(self.seam().unique());
+        let added = member.into_member(self.runtime().unique());
         let id = added.id;
         let changed = self.change(vec![MemberChangeKind::Add(added)]);
         changed.then(move |response| {
@@ -226,7 +227,7 @@ impl Client {
     ) -> LazyRequest<MembersResponse> {
         let mut kinds = Vec::new();
         for change in changes {
-            let new = |member: NewMember| member.into_member(self.seam().unique());
+            let new = |member: NewMember| member.into_member(self.runtime().unique());
             kinds.push(match change {
                 MemberChange::Add(member) => MemberChangeKind::Add(new(member)),
                 MemberChange::Replace(old, member) => MemberChangeKind::Add(Member {
@@ -251,7 +252,7 @@ impl Client {
     /// ones. Waits a moment for a leader, in case an election is in progress.
     pub(crate) fn members_to_change(&self) -> Pending<MembersResponse> {
         let client = self.clone();
-        Pending::steps(self.seam(), async move {
+        Pending::steps(self.runtime(), async move {
             let until = client.now() + client.timeout().min(LEADER_WITHIN);
             loop {
                 let known = client.known_members().await?;
@@ -268,7 +269,7 @@ impl Client {
 
     pub(crate) fn change(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
         let client = self.clone();
-        LazyRequest::new(self.seam(), async move {
+        LazyRequest::new(self.runtime(), async move {
             let asked = client.now();
             let deadline = asked + client.timeout();
             let known = client.members_to_change().await?;
@@ -278,7 +279,7 @@ impl Client {
             client.check_change(&known.members, &changes, (asked, deadline)).await?;
             let changes = changes.into_iter().map(Into::into).collect();
             let request = MembersChangeRequest { after: known.changed, changes };
-            let response: MembersResponse = client.write(request.into()).await?;
+            let response: MembersResponse = client.write(request).await?;
             client.settled(&response, deadline).await?;
             Ok(response)
         })
@@ -315,7 +316,7 @@ impl Client {
             if now >= deadline {
                 return Err(Error::TimedOut);
             }
-            self.seam().request_health_report();
+            drop(self.backend.query(Query::HealthReport, self.timeout));
             self.after(POLL_INTERVAL).await?;
         }
     }
@@ -340,8 +341,9 @@ impl Client {
         let is_known = |survey: &HealthReport| {
             survey.known_change.is_none_or(|known| known.get() >= changed.changed)
         };
+        let mut status = self.status();
         loop {
-            let consensus = match self.status().await?.consensus {
+            let consensus = match status.await?.consensus {
                 Ok(consensus) => consensus,
                 Err(StopCause::Core(CoreError::Removed)) => break,
                 Err(_) => return Err(Error::OutcomeUnknown),
@@ -355,8 +357,7 @@ impl Client {
                 return Err(Error::OutcomeUnknown);
             }
             let left = deadline.saturating_since(self.now());
-            let changed = self.seam().on_cluster_change(&consensus, left);
-            changed.unwrap_or_else(|| self.after(SETTLING_INTERVAL)).await?;
+            status = self.backend.status(Some((&consensus, left)));
         }
         Ok(())
     }
@@ -370,9 +371,6 @@ const DELIVERED_WITHIN: Duration = Duration::from_millis(250);
 
 /// A member that is alive responds to the leader in less time, also on a busy machine.
 const HEARD_WITHIN: Duration = Duration::from_millis(500);
-
-/// How often to check whether a change is in effect, if the seam does not notify.
-const SETTLING_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a membership change waits for a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(3);

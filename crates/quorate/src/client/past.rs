@@ -1,24 +1,24 @@
 //! The past of keys: who changed them and when, what differs, and putting them back.
 
-mod compat;
 mod history;
 mod paged;
 mod selection;
+mod version_5;
 
+use quorate_kv_api::DiffQuery;
+use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{
-    Difference, GuardedRestoreRequest, KvError, NativeCommand, RestoreRequest, Restored, TimeMark,
-    TxnResponse,
+    Difference, GuardedRestoreRequest, KvError, RestoreRequest, Restored, TimeMark,
 };
-use quorate_mvcc::{DiffQuery, NativeQuery, NativeResponse};
 
 pub use self::history::History;
 use self::paged::Page;
 pub use self::paged::Paged;
 pub use self::selection::{At, Keys};
-use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
+use crate::client::{Client, IN_KIND};
 use crate::error::Error;
 
 impl Client {
@@ -71,7 +71,7 @@ impl Client {
         let span = keys.into().span();
         let from = from.into();
         let to = to.into();
-        Paged::new(Pending::steps(self.seam(), async move {
+        Paged::new(Pending::steps(self.runtime(), async move {
             let now = client.confirm_revision().await?;
             let from = client.resolve(from, now).await?;
             let to = client.resolve(to, now).await?;
@@ -150,7 +150,7 @@ impl Client {
     pub fn revision_at(&self, at: impl Into<At>) -> LazyRequest<i64> {
         let client = self.clone();
         let at = at.into();
-        LazyRequest::new(self.seam(), async move {
+        LazyRequest::new(self.runtime(), async move {
             match at {
                 At::Revision(revision) => Ok(revision),
                 _ => client.resolve(at, client.confirm_revision().await?).await,
@@ -160,7 +160,7 @@ impl Client {
 
     fn restore_with(&self, keys: Keys, at: At, since: Option<i64>) -> LazyRequest<Restored> {
         let client = self.clone();
-        LazyRequest::new(self.seam(), async move {
+        LazyRequest::new(self.runtime(), async move {
             if keys.key.is_empty() {
                 return Err(KvError::EmptyKey.into());
             }
@@ -168,14 +168,13 @@ impl Client {
             let Keys { key, range_end, includes_leased } = keys.clone();
             let restore = RestoreRequest { key, range_end, revision, unchanged_since: since };
             let response = if client.is_before_guards() {
-                compat::restore(&client, keys, restore).await?
+                version_5::restore(&client, keys, restore).await?
             } else {
-                let request =
-                    GuardedRestoreRequest { restore, includes_leased, ..Default::default() };
-                client.write_native(NativeCommand::GuardedRestore(request)).await?
+                client
+                    .write(GuardedRestoreRequest { restore, includes_leased, ..Default::default() })
+                    .await?
             };
-            let restored = response.into_command::<TxnResponse>();
-            Ok(restored.as_ref().and_then(Restored::from_response).expect(IN_KIND))
+            Ok(response.restored)
         })
     }
 
@@ -191,9 +190,9 @@ impl Client {
             At::Now => Ok(now),
             At::Revision(revision) => Ok(revision),
             At::Time(time) => {
-                let query = NativeQuery::RevisionAt(TimeMark::micros(time));
-                match self.seam.query_native(&query).await? {
-                    NativeResponse::RevisionAt(revision) => Ok(revision.min(now)),
+                let query = ViewQuery::RevisionAt(TimeMark::micros(time));
+                match self.view(query).await? {
+                    Response::RevisionAt(revision) => Ok(revision.min(now)),
                     _ => unreachable!("{IN_KIND}"),
                 }
             }
@@ -202,12 +201,10 @@ impl Client {
 
     fn diff_page(&self, query: DiffQuery) -> Pending<Page<Difference>> {
         let client = self.clone();
-        self.seam.query_native(&NativeQuery::Diff(query.clone())).then(move |response| {
-            let NativeResponse::Diff(page) = response else { unreachable!("{IN_KIND}") };
+        self.view(ViewQuery::Diff(query.clone())).then(move |response| {
+            let Response::Diff(page) = response else { unreachable!("{IN_KIND}") };
             let next = page.next.map(|key| move || client.diff_page(query.continued(key)));
             Ok(Page::new(page.differences, next))
         })
     }
 }
-
-const IN_KIND: &str = "a request is answered in kind";

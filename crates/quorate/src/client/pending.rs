@@ -64,7 +64,7 @@ impl<T> Pending<T> {
         Self(Some(Phase::Ready(result)))
     }
 
-    /// Creates a handle of a request in flight; for implementations of [`Seam`](crate::seam::Seam).
+    /// Creates a handle of a request in flight, which `wait` completes.
     #[doc(hidden)]
     pub fn waiting(wait: Box<dyn Wait<T>>) -> Self {
         Self(Some(Phase::Waiting(wait)))

@@ -1,8 +1,8 @@
 //! Limits and usage by prefix.
 
 use bytes::Bytes;
-use quorate_kv_api::{NativeCommand, PrefixLimits, SetLimitsRequest, Usage};
-use quorate_mvcc::{NativeQuery, NativeResponse};
+use quorate_kv_api::protocol::{Response, ViewQuery};
+use quorate_kv_api::{PrefixLimits, SetLimitsRequest, Usage};
 
 use crate::client::Client;
 use crate::client::pending::Pending;
@@ -96,17 +96,16 @@ impl Client {
     }
 
     fn change_limits(&self, prefix: Bytes, limits: Option<PrefixLimits>) -> Pending<()> {
-        let request = SetLimitsRequest { prefix, limits };
-        self.write_native(NativeCommand::SetLimits(request)).then(|_| Ok(()))
+        self.write(SetLimitsRequest { prefix, limits }).then(|_| Ok(()))
     }
 
     fn read_usage(&self, prefix: Bytes, with_nested: bool) -> Pending<Vec<Usage>> {
         let confirmed = self.confirm_revision();
-        let seam = self.seam();
-        Pending::steps(self.seam(), async move {
+        let client = self.clone();
+        Pending::steps(self.runtime(), async move {
             confirmed.await?;
-            match seam.query_native(&NativeQuery::Usage { prefix, with_nested }).await? {
-                NativeResponse::Usage(found) => Ok(found),
+            match client.view(ViewQuery::Usage { prefix, with_nested }).await? {
+                Response::Usage(found) => Ok(found),
                 _ => unreachable!("a request is answered in kind"),
             }
         })

@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_kv_api::Read;
 use quorate_types::Instant;
 
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::client::seam::Read;
 
 /// The start of the last read that a quorum has confirmed, shared by the handles of one member. The
 /// member's state has every write that was acknowledged before that time.

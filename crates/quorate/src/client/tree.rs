@@ -2,22 +2,22 @@
 
 use std::iter::FusedIterator;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use quorate_kv_api::TreeNews;
 use quorate_kv_api::check_tree_path;
+use quorate_kv_api::protocol::{Query, Response};
 pub use quorate_kv_api::{
     TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead, TreeRequest, TreeResponse,
     TreeTtl, TreeWait, tree_path,
 };
-pub use quorate_mvcc::TreeNews;
 
 use crate::client::Client;
+use crate::client::backend::WatchPermit;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
-use crate::client::seam::{Request, Response, Seam, WatchPermit};
 use crate::client::streamed::Streamed;
 use crate::client::watch::IDLE_MAX;
 use crate::error::Error;
@@ -123,7 +123,7 @@ impl Tree {
         if let Err(refused) = check_tree_path(&read.path) {
             return Pending::ready(Err(refused.into()));
         }
-        self.client.submit(Request::Tree(read), Response::into_command)
+        self.client.query(Query::Tree(read), Response::into_command)
     }
 
     /// Creates or replaces a file. Missing parent directories are created. The file does not
@@ -295,7 +295,7 @@ impl Tree {
     /// cluster support the tree, which can happen right after bootstrap, and the [errors of the
     /// tree](Tree#errors).
     pub fn change(&self, request: TreeRequest) -> Pending<TreeResponse> {
-        self.client.once_supported(move |client| client.write(request.clone().into()))
+        self.client.write(request)
     }
 
     /// Watches a node and all its descendants from now on. See [`TreeWatcher`].
@@ -317,7 +317,7 @@ impl Tree {
         let path = tree_path(path);
         // Changes that were acknowledged before the call must not be delivered.
         let now = self.client.range(Range::header_only());
-        Pending::steps(self.client.seam(), async move {
+        Pending::steps(self.client.runtime(), async move {
             now.await?;
             let ahead = TreeWait { path: path.clone(), recursive: false, index: u64::MAX };
             let index = tree.peek(ahead).await?.index + 1;
@@ -347,7 +347,7 @@ impl Tree {
             return Pending::ready(Err(refused.into()));
         }
         let client = self.client.with_timeout(Duration::ZERO);
-        client.submit(Request::TreeWait(wait), |response| match response {
+        client.query(Query::TreeWait(wait), |response| match response {
             Response::TreeNews(news) => Some(news),
             _ => None,
         })
@@ -371,9 +371,9 @@ impl Tree {
     /// [`KvError::Tree`] for a path that is not normalized, and [`KvError::TooManyWatches`].
     pub fn watch_from(&self, wait: TreeWait) -> Result<TreeWatcher, Error> {
         check_tree_path(&wait.path)?;
-        let seam = self.client.seam();
-        let place = seam.begin_watch()?;
-        Ok(TreeWatcher { seam, _place: place, wait, pending: None, has_ended: false })
+        let client = self.client.clone();
+        let place = client.backend.watch(None)?;
+        Ok(TreeWatcher { client, _place: place, wait, pending: None, has_ended: false })
     }
 }
 
@@ -402,7 +402,7 @@ fn request(action: TreeAction, path: &str) -> TreeRequest {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct TreeWatcher {
-    seam: Arc<dyn Seam>,
+    client: Client,
     /// Held only to be dropped with the watch.
     _place: WatchPermit,
     wait: TreeWait,
@@ -431,9 +431,9 @@ impl TreeWatcher {
     ///
     /// The error that ends the watch; see [`TreeWatcher`].
     pub fn next_timeout(&mut self, timeout: Duration) -> Option<Result<TreeEvent, Error>> {
-        let deadline = self.seam.now() + timeout;
+        let deadline = self.client.now() + timeout;
         loop {
-            let left = deadline.saturating_since(self.seam.now());
+            let left = deadline.saturating_since(self.client.now());
             let answer = self.pending()?.wait_timeout(left)?;
             if let Some(event) = self.accept(answer) {
                 return Some(event);
@@ -446,9 +446,9 @@ impl TreeWatcher {
         if self.has_ended {
             return None;
         }
-        let seam = &self.seam;
+        let backend = &self.client.backend;
         let wait = &self.wait;
-        let submit = || seam.submit(Request::TreeWait(wait.clone()), IDLE_MAX);
+        let submit = || backend.query(Query::TreeWait(wait.clone()), IDLE_MAX);
         Some(self.pending.get_or_insert_with(submit))
     }
 

@@ -2,13 +2,13 @@
 
 use std::task::{Context, Poll, Waker};
 
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
 
 use crate::client::Client;
 use crate::client::background::in_background;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, TxnOp};
-use crate::client::seam::{Request, Response};
 
 impl Client {
     /// Starts a transaction. Nothing is sent before [`Txn::commit`].
@@ -43,12 +43,12 @@ impl Client {
         if request.is_read_only() {
             return self.read_txn(request);
         }
-        self.write(request.into())
+        self.write(request)
     }
 
     fn read_txn(&self, request: TxnRequest) -> Pending<TxnResponse> {
-        match request.validate(self.seam.limits()) {
-            Ok(()) => self.submit(Request::ReadTxn(request), Response::into_command),
+        match request.validate(self.backend.limits()) {
+            Ok(()) => self.query(Query::ReadTxn(request), Response::into_command),
             Err(refused) => Pending::ready(Err(refused.into())),
         }
     }
@@ -164,7 +164,7 @@ impl Txn {
             Poll::Ready(Err(error)) => return Pending::ready(Err(error)),
             Poll::Pending => {}
         }
-        let (promise, pending) = client.seam().promise();
+        let (promise, pending) = client.runtime().promise();
         let sender = client.clone();
         in_background(&client, async move {
             let answer = match reached.await {
@@ -174,7 +174,7 @@ impl Txn {
                 }
                 Err(error) => Err(error),
             };
-            promise.keep(answer.map(Response::from));
+            promise(answer.map(Response::from));
         });
         pending.then(|answer| Ok(answer.into_command().expect("a request is answered in kind")))
     }

@@ -5,19 +5,20 @@ mod selection;
 
 use std::iter::FusedIterator;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use quorate_kv_api::WatchAnswer;
+use quorate_kv_api::WatchQuery;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Event, ResponseHeader};
-use quorate_mvcc::WatchQuery;
 
 pub use self::events::Events;
 pub use self::selection::Watch;
 use crate::client::Client;
+use crate::client::backend::WatchPermit;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
-use crate::client::seam::{Request, Response, Seam, WatchAnswer, WatchPermit};
 use crate::client::streamed::Streamed;
 use crate::error::Error;
 
@@ -52,9 +53,8 @@ impl Client {
         if let Err(refused) = watch.validate() {
             return Pending::ready(Err(refused.into()));
         }
-        let seam = self.seam();
-        let timeout = self.timeout();
-        let place = match seam.begin_watch_of(&watch.span()) {
+        let client = self.clone();
+        let place = match self.backend.watch(Some(&watch.span())) {
             Ok(place) => place,
             Err(refused) => return Pending::ready(Err(refused.into())),
         };
@@ -62,19 +62,18 @@ impl Client {
             Some(revision) => Pending::ready(Ok(revision)),
             None => self.range(Range::header_only()).then(|now| Ok(now.header.revision + 1)),
         };
-        if seam.caller().is_application() {
-            return first.then(move |first| Ok(Watcher::new(seam, place, &watch, first, timeout)));
+        if self.backend.caller().is_application() {
+            return first.then(move |first| Ok(Watcher::new(client, place, &watch, first)));
         }
-        let client = self.clone();
-        Pending::steps(self.seam(), async move {
+        Pending::steps(self.runtime(), async move {
             let first = first.await?;
-            let probe = || seam.submit(Request::WatchNow(watch.query(NEVER_REACHED)), timeout);
+            let probe = || client.query(Query::WatchNow(watch.query(NEVER_REACHED)), Some);
             if probe().await.is_err() {
                 // This member may not have applied a grant that another one has acknowledged.
                 client.catch_up().await?;
                 probe().await?;
             }
-            Ok(Watcher::new(seam, place, &watch, first, timeout))
+            Ok(Watcher::new(client, place, &watch, first))
         })
     }
 }
@@ -137,12 +136,11 @@ impl WatchResponse {
 /// was compacted, [`Error::Stopped`] if the member has stopped, or [`Error::Store`] if its state
 /// could not be read.
 pub struct Watcher {
-    seam: Arc<dyn Seam>,
+    client: Client,
     /// Held only to be dropped with the watch.
     _place: WatchPermit,
     query: WatchQuery,
     progress_interval: Option<Duration>,
-    timeout: Duration,
     /// The request for the next events, if it is in flight.
     pending: Option<Pending<Response>>,
     /// The rest of a response that is returned event by event, in reverse order.
@@ -152,19 +150,12 @@ pub struct Watcher {
 
 impl Watcher {
     /// Creates a watch that starts at `revision`.
-    pub(crate) fn new(
-        seam: Arc<dyn Seam>,
-        place: WatchPermit,
-        watch: &Watch,
-        revision: i64,
-        timeout: Duration,
-    ) -> Self {
+    pub(crate) fn new(client: Client, place: WatchPermit, watch: &Watch, revision: i64) -> Self {
         Self {
-            seam,
+            client,
             _place: place,
             query: watch.query(revision),
             progress_interval: watch.progress_interval,
-            timeout,
             pending: None,
             begun: None,
             ended: false,
@@ -206,9 +197,9 @@ impl Watcher {
         if let Some(begun) = self.take_begun() {
             return Some(Ok(begun));
         }
-        let deadline = self.seam.now() + timeout;
+        let deadline = self.client.now() + timeout;
         loop {
-            let left = deadline.saturating_since(self.seam.now());
+            let left = deadline.saturating_since(self.client.now());
             let answer = self.pending()?.wait_timeout(left)?;
             if let Some(response) = self.accept(answer) {
                 return Some(response);
@@ -239,7 +230,8 @@ impl Watcher {
             return Pending::ready(Ok(None));
         }
         let from = self.query.from.revision;
-        let pending = self.seam.submit(Request::WatchNow(self.query.clone()), self.timeout);
+        let pending =
+            self.client.backend.query(Query::WatchNow(self.query.clone()), self.client.timeout);
         pending.then(move |response| {
             let Response::Watch(WatchAnswer { batch, .. }) = response else {
                 unreachable!("a request is answered in kind")
@@ -290,11 +282,11 @@ impl Watcher {
         if self.ended {
             return None;
         }
-        let seam = &self.seam;
+        let backend = &self.client.backend;
         let query = &self.query;
         let timeout = self.progress_interval.unwrap_or(IDLE_MAX);
         Some(
-            self.pending.get_or_insert_with(|| seam.submit(Request::Watch(query.clone()), timeout)),
+            self.pending.get_or_insert_with(|| backend.query(Query::Watch(query.clone()), timeout)),
         )
     }
 

@@ -1,15 +1,16 @@
 //! The limits of prefixes that each member enforces on its own: writes per second, and watches.
 
+use crate::client::backend::WatchPermit;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::{CommandKind, KeySpan, KvError, LimitKind, OpRequest, TxnRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{KeySpan, KvError, LimitKind, OpRequest, TxnRequest};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_types::Instant;
-
-use crate::client::seam::WatchPermit;
 
 /// The load of limited prefixes on one member.
 #[derive(Debug, Default)]
@@ -43,12 +44,13 @@ pub struct Rates<'a> {
 
 impl<'a> Rates<'a> {
     /// Finds the rates of the keys that a command may write.
-    pub fn of_command(prefixes: &'a Arc<LimitedPrefixes>, command: &CommandKind) -> Self {
+    #[doc(hidden)]
+    pub fn of(prefixes: &'a Arc<LimitedPrefixes>, command: &Command) -> Self {
         let mut rates = Self { prefixes, first: None, others: Vec::new() };
         match command {
-            CommandKind::Put(put) => rates.add(&put.key),
-            CommandKind::DeleteRange(delete) => rates.add(&delete.key),
-            CommandKind::Txn(txn) => {
+            Command::Put(put) => rates.add(&put.key),
+            Command::DeleteRange(delete) => rates.add(&delete.key),
+            Command::Txn(txn) => {
                 rates.add_txn(txn);
                 rates.others.sort_unstable();
                 rates.others.dedup();

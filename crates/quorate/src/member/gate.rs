@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{Caller, KvError};
 use quorate_mvcc::{AuditOutcome, AuditRecord, Operation, Reader, RequestError};
 
-use crate::client::seam::Request;
 use crate::member::audit_log::AuditLog;
 
-/// The caller of a seam, and where its refusals are recorded. That of the application is empty.
+/// The caller of a backend, and where its refusals are recorded. That of the application is empty.
 #[derive(Clone, Default)]
 pub(crate) struct Gate(Option<Arc<(Caller, Arc<AuditLog>)>>);
 
 /// A gate with the request that must pass it.
-#[derive(Clone)]
-pub(crate) struct Guard(Option<(Gate, Box<Request>)>);
+#[derive(Clone, Default)]
+pub(crate) struct Guard(Option<(Gate, Box<Query>)>);
 
 type Outcome<T> = Result<T, RequestError>;
 
@@ -27,8 +27,8 @@ impl Gate {
         self.0.as_deref().map_or(Caller::application(), |(caller, _)| caller)
     }
 
-    pub(crate) fn guard(&self, request: &Request) -> Guard {
-        Guard(self.0.is_some().then(|| (self.clone(), Box::new(request.clone()))))
+    pub(crate) fn guard(&self, query: &Query) -> Guard {
+        Guard(self.0.is_some().then(|| (self.clone(), Box::new(query.clone()))))
     }
 
     /// Calls `read` if the caller may carry out `operation`; see [`Reader::authorized`].
@@ -60,7 +60,7 @@ impl Guard {
     /// Calls `read` if the caller may make the request.
     pub(crate) fn pass<T>(&self, reader: &Reader, read: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
         match &self.0 {
-            Some((gate, request)) => gate.pass(reader, request.operation(), read),
+            Some((gate, query)) => gate.pass(reader, Operation::of(query), read),
             None => read(),
         }
     }

@@ -14,7 +14,7 @@ use crate::client::members::NewMember;
 use crate::data::join::{JoinAnswer, JoinContact, JoinRequest, TIMEOUT, joined, split};
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::requests::MemberSeam;
+use crate::member::requests::MemberBackend;
 
 /// Returns the handler for join requests to a member.
 pub(crate) fn join_handler(member: &Arc<Member>) -> JoinHandler {
@@ -22,7 +22,7 @@ pub(crate) fn join_handler(member: &Arc<Member>) -> JoinHandler {
     Box::new(move |request| {
         let request = JoinRequest::decode(request).map_err(|error| error.to_string())?;
         let member = Weak::upgrade(&member).ok_or("the member has stopped")?;
-        let client = Client::new(MemberSeam::of(&member), TIMEOUT / 2);
+        let client = MemberBackend::client(&member, TIMEOUT / 2);
         check_reachable(&member, &client)?;
         let (id, members) = take_in_soon(&client, &request).map_err(|error| reason(&error))?;
         let contacts = members.members.iter().map(|known| {
@@ -112,7 +112,7 @@ fn take_in(client: &Client, request: JoinRequest) -> Result<(u64, MembersRespons
     if request.only_listens {
         new = new.learner();
     }
-    let new = new.into_member(client.seam().unique());
+    let new = new.into_member(client.runtime().unique());
     let id = new.id;
     let mut changes = Vec::new();
     if request.takes_over {

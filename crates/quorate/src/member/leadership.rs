@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_types::Task;
 use quorate_types::{Instant, MemberId};
 
 use crate::client::Client;
 use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
-use crate::client::seam::Task;
 use crate::error::Error;
 use crate::member::Member;
 
@@ -27,7 +27,7 @@ pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> P
     let deadline = earliest.max(client.now() + client.timeout());
     let member = member.clone();
     let client = client.clone();
-    Pending::steps(client.seam(), async move {
+    Pending::steps(client.runtime(), async move {
         loop {
             if let Some(cause) = member.driver.stop_cause() {
                 return Err(Error::Stopped(cause));

@@ -2,7 +2,8 @@
 
 use std::time::{Instant, UNIX_EPOCH};
 
-use quorate_kv_api::{Caller, CommandKind, Constraint, Credentials, Login, Secret};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Caller, Constraint, Credentials, Login, Secret};
 use quorate_mvcc::{AuditOutcome, AuditRecord, AuthState, Operation};
 
 use crate::client::Client;
@@ -43,15 +44,15 @@ impl Logins<'_> {
     /// # Errors
     ///
     /// [`Error::Refused`] if `client` lacks it even after this member has caught up.
-    pub async fn check(self, client: &Client, command: &CommandKind) -> Result<(), Error> {
+    pub async fn check_command(self, client: &Client, command: &Command) -> Result<(), Error> {
         let member = &self.0.member;
-        let seam = client.seam();
-        let operation = Operation::Command(command);
-        if member.reader()?.authorized(seam.caller(), operation, || Ok(())).is_ok() {
+        let caller = client.backend().caller();
+        let operation = Operation::Apply(command);
+        if member.reader()?.authorized(caller, operation, || Ok(())).is_ok() {
             return Ok(());
         }
         client.catch_up().await?;
-        let gate = Gate::new(seam.caller().clone(), member.audit.clone());
+        let gate = Gate::new(caller.clone(), member.audit.clone());
         Ok(gate.pass(&*member.reader()?, operation, || Ok(()))?)
     }
 

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_kv_api::protocol::Response;
 use quorate_mvcc::{Reader, RequestError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::Completion;
 use quorate_types::Instant;
 
-use crate::client::seam::{Response, Wait};
+use crate::client::pending::Wait;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::open_store::{Loan, Work};

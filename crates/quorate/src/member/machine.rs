@@ -6,11 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
-use prost::Message as _;
-use quorate_kv_api::{
-    Command, CommandKind, CommandResponse, KvError, Member, OpRequest, RequestOp,
-};
-use quorate_mvcc::{Members, Outcome, SnapshotReader, StagedSnapshot, Store};
+use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{KvError, Member, OpRequest, RequestOp};
+use quorate_mvcc::{CommandOutcome, Members, SnapshotReader, StagedSnapshot, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
     BootstrapCommand, BootstrapMember, DamageHandler, EarlyParts, Flusher, MachineError, Origin,
@@ -32,9 +30,9 @@ use crate::member::room::Room;
 use crate::member::tokens::Tokens;
 
 /// Connects two crates that do not depend on each other: the store and consensus.
-pub struct KvMachine {
+pub struct StoreMachine {
     store: Store,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<CommandOutcome>,
     /// The members in the store, and the form in which consensus gets them.
     roster: Option<(Arc<Members>, Arc<TargetMembership>)>,
     bootstrap: Option<BootstrapCommand>,
@@ -46,13 +44,13 @@ pub struct KvMachine {
     room: Arc<Room>,
 }
 
-impl std::fmt::Debug for KvMachine {
+impl std::fmt::Debug for StoreMachine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KvMachine").finish_non_exhaustive()
+        f.debug_struct("StoreMachine").finish_non_exhaustive()
     }
 }
 
-impl KvMachine {
+impl StoreMachine {
     /// Creates the state machine of a store.
     pub fn new(store: Store) -> Self {
         let outcomes = Vec::new();
@@ -77,7 +75,7 @@ impl KvMachine {
     #[must_use]
     pub fn bootstrapping(self, members: Vec<Member>) -> Self {
         let command = move |told: &[BootstrapMember]| {
-            registration(&members, told).map(|command| command.encode_to_vec().into())
+            registration(&members, told).map(|command| command.to_payload())
         };
         Self { bootstrap: Some(Arc::new(command)), ..self }
     }
@@ -121,7 +119,7 @@ impl KvMachine {
     }
 }
 
-impl StateMachine for KvMachine {
+impl StateMachine for StoreMachine {
     type Response = Result<CommandResponse, KvError>;
 
     fn applied(&self) -> LogPosition {
@@ -141,7 +139,7 @@ impl StateMachine for KvMachine {
     }
 
     fn is_quick(&self) -> fn(&[u8]) -> bool {
-        |payload| Command::decode(payload).is_ok_and(|it| it.kind.as_ref().is_some_and(is_quick))
+        |payload| Command::decode(&Bytes::copy_from_slice(payload)).is_some_and(|it| is_quick(&it))
     }
 
     fn is_urgent(&self) -> IsUrgent {
@@ -154,7 +152,7 @@ impl StateMachine for KvMachine {
         responses: &mut Vec<(CommandId, Self::Response)>,
     ) -> Result<(), MachineError> {
         self.store.journal().is_auditing = self.audit.is_wanted();
-        self.store.apply(entries, &mut self.outcomes).map_err(MachineError::new)?;
+        self.store.apply_entries(entries, &mut self.outcomes).map_err(MachineError::new)?;
         self.pass_on_journal();
         self.growth.look(&self.store);
         self.look_at_members();
@@ -198,7 +196,7 @@ impl StateMachine for KvMachine {
 }
 
 /// Returns whether a command touches only a few keys, whatever the store contains.
-fn is_quick(command: &CommandKind) -> bool {
+fn is_quick(command: &Command) -> bool {
     let is_of_one_key = |op: &RequestOp| match &op.request {
         Some(OpRequest::Range(range)) => range.range_end.is_empty(),
         Some(OpRequest::DeleteRange(delete)) => delete.range_end.is_empty(),
@@ -206,10 +204,10 @@ fn is_quick(command: &CommandKind) -> bool {
         Some(OpRequest::Txn(_)) | None => false,
     };
     match command {
-        CommandKind::Put(_) | CommandKind::LeaseGrant(_) | CommandKind::LeaseKeepAlive(_) => true,
-        CommandKind::DeleteRange(delete) => delete.range_end.is_empty(),
-        CommandKind::Tree(request) => !request.recursive && !request.is_dir,
-        CommandKind::Txn(txn) => {
+        Command::Put(_) | Command::LeaseGrant(_) | Command::LeaseKeepAlive(_) => true,
+        Command::DeleteRange(delete) => delete.range_end.is_empty(),
+        Command::Tree(request) => !request.recursive && !request.is_dir,
+        Command::Txn(txn) => {
             txn.compare.len() + txn.success.len() + txn.failure.len() <= QUICK_PARTS_MAX
                 && txn.compare.iter().all(|compare| compare.range_end.is_empty())
                 && txn.success.iter().chain(&txn.failure).all(is_of_one_key)

@@ -17,7 +17,8 @@ mod yielding;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::{Caller, Command, CompactionRequest, Proposal};
+use quorate_kv_api::CompactionRequest;
+use quorate_kv_api::protocol::Command;
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};
@@ -89,7 +90,7 @@ pub struct MaintenanceConfig {
 
 /// The results of a step of a [`Maintenance`].
 #[derive(Debug)]
-pub struct MaintenanceWork {
+pub struct MaintenanceOutput {
     /// The commands to be proposed. Their responses can be ignored; a lost command is proposed
     /// again.
     pub commands: Vec<Command>,
@@ -106,7 +107,7 @@ pub struct MaintenanceWork {
     pub hashing: Option<(i64, i64)>,
 }
 
-impl MaintenanceWork {
+impl MaintenanceOutput {
     fn none_until(next: Instant) -> Self {
         let commands = Vec::new();
         Self { commands, next, has_swept: false, has_looked_at_leases: false, hashing: None }
@@ -192,21 +193,24 @@ impl Maintenance {
     /// # Errors
     ///
     /// [`StoreError`] if the state cannot be read or written; the member must stop.
-    pub fn step(
+    #[doc(hidden)]
+    pub fn advance(
         &mut self,
         now: Instant,
         leadership: Leadership,
         survey: Option<&HealthReport>,
-    ) -> Result<MaintenanceWork, StoreError> {
+    ) -> Result<MaintenanceOutput, StoreError> {
         if self.reader.check_intact().is_err() {
             self.comparer.cancel();
-            return Ok(MaintenanceWork::none_until(now + LEASE_TICK_INTERVAL));
+            return Ok(MaintenanceOutput::none_until(now + LEASE_TICK_INTERVAL));
         }
         let mut commands = Vec::new();
         let has_looked_at_leases = now >= self.next_lease_tick;
         if has_looked_at_leases {
             let Leadership { term, leads, .. } = leadership;
-            commands.extend(self.lessors.iter().flat_map(|lessor| lessor.tick(now, term, leads)));
+            commands.extend(
+                self.lessors.iter().flat_map(|lessor| lessor.due_commands(now, term, leads)),
+            );
             let is_due = |lessor: &Lessor| lessor.next().is_some_and(|next| next <= now);
             let has_more = leads && self.lessors.iter().any(is_due);
             let pause = if has_more { LEASE_BURST_PAUSE } else { LEASE_TICK_INTERVAL };
@@ -245,7 +249,7 @@ impl Maintenance {
         }
         let has_swept = !is_sweeping && self.sweeper.swept() > before;
         let hashing = self.comparer.progress();
-        Ok(MaintenanceWork { commands, next, has_swept, has_looked_at_leases, hashing })
+        Ok(MaintenanceOutput { commands, next, has_swept, has_looked_at_leases, hashing })
     }
 }
 
@@ -268,9 +272,8 @@ fn keep_history(
 ) -> Result<(), StoreError> {
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
     let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
-    for command in work.native_commands() {
-        let payload = Proposal::of_native(&command, Caller::application());
-        let _abandoned = member.driver.propose(command.name(), payload, CHORE_TIMEOUT);
+    for command in work.other_commands() {
+        let _abandoned = member.propose(&command, CHORE_TIMEOUT);
     }
     if let Some(compaction) = work.compaction {
         let _abandoned = member.propose(&compaction.into(), CHORE_TIMEOUT);
@@ -335,7 +338,7 @@ fn work_on_state(
     now: Instant,
 ) -> Result<Instant, StoreError> {
     let driver = &member.driver;
-    let work = maintenance.step(now, driver.leadership(), driver.probe().survey.as_deref())?;
+    let work = maintenance.advance(now, driver.leadership(), driver.probe().survey.as_deref())?;
     *member.hashing.lock() = work.hashing;
     for command in work.commands {
         // The response is ignored: a lost command is proposed again.

@@ -15,7 +15,7 @@ use quorate_types::{ClusterId, DataId, MemberId};
 use crate::address;
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::client::seam::Wait as _;
+use crate::client::pending::Wait as _;
 use crate::config::identity::Identity;
 use crate::config::{Config, Network};
 use crate::data::OpenData;
@@ -27,7 +27,7 @@ use crate::member::admission::PrefixAdmission;
 use crate::member::foreign_tasks::{self, ForeignTasks};
 use crate::member::join;
 use crate::member::leadership::HandOver;
-use crate::member::machine::KvMachine;
+use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
@@ -36,7 +36,7 @@ use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
 use crate::member::operator::Operator;
 use crate::member::repairs::Repairs;
-use crate::member::requests::MemberSeam;
+use crate::member::requests::MemberBackend;
 use crate::member::room::Room;
 use crate::member::shutdown::{self, Owner};
 use crate::member::space_quota::SpaceQuota;
@@ -109,7 +109,7 @@ impl Node {
         let (birth, room) = (draw_number(), Arc::new(Room::on(disk)));
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, space_quota);
-        let machine = KvMachine::new(store).bootstrapping(identity.founders());
+        let machine = StoreMachine::new(store).bootstrapping(identity.founders());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
@@ -162,7 +162,7 @@ impl Node {
         growth.connect(&maintenance, &member.housekeeping);
         member.driver.receive_strangers(join::join_handler(&member));
         let owner = shutdown::start(member.clone(), maintenance, scrubber, place)?;
-        let client = Client::new(MemberSeam::of(&member), config.request_timeout);
+        let client = MemberBackend::client(&member, config.request_timeout);
         Ok(Self { operator: Operator { member, client }, owner })
     }
 

@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{
     MappedRecursiveRwLockReadGuard, Mutex, RecursiveRwLock, RecursiveRwLockReadGuard,
 };
+use quorate_kv_api::protocol::Response;
 use quorate_mvcc::{Reader, RequestError};
-
-use crate::client::seam::Response;
 
 /// A read in progress. Each call carries out one step; `None` means that it has to be called again.
 pub(crate) type Work = Box<dyn FnMut() -> Result<Option<Response>, RequestError> + Send>;

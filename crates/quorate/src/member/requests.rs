@@ -1,6 +1,7 @@
-//! The production implementation of the seam: a member and its threads.
+//! The backend of a member in this process: its queries.
 
-mod native;
+mod commands;
+mod runtime;
 mod waits;
 
 use std::future::poll_fn;
@@ -10,114 +11,54 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
+use quorate_kv_api::Read;
+use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
 use quorate_kv_api::{
-    AUTH_VERSION, AlarmResponse, AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind,
-    Constraint, KeySpan, KvError, LeaseTimeToLiveRequest, Limits, MembersResponse, NativeCommand,
-    Proposal, ResponseHeader,
+    AlarmResponse, AuthQuery, Caller, Constraint, KeySpan, KvError, LeaseTimeToLiveRequest, Limits,
+    MembersResponse, ResponseHeader,
 };
-use quorate_mvcc::{Milestone, NativeQuery, NativeResponse, Operation, Reader, RequestError};
+use quorate_mvcc::{Milestone, Operation, Reader, RequestError};
 use quorate_raft_node::core::ProposeError;
-use quorate_raft_node::driver::{Abandoned, Completion, Deadline, Signal, block_on, completion};
-use quorate_types::Instant;
+use quorate_raft_node::driver::{Abandoned, Completion, Signal};
 
 use crate::client::Client;
-use crate::client::known::Known;
+use crate::client::backend::Runtime as _;
+use crate::client::backend::{Backend, WatchPermit, is_local_txn};
 use crate::client::pending::{Pending, Wait};
-use crate::client::seam::{
-    Promise, Read, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit, is_local_txn,
-};
 use crate::error::Error;
+use crate::member::Member;
 use crate::member::gate::{Gate, Guard};
 use crate::member::long_reads::{STEP_RECORDS, Stepped, YIELDING_PART};
 use crate::member::open_store::Work;
 use crate::member::parked::{Attempt, Parked};
-use crate::member::space_quota::SpaceQuota;
-use crate::member::{Answer, Member};
 use crate::status::{Consensus, Status};
 
 /// A reference to a member, which requests in flight can hold.
 #[derive(Clone)]
-pub(crate) struct MemberSeam {
+pub(crate) struct MemberBackend {
     member: Arc<Member>,
     gate: Gate,
 }
 
-impl Seam for MemberSeam {
-    fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
-        self.submit_with(Freshness::Quorum, request, timeout)
+impl Backend for MemberBackend {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        self.write(command, timeout).unwrap_or_else(|refused| Pending::ready(Err(refused)))
     }
 
-    fn submit_known(&self, mut request: Request, timeout: Duration) -> Pending<Known<Response>> {
-        if let Request::Range(read) = &mut request {
-            read.range.serializable = true;
-        }
-        let seam = self.clone();
-        let client = Client::new(Arc::new(self.clone()), timeout);
-        Pending::steps(client.seam(), async move {
-            let is_current = seam.confirmed(&client).await?;
-            let answer = seam.submit_with(Freshness::Local, request, timeout).await?;
-            Ok(Known { value: answer, is_current })
-        })
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        self.query_with(Freshness::Quorum, query, timeout)
     }
 
-    fn caller(&self) -> &Caller {
-        self.gate.caller()
-    }
-
-    fn narrowed(&self, constraint: Constraint) -> Option<Arc<dyn Seam>> {
-        let gate = Gate::new(self.caller().narrowed(constraint), self.member.audit.clone());
-        Some(Arc::new(Self { member: self.member.clone(), gate }))
-    }
-
-    fn change_auth(&self, change: &AuthChange, timeout: Duration) -> Pending<Response> {
-        self.propose("Auth", Proposal::of_auth(change, self.caller()), timeout)
-    }
-
-    fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
-        Pending::ready(self.member.reader().and_then(|reader| {
-            let info = reader.query_auth(self.caller(), query);
-            Ok(info
-                .inspect_err(|error| self.gate.record(&reader, Operation::Query(query), error))?)
-        }))
-    }
-
-    fn submit_native(&self, command: &NativeCommand, timeout: Duration) -> Pending<Response> {
-        self.write_native(command, timeout).unwrap_or_else(|refused| Pending::ready(Err(refused)))
-    }
-
-    fn query_native(&self, query: &NativeQuery) -> Pending<NativeResponse> {
-        Pending::ready(self.read_native(query))
-    }
-
-    fn begin_watch_of(&self, span: &KeySpan) -> Result<WatchPermit, KvError> {
-        self.admit_watch(span)
-    }
-
-    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
         let limit = self.member.limits.watches_max;
-        let place =
-            WatchSlot::take(&self.member, limit).ok_or(KvError::TooManyWatches { limit })?;
-        Ok(WatchPermit::new(place))
+        let slot = WatchSlot::take(&self.member, limit).ok_or(KvError::TooManyWatches { limit })?;
+        let prefixes = self.member.reader().ok().and_then(|reader| reader.limited_prefixes());
+        let admit = |(prefixes, span)| self.member.admission.admit_watch(&prefixes, span);
+        Ok(WatchPermit::new((slot, prefixes.zip(span).map(admit).transpose()?)))
     }
 
-    fn cluster_version(&self) -> u32 {
-        self.member.reader().map_or(0, |reader| reader.members().version())
-    }
-
-    fn limits(&self) -> &Limits {
-        &self.member.limits
-    }
-
-    fn status(&self) -> Pending<Status> {
-        Pending::ready(Ok(self.member.status()))
-    }
-
-    fn request_health_report(&self) {
-        self.member.driver.request_health_report();
-    }
-
-    fn on_cluster_change(&self, seen: &Consensus, timeout: Duration) -> Option<Pending<()>> {
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        let Some((seen, timeout)) = seen else { return Pending::ready(Ok(self.member.status())) };
         let seen = (seen.leader, seen.membership.clone(), seen.survey.clone());
         let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
             // Registered first, so that no change is missed.
@@ -125,63 +66,67 @@ impl Seam for MemberSeam {
             let now = member.driver.probe();
             let has_changed = seen != (now.leader, now.membership, now.survey);
             if has_changed || is_over || member.stop_error().is_some() {
-                return Attempt::Ended(Ok(()));
+                return Attempt::Ended(Ok(member.status()));
             }
             Attempt::Waiting
         };
-        Some(Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt))))
+        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
     }
 
-    fn now(&self) -> Instant {
-        self.member.driver.now()
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        let gate = Gate::new(self.caller().narrowed(constraint), self.member.audit.clone());
+        Arc::new(Self { member: self.member.clone(), gate })
     }
 
-    fn sleep(&self, duration: Duration) {
-        std::thread::sleep(duration);
+    fn caller(&self) -> &Caller {
+        self.gate.caller()
     }
 
-    fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
-        let number = self.member.timers.spawn(task);
-        let timers = self.member.timers.clone();
-        TaskHandle::new(move || timers.withdraw(number))
+    fn limits(&self) -> &Limits {
+        &self.member.limits
     }
 
-    fn spawn_foreign(&self, task: Box<dyn Task>) -> TaskHandle {
-        let timers = self.member.foreign_tasks.timers(&self.member.timers).clone();
-        let number = timers.spawn(task);
-        TaskHandle::new(move || timers.withdraw(number))
-    }
-
-    fn block_on(
-        &self,
-        until: Option<Instant>,
-        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
-    ) -> bool {
-        let now = self.now();
-        let deadline =
-            until.map_or(Deadline::NEVER, |until| Deadline::after(until.saturating_since(now)));
-        block_on(deadline, poll)
-    }
-
-    fn unique(&self) -> Unique {
-        Unique {
-            member: self.member.member_id.get(),
-            life: self.member.birth,
-            number: self.member.uniques.fetch_add(1, Ordering::Relaxed),
-        }
-    }
-
-    fn promise(&self) -> (Promise, Pending<Response>) {
-        let (completer, completion) = completion();
-        let promise = Promise::new(move |result| completer.complete(Ok(result)));
-        (promise, self.pending(completion, |_, result: Result<Response, Error>| result))
+    fn cluster_version(&self) -> u32 {
+        self.member.reader().map_or(0, |reader| reader.members().version())
     }
 }
 
-impl MemberSeam {
-    /// Returns the seam of the application.
-    pub(crate) fn of(member: &Arc<Member>) -> Arc<Self> {
-        Arc::new(Self { member: member.clone(), gate: Gate::default() })
+impl MemberBackend {
+    /// Returns a handle of the application.
+    pub(crate) fn client(member: &Arc<Member>, timeout: Duration) -> Client {
+        let backend = Arc::new(Self { member: member.clone(), gate: Gate::default() });
+        Client::over(backend.clone(), backend, timeout)
+    }
+
+    /// Answers a query from the member's own state, once that is confirmed or cannot be.
+    fn known(&self, mut query: Query, timeout: Duration) -> Pending<Response> {
+        if let Query::Range(read) = &mut query {
+            read.range.serializable = true;
+        }
+        let backend = self.clone();
+        let client = Self::client(&self.member, timeout);
+        Pending::steps(client.runtime(), async move {
+            let is_current = backend.confirmed(&client).await?;
+            let response = backend.query_with(Freshness::Local, query, timeout).await?;
+            Ok(if is_current { response } else { Response::Unconfirmed(Box::new(response)) })
+        })
+    }
+
+    fn read_users(&self, query: &AuthQuery) -> Result<Response, Error> {
+        let reader = self.member.reader()?;
+        let info = reader.query_auth(self.caller(), query);
+        let record =
+            |error: &RequestError| self.gate.record(&reader, Operation::Query(query), error);
+        Ok(Response::Auth(info.inspect_err(record)?))
+    }
+
+    fn read_view(&self, query: &ViewQuery) -> Result<Response, Error> {
+        if let Some(stopped) = self.member.stop_error() {
+            return Err(stopped);
+        }
+        let reader = self.member.reader()?;
+        let view = self.gate.pass(&reader, Operation::View(query), || Ok(reader.query_view()?));
+        view.and_then(|view| view.read(query)).map_err(|error| self.member.read_error(error))
     }
 
     /// Waits until a quorum confirms that the member's state is current, or until there has been no
@@ -208,46 +153,51 @@ impl MemberSeam {
         }
     }
 
-    /// Starts a request. Reads that do not specify a freshness use `usual`.
-    fn submit_with(
-        &self,
-        usual: Freshness,
-        request: Request,
-        timeout: Duration,
-    ) -> Pending<Response> {
-        let request = match request {
-            Request::Write(command) => return self.write(&command, timeout),
-            _ if self.member.awaits_repair() => return self.after_repair(usual, request, timeout),
-            Request::Range(read) => return self.range(read, timeout),
-            other => other,
+    /// Starts a query. Reads that do not specify a freshness use `usual`.
+    fn query_with(&self, usual: Freshness, query: Query, timeout: Duration) -> Pending<Response> {
+        // A range checks its caller itself, which saves a copy of the most frequent query.
+        let guard = if matches!(query, Query::Range(_)) {
+            Guard::default()
+        } else {
+            self.gate.guard(&query)
         };
-        let guard = self.gate.guard(&request);
-        let member = self.member.clone();
-        match request {
-            Request::Write(_) | Request::Range(_) => unreachable!("they have returned"),
-            Request::ReadTxn(txn) => {
+        match query {
+            Query::Known(query) => self.known(*query, timeout),
+            Query::Auth(query) => Pending::ready(self.read_users(&query)),
+            Query::View(query) => Pending::ready(self.read_view(&query)),
+            Query::HealthReport => {
+                self.member.driver.request_health_report();
+                Pending::ready(Ok(Response::Done))
+            }
+            query if self.member.awaits_repair() => self.after_repair(usual, query, timeout),
+            Query::Range(read) => self.range(read, timeout),
+            Query::ReadTxn(txn) => {
                 let freshness = Freshness::local_if(is_local_txn(&txn), usual);
                 self.stepped(freshness, timeout, move |reader| {
                     let mut reading = guard.pass(reader, || reader.reading(&txn))?;
                     Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::from)))
                 })
             }
-            Request::Hash(revision) => self.hash(guard, usual, revision, timeout),
-            Request::LeaseTimeToLive(request) => self.time_to_live(usual, request, timeout),
-            Request::Leases => self.at_once(usual, timeout, move |reader| {
-                guard.pass(reader, || Ok(Response::Leases(reader.leases(member.driver.now()))))
-            }),
-            Request::Alarms => self.at_once(usual, timeout, move |reader| {
+            Query::Hash(revision) => self.hash(guard, usual, revision, timeout),
+            Query::LeaseTimeToLive(request) => self.time_to_live(usual, request, timeout),
+            Query::Leases => {
+                let member = self.member.clone();
+                self.at_once(usual, timeout, move |reader| {
+                    guard.pass(reader, || Ok(Response::Leases(reader.leases(member.driver.now()))))
+                })
+            }
+            Query::Alarms => self.at_once(usual, timeout, move |reader| {
                 let header = ResponseHeader::at(reader.revision());
                 guard.pass(reader, || Ok(AlarmResponse { header, alarms: reader.alarms() }.into()))
             }),
-            Request::Members => self.at_once(usual, timeout, move |reader| {
+            Query::Members => self.at_once(usual, timeout, move |reader| {
                 guard.pass(reader, || Ok(members_response(reader).into()))
             }),
-            Request::Watch(query) => self.watch(guard, query, timeout),
-            Request::WatchNow(query) => self.watch_now(guard, query, timeout),
-            Request::Swept(revision) => self.swept(guard, revision, timeout),
-            Request::Tree(read) => {
+            Query::Watch(query) => self.next_events(guard, query, timeout),
+            Query::WatchNow(query) => self.watch_now(guard, query, timeout),
+            Query::GarbageCollection(revision) => self.swept(guard, revision, timeout),
+            Query::Tree(read) => {
+                let member = self.member.clone();
                 let freshness = Freshness::local_if(read.serializable, usual);
                 self.stepped(freshness, timeout, move |reader| {
                     let now = member.driver.now();
@@ -255,7 +205,7 @@ impl MemberSeam {
                     Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::from)))
                 })
             }
-            Request::TreeWait(wait) => self.tree_wait(guard, wait, timeout),
+            Query::TreeWait(wait) => self.tree_wait(guard, wait, timeout),
         }
     }
 
@@ -271,7 +221,7 @@ impl MemberSeam {
             let mut hashing = guard.pass(reader, || reader.hashing(revision))?;
             Ok(move || Ok(hashing.step(STEP_RECORDS)?.map(Response::Hash)))
         });
-        let client = Client::new(Arc::new(self.clone()), timeout);
+        let client = Self::client(&self.member, timeout);
         let due = self.now() + timeout / YIELDING_PART;
         let mut pacer = self.member.driver.pacer();
         let mut pause: Option<Pending<()>> = None;
@@ -297,49 +247,14 @@ impl MemberSeam {
         request: LeaseTimeToLiveRequest,
         timeout: Duration,
     ) -> Pending<Response> {
-        let seam = self.clone();
+        let backend = self.clone();
         self.stepped(freshness, timeout, move |reader| {
             let operation = Operation::TimeToLive(&request);
-            let reading = reader.lease_reading_as(seam.caller(), &request, seam.now());
-            let mut reading = reading.inspect_err(|it| seam.gate.record(reader, operation, it))?;
+            let reading = reader.lease_reading_as(backend.caller(), &request, backend.now());
+            let mut reading =
+                reading.inspect_err(|it| backend.gate.record(reader, operation, it))?;
             Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::LeaseTimeToLive)))
         })
-    }
-
-    fn write(&self, command: &Command, timeout: Duration) -> Pending<Response> {
-        if let Err(refused) = self.check_write(command, timeout) {
-            return Pending::ready(Err(refused));
-        }
-        let name = command.kind.as_ref().map_or("nothing", CommandKind::name);
-        self.propose(name, Proposal::of_command(command, self.caller()), timeout)
-    }
-
-    fn check_write(&self, command: &Command, timeout: Duration) -> Result<(), Error> {
-        let member = &self.member;
-        if !member.has_room_for(command.space_cost()) || !member.has_room_for_copies(command)? {
-            return Err(KvError::NoSpace.into());
-        }
-        let is_full = member.space_quota.refuses(command, || member.size_for_quota());
-        if let Some(kind) = command.kind.as_ref().filter(|_| !self.caller().is_application()) {
-            self.caller().validate()?;
-            // The state machine decides, once all members support that. A caller without the
-            // permission raises no alarm.
-            let reader = member.reader()?;
-            if is_full || reader.members().version() < AUTH_VERSION {
-                self.gate.pass(&reader, Operation::Command(kind), || Ok(()))?;
-            }
-        }
-        if is_full {
-            // If it is lost, the next write raises it again.
-            let _abandoned = member.propose(&SpaceQuota::alarm(member.member_id), timeout);
-            return Err(KvError::NoSpace.into());
-        }
-        command.kind.as_ref().map_or(Ok(()), |kind| self.check_prefixes(kind))
-    }
-
-    fn propose(&self, name: &'static str, payload: Bytes, timeout: Duration) -> Pending<Response> {
-        let proposed = self.member.driver.propose(name, payload, timeout);
-        self.pending(proposed, |member, answer: Answer| Ok(member.signed(answer?.into())))
     }
 
     /// Reads once `freshness` is confirmed.
@@ -374,13 +289,13 @@ impl MemberSeam {
         let is_ahead =
             |revision| self.member.reader().is_ok_and(|reader| reader.revision() < revision);
         if let Some(revision) = at_least.filter(|revision| is_ahead(*revision)) {
-            let seam = self.clone();
-            let deadline = seam.now() + timeout;
+            let backend = self.clone();
+            let deadline = backend.now() + timeout;
             let reached = self.reached(Milestone::Revision(revision), timeout);
             return Pending::steps(Arc::new(self.clone()), async move {
                 reached.await?;
                 let later = Read { range, at_least: None, by_clock: false, is_part };
-                seam.range(later, deadline.saturating_since(seam.now())).await
+                backend.range(later, deadline.saturating_since(backend.now())).await
             });
         }
         let otherwise = if by_clock { Freshness::Clock } else { Freshness::Quorum };

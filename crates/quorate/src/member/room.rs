@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::{Command, CommandKind};
+use quorate_kv_api::protocol::Command;
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::{DiskRoom, MemberResources, Probe};
 use quorate_storage::Engine;
@@ -244,12 +244,12 @@ impl Member {
     /// because an earlier version has stored them once. A few always fit, so that the keys that
     /// have filled a disk can be deleted in parts.
     pub(crate) fn has_room_for_copies(&self, command: &Command) -> Result<bool, Error> {
-        let Some(kind @ (CommandKind::DeleteRange(_) | CommandKind::Txn(_))) = &command.kind else {
+        if !matches!(command, Command::DeleteRange(_) | Command::Txn(_)) {
             return Ok(true);
-        };
+        }
         let Some(room) = self.room.measured.lock().for_copies else { return Ok(true) };
         let reader = self.reader()?;
-        let exceeds = reader.copies_more_than(kind, room);
+        let exceeds = reader.copies_more_than(command, room);
         Ok(!exceeds.map_err(|error| self.read_error(error.into()))?)
     }
 

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use quorate_kv_api::delivery::{self, Advance, DeliveryStep, POSITION};
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    AlarmAction, AlarmRequest, AlarmType, Command, CommandKind, DeleteRangeRequest, KvError,
-    LimitKind, NativeCommand, OpRequest, PutRequest, RangeRequest, TxnRequest,
+    AlarmAction, AlarmRequest, AlarmType, DeleteRangeRequest, KvError, LimitKind, OpRequest,
+    PutRequest, RangeRequest, TxnRequest,
 };
+use quorate_kv_api::{HoldRequest, RestoreRequest};
 use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};
 
@@ -28,15 +30,9 @@ impl SpaceQuota {
 
     /// Returns whether to reject a command because it would grow a state that has used up its
     /// quota.
-    ///
-    /// ```
-    /// use quorate::{ByteSize, put, simulation::SpaceQuota};
-    /// let quota = SpaceQuota::new(Some(ByteSize::mib(1)));
-    /// let command = put("k", "v").into();
-    /// assert!(quota.refuses(&command, || 1 << 20) && !quota.refuses(&command, || 0));
-    /// ```
+    #[doc(hidden)]
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M116))]
-    pub fn refuses(self, command: &Command, size: impl FnOnce() -> u64) -> bool {
+    pub fn lacks_room(self, command: &Command, size: impl FnOnce() -> u64) -> bool {
         let Some(quota) = self.0 else { return false };
         let cost = command.space_cost();
         cost > 0 && size() + cost >= quota.bytes()
@@ -52,33 +48,33 @@ impl SpaceQuota {
     pub fn check_old_versions(
         self,
         reader: &Reader,
-        command: &CommandKind,
+        command: &Command,
         size: impl FnOnce() -> u64,
     ) -> Result<(), RequestError> {
         let Some(room) = self.short_room(size) else { return Ok(()) };
         let check = |key: &[u8]| check_share(reader, key, room);
         match command {
-            CommandKind::Put(put) => check(&put.key),
-            CommandKind::Txn(txn) => check_puts(txn, &check),
+            Command::Put(put) => check(&put.key),
+            Command::Txn(txn) => check_puts(txn, &check),
             _ => Ok(()),
         }
     }
 
-    /// Returns the write that a native command counts as, if it needs space or a share of a rate.
+    /// Returns the write that a command counts as, if it finds its keys only when it is applied.
     /// The size of a restore is unknown until it is applied, so the command gets the room for it.
     ///
     /// # Errors
     ///
     /// The state cannot be read.
     #[doc(hidden)]
-    pub fn count_native(
+    pub fn counted_write(
         self,
         reader: &Reader,
-        command: &mut NativeCommand,
+        command: &mut Command,
     ) -> Result<Option<Command>, RequestError> {
         let put = |key: Bytes, value: Bytes| Some(PutRequest::new(key, value).into());
         Ok(match command {
-            NativeCommand::GuardedRestore(request) => {
+            Command::GuardedRestore(request) => {
                 let key = &request.restore.key;
                 // Read first, so that no restore is missing in both numbers.
                 request.restored_size = reader.restored_size()?;
@@ -91,7 +87,7 @@ impl SpaceQuota {
                 };
                 Some(DeleteRangeRequest::key(key.clone()).into())
             }
-            NativeCommand::Delivery(request) => match &request.step {
+            Command::Delivery(request) => match &request.step {
                 Some(DeliveryStep::Advance(Advance { position, failed: Some(record), .. })) => {
                     put(delivery::failed_key(&request.folder, *position), record.clone())
                 }
@@ -102,7 +98,9 @@ impl SpaceQuota {
                     put(key, Bytes::new()).filter(|_| is_new)
                 }
             },
-            other => other.written_key().and_then(|key| put(key.clone(), Bytes::new())),
+            Command::Restore(RestoreRequest { key, .. })
+            | Command::HoldHistory(HoldRequest { key, .. }) => put(key.clone(), Bytes::new()),
+            _ => None,
         })
     }
 
@@ -118,7 +116,8 @@ impl SpaceQuota {
 
     /// Returns the command that a member proposes after it has rejected another one: all members
     /// reject such commands from then on, until the alarm is cleared.
-    pub fn alarm(member: MemberId) -> Command {
+    #[doc(hidden)]
+    pub fn alarm_command(member: MemberId) -> Command {
         let alarm = AlarmRequest {
             action: AlarmAction::Activate.into(),
             member_id: member.get(),

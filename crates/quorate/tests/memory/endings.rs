@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate::error::{KvError, StopCause};
-use quorate::monitoring::Status;
-use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit};
-use quorate::settings::Limits;
+use quorate::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
+use quorate::error::StopCause;
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
+use quorate_kv_api::protocol::Response;
+use quorate_types::Task;
 
 use crate::{attempts, open, open_three};
 
@@ -118,9 +118,9 @@ fn leader_transfers_leadership_before_it_closes() {
     }
 }
 
-/// A seam that counts the tasks of a member.
+/// A runtime that counts the tasks of a member.
 struct Counting {
-    member: Arc<dyn Seam>,
+    member: Arc<dyn Runtime>,
     tasks: Arc<AtomicUsize>,
 }
 
@@ -141,23 +141,7 @@ impl Drop for Counted {
     }
 }
 
-impl Seam for Counting {
-    fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
-        self.member.submit(request, timeout)
-    }
-
-    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
-        self.member.begin_watch()
-    }
-
-    fn limits(&self) -> &Limits {
-        self.member.limits()
-    }
-
-    fn status(&self) -> Pending<Status> {
-        self.member.status()
-    }
-
+impl Runtime for Counting {
     fn now(&self) -> Instant {
         self.member.now()
     }
@@ -166,24 +150,28 @@ impl Seam for Counting {
         self.member.sleep(duration);
     }
 
-    fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
+    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
         self.tasks.fetch_add(1, Ordering::Relaxed);
-        self.member.spawn(Box::new(Counted { task, tasks: self.tasks.clone() }))
+        self.member.spawn(kind, Box::new(Counted { task, tasks: self.tasks.clone() }))
     }
 
-    fn block_on(
+    fn wait(
         &self,
         until: Option<Instant>,
         poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
     ) -> bool {
-        self.member.block_on(until, poll)
+        self.member.wait(until, poll)
+    }
+
+    fn wake(&self, waker: std::task::Waker) {
+        self.member.wake(waker);
     }
 
     fn unique(&self) -> Unique {
         self.member.unique()
     }
 
-    fn promise(&self) -> (Promise, Pending<Response>) {
+    fn promise(&self) -> (ResponsePromise, Pending<Response>) {
         self.member.promise()
     }
 }
@@ -192,8 +180,8 @@ impl Seam for Counting {
 fn dropped_handles_leave_no_tasks() {
     let node = open();
     let tasks = Arc::new(AtomicUsize::new(0));
-    let seam = Counting { member: node.client().seam(), tasks: tasks.clone() };
-    let client = Client::new(Arc::new(seam), Duration::from_secs(5));
+    let runtime = Counting { member: node.runtime(), tasks: tasks.clone() };
+    let client = Client::over(node.backend().clone(), Arc::new(runtime), Duration::from_secs(5));
     let lease = client.lease_grant(1_000_000).wait().unwrap().id;
     let config = quorate::recipes::LiveConfig::from_text(&client, "k", 1).wait().unwrap();
     let keeper = client.lease_keeper(lease, 1_000_000);

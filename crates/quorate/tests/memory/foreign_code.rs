@@ -8,8 +8,9 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::seam::Task;
+use quorate::backend::TaskKind;
 use quorate::{Client, Config, Instant, MemoryData, Node, Watch};
+use quorate_types::Task;
 
 use crate::{ANSWERED, attempts, open, open_three};
 
@@ -95,7 +96,7 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
             panic!("no timer was pending");
         }
         At::Task => {
-            client.seam().spawn(Box::new(Act(Some(Box::new(action))))).detach();
+            client.runtime().spawn(TaskKind::Own, Box::new(Act(Some(Box::new(action))))).detach();
             runs.recv().expect(TOLD);
         }
     }

@@ -1,18 +1,19 @@
 //! Recipes with requests that take effect late, and with lost responses.
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex as Shared;
 use quorate::api::{CompactionRequest, TxnRequest};
-use quorate::monitoring::Status;
+use quorate::backend::{Backend, ResponsePromise, WatchPermit};
+use quorate::monitoring::{Consensus, Status};
 use quorate::recipes::{Mutex, PriorityQueue, Queue, RwLock, Session};
-use quorate::seam::{Promise, Request, Response, Seam, Task, TaskHandle, Unique, WatchPermit};
 use quorate::settings::Limits;
 use quorate::{Client, put};
-use quorate::{Error, Instant, Node, Pending, Range};
-use quorate_kv_api::{CommandKind, KvError};
+use quorate::{Error, Node, Pending, Range};
+use quorate_kv_api::KvError;
+use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Caller, Constraint, KeySpan};
 
 use crate::{eventually, open};
 
@@ -34,21 +35,21 @@ type Chooser = Box<dyn FnMut(&TxnRequest) -> Fate + Send>;
 
 /// A member with unreliable transactions.
 struct Unreliable {
-    member: Arc<dyn Seam>,
+    member: Client,
     fate: Shared<Chooser>,
-    kept: Shared<Vec<(Request, Option<Promise>)>>,
+    kept: Shared<Vec<(Command, Option<ResponsePromise>)>>,
     before_watch: Shared<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 impl Unreliable {
     fn of(node: &Node) -> (Arc<Self>, Client) {
         let unreliable = Arc::new(Self {
-            member: node.client().seam(),
+            member: node.client(),
             fate: Shared::new(Box::new(|_| Fate::Pass)),
             kept: Shared::default(),
             before_watch: Shared::default(),
         });
-        let client = Client::new(unreliable.clone(), Duration::from_secs(5));
+        let client = Client::over(unreliable.clone(), node.runtime(), Duration::from_secs(5));
         (unreliable, client)
     }
 
@@ -61,9 +62,9 @@ impl Unreliable {
     /// Applies the requests that were kept.
     fn deliver(&self) {
         for (request, promise) in std::mem::take(&mut *self.kept.lock()) {
-            let result = self.member.submit(request, Duration::from_secs(5)).wait();
+            let result = self.member.backend().submit(request, Duration::from_secs(5)).wait();
             if let Some(promise) = promise {
-                promise.keep(result);
+                promise(result);
             }
         }
     }
@@ -73,76 +74,61 @@ impl Unreliable {
     }
 }
 
-impl Seam for Unreliable {
-    fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
-        if matches!(request, Request::Watch(_))
-            && let Some(hook) = self.before_watch.lock().take()
-        {
-            hook();
-        }
-        let fate = match &request {
-            Request::Write(command) => match &command.kind {
-                Some(CommandKind::Txn(txn)) => (self.fate.lock())(txn),
-                _ => Fate::Pass,
-            },
+impl Backend for Unreliable {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        let fate = match &command {
+            Command::Txn(txn) => (self.fate.lock())(txn),
             _ => Fate::Pass,
         };
         match fate {
-            Fate::Pass => self.member.submit(request, timeout),
+            Fate::Pass => self.member.backend().submit(command, timeout),
             Fate::LoseAnswer => {
-                self.member.submit(request, timeout).wait().expect("it is carried out");
+                self.member.backend().submit(command, timeout).wait().expect("it is carried out");
                 Pending::ready(Err(Error::OutcomeUnknown))
             }
             Fate::Postpone => {
-                self.kept.lock().push((request, None));
+                self.kept.lock().push((command, None));
                 Pending::ready(Err(Error::OutcomeUnknown))
             }
             Fate::Hold => {
-                let (promise, pending) = self.member.promise();
-                self.kept.lock().push((request, Some(promise)));
+                let (promise, pending) = self.member.runtime().promise();
+                self.kept.lock().push((command, Some(promise)));
                 pending
             }
         }
     }
 
-    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
-        self.member.begin_watch()
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        if matches!(query, Query::Watch(_))
+            && let Some(hook) = self.before_watch.lock().take()
+        {
+            hook();
+        }
+        self.member.backend().query(query, timeout)
+    }
+
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        self.member.backend().watch(span)
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        self.member.backend().status(seen)
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        self.member.backend().narrowed(constraint)
+    }
+
+    fn caller(&self) -> &Caller {
+        self.member.backend().caller()
     }
 
     fn limits(&self) -> &Limits {
-        self.member.limits()
+        self.member.backend().limits()
     }
 
-    fn status(&self) -> Pending<Status> {
-        self.member.status()
-    }
-
-    fn now(&self) -> Instant {
-        self.member.now()
-    }
-
-    fn sleep(&self, duration: Duration) {
-        self.member.sleep(duration);
-    }
-
-    fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
-        self.member.spawn(task)
-    }
-
-    fn block_on(
-        &self,
-        until: Option<Instant>,
-        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
-    ) -> bool {
-        self.member.block_on(until, poll)
-    }
-
-    fn unique(&self) -> Unique {
-        self.member.unique()
-    }
-
-    fn promise(&self) -> (Promise, Pending<Response>) {
-        self.member.promise()
+    fn cluster_version(&self) -> u32 {
+        self.member.backend().cluster_version()
     }
 }
 

@@ -29,6 +29,7 @@ mod prefix_limits;
 mod queues;
 mod quota;
 mod registry;
+mod released_seam;
 mod repairs;
 mod restores;
 #[cfg(feature = "tls")]

@@ -315,7 +315,7 @@ fn a_wait_for_the_cluster_is_notified_of_the_next_health_report() {
     node.put("k", "v").wait().unwrap();
     let seen = node.status().wait().unwrap().consensus.unwrap();
     let minute = std::time::Duration::from_secs(60);
-    let mut changed = node.seam().on_cluster_change(&seen, minute * 60).unwrap();
+    let mut changed = node.backend().status(Some((&seen, minute * 60)));
     assert!(changed.wait_timeout(minute).is_some());
     assert_ne!(node.status().wait().unwrap().consensus.unwrap().survey, seen.survey);
 }

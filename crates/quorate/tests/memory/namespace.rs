@@ -11,9 +11,9 @@ use quorate::api::{
 };
 use quorate::error::KvError;
 use quorate::recipes::{Mutex, Session, transact};
-use quorate::seam::Response;
 use quorate::settings::Limits;
 use quorate::{Client, Error, KeyValue, Node, Range, Watch, mod_revision, put, value, version};
+use quorate_kv_api::protocol::Response;
 
 use crate::{ANSWERED, open};
 

@@ -4,18 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::Instant;
+pub use quorate_types::Task;
 
 use super::clock::{Clock, Deadline};
 use super::signal::Signal;
 use super::sync::{Condvar, Mutex, MutexGuard};
 use super::threads::contain;
-
-/// A background task. It is dropped when it has ended or panicked, when it is withdrawn, and when
-/// the member stops.
-pub trait Task: Send {
-    /// Does what is due, without blocking. Returns when to call again, or `None` at the end.
-    fn step(&mut self, now: Instant) -> Option<Instant>;
-}
 
 /// The timers and tasks of a member. One thread runs them, see [`Self::run_due`] and
 /// [`Self::wait`]. Once they are stopped, no timer delays a wait any more.

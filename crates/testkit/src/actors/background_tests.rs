@@ -158,7 +158,7 @@ fn generated_names_are_unique() {
     let crash = Fault::Crash { target: Target::Member(1), down: Duration::ZERO };
     let name: Play = |me| {
         for _ in 0..20 {
-            me.note("name", me.db().seam().unique());
+            me.note("name", me.db().runtime().unique());
             me.sleep(Duration::from_millis(100));
         }
         Ok(())

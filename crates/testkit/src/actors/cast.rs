@@ -9,9 +9,9 @@ use quorate::Client;
 use quorate_types::Instant;
 
 use super::actor::{Actor, Scene, Space};
+use super::backend::SimulatedMember;
 use super::record::{Notebook, Recording};
 use super::script::{Ended, Script, play};
-use super::seam::SimulatedMember;
 use super::stage::Stage;
 
 /// The actors of one run and the stage that they share.
@@ -164,16 +164,16 @@ impl Scene for SimulatedScene {
             }
         };
         let stage = self.stage.clone();
-        let seam = SimulatedMember::new(stage, node, life);
+        let member = Arc::new(SimulatedMember::new(stage, node, life));
         let stage = self.stage.clone();
         let recording = Recording {
-            seam: Arc::new(seam),
+            backend: member.clone(),
             notebook: self.notebook.clone(),
             clock: Arc::new(move || stage.seen(|seen| seen.now)),
             actor: self.number,
             node,
         };
-        Client::new(Arc::new(recording), timeout)
+        Client::over(Arc::new(recording), member, timeout)
     }
 
     fn now(&self) -> Instant {

@@ -1,21 +1,19 @@
 //! What actors did: their notes, and their calls with the outcomes that they observed.
 
+#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate::backend::{Backend, Wait, WatchPermit};
 use quorate::error::KvError;
 use quorate::monitoring::{Consensus, Status};
-use quorate::seam::{
-    Promise, Request, Response, Seam, Task, TaskHandle, Unique, Wait, WatchPermit,
-};
+use quorate::seam::{Request, Response};
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
-use quorate_kv_api::{
-    AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandKind, CommandResponse, Constraint,
-    KeySpan, NativeCommand,
-};
-use quorate_mvcc::{NativeQuery, NativeResponse};
+use quorate_kv_api::protocol::{self, Query};
+use quorate_kv_api::{Caller, Command, CommandKind, CommandResponse, Constraint, KeySpan};
 use quorate_types::Instant;
 
 /// Everything that the actors of a run did; passed to the checks at its end.
@@ -154,15 +152,15 @@ impl Notebook {
         history.calls.len() - 1
     }
 
-    fn end(&self, call: usize, at: Instant, result: &Result<Response, Error>) {
-        self.lock().calls[call].ended = Some((at, result.clone()));
+    fn end(&self, call: usize, at: Instant, result: &Result<protocol::Response, Error>) {
+        self.lock().calls[call].ended = Some((at, result.clone().map(Response::from_present)));
     }
 }
 
-/// A client that records all requests that pass through it.
+/// A backend that records the requests for which a history has a form.
 #[derive(Clone)]
 pub(crate) struct Recording {
-    pub(crate) seam: Arc<dyn Seam>,
+    pub(crate) backend: Arc<dyn Backend>,
     pub(crate) notebook: Arc<Notebook>,
     /// The clock of the run; the clocks of members differ from it.
     pub(crate) clock: Arc<dyn Fn() -> Instant + Send + Sync>,
@@ -170,127 +168,92 @@ pub(crate) struct Recording {
     pub(crate) node: usize,
 }
 
-impl Seam for Recording {
-    fn submit(&self, request: Request, timeout: Duration) -> Pending<Response> {
-        let actor = self.actor;
-        let node = self.node;
-        let called = (self.clock)();
-        let record = CallRecord { actor, node, request: request.clone(), called, ended: None };
-        let call = self.notebook.begin(record);
-        let notebook = self.notebook.clone();
-        let clock = self.clock.clone();
-        let pending = self.seam.submit(request, timeout);
-        Pending::waiting(Box::new(Recorded { pending: Some(pending), notebook, clock, call }))
+impl Recording {
+    fn recorded(
+        &self,
+        request: Option<Request>,
+        send: impl FnOnce() -> Pending<protocol::Response>,
+    ) -> Pending<protocol::Response> {
+        let Some(request) = request else { return send() };
+        let Self { notebook, clock, actor, node, .. } = self.clone();
+        let call =
+            notebook.begin(CallRecord { actor, node, request, called: clock(), ended: None });
+        Pending::waiting(Box::new(Recorded { pending: Some(send()), notebook, clock, call }))
+    }
+}
+
+impl Backend for Recording {
+    fn submit(&self, command: protocol::Command, timeout: Duration) -> Pending<protocol::Response> {
+        let kind = CommandKind::try_from(command.clone()).ok();
+        let request = kind.map(|kind| Request::Write(kind.into()));
+        self.recorded(request, || self.backend.submit(command, timeout))
     }
 
-    fn narrowed(&self, constraint: Constraint) -> Option<Arc<dyn Seam>> {
-        Some(Arc::new(Self { seam: self.seam.narrowed(constraint)?, ..self.clone() }))
+    fn query(&self, query: Query, timeout: Duration) -> Pending<protocol::Response> {
+        match query {
+            // The checks of a history expect that a quorum has confirmed it.
+            Query::Known(query) => self.query(*query, timeout),
+            query => {
+                self.recorded(query.clone().try_into().ok(), || self.backend.query(query, timeout))
+            }
+        }
     }
 
-    fn on_cluster_change(&self, seen: &Consensus, timeout: Duration) -> Option<Pending<()>> {
-        self.seam.on_cluster_change(seen, timeout)
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        self.backend.watch(span)
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        self.backend.status(seen)
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        Arc::new(Self { backend: self.backend.narrowed(constraint), ..self.clone() })
     }
 
     fn caller(&self) -> &Caller {
-        self.seam.caller()
-    }
-
-    fn change_auth(&self, change: &AuthChange, timeout: Duration) -> Pending<Response> {
-        self.seam.change_auth(change, timeout)
-    }
-
-    fn query_auth(&self, query: &AuthQuery) -> Pending<AuthInfo> {
-        self.seam.query_auth(query)
-    }
-
-    fn submit_native(&self, command: &NativeCommand, timeout: Duration) -> Pending<Response> {
-        self.seam.submit_native(command, timeout)
-    }
-
-    fn query_native(&self, query: &NativeQuery) -> Pending<NativeResponse> {
-        self.seam.query_native(query)
-    }
-
-    fn begin_watch_of(&self, span: &KeySpan) -> Result<WatchPermit, KvError> {
-        self.seam.begin_watch_of(span)
-    }
-
-    fn begin_watch(&self) -> Result<WatchPermit, KvError> {
-        self.seam.begin_watch()
+        self.backend.caller()
     }
 
     fn limits(&self) -> &Limits {
-        self.seam.limits()
+        self.backend.limits()
     }
 
-    fn status(&self) -> Pending<Status> {
-        self.seam.status()
-    }
-
-    fn request_health_report(&self) {
-        self.seam.request_health_report();
-    }
-
-    fn now(&self) -> Instant {
-        self.seam.now()
-    }
-
-    fn sleep(&self, duration: Duration) {
-        self.seam.sleep(duration);
-    }
-
-    fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
-        self.seam.spawn(task)
-    }
-
-    fn spawn_foreign(&self, task: Box<dyn Task>) -> TaskHandle {
-        self.seam.spawn_foreign(task)
-    }
-
-    fn block_on(
-        &self,
-        until: Option<Instant>,
-        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
-    ) -> bool {
-        self.seam.block_on(until, poll)
-    }
-
-    fn unique(&self) -> Unique {
-        self.seam.unique()
-    }
-
-    fn promise(&self) -> (Promise, Pending<Response>) {
-        self.seam.promise()
+    fn cluster_version(&self) -> u32 {
+        self.backend.cluster_version()
     }
 }
 
 struct Recorded {
-    pending: Option<Pending<Response>>,
+    pending: Option<Pending<protocol::Response>>,
     notebook: Arc<Notebook>,
     clock: Arc<dyn Fn() -> Instant + Send + Sync>,
     call: usize,
 }
 
 impl Recorded {
-    fn record(&self, result: Result<Response, Error>) -> Result<Response, Error> {
+    fn record(
+        &self,
+        result: Result<protocol::Response, Error>,
+    ) -> Result<protocol::Response, Error> {
         self.notebook.end(self.call, (self.clock)(), &result);
         result
     }
 }
 
-impl Wait<Response> for Recorded {
-    fn wait(mut self: Box<Self>) -> Result<Response, Error> {
+impl Wait<protocol::Response> for Recorded {
+    fn wait(mut self: Box<Self>) -> Result<protocol::Response, Error> {
         let result = self.pending.take().expect("a result is taken once").wait();
         self.record(result)
     }
 
-    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
+    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<protocol::Response, Error>> {
         let pending = self.pending.as_mut().expect("a result is taken once");
         let result = pending.wait_timeout(timeout)?;
         Some(self.record(result))
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<protocol::Response, Error>> {
         let pending = self.pending.as_mut().expect("a result is taken once");
         std::pin::Pin::new(pending).poll(context).map(|result| self.record(result))
     }

@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use quorate::Error;
 use quorate::monitoring::Status;
-use quorate::seam::{Request, Response, Task};
 use quorate::simulation::PrefixAdmission;
-use quorate_kv_api::{AuthChange, AuthInfo, AuthQuery, Caller, NativeCommand};
-use quorate_mvcc::{LimitedPrefixes, NativeQuery, NativeResponse};
+use quorate_kv_api::AUTH_VERSION;
+use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
+use quorate_kv_api::{AuthQuery, Caller};
+use quorate_mvcc::LimitedPrefixes;
 use quorate_raft_node::driver::Completer;
 use quorate_types::Instant;
+use quorate_types::Task;
 
 /// The state shared by the simulator and the actors of one run.
 pub(crate) struct Stage {
@@ -50,8 +52,8 @@ pub(crate) enum Ask {
         place: usize,
         life: u64,
         caller: Caller,
-        query: NativeQuery,
-        completer: Completer<Result<NativeResponse, Error>>,
+        query: ViewQuery,
+        completer: Completer<Result<Response, Error>>,
     },
     /// Reads users and roles.
     Users {
@@ -59,15 +61,22 @@ pub(crate) enum Ask {
         life: u64,
         caller: Caller,
         query: AuthQuery,
-        completer: Completer<Result<AuthInfo, Error>>,
+        completer: Completer<Result<Response, Error>>,
     },
 }
 
 /// The content of a call.
+#[derive(Clone)]
 pub(crate) enum Asked {
-    Request(Request),
-    Auth(AuthChange),
-    Native(NativeCommand),
+    Command(Command),
+    Query(Query),
+}
+
+impl Asked {
+    /// Returns whether this is a command that members apply only once they also check callers.
+    pub(crate) fn needs_users(&self) -> bool {
+        matches!(self, Self::Command(command) if command.since() >= AUTH_VERSION)
+    }
 }
 
 /// The present wait of an actor.

@@ -1,5 +1,7 @@
 //! Checks whether holders of leases learn in time that a lease is lost.
 
+#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

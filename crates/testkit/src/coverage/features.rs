@@ -1,11 +1,10 @@
 //! The features of a call.
 
 use bytes::Bytes;
-use prost::Message;
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Command, CommandKind, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan,
-    KvError, OpRequest, PutRequest, RangeRequest, SortOrder, SortTarget, TreeAction, TreeRequest,
-    TxnRequest,
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KvError, OpRequest,
+    PutRequest, RangeRequest, SortOrder, SortTarget, TreeAction, TreeRequest, TxnRequest,
 };
 use quorate_mvcc::WatchQuery;
 
@@ -61,24 +60,25 @@ impl Names {
     }
 
     fn write(&mut self, payload: &Bytes) {
-        match Command::decode(payload.clone()).map(|it| it.kind) {
-            Ok(Some(CommandKind::Put(put))) => self.put(&put),
-            Ok(Some(CommandKind::DeleteRange(delete))) => self.delete(&delete),
-            Ok(Some(CommandKind::Txn(txn))) => {
+        let Some(command) = Command::decode(payload) else { return };
+        match command {
+            Command::Put(put) => self.put(&put),
+            Command::DeleteRange(delete) => self.delete(&delete),
+            Command::Txn(txn) => {
                 self.add(true, "txn");
                 self.txn(&txn, 1);
             }
-            Ok(Some(CommandKind::Compaction(compaction))) => {
+            Command::Compaction(compaction) => {
                 self.add(true, "compact");
                 self.add(compaction.physical, "compact.physical");
             }
-            Ok(Some(CommandKind::LeaseGrant(grant))) => {
+            Command::LeaseGrant(grant) => {
                 self.add(grant.id != 0, "lease.grant");
                 self.add(grant.id == 0, "lease.grant.unnamed");
             }
-            Ok(Some(CommandKind::LeaseRevoke(_))) => self.add(true, "lease.revoke"),
-            Ok(Some(CommandKind::LeaseKeepAlive(_))) => self.add(true, "lease.keep_alive"),
-            Ok(Some(CommandKind::Alarm(alarm))) => self.add(
+            Command::LeaseRevoke(_) => self.add(true, "lease.revoke"),
+            Command::LeaseKeepAlive(_) => self.add(true, "lease.keep_alive"),
+            Command::Alarm(alarm) => self.add(
                 true,
                 match alarm.action {
                     0 => "alarm.list",
@@ -86,22 +86,25 @@ impl Names {
                     _ => "alarm.clear",
                 },
             ),
-            Ok(Some(CommandKind::MembersChange(_))) => self.add(true, "members.change"),
-            Ok(Some(CommandKind::Tree(request))) => self.tree(&request),
+            Command::MembersChange(_) => self.add(true, "members.change"),
+            Command::Tree(request) => self.tree(&request),
             // Commands that members propose on their own are no calls of a client.
-            Ok(
-                Some(
-                    CommandKind::LeaseExpire(_)
-                    | CommandKind::LeaseCheckpoint(_)
-                    | CommandKind::HashMark(_)
-                    | CommandKind::HashReport(_)
-                    | CommandKind::MembersFound(_)
-                    | CommandKind::MemberPublish(_)
-                    | CommandKind::Version(_),
-                )
-                | None,
-            )
-            | Err(_) => {}
+            Command::LeaseExpire(_)
+            | Command::LeaseCheckpoint(_)
+            | Command::HashMark(_)
+            | Command::HashReport(_)
+            | Command::MembersFound(_)
+            | Command::MemberPublish(_)
+            | Command::Version(_)
+            | Command::MarkTime(_)
+            | Command::ReleaseHistory(_) => {}
+            // Only actors make these calls.
+            Command::Auth(_)
+            | Command::Restore(_)
+            | Command::GuardedRestore(_)
+            | Command::SetLimits(_)
+            | Command::HoldHistory(_)
+            | Command::Delivery(_) => {}
         }
     }
 

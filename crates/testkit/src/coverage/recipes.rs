@@ -35,9 +35,10 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("auth::new", LOCAL),
     exempt("auth::with_cost", LOCAL),
     exempt("auth::matches", LOCAL),
-    exempt("known::current", OF_SEAMS),
-    exempt("pending::ready", OF_SEAMS),
-    exempt("pending::waiting", OF_SEAMS),
+    exempt("known::current", OF_BACKENDS),
+    exempt("lazy_request::steps", OF_BACKENDS),
+    exempt("pending::ready", OF_BACKENDS),
+    exempt("pending::waiting", OF_BACKENDS),
     exempt("audit::audit", OF_NODE),
     exempt("writing::backup", OF_NODE),
     exempt("writing::backup_source", OF_NODE),
@@ -50,7 +51,7 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
 ];
 
 const LOCAL: &str = "makes no request";
-const OF_SEAMS: &str = "creates the responses of seams, such as that of the simulator";
+const OF_BACKENDS: &str = "creates the responses of backends, such as that of the simulator";
 const OF_NODE: &str = "needs the threads of a node; tested with real members";
 const STREAM: &str = "implements a trait with poll_next";
 

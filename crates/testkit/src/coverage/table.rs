@@ -138,7 +138,8 @@ pub const SURFACE: &[Covered] = &[
 
 /// Public calls that runs do not make.
 pub const EXEMPT: &[Exempt] = &[
-    exempt("client::new", "creates a client from a seam, as the simulator does for actors"),
+    exempt("client::over", "creates a client, as the simulator does for actors"),
+    exempt("client::new", "the former form of client::over"),
     exempt("watch::next_revision", "position of a planned watcher; used by actors in watch_actors"),
     exempt("watch::next_timeout", "a wait for the same request; used by actors in watch_actors"),
     exempt("watch::events", "the same responses one by one; used by actors in watch_actors"),
@@ -154,7 +155,8 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("watch::progress_every", "the former name of watch::progress_notify"),
     exempt("members::only_listening", "the former name of members::learner"),
     exempt("watch::is_progress", "inspects a response; used by actors in watch_actors"),
-    exempt("client::seam", "returns the seam; actors' calls are recorded through it"),
+    exempt("client::backend", "a field of the client; actors' calls are recorded through it"),
+    exempt("client::seam", "the former form of client::backend"),
     exempt("client::timeout", "a field of the client"),
     exempt("members::add_member", "change_members with one step; tested with real members"),
     exempt("members::at", "the simulator sets the addresses of new members"),

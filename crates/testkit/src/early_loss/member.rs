@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::simulation::{KvMachine, Maintenance, MemberFacts};
-use quorate_kv_api::{
-    COMMANDS_VERSION, Command, CommandResponse, KvError, Member as MemberRecord, RangeRequest,
-};
+use quorate::simulation::{Maintenance, MemberFacts, StoreMachine};
+use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{COMMANDS_VERSION, KvError, Member as MemberRecord, RangeRequest};
 use quorate_mvcc::Store;
 use quorate_raft_node::core::{Core, CoreConfig, CoreError, Input, Outputs};
 use quorate_raft_node::driver::Leadership;
@@ -46,7 +45,7 @@ pub(super) struct Member {
 struct Running {
     id: MemberId,
     core: Core<Ticket, Response>,
-    machine: KvMachine,
+    machine: StoreMachine,
     keeper: Maintenance,
     /// Identity of this incarnation in the core.
     origin: Origin,
@@ -87,7 +86,7 @@ impl Member {
         let config = Housekeeping::default().config(self.id, limits.election_timeout);
         let keeper = Maintenance::new(&store, config);
         let founders = if self.registers { members.clone() } else { Vec::new() };
-        let machine = KvMachine::new(store).bootstrapping(founders);
+        let machine = StoreMachine::new(store).bootstrapping(founders);
         let applied = machine.applied();
         let membership = machine.membership();
         let tuning = limits.tuning();
@@ -176,7 +175,7 @@ impl Member {
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
         let leadership = Leadership { term: running.core.term(), leads: running.core.leads() };
         let survey = running.core.probe().survey;
-        let chores = running.keeper.step(now, leadership, survey.as_deref());
+        let chores = running.keeper.advance(now, leadership, survey.as_deref());
         chores.map(|chores| chores.commands).map_err(|e| Violation::new("storage", e.to_string()))
     }
 

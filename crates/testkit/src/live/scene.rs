@@ -46,13 +46,13 @@ impl Scene for LiveScene {
         };
         let world = self.world.clone();
         let recording = Recording {
-            seam: client.seam(),
+            backend: client.backend().clone(),
             notebook: self.world.notebook.clone(),
             clock: Arc::new(move || world.now()),
             actor: self.number,
             node,
         };
-        Client::new(Arc::new(recording), timeout)
+        Client::over(Arc::new(recording), client.runtime(), timeout)
     }
 
     fn now(&self) -> Instant {

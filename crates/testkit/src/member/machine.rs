@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::simulation::{GivenAddresses, KvMachine};
+use quorate::simulation::{GivenAddresses, StoreMachine};
 use quorate_kv_api::Member;
 use quorate_mvcc::{Store, TABLES, TreeHistory};
 use quorate_raft_node::{MachineError, StateMachine, TargetMembership};
@@ -36,7 +36,7 @@ fn as_opened(engine: &MemoryEngine, limits: &Limits) -> Result<Arc<dyn Engine>, 
 
 /// The state machine of one incarnation of a member.
 pub(crate) struct Machine {
-    pub(crate) kv: KvMachine,
+    pub(crate) kv: StoreMachine,
     /// The members that consensus was last notified of.
     told: Option<Arc<TargetMembership>>,
     place: usize,
@@ -60,7 +60,7 @@ impl Machine {
         let store = store.with_read_limits(limits.read_limits());
         let history = TreeHistory { events_max: TREE_EVENTS_MAX, ..TreeHistory::default() };
         let store = store.with_tree_history(history);
-        let kv = KvMachine::new(store).with_given_addresses(given);
+        let kv = StoreMachine::new(store).with_given_addresses(given);
         Ok(Self { told: kv.roster(), kv, place, sabotage })
     }
 

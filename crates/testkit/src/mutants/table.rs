@@ -194,7 +194,7 @@ pub const TABLE: &[Row] = &[
     members(Mutant::M161, L, "an earlier bug of our own", "raft-node/src/recovery.rs"),
     row(Mutant::M162, S, "an earlier bug of our own", "raft-node/src/core/membership/bootstrap.rs"),
     members(Mutant::M163, L, "an earlier bug of our own", "raft-node/src/core/reads.rs"),
-    row(Mutant::M191, S, "etcd", "quorate/src/client/seam.rs"),
+    row(Mutant::M191, S, "etcd", "quorate/src/client/backend.rs"),
     row(Mutant::M193, S, "an earlier bug of our own", "raft-node/src/core/proposals.rs"),
     recipe(Mutant::M200, S, "GHSA-rfx7-8w68-q57q", "mvcc/src/auth/needs.rs", Permissions),
     recipe(Mutant::M201, S, "GHSA-x35m-3gp4-4fh5", "mvcc/src/auth/needs.rs", Permissions),

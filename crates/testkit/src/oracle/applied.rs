@@ -168,10 +168,9 @@ impl AppliedLog {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message;
+    use quorate_kv_api::protocol::{Command, CommandResponse};
     use quorate_kv_api::{
-        Command, CommandResponse, HashMarkRequest, HashReportRequest, PutRequest, PutResponse,
-        ResponseHeader,
+        HashMarkRequest, HashReportRequest, PutRequest, PutResponse, ResponseHeader,
     };
     use quorate_types::{LogIndex, LogPosition, LoggedCommand, MemberId, Term};
 
@@ -179,7 +178,7 @@ mod tests {
 
     fn entry(index: u64, key: &'static str) -> (CommittedEntry, u64) {
         let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: index };
-        let payload = Command::from(PutRequest::new(key, "v")).encode_to_vec().into();
+        let payload = Command::from(PutRequest::new(key, "v")).to_payload();
         let position = LogPosition::new(Term::new(1), LogIndex::new(index));
         let commands = vec![LoggedCommand { id, floor: 1, payload }];
         (CommittedEntry { position, commands, membership: None }, key.len() as u64)
@@ -240,8 +239,8 @@ mod tests {
             let mut log = AppliedLog::new();
             (1..).zip([mark].into_iter().chain(reports)).try_for_each(|(index, command)| {
                 let (mut entry, hash) = entry(index, "");
-                entry.commands[0].payload = command.encode_to_vec().into();
-                let result = Ok(CommandResponse::Chore(ResponseHeader::at(1)));
+                entry.commands[0].payload = command.to_payload();
+                let result = Ok(CommandResponse::Header(ResponseHeader::at(1)));
                 let answer = Answer { result, ..answer(index, 1) };
                 log.applied(1, &[(entry, hash)], &[answer]).map_err(|violation| violation.checker)
             })

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::settings::AutoCompaction;
 use quorate::simulation::MaintenanceConfig;
-use quorate_kv_api::{Command, CommandKind};
+use quorate_kv_api::protocol::Command;
 use quorate_mvcc::Reader;
 use quorate_types::Instant;
 
@@ -110,13 +110,13 @@ impl Duties {
     }
 
     fn due_hash_mark(&self, step: &Step<'_>) -> Option<u64> {
-        let is_done = step.kinds().any(|kind| matches!(kind, CommandKind::HashMark(_)));
+        let is_done = step.kinds().any(|kind| matches!(kind, Command::HashMark(_)));
         (step.leads && self.config.hash_check_interval.is_some() && !is_done).then_some(0)
     }
 
     fn due_hash_report(&mut self, step: &Step<'_>) -> Option<u64> {
         for kind in step.kinds() {
-            if let CommandKind::HashReport(report) = kind {
+            if let Command::HashReport(report) = kind {
                 self.reported = report.mark;
             }
         }
@@ -133,7 +133,7 @@ impl Duties {
         };
         let target = self.compaction.subject().unwrap_or(newest);
         let is_done = step.kinds().any(|kind| match kind {
-            CommandKind::Compaction(request) => request.revision >= target,
+            Command::Compaction(request) => request.revision >= target,
             _ => false,
         });
         (step.leads && !is_done && target > step.reader.compact_revision().max(1)).then_some(target)
@@ -141,7 +141,7 @@ impl Duties {
 
     /// Returns a lease whose time is over.
     fn due_expiry(&self, step: &Step<'_>) -> Option<(i64, u64)> {
-        let is_done = step.kinds().any(|kind| matches!(kind, CommandKind::LeaseExpire(_)));
+        let is_done = step.kinds().any(|kind| matches!(kind, Command::LeaseExpire(_)));
         if !step.leads || is_done {
             return None;
         }
@@ -156,7 +156,7 @@ impl Duties {
     /// Returns a lease that lives on, and has less time left than the log says.
     fn due_checkpoint(&self, step: &Step<'_>) -> Option<(i64, u64)> {
         let timing = self.config.leases;
-        let is_done = step.kinds().any(|kind| matches!(kind, CommandKind::LeaseCheckpoint(_)));
+        let is_done = step.kinds().any(|kind| matches!(kind, Command::LeaseCheckpoint(_)));
         if !step.leads || is_done || timing.checkpoint_interval.is_zero() {
             return None;
         }
@@ -174,8 +174,8 @@ impl Duties {
 }
 
 impl Step<'_> {
-    fn kinds(&self) -> impl Iterator<Item = &CommandKind> {
-        self.proposed.iter().flat_map(|command| &command.kind)
+    fn kinds(&self) -> impl Iterator<Item = &Command> {
+        self.proposed.iter()
     }
 }
 

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate::seam::Response;
-use quorate_kv_api::NativeCommand;
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_types::{Instant, LogIndex};
 
 use super::applied::AppliedLog;
-use super::history::Call;
 use super::maintenance::Progress;
 use super::model::{Change, Moments};
 
@@ -25,14 +23,10 @@ impl<'a> Facts<'a> {
         let model = applied.model();
         let mut restores = BTreeSet::new();
         for command in applied.commands() {
-            let native = Call::Write(command.payload.clone()).native_command();
-            if let (
-                Some(NativeCommand::Restore(_) | NativeCommand::GuardedRestore(_)),
-                Some(outcome),
-            ) = (native, &command.outcome)
-                && let (Ok(response), true) = (&outcome.result, outcome.changed)
+            if let Some(outcome) = command.outcome.as_ref().filter(|outcome| outcome.changed)
+                && let Ok(CommandResponse::Restore(response)) = &outcome.result
             {
-                restores.extend(Response::from(response.clone()).header().map(|it| it.revision));
+                restores.insert(response.header.revision);
             }
         }
         let compaction = |index| {

@@ -10,11 +10,10 @@ pub(crate) mod reads;
 mod writes;
 
 use bytes::Bytes;
-use prost::Message;
-use quorate::seam::Read;
+use quorate_kv_api::Read;
+use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{
-    AuthChange, Command, KvError, LeaseTimeToLiveRequest, Limits, NativeCommand, OpRequest,
-    Proposal, RequestOp, TreeRead, TreeWait, TxnRequest,
+    KvError, LeaseTimeToLiveRequest, Limits, OpRequest, RequestOp, TreeRead, TreeWait, TxnRequest,
 };
 use quorate_mvcc::WatchQuery;
 use quorate_types::Instant;
@@ -85,20 +84,7 @@ pub(crate) enum Ending {
 
 impl Call {
     pub(crate) fn write(command: impl Into<Command>) -> Self {
-        Self::Write(command.into().encode_to_vec().into())
-    }
-
-    /// Returns the change of users and roles, if the call is one.
-    pub(crate) fn auth_change(&self) -> Option<AuthChange> {
-        let Self::Write(payload) = self else { return None };
-        Command::is_urgent(payload).then(|| Proposal::from_payload(payload).ok()?.auth).flatten()
-    }
-
-    /// Returns the native command, if the call is one.
-    pub(crate) fn native_command(&self) -> Option<NativeCommand> {
-        let Self::Write(payload) = self else { return None };
-        // The field number 2010 comes first, which saves decoding all other calls.
-        payload.starts_with(b"\xd2\x7d").then(|| Proposal::from_payload(payload).ok()?.native)?
+        Self::Write(command.into().to_payload())
     }
 
     /// Returns whether the response may come from stale state.
@@ -158,11 +144,13 @@ pub(crate) fn check(history: &[Record], applied: &AppliedLog) -> Result<(), Viol
 /// cause.
 fn check_shape(record: &Record) -> Result<(), Violation> {
     let expected = match &record.call {
-        call if call.auth_change().is_some() || call.native_command().is_some() => Ok(()),
-        Call::Write(payload) => match Command::decode(payload.clone()) {
-            Ok(command) => check_command(&command, &record.limits),
+        Call::Write(payload) => match Proposal::decode(payload) {
+            Some(Proposal { command: Some(command), .. }) => {
+                check_command(&command, &record.limits)
+            }
+            Some(_) => Err(KvError::MalformedCommand),
             // Bytes that are no command are rejected by the state machine.
-            Err(_) => Ok(()),
+            None => Ok(()),
         },
         Call::Range(read) => check_range(&read.range),
         Call::ReadTxn(txn) => check_txn(txn, &record.limits),

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::{
-    CommandKind, CompactionRequest, LeaseExpireRequest, MemberChange, MemberChangeKind,
-};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{CompactionRequest, LeaseExpireRequest, MemberChange, MemberChangeKind};
 use quorate_types::{Instant, LogIndex};
 
 use super::model::Model;
@@ -64,15 +63,15 @@ impl Rules<'_> {
     /// Checks one command. Only a leader may expire leases, write their checkpoints and compact: if
     /// a second member does so, the work is done twice, and a member that does not lead may have
     /// missed renewals.
-    pub(crate) fn check(&self, by: &Proposer, command: &CommandKind) -> Result<(), Violation> {
+    pub(crate) fn check(&self, by: &Proposer, command: &Command) -> Result<(), Violation> {
         let is_for_leaders = matches!(
             command,
-            CommandKind::LeaseExpire(_)
-                | CommandKind::LeaseCheckpoint(_)
-                | CommandKind::Compaction(_)
-                | CommandKind::HashMark(_)
-                | CommandKind::MembersFound(_)
-                | CommandKind::Version(_)
+            Command::LeaseExpire(_)
+                | Command::LeaseCheckpoint(_)
+                | Command::Compaction(_)
+                | Command::HashMark(_)
+                | Command::MembersFound(_)
+                | Command::Version(_)
         );
         // Members publish their own new addresses.
         let moves_itself = |change: &MemberChange| match &change.kind {
@@ -80,15 +79,15 @@ impl Rules<'_> {
             _ => false,
         };
         let is_for_leaders = match command {
-            CommandKind::MembersChange(request) => !request.changes.iter().all(moves_itself),
+            Command::MembersChange(request) => !request.changes.iter().all(moves_itself),
             _ => is_for_leaders,
         };
         Violation::unless(by.leads || !is_for_leaders, "led-chores", || {
             format!("member {} does not lead and proposes {command:?}", by.member)
         })?;
         match command {
-            CommandKind::LeaseExpire(expire) => self.check_lease(by, expire),
-            CommandKind::Compaction(request) => self.check_compaction(by, request),
+            Command::LeaseExpire(expire) => self.check_lease(by, expire),
+            Command::Compaction(request) => self.check_compaction(by, request),
             _ => Ok(()),
         }
     }

@@ -30,12 +30,13 @@ mod versions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
-    AlarmMember, CommandKind, CommandResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue,
-    KvError, MemberPublishRequest, OpRequest, OpResponse, Proposal, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
-    VersionRequest,
+    AlarmMember, DeleteRangeRequest, DeleteRangeResponse, KeyValue, KvError, MemberPublishRequest,
+    OpRequest, OpResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
+use quorate_kv_api::{Caller, GuardedRestoreRequest};
 use quorate_mvcc::StoreHash;
 use quorate_types::CommandId;
 
@@ -204,18 +205,14 @@ impl Model {
     /// Applies a command: all of it at one revision, or nothing.
     fn execute(&mut self, proposal: &Proposal, id: CommandId) -> Outcome {
         self.changes = 0;
-        let result = match (&proposal.command.kind, &proposal.auth) {
-            (None, Some(change)) => self.change_users(&proposal.caller, change),
-            (None, None) => match &proposal.native {
-                Some(command) => self.native(&proposal.caller, command, id),
-                None => Err(KvError::MalformedCommand),
-            },
-            (Some(kind), _) => self
-                .check_known(kind)
-                .and_then(|()| self.check_caller(&proposal.caller, kind))
-                .and_then(|()| self.check_alarms(kind))
-                .and_then(|()| self.carry_out(kind, id)),
-        };
+        let caller = &proposal.caller;
+        let result =
+            proposal.command.as_ref().ok_or(KvError::MalformedCommand).and_then(|command| {
+                self.check_known(command)?;
+                self.check_caller(caller, command)?;
+                self.check_alarms(command)?;
+                self.carry_out(caller, command, id)
+            });
         let changed = self.changes > 0;
         self.revision = self.present();
         if changed {
@@ -227,55 +224,70 @@ impl Model {
 
     fn carry_out(
         &mut self,
-        command: &CommandKind,
+        caller: &Caller,
+        command: &Command,
         id: CommandId,
     ) -> Result<CommandResponse, KvError> {
         Ok(match command {
-            CommandKind::Put(put) => {
+            Command::Put(put) => {
                 self.check_lease(put)?;
                 self.check_kept(put, false)?;
                 self.check_put_limits(put)?;
                 CommandResponse::Put(self.put(put))
             }
-            CommandKind::DeleteRange(delete) => {
-                CommandResponse::DeleteRange(self.delete_range(delete))
-            }
-            CommandKind::Txn(txn) => CommandResponse::Txn(self.txn(txn)?),
-            CommandKind::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
-            CommandKind::LeaseGrant(request) => {
+            Command::DeleteRange(delete) => CommandResponse::DeleteRange(self.delete_range(delete)),
+            Command::Txn(txn) => CommandResponse::Txn(self.txn(txn)?),
+            Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
+            Command::LeaseGrant(request) => {
                 CommandResponse::LeaseGrant(self.lease_grant(request, id)?)
             }
-            CommandKind::LeaseRevoke(request) => {
+            Command::LeaseRevoke(request) => {
                 CommandResponse::LeaseRevoke(self.lease_revoke(request.id)?)
             }
-            CommandKind::LeaseKeepAlive(request) => {
+            Command::LeaseKeepAlive(request) => {
                 CommandResponse::LeaseKeepAlive(self.lease_keep_alive(request.id))
             }
-            CommandKind::LeaseExpire(request) => CommandResponse::Chore(self.lease_expire(request)),
-            CommandKind::LeaseCheckpoint(request) => {
-                CommandResponse::Chore(self.lease_checkpoint(request))
+            Command::LeaseExpire(request) => CommandResponse::Header(self.lease_expire(request)),
+            Command::LeaseCheckpoint(request) => {
+                CommandResponse::Header(self.lease_checkpoint(request))
             }
-            CommandKind::Alarm(request) => CommandResponse::Alarm(self.alarm(request)?),
-            CommandKind::HashMark(_) => CommandResponse::Chore(self.hash_mark()),
-            CommandKind::HashReport(report) => CommandResponse::Chore(self.hash_report(report)),
-            CommandKind::MembersFound(request) => {
-                self.members_found(request);
-                CommandResponse::Chore(ResponseHeader::at(self.revision))
-            }
-            CommandKind::MembersChange(request) => {
+            Command::Alarm(request) => CommandResponse::Alarm(self.alarm(request)?),
+            Command::HashMark(_) => CommandResponse::Header(self.hash_mark()),
+            Command::HashReport(report) => CommandResponse::Header(self.hash_report(report)),
+            Command::MembersFound(it) => self.with_header(|model| model.members_found(it)),
+            Command::MembersChange(request) => {
                 CommandResponse::Members(self.members_change(request)?)
             }
-            CommandKind::MemberPublish(MemberPublishRequest { member }) => {
+            Command::MemberPublish(MemberPublishRequest { member }) => {
                 let told = member.as_ref().ok_or(KvError::InvalidMember)?;
                 self.member_publish(told, id.origin.get())?;
-                CommandResponse::Chore(ResponseHeader::at(self.revision))
+                CommandResponse::Header(ResponseHeader::at(self.revision))
             }
-            CommandKind::Tree(request) => CommandResponse::Tree(self.tree_change(request)?),
-            CommandKind::Version(VersionRequest { version }) => {
-                self.raise_version(*version);
-                CommandResponse::Chore(ResponseHeader::at(self.revision))
+            Command::Tree(request) => CommandResponse::Tree(self.tree_change(request)?),
+            Command::Auth(change) => self.change_users(change)?,
+            Command::Restore(request) => {
+                let request =
+                    GuardedRestoreRequest { restore: request.clone(), ..Default::default() };
+                CommandResponse::Restore(self.restore(caller, &request)?.into())
             }
+            Command::GuardedRestore(request) => {
+                CommandResponse::Restore(self.restore(caller, request)?.into())
+            }
+            Command::MarkTime(mark) => self.with_header(|model| model.mark_time(mark)),
+            Command::SetLimits(request) => self.with_header(|model| model.set_limits(request)),
+            Command::HoldHistory(request) => self.hold_history(request)?,
+            Command::Delivery(request) => self.delivery(request, id)?,
+            Command::ReleaseHistory(it) => {
+                self.with_header(|model| model.release_history(it.revision))
+            }
+            Command::Version(it) => self.with_header(|model| model.raise_version(it.version)),
         })
+    }
+
+    /// Makes a change whose response is only a header.
+    fn with_header(&mut self, change: impl FnOnce(&mut Self)) -> CommandResponse {
+        change(self);
+        ResponseHeader::at(self.present()).into()
     }
 
     /// Returns the revision that the present command reads.

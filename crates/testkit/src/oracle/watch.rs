@@ -7,8 +7,8 @@
 
 mod batch;
 
-use prost::Message;
-use quorate_kv_api::{Command, CommandKind, CommandResponse, KvError};
+use quorate_kv_api::KvError;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_mvcc::{WatchPosition, WatchQuery};
 
 use super::applied::AppliedLog;
@@ -68,8 +68,7 @@ impl<'a> Truth<'a> {
         for command in applied.commands() {
             let Some(outcome) = &command.outcome else { continue };
             let Ok(CommandResponse::Compaction(compacted)) = &outcome.result else { continue };
-            let decoded = Command::decode(command.payload.clone()).map(|command| command.kind);
-            if let Ok(Some(CommandKind::Compaction(request))) = decoded {
+            if let Some(Command::Compaction(request)) = Command::decode(&command.payload) {
                 let head = compacted.header.revision;
                 compactions.push(Compacted { revision: request.revision, head });
             }

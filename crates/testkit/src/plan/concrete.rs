@@ -1,10 +1,10 @@
 //! Turns a planned request into a call.
 
 use bytes::Bytes;
-use prost::Message;
-use quorate::seam::Read;
+use quorate_kv_api::Read;
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    AlarmRequest, Command, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
+    AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, OpRequest, PutRequest,
     RangeRequest, RequestOp, TargetUnion, TreeRead, TreeRequest, TreeWait, TxnRequest,
 };
@@ -63,7 +63,7 @@ impl Request {
 }
 
 fn write(request: impl Into<Command>) -> Call {
-    Call::Write(request.into().encode_to_vec().into())
+    Call::Write(request.into().to_payload())
 }
 
 /// The state of the run that a request depends on.

@@ -1,17 +1,22 @@
 //! Manual control of a simulated cluster, step by step, for authors of harnesses and for exact
 //! scenarios.
 
+#![allow(deprecated, reason = "`Manual` was released with these forms of calls")]
+
 use std::time::Duration;
 
 use quorate::Error;
 use quorate::seam::{Request, Response};
+use quorate_kv_api::protocol::Query;
 use quorate_raft_node::core::Probe;
 use quorate_types::Instant;
 
+use crate::oracle::history::Call;
 use crate::plan::{CutMode, Fault, Plan, Step, Target};
 use crate::runner::Options;
 use crate::violation::Violation;
 use crate::world::World;
+use crate::world::actors::call_of;
 
 /// A simulated cluster that only does what the caller requests. Every promise is checked after each
 /// step.
@@ -119,13 +124,14 @@ impl Manual<'_> {
         request: Request,
         timeout: Duration,
     ) -> Result<usize, Violation> {
-        self.world.call_by_hand(node, request, timeout)
+        let call = Query::try_from(request).map_or_else(|it| Call::Write(it.to_payload()), call_of);
+        self.world.call_by_hand(node, call, timeout)
     }
 
     /// Returns the outcome of a call; `None` while it is open. A call that failed without effect
     /// ends with [`Error::TimedOut`], whatever the cause.
     pub fn outcome(&self, call: usize) -> Option<Result<Response, Error>> {
-        self.world.outcome(call)
+        Some(self.world.outcome(call)?.map(Response::from_present))
     }
 
     /// Cuts the link from one node to another until [`Self::mend`].

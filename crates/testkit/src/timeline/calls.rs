@@ -1,9 +1,9 @@
 //! Descriptions of clients' calls and their responses.
 
-use prost::Message;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Command, CommandKind, CommandResponse, DeleteRangeRequest, KeySpan, KeyValue, KvError,
-    OpRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    DeleteRangeRequest, KeySpan, KeyValue, KvError, OpRequest, PutRequest, RangeRequest, RequestOp,
+    TxnRequest,
 };
 
 use super::{Outcome, words};
@@ -24,24 +24,21 @@ pub(crate) fn describe_record(record: &Record) -> String {
 
 /// Returns the text of a request.
 pub(crate) fn describe_call(call: &Call) -> String {
-    if let Some(change) = call.auth_change() {
-        return change.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    }
-    if let Some(command) = call.native_command() {
-        return format!("{command:?}");
-    }
     match call {
-        Call::Write(payload) => match Command::decode(payload.clone()).map(|c| c.kind) {
-            Ok(Some(CommandKind::Put(put))) => describe_put(&put),
-            Ok(Some(CommandKind::DeleteRange(delete))) => describe_delete(&delete),
-            Ok(Some(CommandKind::Txn(txn))) => describe_txn(&txn),
-            Ok(Some(CommandKind::Tree(request))) => {
+        Call::Write(payload) => match Command::decode(payload) {
+            Some(Command::Auth(change)) => {
+                change.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+            }
+            Some(Command::Put(put)) => describe_put(&put),
+            Some(Command::DeleteRange(delete)) => describe_delete(&delete),
+            Some(Command::Txn(txn)) => describe_txn(&txn),
+            Some(Command::Tree(request)) => {
                 let action = request.action().name();
                 let path = &request.path;
                 format!("tree: {action} {path}={}", words::bytes(&request.value))
             }
-            Ok(Some(other)) => words::plain(&format!("{other:?}"), &[]),
-            Ok(None) | Err(_) => "bytes that are not a command".to_owned(),
+            Some(other) => words::plain(&format!("{other:?}"), &[]),
+            None => "bytes that are not a command".to_owned(),
         },
         Call::Range(read) if call.is_content_with_clock() => {
             format!("{} as lease read", describe_range(&read.range))
@@ -202,7 +199,7 @@ mod tests {
     use super::*;
 
     fn write(command: impl Into<Command>) -> Call {
-        Call::Write(command.into().encode_to_vec().into())
+        Call::Write(command.into().to_payload())
     }
 
     #[test]

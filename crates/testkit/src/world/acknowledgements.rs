@@ -4,7 +4,8 @@
 //! membership change needs more: members use it only if they know that it is committed.
 
 use quorate::members::MembersResponse;
-use quorate_kv_api::{Command, CommandKind, NativeCommand};
+use quorate_kv_api::AUTH_VERSION;
+use quorate_kv_api::protocol::Command;
 use quorate_raft_node::Membership;
 use quorate_types::MemberId;
 
@@ -88,10 +89,11 @@ impl World<'_> {
 /// Returns whether a call changes users, limits or alarms, restores keys, or compacts.
 fn is_administrative(call: &Call) -> bool {
     let Call::Write(payload) = call else { return false };
-    let kind = Command::from_payload(payload.clone()).ok().and_then(|command| command.kind);
-    matches!(kind, Some(CommandKind::Compaction(_) | CommandKind::Alarm(_)))
-        || call.auth_change().is_some()
-        || call.native_command().is_some_and(|it| !matches!(it, NativeCommand::MarkTime(_)))
+    Command::decode(payload).is_some_and(|command| match command {
+        Command::Compaction(_) | Command::Alarm(_) => true,
+        Command::MarkTime(_) => false,
+        other => other.since() >= AUTH_VERSION,
+    })
 }
 
 /// The random stream of these crashes; members use their positions as streams.

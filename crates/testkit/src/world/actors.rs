@@ -3,8 +3,8 @@
 use quorate::Error;
 use quorate::api::ResponseHeader;
 use quorate::monitoring::{Consensus, Status};
-use quorate::seam::{Request, Response, WatchAnswer};
-use quorate_kv_api::Proposal;
+use quorate_kv_api::WatchAnswer;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completer, StopCause};
@@ -207,11 +207,12 @@ impl World<'_> {
                 Ok(())
             }
             Ask::Users { place, life, caller, query, completer } => {
-                completer.complete(self.query_auth(place, life, &caller, &query)?);
+                completer
+                    .complete(self.query_auth(place, life, &caller, &query)?.map(Response::Auth));
                 Ok(())
             }
             Ask::Query { place, life, caller, query, completer } => {
-                completer.complete(self.query_native((place, life), &caller, &query)?);
+                completer.complete(self.query_view((place, life), &caller, &query)?);
                 Ok(())
             }
             Ask::Request { place, life, caller, mut request, timeout, completer } => {
@@ -220,8 +221,8 @@ impl World<'_> {
                     completer.complete(Err(Error::Stopped(StopCause::Closed)));
                     return Ok(());
                 }
-                if let Asked::Request(request) = &mut request
-                    && let Err(refused) = self.seat_newcomers(request)
+                if let Asked::Command(command) = &mut request
+                    && let Err(refused) = self.seat_newcomers(command)
                 {
                     completer.complete(Err(Error::Refused(refused)));
                     return Ok(());
@@ -235,16 +236,10 @@ impl World<'_> {
                 self.callers.insert(ticket, completer);
                 self.holders.begin_call(ticket);
                 let call = match &request {
-                    Asked::Auth(change) => Call::Write(Proposal::of_auth(change, &caller)),
-                    Asked::Native(command) => Call::Write(Proposal::of_native(command, &caller)),
-                    Asked::Request(Request::Write(command)) => {
-                        Call::Write(Proposal::of_command(command, &caller))
-                    }
-                    Asked::Request(read) => call_of(read.clone()),
+                    Asked::Command(command) => Call::Write(command.to_payload_of(&caller)),
+                    Asked::Query(query) => call_of(query.clone()),
                 };
-                if let Asked::Request(request) = request
-                    && !caller.is_application()
-                {
+                if !caller.is_application() && !request.needs_users() {
                     self.restricted.insert(ticket, Restricted { caller, request });
                 }
                 let begun = self.call_of_actor(place, call, timeout)?;
@@ -424,21 +419,24 @@ pub(super) fn result_of(ending: Option<&Ending>) -> Result<Response, Error> {
     }
 }
 
-pub(super) fn call_of(request: Request) -> Call {
-    match request {
-        Request::Write(command) => Call::Write(prost::Message::encode_to_vec(&command).into()),
-        Request::Range(read) => Call::Range(read),
-        Request::ReadTxn(txn) => Call::ReadTxn(txn),
-        Request::Hash(revision) => Call::Hash(revision),
-        Request::LeaseTimeToLive(request) => Call::LeaseTimeToLive(request),
-        Request::Leases => Call::Leases,
-        Request::Alarms => Call::Alarms,
-        Request::Members => Call::Members,
-        Request::Watch(query) => Call::Watch(query),
-        Request::WatchNow(query) => Call::WatchNow(query),
-        Request::Swept(revision) => Call::Swept(revision),
-        Request::Tree(read) => Call::Tree(read),
-        Request::TreeWait(wait) => Call::TreeWait(wait),
+pub(crate) fn call_of(query: Query) -> Call {
+    match query {
+        Query::Range(read) => Call::Range(read),
+        Query::ReadTxn(txn) => Call::ReadTxn(txn),
+        Query::Hash(revision) => Call::Hash(revision),
+        Query::LeaseTimeToLive(request) => Call::LeaseTimeToLive(request),
+        Query::Leases => Call::Leases,
+        Query::Alarms => Call::Alarms,
+        Query::Members => Call::Members,
+        Query::Watch(query) => Call::Watch(query),
+        Query::WatchNow(query) => Call::WatchNow(query),
+        Query::GarbageCollection(revision) => Call::Swept(revision),
+        Query::Tree(read) => Call::Tree(read),
+        Query::TreeWait(wait) => Call::TreeWait(wait),
+        Query::Known(query) => call_of(*query),
+        Query::Auth(_) | Query::View(_) | Query::HealthReport => {
+            unreachable!("{query:?} is answered at once, without a call")
+        }
     }
 }
 

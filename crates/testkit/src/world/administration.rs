@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use quorate::error::KvError;
 use quorate::members::{MemberChange, MembersResponse, NewMember};
-use quorate::seam::Request;
 use quorate::{Client, LazyRequest};
-use quorate_kv_api::{CommandKind, Member as MemberRecord, MemberChangeKind};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Member as MemberRecord, MemberChangeKind};
 use quorate_types::{Instant, MemberId};
 
 use super::World;
 use super::memberships::{name_of, place_of};
-use crate::actors::seam::SimulatedMember;
+use crate::actors::backend::SimulatedMember;
 use crate::member::enrollment::{address_of, next_address};
 use crate::plan::{MemberStep, Target};
 use crate::violation::Violation;
@@ -100,8 +100,8 @@ impl World<'_> {
             return Ok(());
         };
         let life = self.members[place].life;
-        let seam = SimulatedMember::new(stage, place, life);
-        let change = Client::new(Arc::new(seam), CHANGE_TIMEOUT).change_members(changes);
+        let backend = Arc::new(SimulatedMember::new(stage, place, life));
+        let change = Client::over(backend.clone(), backend, CHANGE_TIMEOUT).change_members(changes);
         self.administration.changes.push(change);
         self.advance_changes()
     }
@@ -182,9 +182,8 @@ impl World<'_> {
     /// # Errors
     ///
     /// Returns [`KvError::TooManyMembers`] if there are not enough positions.
-    pub(super) fn seat_newcomers(&self, request: &mut Request) -> Result<(), KvError> {
-        let Request::Write(command) = request else { return Ok(()) };
-        let Some(CommandKind::MembersChange(change)) = &mut command.kind else { return Ok(()) };
+    pub(super) fn seat_newcomers(&self, command: &mut Command) -> Result<(), KvError> {
+        let Command::MembersChange(change) = command else { return Ok(()) };
         let vacant = |place: &usize| !self.members[*place].enrollment.has_begun;
         let mut vacant = (0..self.members.len()).filter(vacant);
         for step in &mut change.changes {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use prost::Message;
-use quorate::seam::is_local_txn;
+use quorate::backend::is_local_txn;
+use quorate_kv_api::protocol::Proposal;
 use quorate_kv_api::{
-    AlarmResponse, Command, KvError, Limits, MembersResponse, ResponseHeader, TreeRead, TreeWait,
+    AlarmResponse, KvError, Limits, MembersResponse, ResponseHeader, TreeRead, TreeWait,
     check_tree_path,
 };
 use quorate_mvcc::RequestError;
@@ -307,11 +307,11 @@ fn is_served_locally(call: &Call) -> bool {
 /// anything.
 pub(super) fn refusal(call: &Call, limits: &Limits) -> Option<KvError> {
     let checked = match call {
-        call if call.auth_change().is_some() || call.native_command().is_some() => Ok(()),
-        Call::Write(payload) => match Command::decode(payload.clone()) {
-            Ok(command) => command.validate(limits),
+        Call::Write(payload) => match Proposal::decode(payload) {
+            Some(Proposal { command: Some(command), .. }) => command.validate(limits),
+            Some(_) => Err(KvError::MalformedCommand),
             // Real clients only send commands; here the state machine must reject other bytes.
-            Err(_) => Ok(()),
+            None => Ok(()),
         },
         Call::Range(read) => read.range.validate(limits),
         Call::ReadTxn(txn) => txn.validate(limits),

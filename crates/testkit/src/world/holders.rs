@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::seam::{Request, Response};
-use quorate_kv_api::{
-    Command, CommandKind, CommandResponse, OpRequest, RangeRequest, RequestOp, TxnRequest,
-};
+use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
+use quorate_kv_api::{OpRequest, RangeRequest, RequestOp, TxnRequest};
 
+use crate::actors::stage::Asked;
 use crate::member::Ticket;
 use crate::oracle::model::Model;
 
@@ -80,7 +79,8 @@ impl Holders {
     pub(super) fn end_call(&mut self, ticket: Ticket, response: Option<&Response>) {
         let (Some(origin), Some(response)) = (self.calls.remove(&ticket), response) else { return };
         let (received, lease) = match response {
-            Response::Range(_) | Response::Command(CommandResponse::Txn(_)) => {
+            Response::Range(_)
+            | Response::Command(CommandResponse::Txn(_) | CommandResponse::Restore(_)) => {
                 (Received::Read, None)
             }
             Response::Command(CommandResponse::LeaseGrant(it)) => {
@@ -108,7 +108,7 @@ impl Holders {
 
     /// Records the keys of an actor's leases as locks, except those for which its next `requests`
     /// still contend. Returns how many are new.
-    pub(super) fn note_locks(&mut self, actor: usize, model: &Model, requests: &[&Request]) -> u64 {
+    pub(super) fn note_locks(&mut self, actor: usize, model: &Model, requests: &[&Asked]) -> u64 {
         let is_own = |lease: &Lease| lease.keeper.actor == actor;
         if !self.leases.values().any(is_own) {
             return 0;
@@ -150,12 +150,13 @@ impl Holders {
 }
 
 /// Returns whether a request is a step of waiting for the lock with this key, or of releasing it.
-pub(super) fn contends(request: &Request, key: &[u8]) -> bool {
+pub(super) fn contends(request: &Asked, key: &[u8]) -> bool {
     match request {
-        Request::Watch(_) | Request::WatchNow(_) => true,
-        Request::Range(read) => reads_queue(&read.range, key),
-        Request::ReadTxn(txn) => txn_contends(txn, key),
-        Request::Write(Command { kind: Some(CommandKind::Txn(txn)), .. }) => txn_contends(txn, key),
+        Asked::Query(Query::Watch(_) | Query::WatchNow(_)) => true,
+        Asked::Query(Query::Range(read)) => reads_queue(&read.range, key),
+        Asked::Query(Query::ReadTxn(txn)) | Asked::Command(Command::Txn(txn)) => {
+            txn_contends(txn, key)
+        }
         _ => false,
     }
 }

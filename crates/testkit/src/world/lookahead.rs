@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use quorate::simulation::{KvMachine, RENEWAL_CODEC};
-use quorate_kv_api::CommandResponse;
+use quorate::simulation::{RENEWAL_CODEC, StoreMachine};
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_raft_node::core::Core;
 use quorate_raft_node::{EarlyCodec, StateMachine, committed_entry};
 use quorate_types::{CommittedEntry, LogIndex};
@@ -26,7 +26,7 @@ const CODEC: EarlyCodec<Answer> = EarlyCodec {
 };
 
 /// Sets up a new core for the commands of its state machine.
-pub(super) fn connect(core: &mut Core<Ticket, Answer>, machine: &KvMachine) {
+pub(super) fn connect(core: &mut Core<Ticket, Answer>, machine: &StoreMachine) {
     machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
     core.set_urgent(machine.is_urgent());
     core.set_early_codec(CODEC);

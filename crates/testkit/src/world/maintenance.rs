@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message;
 use quorate::simulation::{
     GivenAddresses, HistoryMaintenance, Maintenance, MaintenanceConfig, MemberFacts,
 };
-use quorate_kv_api::{
-    AlarmAction, AlarmRequest, Command, CommandKind, LeaseTimeToLiveResponse, Limits,
-};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{AlarmAction, AlarmRequest, LeaseTimeToLiveResponse, Limits};
 use quorate_mvcc::Store;
 use quorate_raft_node::StateMachine;
 use quorate_raft_node::driver::Leadership;
@@ -44,7 +42,7 @@ pub(crate) struct MaintenanceThread {
 impl MaintenanceThread {
     /// Returns [`Proposer::since`] for a command.
     fn restart_of(&self, command: &Command) -> (Instant, LogIndex) {
-        let Some(CommandKind::LeaseExpire(expire)) = &command.kind else {
+        let Command::LeaseExpire(expire) = command else {
             return Default::default();
         };
         let restart = self.looks.restart(expire.renewed_at);
@@ -137,7 +135,7 @@ impl World<'_> {
         let applied = running.machine.kv.applied().index;
         let survey = running.core.probe().survey;
         let chores = &mut running.chores;
-        let left = match chores.keeper.step(local, leadership, survey.as_deref()) {
+        let left = match chores.keeper.advance(local, leadership, survey.as_deref()) {
             Ok(left) => left,
             Err(error) => return self.storage_failed(place, &error.to_string()),
         };
@@ -170,7 +168,7 @@ impl World<'_> {
                 progress: &self.lease_times.progress,
                 now: self.now,
             };
-            command.kind.as_ref().map_or(Ok(()), |kind| rules.check(&proposer, kind))?;
+            rules.check(&proposer, &command)?;
             self.check_replacement(&command, survey.as_deref())?;
             let call = Call::write(command);
             self.call(place, call, Limits::default(), CHORE_TIMEOUT)?;
@@ -241,7 +239,7 @@ impl World<'_> {
                 member_id: alarm.member_id,
                 alarm: alarm.alarm,
             };
-            let call = Call::Write(Command::from(request).encode_to_vec().into());
+            let call = Call::Write(Command::from(request).to_payload());
             let ticket = self.call(*place, call, Limits::default(), CHORE_TIMEOUT)?;
             self.lease_times.clearing.push(ticket);
         }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use quorate::Error;
-use quorate::seam::{Request, Response};
+use quorate_kv_api::protocol::Response;
 use quorate_raft_node::core::Probe;
 use quorate_types::Instant;
 
 use super::World;
-use super::actors::{call_of, result_of};
+use super::actors::result_of;
 use crate::member::Ticket;
-use crate::oracle::history::Ending;
+use crate::oracle::history::{Call, Ending};
 use crate::plan::{CutMode, Fault};
 use crate::violation::Violation;
 
@@ -37,10 +37,10 @@ impl World<'_> {
     pub(crate) fn call_by_hand(
         &mut self,
         place: usize,
-        request: Request,
+        call: Call,
         timeout: Duration,
     ) -> Result<Ticket, Violation> {
-        self.call_of_actor(place, call_of(request), timeout)
+        self.call_of_actor(place, call, timeout)
     }
 
     /// Returns the outcome of a call; `None` while it is open.

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate::simulation::{GivenAddresses, MemberFacts};
 use quorate::transport::PeerAddress;
-use quorate_kv_api::{COMMANDS_VERSION, Command, CommandKind, Member as MemberRecord};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{COMMANDS_VERSION, Member as MemberRecord};
 use quorate_raft_node::core::{Append, CoreError, Probe, Role};
 use quorate_raft_node::{Membership, StateMachine as _};
 use quorate_storage::EntryKind;
@@ -168,9 +169,9 @@ impl World<'_> {
     /// folders: a member that loses its disk after an acknowledged write is then rejected.
     pub(super) fn check_registered(&self) -> Result<(), Violation> {
         let Some(first) = self.applied.commands().first() else { return Ok(()) };
-        let command = Command::decode(first.payload.clone()).ok().and_then(|it| it.kind);
+        let command = Command::decode(&first.payload);
         let is_registered = match command {
-            Some(CommandKind::MembersFound(found)) => {
+            Some(Command::MembersFound(found)) => {
                 let known = found.members.iter().filter(|member| member.data_id != 0).count();
                 known > found.members.len() / 2
             }

@@ -1,12 +1,13 @@
-//! Native queries, time marks, the kept history, and the replacement of dead members.
+//! Queries of a view, time marks, the kept history, and the replacement of dead members.
 
 use std::time::{Duration, SystemTime};
 
 use quorate::Error;
 use quorate::error::StopCause;
 use quorate::simulation::KeptHistory;
-use quorate_kv_api::{Caller, Command, CommandKind, Limits, MemberChangeKind, Proposal};
-use quorate_mvcc::{NativeQuery, NativeResponse, Operation, RequestError};
+use quorate_kv_api::protocol::{Command, Response, ViewQuery};
+use quorate_kv_api::{Caller, Limits, MemberChangeKind};
+use quorate_mvcc::{Operation, RequestError};
 use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId};
 
@@ -18,12 +19,12 @@ use crate::violation::Violation;
 
 impl World<'_> {
     /// Answers a query from an incarnation of a member, and compares the result with the model.
-    pub(super) fn query_native(
+    pub(super) fn query_view(
         &self,
         (place, life): (usize, u64),
         caller: &Caller,
-        query: &NativeQuery,
-    ) -> Result<Result<NativeResponse, Error>, Violation> {
+        query: &ViewQuery,
+    ) -> Result<Result<Response, Error>, Violation> {
         let member = &self.members[place];
         let Some(running) = member.running.as_ref().filter(|_| member.life == life) else {
             return Ok(Err(Error::Stopped(StopCause::Closed)));
@@ -32,8 +33,8 @@ impl World<'_> {
         if let Err(repairing) = reader.check_intact() {
             return Ok(Err(Error::Store(repairing)));
         }
-        let read = || reader.query_view()?.query(query);
-        let result = match reader.authorized(caller, Operation::NativeQuery(query), read) {
+        let read = || reader.query_view()?.read(query);
+        let result = match reader.authorized(caller, Operation::View(query), read) {
             Ok(response) => Ok(response),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(error) => return Err(Violation::new("state-readable", error.to_string())),
@@ -69,9 +70,8 @@ impl World<'_> {
             Ok(work) => work,
             Err(error) => return self.storage_failed(place, &error.to_string()),
         };
-        for command in work.native_commands() {
-            let payload = Proposal::of_native(&command, Caller::application());
-            self.call(place, Call::Write(payload), Limits::default(), CHORE_TIMEOUT)?;
+        for command in work.other_commands() {
+            self.call(place, Call::write(command), Limits::default(), CHORE_TIMEOUT)?;
         }
         let Some(compaction) = work.compaction else { return Ok(()) };
         let reached = self.lease_times.progress.reached_at(compaction.revision);
@@ -100,7 +100,7 @@ impl World<'_> {
         report: Option<&HealthReport>,
     ) -> Result<(), Violation> {
         use MemberChangeKind::{Promote, Remove};
-        let Some(CommandKind::MembersChange(request)) = &command.kind else { return Ok(()) };
+        let Command::MembersChange(request) = command else { return Ok(()) };
         let changes: Vec<_> = request.changes.iter().flat_map(|change| &change.kind).collect();
         let is_due = match (&changes[..], self.replace_dead_members(), report) {
             _ if !changes.iter().any(|change| matches!(change, Remove(_))) => return Ok(()),

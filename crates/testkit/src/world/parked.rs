@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate::seam::Task;
 use quorate_mvcc::{Milestone, WatchBatch, WatchPosition, WatchQuery};
 use quorate_raft_node::core::ProposeError;
 use quorate_types::Instant;
+use quorate_types::Task;
 
 use super::World;
 use super::steps::note_limits;

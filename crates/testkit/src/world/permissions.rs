@@ -2,11 +2,11 @@
 
 use quorate::Error;
 use quorate::error::StopCause;
-use quorate::seam::Request;
 use quorate_kv_api::{AUTH_VERSION, AuthInfo, AuthQuery, Caller, KvError};
-use quorate_mvcc::RequestError;
+use quorate_mvcc::{Operation, RequestError};
 
 use super::World;
+use crate::actors::stage::Asked;
 use crate::member::Ticket;
 use crate::oracle::history::Ending;
 use crate::timeline::describe_record;
@@ -15,7 +15,7 @@ use crate::violation::Violation;
 /// A request with a caller other than the application.
 pub(super) struct Restricted {
     pub(super) caller: Caller,
-    pub(super) request: Request,
+    pub(super) request: Asked,
 }
 
 impl World<'_> {
@@ -28,10 +28,14 @@ impl World<'_> {
         let reader = running.machine.kv.store().reader();
         let is_checked_later =
             reader.members().version() >= AUTH_VERSION || running.machine.awaits_repair();
-        if matches!(request, Request::Write(_)) && is_checked_later {
+        if matches!(request, Asked::Command(_)) && is_checked_later {
             return Ok(true);
         }
-        let found = match reader.authorized(caller, request.operation(), || Ok(())) {
+        let operation = match request {
+            Asked::Command(command) => Operation::Apply(command),
+            Asked::Query(query) => Operation::of(query),
+        };
+        let found = match reader.authorized(caller, operation, || Ok(())) {
             Ok(()) => Ok(()),
             Err(RequestError::Refused(KvError::Auth(cause))) => Err(cause),
             Err(error) => return Err(Violation::new("state-readable", error.to_string())),

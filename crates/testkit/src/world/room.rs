@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use prost::Message;
 use quorate::simulation::{Room, RoomReports, SpaceFacts, SpaceMaintenance};
-use quorate_kv_api::{Command, Limits};
+use quorate_kv_api::Limits;
+use quorate_kv_api::protocol::Command;
 use quorate_storage::Engine;
 use quorate_storage::space::Disk;
 use quorate_types::ByteSize;
@@ -66,9 +66,9 @@ impl World<'_> {
         let Call::Write(payload) = call else { return Ok(false) };
         let room = self.members[place].running.as_ref().and_then(|it| it.chores.room.as_ref());
         let (Some(room), Some(left)) = (room, self.measure_room(place)) else { return Ok(false) };
-        let Ok(command) = Command::decode(payload.clone()) else { return Ok(false) };
+        let Some(command) = Command::decode(payload) else { return Ok(false) };
         let refused = !room.room.admits(command.space_cost());
-        let takes_space = command.kind.as_ref().is_some_and(takes_space);
+        let takes_space = takes_space(&command);
         Violation::unless(refused || !takes_space || left > 0, "disk-room", || {
             format!("member {} accepts a write although its disk is full", place + 1)
         })?;

@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
-use prost::Message;
-use quorate::seam::Request;
 use quorate::simulation::SpaceQuota;
-use quorate_kv_api::{Command, CompactionRequest, DeleteRangeRequest, KvError, Limits};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{CompactionRequest, DeleteRangeRequest, KvError, Limits};
 use quorate_mvcc::RequestError;
 use quorate_types::ByteSize;
 
@@ -46,7 +45,7 @@ impl World<'_> {
 
     fn raise_alarm(&mut self, place: usize) -> Result<(), Violation> {
         self.counts.refused_for_space += 1;
-        let alarm = SpaceQuota::alarm(self.members[place].id);
+        let alarm = SpaceQuota::alarm_command(self.members[place].id);
         self.call(place, Call::write(alarm), Limits::default(), CALL_TIMEOUT).map(drop)
     }
 
@@ -66,20 +65,14 @@ impl World<'_> {
         }
         let reader = running.machine.kv.store().reader();
         let unreadable = |error: RequestError| Violation::new("state-readable", error.to_string());
-        let counted = match request {
-            Asked::Request(Request::Write(command)) => Some(command.clone()),
-            Asked::Native(native) => {
-                self.quota().count_native(&reader, native).map_err(unreadable)?
-            }
-            Asked::Request(_) | Asked::Auth(_) => None,
-        };
-        let Some(command) = counted else { return Ok(None) };
+        let Asked::Command(command) = request else { return Ok(None) };
+        let counted = self.quota().counted_write(&reader, command).map_err(unreadable)?;
+        let command = counted.as_ref().unwrap_or(command);
         if self.has_no_room(place, &Call::write(command.clone()))? {
             self.raise_alarm(place)?;
             return Ok(Some(KvError::NoSpace));
         }
-        let Some(kind) = &command.kind else { return Ok(None) };
-        match self.quota().check_old_versions(&reader, kind, || size) {
+        match self.quota().check_old_versions(&reader, command, || size) {
             Err(RequestError::Refused(cause)) => Ok(Some(cause)),
             other => other.map(|()| None).map_err(unreadable),
         }
@@ -106,9 +99,9 @@ impl World<'_> {
             return Ok(false);
         };
         let quota = self.plan.limits.space_quota;
-        let Ok(command) = Command::decode(payload.clone()) else { return Ok(false) };
-        let refused = self.quota().refuses(&command, || size);
-        let takes_space = command.kind.as_ref().is_some_and(takes_space);
+        let Some(command) = Command::decode(payload) else { return Ok(false) };
+        let refused = self.quota().lacks_room(&command, || size);
+        let takes_space = takes_space(&command);
         Violation::unless(refused || !takes_space || size < quota, "space-quota", || {
             format!("member {} accepts a write with {size} of {quota} bytes in use", place + 1)
         })?;

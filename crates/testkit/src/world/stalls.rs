@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate::seam::Request;
-
 use super::World;
 use super::holders::{Received, contends};
 use crate::actors::stage::{Ask, Asked};
@@ -140,17 +138,17 @@ impl World<'_> {
     /// Records the locks that an actor holds after its turn, and returns how it relies on them.
     fn moment_of(&mut self, actor: usize, asks: &[Ask]) -> Option<Moment> {
         let requests = asks.iter().filter_map(|ask| match ask {
-            Ask::Request { request: Asked::Request(request), .. } => Some(request),
+            Ask::Request { request, .. } if !request.needs_users() => Some(request),
             _ => None,
         });
-        let requests: Vec<&Request> = requests.collect();
+        let requests: Vec<&Asked> = requests.collect();
         let received = self.holders.take_response(actor);
         let model = self.applied.model();
         let new = received.map_or(0, |_| self.holders.note_locks(actor, model, &requests));
         self.counts.locks_held += new;
         let is_in_use = |key: &[u8]| !requests.iter().any(|request| contends(request, key));
         let holds = self.holders.locks_of(actor).any(|(key, _)| is_in_use(key));
-        let writes = requests.iter().any(|request| matches!(request, Request::Write(_)));
+        let writes = requests.iter().any(|request| matches!(request, Asked::Command(_)));
         let reads = received == Some(Received::Read);
         let had_read = self.stalls.readers.remove(&actor);
         if holds && !writes && (reads || had_read) {

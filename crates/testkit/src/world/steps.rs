@@ -1,7 +1,7 @@
 //! Reads of members: long reads in several steps, and the limits that watches reached.
 
 use prost::Message;
-use quorate::seam::Read;
+use quorate_kv_api::Read;
 use quorate_kv_api::{
     Event, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, TreeRead, TreeResponse,
     TxnRequest, TxnResponse,

@@ -95,12 +95,12 @@ fn functions(file: &str, code: &str) -> Vec<Function> {
 }
 
 /// Returns the API: all methods of `Client` and `Node`, wherever they are, and every public
-/// function of the module `client` and of the files that add to `Client`. The seam is below it.
+/// function of the module `client` and of the files that add to `Client`. The backend is below it.
 fn api() -> Vec<Function> {
     let mut api = Vec::new();
     for (file, code) in sources("quorate/src") {
         let found = functions(&file, &code);
-        let is_whole = (file.starts_with("client") && file != "client/seam.rs")
+        let is_whole = (file.starts_with("client") && file != "client/backend.rs")
             || found.iter().any(|function| function.owner == "Client");
         api.extend(found.into_iter().filter(|function| is_whole || function.owner == "Node"));
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{KeySpan, RangeRequest};
-use quorate_mvcc::{DiffQuery, HistoryQuery, NativeQuery, NativeResponse, WatchQuery};
+use quorate_mvcc::{DiffQuery, HistoryQuery, WatchQuery};
 use quorate_types::SplitMix64;
 
 use super::counting::measure;
@@ -109,16 +110,16 @@ impl Case {
         Some(RangeRequest { key: [&last.key[..], &[0]].concat().into(), ..request.clone() })
     }
 
-    fn query(&self, query: NativeQuery) -> NativeResponse {
+    fn query(&self, query: ViewQuery) -> Response {
         let view = self.subject.store.reader().query_view().expect("the disk works");
-        view.query(&query).expect("the revisions are readable")
+        view.read(&query).expect("the revisions are readable")
     }
 
     /// Returns the number of changes in all pages.
     fn history(&self, query: &HistoryQuery) -> u64 {
         let mut query = query.clone();
         let mut count = 0;
-        while let NativeResponse::History(page) = self.query(NativeQuery::History(query.clone())) {
+        while let Response::History(page) = self.query(ViewQuery::History(query.clone())) {
             count += page.changes.len() as u64;
             let Some(next) = page.next else { break };
             query.from = Some(next);
@@ -130,7 +131,7 @@ impl Case {
     fn differences(&self, query: &DiffQuery) -> Vec<(bytes::Bytes, Option<i64>, Option<i64>)> {
         let mut query = query.clone();
         let mut found = Vec::new();
-        while let NativeResponse::Diff(page) = self.query(NativeQuery::Diff(query.clone())) {
+        while let Response::Diff(page) = self.query(ViewQuery::Diff(query.clone())) {
             for it in page.differences {
                 let before = it.before.map(|kv| kv.mod_revision);
                 found.push((it.key, before, it.after.map(|kv| kv.mod_revision)));

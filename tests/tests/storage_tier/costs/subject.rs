@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message as _;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, CommandResponse, CompactionRequest, DeleteRangeRequest, KeySpan,
-    Member, MembersFoundRequest, PutRequest, RangeRequest, RangeResponse, TxnRequest, prefix_end,
+    COMMANDS_VERSION, CompactionRequest, DeleteRangeRequest, KeySpan, Member, MembersFoundRequest,
+    PutRequest, RangeRequest, RangeResponse, TxnRequest, prefix_end,
 };
 use quorate_mvcc::{ReadLimits, Store, TABLES};
 use quorate_storage::Engine;
@@ -88,12 +88,12 @@ impl Subject {
     pub(super) fn apply(&mut self, command: impl Into<Command>) -> CommandResponse {
         self.applied += 1;
         let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: self.applied };
-        let payload = command.into().encode_to_vec().into();
+        let payload = command.into().to_payload();
         let commands = vec![LoggedCommand { id, floor: self.applied, payload }];
         let position = LogPosition::new(Term::new(1), LogIndex::new(self.applied));
         let entry = CommittedEntry { position, commands, membership: None };
         let mut outcomes = Vec::new();
-        self.store.apply(&[entry], &mut outcomes).expect("the disk works");
+        self.store.apply_entries(&[entry], &mut outcomes).expect("the disk works");
         outcomes.pop().expect("the command is new").result.expect("the command is valid")
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate::repair::Inspection;
-use quorate_kv_api::{CommandKind, Proposal};
+use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_raft_node::{Membership, committed_entry};
 use quorate_storage::LogEntry;
 use quorate_types::LogIndex;
@@ -58,25 +58,23 @@ fn command(origin: u64, payload: &Bytes) -> Record {
         Ok(proposal) => proposal,
         Err(error) => return row(origin, "Malformed", None, error.to_string()),
     };
-    let details = match (&proposal.auth, &proposal.command.kind) {
+    let details = match &proposal.command {
         // Neither form shows passwords or tokens.
-        (Some(change), _) => {
+        Some(Command::Auth(change)) => {
             let steps = change.steps.iter().map(ToString::to_string);
             let login = change.login.iter().map(|login| format!("login of {:?}", login.user));
             steps.chain(login).collect::<Vec<_>>().join("; ")
         }
-        (None, Some(CommandKind::Put(put))) => {
+        Some(Command::Put(put)) => {
             let lease =
                 if put.lease == 0 { String::new() } else { format!(", lease {:016x}", put.lease) };
             format!("{} = {}{lease}", quoted(&put.key), quoted(&put.value))
         }
-        (None, Some(kind)) => shortened(&format!("{kind:?}")),
-        (None, None) => match &proposal.native {
-            Some(command) => shortened(&format!("{command:?}")),
-            None => "a command of a newer version".to_owned(),
-        },
+        Some(command) => shortened(&format!("{command:?}")),
+        None => "a command of a newer version".to_owned(),
     };
-    row(origin, proposal.name(), Some(proposal.caller.to_string()), details)
+    let name = proposal.command.as_ref().map_or("Unknown", Command::name);
+    row(origin, name, Some(proposal.caller.to_string()), details)
 }
 
 fn row(origin: u64, name: &str, caller: Option<String>, details: String) -> Record {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate_kv_api::delivery::DeliveryState;
 use quorate_kv_api::delivery::Position;
 use quorate_storage::View;
 
@@ -144,39 +145,21 @@ impl Hold {
     }
 }
 
-/// The state of a delivery.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
-pub struct DeliveryState {
-    /// The position; `None` if the value of the key is none.
-    pub position: Option<Position>,
-    /// A position from which on no change waits; `None` if that is unknown.
-    pub last_change: Option<Position>,
-    /// The modification revision of the key.
-    pub stored_at: i64,
-    /// The lease of the consumer; 0 if there is none.
-    pub consumer: i64,
-    /// Whether another caller has moved the position since the last consumer began.
-    pub is_displaced: bool,
-}
-
-impl DeliveryState {
-    /// Reads the state of the delivery that has this key.
-    pub(crate) fn read(
-        source: &ViewSource,
-        head: &Head,
-        key: &[u8],
-    ) -> Result<Option<Self>, StoreError> {
-        let Some(header) = source.live_header(key)? else { return Ok(None) };
-        let stored = stored_position(source, key)?;
-        let hold = Hold::read(&*source.view, key)?.unwrap_or_default();
-        let Progress { last_change, consumer, is_displaced, .. } = hold.progress;
-        Ok(Some(Self {
-            position: hold.position(head.revision).or(stored),
-            last_change,
-            stored_at: header.revision.main,
-            consumer: if source.has_lease(consumer)? { consumer } else { 0 },
-            is_displaced,
-        }))
-    }
+/// Reads the state of the delivery that has this key.
+pub(crate) fn delivery_state(
+    source: &ViewSource,
+    head: &Head,
+    key: &[u8],
+) -> Result<Option<DeliveryState>, StoreError> {
+    let Some(header) = source.live_header(key)? else { return Ok(None) };
+    let stored = stored_position(source, key)?;
+    let hold = Hold::read(&*source.view, key)?.unwrap_or_default();
+    let Progress { last_change, consumer, is_displaced, .. } = hold.progress;
+    Ok(Some(DeliveryState {
+        position: hold.position(head.revision).or(stored),
+        last_change,
+        stored_at: header.revision.main,
+        consumer: if source.has_lease(consumer)? { consumer } else { 0 },
+        is_displaced,
+    }))
 }

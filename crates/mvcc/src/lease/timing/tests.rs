@@ -1,6 +1,6 @@
 use super::*;
 use crate::lease::set::Leases;
-use quorate_kv_api::CommandKind;
+use quorate_kv_api::protocol::Command;
 use quorate_types::LogIndex;
 
 const TERM: Term = Term::new(1);
@@ -31,8 +31,8 @@ fn expire(id: i64, renewed_at: u64) -> Command {
 
 /// Returns the ids of the leases with a proposed expiry.
 fn expired(commands: &[Command]) -> Vec<i64> {
-    let id = |command: &Command| match &command.kind {
-        Some(CommandKind::LeaseExpire(request)) => Some(request.id),
+    let id = |command: &Command| match command {
+        Command::LeaseExpire(request) => Some(request.id),
         _ => None,
     };
     commands.iter().filter_map(id).collect()
@@ -42,7 +42,7 @@ fn expired(commands: &[Command]) -> Vec<i64> {
 fn checkpointed(commands: &[Command]) -> Vec<(i64, i64)> {
     let mut found = Vec::new();
     for command in commands {
-        if let Some(CommandKind::LeaseCheckpoint(request)) = &command.kind {
+        if let Command::LeaseCheckpoint(request) = command {
             assert!(!request.checkpoints.is_empty());
             found.extend(request.checkpoints.iter().map(|one| (one.id, one.remaining_ttl)));
         }
@@ -239,7 +239,7 @@ fn remaining_times_are_recorded() {
     let now = at(300) + Duration::from_nanos(1);
     let commands = timing.tick(now, TERM, true);
     assert_eq!((expired(&commands), checkpointed(&commands)), (vec![1], vec![(2, 1), (3, 700)]));
-    let Some(CommandKind::LeaseCheckpoint(request)) = &commands[1].kind else { panic!("{now:?}") };
+    let Command::LeaseCheckpoint(request) = &commands[1] else { panic!("{now:?}") };
     assert!(request.checkpoints.iter().all(|checkpoint| checkpoint.renewed_at == 3));
     timing.remove(1);
     // Recording the remaining time does not move the expiry.
@@ -363,15 +363,15 @@ fn random_histories_keep_the_timing_consistent() {
                 _ => now += Duration::from_millis(random.below(90_000)),
             }
             for command in timing.tick(now, Term::new(term), random.below(4) > 0) {
-                match command.kind {
-                    Some(CommandKind::LeaseExpire(request)) => {
+                match command {
+                    Command::LeaseExpire(request) => {
                         let (lease, since) = leases[&request.id];
                         assert_eq!(lease.renewed_at.get(), request.renewed_at);
                         let lived = now - since;
                         let granted = lease.granted_ttl as u64;
                         assert!(lived >= Duration::from_secs(granted), "{lived:?} of {granted} s");
                     }
-                    Some(CommandKind::LeaseCheckpoint(request)) => {
+                    Command::LeaseCheckpoint(request) => {
                         for one in request.checkpoints {
                             let (lease, since) = &mut leases.get_mut(&one.id).expect("it exists");
                             let end = *since + Duration::from_secs(lease.granted_ttl as u64);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_kv_api::{KeyValue, KvError};
+use quorate_types::Task;
 use quorate_types::{ByteSize, Instant};
 
 use super::CachedView;
@@ -16,7 +17,6 @@ use crate::client::background::RETRY_INTERVAL;
 use crate::client::pending::Pending;
 use crate::client::range_parts::RangeParts;
 use crate::client::request::Range;
-use crate::client::seam::Task;
 use crate::client::watch::{Watch, Watcher};
 use crate::error::{Error, StopCause};
 

@@ -3,8 +3,9 @@
 use std::iter::FusedIterator;
 use std::task::{Context, Poll};
 
+use quorate_kv_api::HistoryQuery;
+use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{Change, KeySpan, KvError};
-use quorate_mvcc::{HistoryQuery, NativeQuery, NativeResponse};
 
 use super::paged::{Page, Paged};
 use super::{At, IN_KIND};
@@ -97,7 +98,10 @@ impl History {
     fn changes(&mut self) -> &mut Paged<Change> {
         let Self { client, selection, changes } = self;
         changes.get_or_insert_with(|| {
-            Paged::new(Pending::steps(client.seam(), first_page(client.clone(), selection.clone())))
+            Paged::new(Pending::steps(
+                client.runtime(),
+                first_page(client.clone(), selection.clone()),
+            ))
         })
     }
 }
@@ -132,8 +136,8 @@ fn if_marked(revision: Result<i64, Error>) -> Result<Option<i64>, Error> {
 }
 
 fn page(client: Client, query: HistoryQuery) -> Pending<Page<Change>> {
-    client.seam.query_native(&NativeQuery::History(query.clone())).then(move |response| {
-        let NativeResponse::History(found) = response else { unreachable!("{IN_KIND}") };
+    client.view(ViewQuery::History(query.clone())).then(move |response| {
+        let Response::History(found) = response else { unreachable!("{IN_KIND}") };
         let rest = found.next.map(|next| HistoryQuery { from: Some(next), ..query });
         Ok(Page::new(found.changes, rest.map(|rest| move || page(client, rest))))
     })

@@ -8,9 +8,9 @@ use quorate_kv_api::{Compare, Event, KvError};
 
 use super::changes::Changes;
 use crate::client::Client;
+use crate::client::backend::Unique;
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::request::{Range, create_revision, put, range};
-use crate::client::seam::Unique;
 use crate::client::watch::Watch;
 use crate::error::Error;
 
@@ -48,7 +48,7 @@ impl Patience {
 impl Attempt {
     /// Prepares an attempt. The key that prevents it is created under `prefix` if necessary.
     pub(super) async fn prepare(client: &Client, prefix: &str) -> Result<Self, Error> {
-        let name = client.seam().unique();
+        let name = client.runtime().unique();
         let now = client.range(Range::header_only().local()).await?;
         let since = now.header.revision;
         let client = client.clone();

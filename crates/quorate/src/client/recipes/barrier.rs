@@ -158,7 +158,7 @@ impl Barrier {
 
     fn pass(&self, timeout: Option<Duration>) -> LazyRequest<bool> {
         let barrier = self.clone();
-        LazyRequest::new(self.client.seam(), async move {
+        LazyRequest::new(self.client.runtime(), async move {
             let limit = Limit::new(&barrier.client, timeout);
             loop {
                 let key = Range::key(barrier.name.clone()).keys_only();

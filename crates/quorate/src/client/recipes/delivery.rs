@@ -1,9 +1,9 @@
 //! Delivery of every change of a prefix to a handler.
 
-mod compat;
 mod consumer;
 mod records;
 mod turn;
+mod version_5;
 
 use std::fmt::Display;
 use std::future::{Future, poll_fn, ready};
@@ -12,11 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::delivery::DeliveryState;
 use quorate_kv_api::delivery::{
     self, CONSUMER, DeliveryRequest, DeliveryStep, FAILED, POSITION, Position, is_delivered,
 };
-use quorate_kv_api::{Event, KvError, NativeCommand};
-use quorate_mvcc::{DeliveryState, NativeQuery, NativeResponse};
+use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
+use quorate_kv_api::{Event, KvError};
 
 use self::consumer::Consumer;
 pub use self::records::{FailedChange, Lag};
@@ -25,7 +26,6 @@ use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, delete, delete_prefix};
-use crate::client::seam::Response;
 use crate::error::Error;
 
 /// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
@@ -134,7 +134,7 @@ impl Delivery {
     /// and the [errors of every request](crate::Client#errors).
     pub fn create(&self) -> Pending<()> {
         let created = match self.client.is_before_guards() {
-            true => compat::create(self),
+            true => version_5::create(self),
             false => self.send(None),
         };
         created.then(|_| Ok(()))
@@ -150,7 +150,7 @@ impl Delivery {
     /// discarded, and the errors of [`Self::create`].
     pub fn seek(&self, revision: i64) -> LazyRequest<()> {
         let delivery = self.clone();
-        LazyRequest::new(self.client.seam(), async move {
+        LazyRequest::new(self.client.runtime(), async move {
             let next = revision.max(1).saturating_add(1);
             let current = delivery.client.confirm_revision().await?;
             if revision > current {
@@ -160,7 +160,7 @@ impl Delivery {
             let first = Range::key(delivery.key(POSITION)).revision(next.min(current));
             delivery.client.range(first.count_only()).await?;
             match delivery.client.is_before_guards() {
-                true => compat::seek(&delivery, next).await,
+                true => version_5::seek(&delivery, next).await,
                 false => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
             }
         })
@@ -198,7 +198,7 @@ impl Delivery {
             let handled = handler(event);
             async move { handled.await.map_err(|error| error.to_string()) }
         };
-        LazyRequest::new(self.client.seam(), Consumer::run(self.clone(), handler))
+        LazyRequest::new(self.client.runtime(), Consumer::run(self.clone(), handler))
     }
 
     /// Ends [`Self::run`] of this handle and its clones for good. The consumer finishes its call of
@@ -215,7 +215,7 @@ impl Delivery {
     /// position, and the [errors of every request](crate::Client#errors).
     pub fn lag(&self) -> LazyRequest<Lag> {
         let delivery = self.clone();
-        LazyRequest::new(self.client.seam(), async move {
+        LazyRequest::new(self.client.runtime(), async move {
             let now = delivery.client.confirm_revision().await?;
             let (position, _) = delivery.state().await?;
             let after = (position.revision - 1).min(now);
@@ -270,20 +270,19 @@ impl Delivery {
         txn.then(below(FAILED)).then(below(CONSUMER)).commit().then(|_| Ok(()))
     }
 
-    fn send(&self, step: Option<DeliveryStep>) -> Pending<Response> {
-        self.client.write_native(NativeCommand::Delivery(DeliveryRequest {
+    fn send(&self, step: Option<DeliveryStep>) -> Pending<CommandResponse> {
+        self.client.write(DeliveryRequest {
             folder: self.folder.clone().into(),
             prefix: self.prefix.clone(),
             revisions_max: self.held_revisions_max,
             step,
-        }))
+        })
     }
 
     /// Returns the position and the rest of the state, as far as this member has applied them.
     async fn state(&self) -> Result<(Position, DeliveryState), Error> {
-        let query = NativeQuery::Delivery(self.key(POSITION));
-        let NativeResponse::Delivery(Some(state)) = self.client.seam().query_native(&query).await?
-        else {
+        let query = ViewQuery::Delivery(self.key(POSITION));
+        let Response::Delivery(Some(state)) = self.client.view(query).await? else {
             let name = self.folder[..self.folder.len() - 1].to_owned();
             return Err(RecipeError::NoDelivery { name }.into());
         };

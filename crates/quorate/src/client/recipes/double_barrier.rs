@@ -120,7 +120,7 @@ impl DoubleBarrier {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M111))]
     fn come(&self, timeout: Option<Duration>) -> LazyRequest<Option<Participation>> {
         let barrier = self.clone();
-        LazyRequest::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().runtime(), async move {
             let limit = Limit::new(barrier.client(), timeout);
             let mut place = barrier.take_place().await?;
             loop {
@@ -405,7 +405,7 @@ impl Participation {
     /// The [errors of every request](crate::Client#errors).
     pub fn leave(self) -> LazyRequest<()> {
         let Self { barrier, place, round } = self;
-        LazyRequest::new(barrier.client().seam(), async move {
+        LazyRequest::new(barrier.client().runtime(), async move {
             place.give_up().await?;
             barrier.wait_end(round).await
         })

@@ -113,7 +113,7 @@ impl Election {
     ) -> LazyRequest<Option<Leadership>> {
         let election = self.clone();
         let session = session.clone();
-        LazyRequest::new(session.client().seam(), async move {
+        LazyRequest::new(session.client().runtime(), async move {
             let limit = Limit::new(session.client(), timeout);
             let place = Place::take_only(&session, &election.prefix(), value).await?;
             let served = place.served(&election.prefix(), 1, limit).await?;
@@ -447,9 +447,9 @@ impl Iterator for Observer {
     type Item = Result<KeyValue, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let seam = self.client.seam();
+        let runtime = self.client.runtime();
         let mut told = None;
-        seam.block_on(None, &mut |context| self.poll_next(context).map(|next| told = next));
+        runtime.wait(None, &mut |context| self.poll_next(context).map(|next| told = next));
         told
     }
 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::RecipeError;
 use super::follow::{Follower, Keys};
 use crate::client::Client;
+use crate::client::backend::TaskKind;
 use crate::client::lazy_request::LazyRequest;
 use cell::{LiveCell, Waiting};
 use reload::{Parse, Reload};
@@ -115,12 +116,12 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
         let client = client.clone();
         let key = key.into();
         let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
-        LazyRequest::new(client.seam(), async move {
+        LazyRequest::new(client.runtime(), async move {
             let shared = Arc::new(LiveCell::new(default));
             let follower = Follower::new(&client, Keys::One(key.clone()));
             let mut reload = Reload::new(follower, key, parse, &shared);
             poll_fn(|context| reload.poll(context)).await?;
-            shared.keep(client.seam().spawn_foreign(Box::new(reload)));
+            shared.keep(client.runtime().spawn(TaskKind::Foreign, Box::new(reload)));
             Ok(Self { client, shared })
         })
     }
@@ -170,10 +171,10 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
     /// the watch of the key. The value no longer changes then.
     pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
-        let seam = self.client.seam();
+        let runtime = self.client.runtime();
         let shared = self.shared.clone();
-        LazyRequest::new(self.client.seam(), async move {
-            let (promise, pending) = seam.promise();
+        LazyRequest::new(self.client.runtime(), async move {
+            let (promise, pending) = runtime.promise();
             let _waiting = Waiting::new(&shared, after, promise);
             pending.await?;
             Ok(shared.state())

@@ -113,7 +113,7 @@ impl Mutex {
 
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let Self { session, name } = self.clone();
-        LazyRequest::new(session.client().seam(), async move {
+        LazyRequest::new(session.client().runtime(), async move {
             let limit = Limit::new(session.client(), timeout);
             let prefix = format!("{name}/");
             let place = Place::take_only(&session, &prefix, Bytes::new()).await?;

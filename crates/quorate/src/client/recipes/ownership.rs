@@ -58,7 +58,7 @@ impl Ownership {
     /// Returns a future that completes when [`Self::is_lost`] would return `true`.
     pub(super) fn lost(self, session: &Session) -> Pending<()> {
         let mut session_lost = session.lost();
-        Pending::steps(self.client.seam(), async move {
+        Pending::steps(self.client.runtime(), async move {
             let mut gone = pin!(self.gone());
             poll_fn(|context| match session_lost.poll_result(context) {
                 Poll::Pending => gone.as_mut().poll(context).map(Ok),

@@ -56,7 +56,7 @@ impl Place {
         conditions: Vec<Compare>,
     ) -> Result<Option<Self>, Error> {
         session.check()?;
-        let key = format!("{prefix}{}", session.client().seam().unique());
+        let key = format!("{prefix}{}", session.client().runtime().unique());
         let taken = Self::new(session, key, None).take(Bytes::new(), conditions).await?;
         Ok(taken.map(|(place, _)| place))
     }
@@ -163,7 +163,7 @@ impl Place {
     /// Gives up the place and waits until the key was deleted. If that fails, it is retried in the
     /// background.
     pub(super) fn give_up(mut self) -> LazyRequest<()> {
-        LazyRequest::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().runtime(), async move {
             self.released.set();
             self.queued.remove().await?;
             self.leave();

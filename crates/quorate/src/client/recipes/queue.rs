@@ -84,7 +84,7 @@ impl Queue {
 
     fn add_ranked(&self, rank: String, item: Bytes) -> LazyRequest<()> {
         let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.add(rank, item).await })
+        LazyRequest::new(items.client().runtime(), async move { items.add(rank, item).await })
     }
 
     /// Takes the oldest item, and waits for one as long as necessary. If the handle is dropped
@@ -107,7 +107,7 @@ impl Queue {
     /// the [errors of every request](crate::Client#errors).
     pub fn take(&self) -> LazyRequest<Bytes> {
         let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.take(None).await })
+        LazyRequest::new(items.client().runtime(), async move { items.take(None).await })
             .then(|item| Ok(item.expect("there is no time limit")))
     }
 
@@ -128,7 +128,7 @@ impl Queue {
     /// As [`Self::take`].
     pub fn take_timeout(&self, timeout: Duration) -> LazyRequest<Option<Bytes>> {
         let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.take(Some(timeout)).await })
+        LazyRequest::new(items.client().runtime(), async move { items.take(Some(timeout)).await })
     }
 
     /// Takes the oldest item if there is one; otherwise returns `None`.
@@ -164,7 +164,7 @@ impl Queue {
     /// The [errors of every request](crate::Client#errors).
     pub fn count(&self) -> LazyRequest<u64> {
         let items = self.items.clone();
-        LazyRequest::new(items.client().seam(), async move { items.count().await })
+        LazyRequest::new(items.client().runtime(), async move { items.count().await })
     }
 }
 

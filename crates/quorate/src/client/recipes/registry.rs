@@ -100,7 +100,7 @@ impl ServiceRegistry {
         };
         let session = session.clone();
         let instance = instance.clone();
-        LazyRequest::new(session.client().seam(), async move {
+        LazyRequest::new(session.client().runtime(), async move {
             session.check()?;
             let held = session.hold(&key)?;
             // A late deletion of an earlier registration would also remove this one.
@@ -331,7 +331,7 @@ impl Registration {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn deregister(mut self) -> LazyRequest<()> {
-        LazyRequest::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().runtime(), async move {
             self.released.set();
             remove(self.session.client(), &self.key, self.session.lease()).await?;
             self.leave();

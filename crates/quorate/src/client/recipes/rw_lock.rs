@@ -182,7 +182,7 @@ impl RwLock {
 
     fn take(&self, access: Access, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let lock = self.clone();
-        LazyRequest::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().runtime(), async move {
             let limit = Limit::new(lock.session.client(), timeout);
             let place = lock.take_place(access).await?;
             let served = place.served(&lock.in_the_way(access), 1, limit).await?;

@@ -118,7 +118,7 @@ impl Semaphore {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M104))]
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let semaphore = self.clone();
-        LazyRequest::new(self.session.client().seam(), async move {
+        LazyRequest::new(self.session.client().runtime(), async move {
             let limit = Limit::new(semaphore.session.client(), timeout);
             let (place, prefix) = semaphore.take_place().await?;
             let permits = semaphore.permits as usize;

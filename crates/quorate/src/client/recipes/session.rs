@@ -65,7 +65,7 @@ impl Session {
     /// As [`Client::lease_grant`].
     pub fn open(client: &Client, ttl_seconds: i64) -> LazyRequest<Self> {
         let client = client.clone();
-        LazyRequest::new(client.seam(), async move {
+        LazyRequest::new(client.runtime(), async move {
             let mut asked = client.now();
             let granted = Self::granted(&client, client.lease_grant(ttl_seconds)).await?;
             // Behind a long command, a grant takes so long that it proves little time to live.
@@ -200,7 +200,7 @@ impl Session {
         self.shared.keeper.lose();
         let mut lease = Doomed { client: self.client().clone(), lease: Some(self.lease()) };
         let revoked = self.client().lease_revoke(self.lease());
-        Pending::steps(self.client().seam(), async move {
+        Pending::steps(self.client().runtime(), async move {
             revoked.await?;
             lease.spare();
             Ok(())

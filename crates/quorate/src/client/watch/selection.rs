@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{KeySpan, KvError, prefix_end};
-use quorate_mvcc::{WatchPosition, WatchQuery};
+use quorate_kv_api::{WatchPosition, WatchQuery};
 use quorate_types::ByteSize;
 
 /// The keys to watch, the start revision and the form of the events.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
 use quorate_mvcc::Reader;
 use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
@@ -70,7 +71,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 mod tests {
     use std::sync::Arc;
 
-    use prost::Message as _;
     use quorate_kv_api::AlarmMember;
     use quorate_mvcc::{Store, StoreError, TABLES};
     use quorate_storage::memory::MemoryEngine;
@@ -214,11 +214,11 @@ mod tests {
         let mut apply = |command: Command| {
             index += 1;
             let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: index };
-            let payload = command.encode_to_vec().into();
+            let payload = command.to_payload();
             let position = LogPosition::new(Term::new(1), LogIndex::new(index));
             let commands = vec![LoggedCommand { id, floor: 1, payload }];
             let entry = CommittedEntry { position, commands, membership: None };
-            store.apply(&[entry], &mut Vec::new()).unwrap();
+            store.apply_entries(&[entry], &mut Vec::new()).unwrap();
         };
         let seconds = |count| Instant::ZERO + Duration::from_secs(count);
         assert_eq!(alarm.step(seconds(0)), None);

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::{Command, HashMarkRequest, HashReportRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{HashMarkRequest, HashReportRequest};
 use quorate_mvcc::{Hashing, Reader, RequestError, StoreError};
 use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId};

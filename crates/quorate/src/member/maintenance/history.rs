@@ -7,7 +7,8 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::delivery::ReleaseRequest;
-use quorate_kv_api::{CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, NativeCommand, TimeMark};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, TimeMark};
 use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{ByteSize, Instant};
 
@@ -29,11 +30,11 @@ pub struct HistoryWork {
 }
 
 impl HistoryWork {
-    /// Returns the native commands among these.
+    /// Returns the commands besides the compaction.
     #[doc(hidden)]
-    pub fn native_commands(&self) -> impl Iterator<Item = NativeCommand> + use<> {
-        let release = self.release.map(NativeCommand::ReleaseHistory);
-        self.mark.map(NativeCommand::MarkTime).into_iter().chain(release)
+    pub fn other_commands(&self) -> impl Iterator<Item = Command> + use<> {
+        let release = self.release.map(Command::ReleaseHistory);
+        self.mark.map(Command::MarkTime).into_iter().chain(release)
     }
 }
 

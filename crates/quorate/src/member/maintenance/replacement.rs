@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_kv_api::{Command, Member, MemberChangeKind, MembersChangeRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::HealthReport;
 use quorate_transport::events::defer;

@@ -4,7 +4,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
 use quorate_mvcc::{Census, Reader, StoreError};
 use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};

@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_kv_api::Usage;
-use quorate_mvcc::{NativeQuery, NativeResponse, StoreMetrics};
+use quorate_kv_api::protocol::{Response, ViewQuery};
+use quorate_mvcc::StoreMetrics;
 use quorate_raft_node::driver::DriverMetrics;
 use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
@@ -103,9 +104,9 @@ impl Member {
     fn usage(&self) -> Option<Vec<Usage>> {
         let reader = self.reader().ok()?;
         reader.limited_prefixes()?;
-        let all = NativeQuery::Usage { prefix: Default::default(), with_nested: true };
-        match reader.query_view().ok()?.query(&all).ok()? {
-            NativeResponse::Usage(usage) => Some(usage),
+        let all = ViewQuery::Usage { prefix: Default::default(), with_nested: true };
+        match reader.query_view().ok()?.read(&all).ok()? {
+            Response::Usage(usage) => Some(usage),
             _ => None,
         }
     }

@@ -57,7 +57,7 @@ impl Operator {
     pub fn on_ready(&self) -> Pending<()> {
         let member = self.member.clone();
         let client = self.client.clone();
-        Pending::steps(client.seam(), async move {
+        Pending::steps(client.runtime(), async move {
             while !member.is_published() {
                 client.after(LOOK_INTERVAL).await?;
             }

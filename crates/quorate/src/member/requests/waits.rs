@@ -3,41 +3,42 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv_api::WatchAnswer;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{ResponseHeader, TreeWait};
 use quorate_mvcc::{
     Milestone, Reader, RequestError, Subscription, TreeSubscription, WatchBatch, WatchQuery,
 };
 use quorate_raft_node::driver::{Abandoned, Signal};
 
-use super::{Freshness, MemberSeam};
-use crate::client::Client;
+use super::{Freshness, MemberBackend};
+use crate::client::backend::Runtime as _;
 use crate::client::pending::Pending;
-use crate::client::seam::{Request, Response, Seam, WatchAnswer};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::Guard;
 use crate::member::long_reads::{STEP_RECORDS, YIELDING_PART};
 use crate::member::parked::{Attempt, Parked};
 
-impl MemberSeam {
+impl MemberBackend {
     /// Starts a read once the state is repaired.
     pub(super) fn after_repair(
         &self,
         usual: Freshness,
-        request: Request,
+        query: Query,
         timeout: Duration,
     ) -> Pending<Response> {
-        let seam = self.clone();
+        let backend = self.clone();
         let deadline = self.now() + timeout;
         let repaired = self.member.on_repair(timeout);
         Pending::steps(Arc::new(self.clone()), async move {
             repaired.await?;
-            seam.submit_with(usual, request, deadline.saturating_since(seam.now())).await
+            backend.query_with(usual, query, deadline.saturating_since(backend.now())).await
         })
     }
 
     /// Waits for the next events of a watch, or until the timeout.
-    pub(super) fn watch(
+    pub(super) fn next_events(
         &self,
         guard: Guard,
         mut query: WatchQuery,
@@ -146,17 +147,17 @@ impl MemberSeam {
         *due = Some(due.map_or(own, |other| other.min(own)));
         drop(due);
         self.member.housekeeping.nudge();
-        let seam = self.clone();
+        let backend = self.clone();
         let deadline = self.now() + timeout;
-        let client = Client::new(Arc::new(self.clone()), timeout);
+        let client = Self::client(&self.member, timeout);
         let swept = self.reached(Milestone::Swept(revision), timeout);
-        Pending::steps(client.seam(), async move {
-            seam.member.serve(|reader| guard.pass(reader, || Ok(Response::Done)))?;
+        Pending::steps(client.runtime(), async move {
+            backend.member.serve(|reader| guard.pass(reader, || Ok(Response::Done)))?;
             swept.await?;
             // Deletions take space themselves until they are merged with the data that they delete.
-            seam.member.driver.flush().await.map_err(|Abandoned| seam.member.stopped())?;
-            while seam.member.reader()?.is_reclaiming() {
-                if seam.now() >= deadline {
+            backend.member.driver.flush().await.map_err(|Abandoned| backend.member.stopped())?;
+            while backend.member.reader()?.is_reclaiming() {
+                if backend.now() >= deadline {
                     return Err(Error::TimedOut);
                 }
                 client.after(RECLAIM_POLL_INTERVAL).await?;

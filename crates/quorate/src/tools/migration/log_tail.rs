@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorate_etcd_files::{Action, LogTail, LoggedRequest};
-use quorate_kv_api::{Api, AuthChange, Caller, CommandKind, Constraint, Credentials, Proposal};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Api, AuthChange, Caller, Constraint, Credentials};
 use quorate_mvcc::{Realm, Store, StoreError};
 use quorate_types::{CommandId, CommittedEntry, LogPosition, LoggedCommand, MemberId};
 
@@ -15,7 +16,10 @@ pub(super) fn apply(store: &mut Store, tail: &LogTail) -> Result<(), StoreError>
         let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence };
         let commands = vec![LoggedCommand { id, floor: sequence, payload }];
         let position = LogPosition::new(store.applied().term, store.applied().index.next());
-        store.apply(&[CommittedEntry { position, commands, membership: None }], &mut Vec::new())?;
+        store.apply_entries(
+            &[CommittedEntry { position, commands, membership: None }],
+            &mut Vec::new(),
+        )?;
     }
     Ok(())
 }
@@ -25,16 +29,21 @@ fn payload(request: &LoggedRequest, realm: &Realm) -> Result<Bytes, StoreError> 
     let user = client(Credentials::certificate(Api::V3, &request.user));
     match &request.action {
         Action::Command(command) => {
-            use CommandKind::{DeleteRange, LeaseRevoke, Put, Txn};
-            let caller = match command.kind {
+            use Command::{DeleteRange, LeaseRevoke, Put, Txn};
+            let command =
+                Command::try_from(command.clone()).map_err(|_| StoreError::InvalidImport {
+                    what: format!("entry {} of the log", request.index),
+                    detail: "it has no command",
+                })?;
+            let caller = match command {
                 // etcd grants no key to a user that logged in before the last change of any user.
-                Some(Put(_) | DeleteRange(_) | Txn(_) | LeaseRevoke(_)) => {
+                Put(_) | DeleteRange(_) | Txn(_) | LeaseRevoke(_) => {
                     let is_current = request.auth_revision >= realm.revision();
                     if is_current { user } else { client(Credentials::anonymous(Api::V3)) }
                 }
                 _ => Caller::application().clone(),
             };
-            Ok(Proposal::of_command(command, &caller))
+            Ok(command.to_payload_of(&caller))
         }
         Action::Auth { step, plain_password } => {
             let mut step = step.clone();
@@ -46,7 +55,7 @@ fn payload(request: &LoggedRequest, realm: &Realm) -> Result<Bytes, StoreError> 
                     detail: "its password cannot be hashed",
                 })?);
             }
-            Ok(Proposal::of_auth(&AuthChange::new(Api::V3, [step]), &user))
+            Ok(Command::from(AuthChange::new(Api::V3, [step])).to_payload_of(&user))
         }
     }
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use quorate_kv_api::{Command, CommandKind, Member, MemberChangeKind};
+use quorate_kv_api::protocol::{Command, Proposal};
+use quorate_kv_api::{Member, MemberChangeKind};
 use quorate_raft_node::committed_entry;
 use quorate_transport::tcp::{Presence, Security, find_presence};
 use quorate_types::MemberId;
@@ -126,7 +127,8 @@ impl Survivor {
                 let entry = entry.map_err(|detail| RepairError::DamagedEntry { detail })?;
                 for command in entry.commands {
                     // An unreadable command is rejected when it is applied.
-                    let command = Command::from_payload(command.payload).ok();
+                    let command =
+                        Proposal::from_payload(&command.payload).ok().and_then(|it| it.command);
                     found.extend(command.map(members_in).into_iter().flatten());
                 }
             }
@@ -176,9 +178,9 @@ impl Survivor {
 
 /// Returns the members that a command adds or moves.
 fn members_in(command: Command) -> Vec<Member> {
-    match command.kind {
-        Some(CommandKind::MembersFound(request)) => request.members,
-        Some(CommandKind::MembersChange(request)) => {
+    match command {
+        Command::MembersFound(request) => request.members,
+        Command::MembersChange(request) => {
             let changes = request.changes.into_iter().filter_map(|change| match change.kind {
                 Some(MemberChangeKind::Add(member) | MemberChangeKind::Move(member)) => {
                     Some(member)

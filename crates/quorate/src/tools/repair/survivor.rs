@@ -120,7 +120,7 @@ impl Survivor {
             let entries = entries.map(committed_entry).collect::<Result<Vec<_>, _>>();
             let entries = entries.map_err(|detail| RepairError::DamagedEntry { detail })?;
             // The responses are not needed.
-            store.apply(&entries, &mut Vec::new())?;
+            store.apply_entries(&entries, &mut Vec::new())?;
             Ok(())
         });
         applied.map_err(|error| self.explain(error))

@@ -1,11 +1,11 @@
 //! Valid and invalid histories, made by hand.
 
-use prost::Message;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    AlarmMember, AlarmResponse, CommandResponse, CompactionRequest, CompactionResponse, Compare,
-    CompareResult, Event, KeySpan, KeyValue, LeaseGrantRequest, LeaseGrantResponse,
-    LeaseLeasesResponse, LeaseStatus, LeaseTimeToLiveResponse, OpResponse, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget, TargetUnion, TxnResponse,
+    AlarmMember, AlarmResponse, CompactionRequest, CompactionResponse, Compare, CompareResult,
+    Event, KeySpan, KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesResponse,
+    LeaseStatus, LeaseTimeToLiveResponse, OpResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, ResponseHeader, SortOrder, SortTarget, TargetUnion, TxnResponse,
 };
 use quorate_mvcc::{StoreHash, WatchBatch, WatchPosition};
 use quorate_types::{
@@ -21,7 +21,7 @@ fn id(sequence: u64) -> CommandId {
 }
 
 fn payload(value: &str) -> Bytes {
-    put("k", value).encode_to_vec().into()
+    put("k", value).to_payload()
 }
 
 fn put(key: &'static str, value: &str) -> Command {
@@ -42,7 +42,7 @@ fn answer(sequence: u64) -> Answer {
 fn log_of(commands: &[Command], others: &[(u64, CommandResponse)]) -> AppliedLog {
     let mut log = AppliedLog::new();
     for (sequence, command) in (1..).zip(commands) {
-        let payload = command.encode_to_vec().into();
+        let payload = command.to_payload();
         let commands = vec![LoggedCommand { id: id(sequence), floor: 1, payload }];
         let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
         let entry = CommittedEntry { position, commands, membership: None };
@@ -245,7 +245,7 @@ fn a_wrong_prev_kv_is_found() {
     let log = log_of(&[put("k", "a"), with_prev.clone()], &[(2, response("a"))]);
     let history = |value| {
         let answer = Answer { result: Ok(response(value)), ..answer(2) };
-        let call = Call::Write(with_prev.encode_to_vec().into());
+        let call = Call::Write(with_prev.to_payload());
         let first = write("a", (0, 10), Ending::Unknown);
         [first, record(call, (0, 10), Ending::Answered(answer))]
     };
@@ -255,7 +255,7 @@ fn a_wrong_prev_kv_is_found() {
 
 #[test]
 fn only_invalid_requests_may_be_rejected() {
-    let empty = Call::Write(put("", "v").encode_to_vec().into());
+    let empty = Call::Write(put("", "v").to_payload());
     let refused = |call: &Call, cause| record(call.clone(), (0, 9), Ending::Refused(cause));
     check_history(&[refused(&empty, KvError::EmptyKey)], &[], None);
     check_history(&[refused(&empty, KvError::DuplicateKey)], &[], Some("refusal"));
@@ -311,7 +311,7 @@ fn found(kvs: Vec<KeyValue>, more: bool, count: i64) -> RangeResponse {
 fn check_one(call: Call, result: Result<Found, KvError>, expected: Option<&str>) {
     let mut history: Vec<Record> = puts()
         .iter()
-        .map(|put| record(Call::Write(put.encode_to_vec().into()), (0, 9), Ending::Unknown))
+        .map(|put| record(Call::Write(put.to_payload()), (0, 9), Ending::Unknown))
         .collect();
     history.push(record(call, (1, 5), Ending::Read(result)));
     check_log(&history, &log_of(&puts(), &[]), expected);
@@ -360,7 +360,7 @@ fn wrong_lists_of_leases_and_alarms_are_found() {
         LeaseGrantResponse { header: ResponseHeader::at(1), id: 7, ttl: 2, error: String::new() };
     let log = log_of(&commands, &[(1, CommandResponse::LeaseGrant(granted))]);
     let check = |call: Call, found: Found, expected: Option<&str>| {
-        let write = Call::Write(commands[0].encode_to_vec().into());
+        let write = Call::Write(commands[0].to_payload());
         let write = record(write, (0, 9), Ending::Unknown);
         check_log(&[write, record(call, (1, 5), Ending::Read(Ok(found)))], &log, expected);
     };
@@ -522,7 +522,7 @@ fn a_long_history_is_accepted() {
     let mut history = Vec::new();
     for (number, command) in (1..).zip(&commands) {
         let times = (number * 4, number * 4 + 6);
-        let call = Call::Write(command.encode_to_vec().into());
+        let call = Call::Write(command.to_payload());
         history.push(record(call, times, Ending::Answered(answer(number))));
         let value = if number.is_multiple_of(3) { "same" } else { "other" };
         let read_times = (times.1 - 2, times.1 - 1);

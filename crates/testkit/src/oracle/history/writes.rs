@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::Message as _;
-use quorate_kv_api::{Command, CommandKind, CommandResponse, KvError};
+use quorate_kv_api::KvError;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_types::Instant;
 
 use crate::oracle::applied::AppliedLog;
@@ -109,8 +109,7 @@ pub(super) fn check(history: &[Record], applied: &AppliedLog) -> Result<Callers,
 
 /// Returns whether a command is one that the first leader of a cluster writes by itself.
 fn begins_cluster(payload: &Bytes) -> bool {
-    let command = Command::decode(payload.clone());
-    command.is_ok_and(|command| matches!(command.kind, Some(CommandKind::MembersFound(_))))
+    matches!(Command::decode(payload), Some(Command::MembersFound(_)))
 }
 
 /// Moves the time of each command to the latest call among it and the commands before it, because

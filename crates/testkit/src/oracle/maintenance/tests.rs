@@ -1,8 +1,8 @@
 //! Valid and invalid proposals, made by hand.
 
 use bytes::Bytes;
-use prost::Message;
-use quorate_kv_api::{Command, HashMarkRequest, HashReportRequest, LeaseGrantRequest, PutRequest};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{HashMarkRequest, HashReportRequest, LeaseGrantRequest, PutRequest};
 use quorate_types::{CommandId, MemberId};
 
 use super::*;
@@ -37,13 +37,12 @@ fn check(
             _ => PutRequest::new("k", "v").into(),
         };
         let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: index };
-        let payload: Bytes = command.encode_to_vec().into();
+        let payload: Bytes = command.to_payload();
         model.apply(index, id, 1, &payload).expect("it is new");
         progress.note(at(index), index, model.revision());
     }
     let rules = Rules { plan: &plan, model: &model, progress: &progress, now: at(seconds) };
-    let kind = command.into().kind.expect("it is a command");
-    rules.check(&by, &kind).err().map(|violation| violation.checker)
+    rules.check(&by, &command.into()).err().map(|violation| violation.checker)
 }
 
 fn as_planned(_: &mut Plan) {}

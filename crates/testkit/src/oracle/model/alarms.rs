@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_kv_api::{
-    AlarmMember, AlarmRequest, AlarmResponse, CommandKind, KvError, OpRequest, TxnRequest,
-};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{AlarmMember, AlarmRequest, AlarmResponse, KvError, OpRequest, TxnRequest};
 
 use super::{Model, Moment, Moments, header};
 
@@ -39,21 +38,30 @@ impl Model {
 
     /// Rejects a command that an alarm forbids: every change of content under a CORRUPT alarm,
     /// every command that needs space under a NOSPACE alarm.
-    pub(super) fn check_alarms(&self, command: &CommandKind) -> Result<(), KvError> {
+    pub(super) fn check_alarms(&self, command: &Command) -> Result<(), KvError> {
         let is_raised = |kind| self.alarms.last().iter().any(|alarm| alarm.alarm == kind);
         let changes = match command {
-            CommandKind::Txn(txn) => {
+            Command::Txn(txn) => {
                 txn.success.iter().chain(&txn.failure).any(|op| !is_range(op.request.as_ref()))
             }
-            CommandKind::Alarm(_)
-            | CommandKind::LeaseKeepAlive(_)
-            | CommandKind::LeaseCheckpoint(_)
-            | CommandKind::HashMark(_)
-            | CommandKind::HashReport(_)
-            | CommandKind::MembersFound(_)
-            | CommandKind::MembersChange(_)
-            | CommandKind::MemberPublish(_)
-            | CommandKind::Version(_) => false,
+            Command::Alarm(_)
+            | Command::LeaseKeepAlive(_)
+            | Command::LeaseCheckpoint(_)
+            | Command::HashMark(_)
+            | Command::HashReport(_)
+            | Command::MembersFound(_)
+            | Command::MembersChange(_)
+            | Command::MemberPublish(_)
+            | Command::Version(_)
+            | Command::Auth(_)
+            | Command::MarkTime(_)
+            | Command::SetLimits(_)
+            | Command::ReleaseHistory(_) => false,
+            // These check the alarms when they know what they change.
+            Command::Restore(_)
+            | Command::GuardedRestore(_)
+            | Command::HoldHistory(_)
+            | Command::Delivery(_) => false,
             _ => true,
         };
         if changes && is_raised(CORRUPT) {
@@ -80,11 +88,11 @@ impl Model {
 }
 
 /// Returns whether a command adds to the store.
-pub(crate) fn takes_space(command: &CommandKind) -> bool {
+pub(crate) fn takes_space(command: &Command) -> bool {
     match command {
-        CommandKind::Txn(txn) => puts(txn),
-        CommandKind::Put(_) | CommandKind::LeaseGrant(_) => true,
-        CommandKind::Tree(request) => !request.action().removes(),
+        Command::Txn(txn) => puts(txn),
+        Command::Put(_) | Command::LeaseGrant(_) => true,
+        Command::Tree(request) => !request.action().removes(),
         _ => false,
     }
 }

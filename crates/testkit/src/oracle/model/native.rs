@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Caller, CommandKind, CommandResponse, GuardedRestoreRequest, KeyValue, KvError, LimitKind,
-    NativeCommand, OpRequest, PrefixLimits, PutRequest, RestoreRequest, Restored, TimeMark,
-    TxnRequest, TxnResponse,
+    Caller, GuardedRestoreRequest, KeyValue, KvError, LimitKind, OpRequest, PrefixLimits,
+    PutRequest, RestoreRequest, Restored, TimeMark, TxnRequest,
 };
-use quorate_types::CommandId;
+use quorate_kv_api::{HoldRequest, SetLimitsRequest};
 
 use super::deliveries::Hold;
 use super::standing::Standing;
@@ -44,42 +44,36 @@ impl Native {
 type Writes = BTreeMap<Bytes, Option<usize>>;
 
 impl Model {
-    pub(super) fn native(
+    /// Rejects commands that some members do not support yet.
+    pub(super) fn check_known(&self, command: &Command) -> Result<(), KvError> {
+        let since = match command {
+            Command::Tree(_) => 2,
+            Command::Auth(_) => 3,
+            Command::Restore(_)
+            | Command::MarkTime(_)
+            | Command::SetLimits(_)
+            | Command::HoldHistory(_) => SINCE,
+            Command::GuardedRestore(_) | Command::Delivery(_) | Command::ReleaseHistory(_) => {
+                GUARDED_SINCE
+            }
+            _ => 0,
+        };
+        if self.cluster().version < since { Err(KvError::NotKnownToAll) } else { Ok(()) }
+    }
+
+    pub(super) fn set_limits(&mut self, request: &SetLimitsRequest) {
+        let mut all = self.native.limits.last().clone();
+        all.remove(&request.prefix);
+        all.extend(request.limits.map(|limits| (request.prefix.clone(), limits)));
+        self.native.limits.set(self.next_moment(), all);
+    }
+
+    pub(super) fn hold_history(
         &mut self,
-        caller: &Caller,
-        command: &NativeCommand,
-        id: CommandId,
+        request: &HoldRequest,
     ) -> Result<CommandResponse, KvError> {
-        use NativeCommand::{Delivery, GuardedRestore, ReleaseHistory};
-        let is_new = matches!(command, GuardedRestore(_) | Delivery(_) | ReleaseHistory(_));
-        if self.cluster().version < SINCE || (is_new && !self.is_guarded()) {
-            return Err(KvError::NotKnownToAll);
-        }
-        self.check_native_caller(caller, command)?;
-        match command {
-            NativeCommand::Restore(request) => {
-                let request =
-                    GuardedRestoreRequest { restore: request.clone(), ..Default::default() };
-                return Ok(TxnResponse::from(self.restore(caller, &request)?).into());
-            }
-            GuardedRestore(request) => {
-                return Ok(TxnResponse::from(self.restore(caller, request)?).into());
-            }
-            Delivery(request) => return self.delivery(request, id),
-            ReleaseHistory(request) => self.release_history(request.revision),
-            NativeCommand::MarkTime(mark) => self.mark_time(mark),
-            NativeCommand::SetLimits(request) => {
-                let mut all = self.native.limits.last().clone();
-                all.remove(&request.prefix);
-                all.extend(request.limits.map(|limits| (request.prefix.clone(), limits)));
-                self.native.limits.set(self.next_moment(), all);
-            }
-            NativeCommand::HoldHistory(request) => {
-                self.check_space()?;
-                self.hold(&request.key, request.revisions_max)?;
-            }
-            _ => return Err(KvError::MalformedCommand),
-        }
+        self.check_space()?;
+        self.hold(&request.key, request.revisions_max)?;
         Ok(header(self.present()).into())
     }
 
@@ -90,12 +84,12 @@ impl Model {
 
     /// Rejects what an alarm forbids for a put.
     pub(super) fn check_space(&self) -> Result<(), KvError> {
-        self.check_alarms(&CommandKind::Put(PutRequest::default()))
+        self.check_alarms(&Command::Put(PutRequest::default()))
     }
 
     /// Rejects what an alarm forbids for a deletion.
     pub(super) fn check_intact(&self) -> Result<(), KvError> {
-        self.check_alarms(&CommandKind::DeleteRange(Default::default()))
+        self.check_alarms(&Command::DeleteRange(Default::default()))
     }
 
     /// Records the caller of the command that has made the current revision.
@@ -105,14 +99,14 @@ impl Model {
         }
     }
 
-    fn mark_time(&mut self, mark: &TimeMark) {
+    pub(super) fn mark_time(&mut self, mark: &TimeMark) {
         let is_new = self.native.marks.iter().all(|(_, known)| known.revision < mark.revision);
         if is_new && (self.compact_revision().max(1)..=self.revision).contains(&mark.revision) {
             self.native.marks.push((self.next_moment(), *mark));
         }
     }
 
-    fn restore(
+    pub(super) fn restore(
         &mut self,
         caller: &Caller,
         request: &GuardedRestoreRequest,
@@ -149,7 +143,7 @@ impl Model {
         let mut cost = 0;
         for old in wanted.iter().filter_map(|(_, _, old)| old.as_ref()) {
             let put = PutRequest::new(old.key.clone(), "").lease(old.lease);
-            self.check_caller(caller, &CommandKind::Put(put))?;
+            self.check_caller(caller, &Command::Put(put))?;
             cost += (256 + old.key.len() + 2 * old.value.len()) as u64;
             if room.is_some_and(|room| cost > room) {
                 return Err(KvError::NoSpace);

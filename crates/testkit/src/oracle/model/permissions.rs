@@ -2,18 +2,17 @@
 //! it tries single keys against each grant, and merges no ranges.
 
 use bytes::Bytes;
-use quorate::seam::Request;
 use quorate_kv_api::Access::{Read, ReadWrite, Write};
 use quorate_kv_api::delivery::{self, DeliveryStep};
+use quorate_kv_api::protocol::{Command, CommandResponse, Query, ViewQuery};
 use quorate_kv_api::{
-    Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, CommandKind, CommandResponse,
-    Constraint, GuardedRestoreRequest, KeySpan, KeyValue, KvError, NativeCommand, OpRequest,
-    Permission, prefix_end,
+    Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, Constraint, GuardedRestoreRequest,
+    KeySpan, KeyValue, KvError, OpRequest, Permission, prefix_end,
 };
-use quorate_mvcc::NativeQuery;
 
 use super::users::Users;
 use super::{Model, Moment, Moments, header};
+use crate::actors::stage::Asked;
 
 type Verdict = Result<(), AuthError>;
 
@@ -25,8 +24,8 @@ struct Judge<'a> {
 
 impl Model {
     /// Decides a request by the state at a moment.
-    pub(crate) fn allows(&self, caller: &Caller, request: &Request, at: Moment) -> Verdict {
-        if let Request::Range(read) = request {
+    pub(crate) fn allows(&self, caller: &Caller, request: &Asked, at: Moment) -> Verdict {
+        if let Asked::Query(Query::Range(read)) = request {
             let range = &read.range;
             if range.count_only && range.key == range.range_end && range.key != "\0" {
                 return Ok(());
@@ -36,61 +35,27 @@ impl Model {
     }
 
     /// Decides the command that is being applied.
-    pub(super) fn check_caller(
-        &self,
-        caller: &Caller,
-        command: &CommandKind,
-    ) -> Result<(), KvError> {
+    pub(super) fn check_caller(&self, caller: &Caller, command: &Command) -> Result<(), KvError> {
         if self.cluster().version < SINCE {
             return Ok(());
         }
         Ok(self.judge(caller, self.moments().last, |judge| judge.command(command))?)
     }
 
-    pub(super) fn check_native_caller(&self, caller: &Caller, command: &NativeCommand) -> Verdict {
-        self.judge(caller, self.moments().last, |judge| match command {
-            NativeCommand::Restore(it)
-            | NativeCommand::GuardedRestore(GuardedRestoreRequest { restore: it, .. }) => {
-                [Write, Read]
-                    .into_iter()
-                    .try_for_each(|access| judge.range(access, &it.key, &it.range_end))
-            }
-            NativeCommand::HoldHistory(hold) => judge.range(Write, &hold.key, b""),
-            NativeCommand::Delivery(it) => {
-                judge.range(Write, &delivery::key(&it.folder, "position"), b"")?;
-                if let Some(DeliveryStep::Advance(advance)) = &it.step
-                    && advance.failed.is_some()
-                {
-                    judge.range(Write, &delivery::failed_key(&it.folder, advance.position), b"")?;
-                }
-                judge.range(Read, (&it.prefix).max(&Bytes::from("\0")), &prefix_end(&it.prefix))
-            }
-            _ => Err(AuthError::NotRoot),
-        })
-    }
-
     /// Decides a native query by the state at a moment.
-    pub(super) fn allows_query(&self, caller: &Caller, query: &NativeQuery, at: Moment) -> Verdict {
+    pub(super) fn allows_query(&self, caller: &Caller, query: &ViewQuery, at: Moment) -> Verdict {
         self.judge(caller, at, |judge| match query {
-            NativeQuery::History(query) => judge.span(&query.span),
-            NativeQuery::Diff(query) => judge.span(&query.span),
-            NativeQuery::Delivery(key) => judge.range(Read, key, b""),
-            NativeQuery::Usage { prefix, .. } => {
+            ViewQuery::History(query) => judge.span(&query.span),
+            ViewQuery::Diff(query) => judge.span(&query.span),
+            ViewQuery::Delivery(key) => judge.range(Read, key, b""),
+            ViewQuery::Usage { prefix, .. } => {
                 judge.range(Read, prefix.max(&Bytes::from("\0")), &prefix_end(prefix))
             }
             _ => Ok(()),
         })
     }
 
-    pub(super) fn change_users(
-        &mut self,
-        caller: &Caller,
-        change: &AuthChange,
-    ) -> Result<CommandResponse, KvError> {
-        if self.cluster().version < SINCE {
-            return Err(KvError::NotKnownToAll);
-        }
-        self.judge(caller, self.moments().last, |_| Err(AuthError::NotRoot))?;
+    pub(super) fn change_users(&mut self, change: &AuthChange) -> Result<CommandResponse, KvError> {
         let mut users = self.users.last().clone();
         if ![0, users.revision()].contains(&change.after) {
             return Err(AuthError::Changed.into());
@@ -167,18 +132,21 @@ fn grants(users: &Users, constraint: &Constraint) -> Result<Option<Vec<Permissio
 }
 
 impl Judge<'_> {
-    fn request(&self, request: &Request) -> Verdict {
-        match request {
-            Request::Write(command) => command.kind.iter().try_for_each(|kind| self.command(kind)),
-            Request::Range(read) => self.range(Read, &read.range.key, &read.range.range_end),
-            Request::ReadTxn(txn) => self.op(&OpRequest::Txn(txn.clone())),
-            Request::Watch(query) | Request::WatchNow(query) => self.span(&query.span),
-            Request::LeaseTimeToLive(asked) if asked.keys => self.lease(Read, asked.id),
-            Request::Leases => {
+    fn request(&self, request: &Asked) -> Verdict {
+        let query = match request {
+            Asked::Command(command) => return self.command(command),
+            Asked::Query(query) => query,
+        };
+        match query {
+            Query::Range(read) => self.range(Read, &read.range.key, &read.range.range_end),
+            Query::ReadTxn(txn) => self.op(&OpRequest::Txn(txn.clone())),
+            Query::Watch(query) | Query::WatchNow(query) => self.span(&query.span),
+            Query::LeaseTimeToLive(asked) if asked.keys => self.lease(Read, asked.id),
+            Query::Leases => {
                 let all = self.keys.iter().all(|kv| kv.lease == 0 || self.may(Read, &kv.key));
                 all.then_some(()).ok_or(AuthError::LeaseDenied { lease: 0, access: Read })
             }
-            Request::LeaseTimeToLive(_) | Request::Alarms | Request::Members => Ok(()),
+            Query::LeaseTimeToLive(_) | Query::Alarms | Query::Members => Ok(()),
             _ => Err(AuthError::NotRoot),
         }
     }
@@ -191,15 +159,29 @@ impl Judge<'_> {
         }
     }
 
-    fn command(&self, command: &CommandKind) -> Verdict {
+    fn command(&self, command: &Command) -> Verdict {
         match command.clone() {
-            CommandKind::Put(put) => self.op(&OpRequest::Put(put)),
-            CommandKind::DeleteRange(delete) => self.op(&OpRequest::DeleteRange(delete)),
-            CommandKind::Txn(txn) => self.op(&OpRequest::Txn(txn)),
-            CommandKind::LeaseRevoke(request) => self.lease(Write, request.id),
-            CommandKind::LeaseKeepAlive(request) => self.lease(Write, request.id),
-            CommandKind::LeaseGrant(_) => Ok(()),
-            CommandKind::Alarm(request) if request.action == 0 => Ok(()),
+            Command::Put(put) => self.op(&OpRequest::Put(put)),
+            Command::DeleteRange(delete) => self.op(&OpRequest::DeleteRange(delete)),
+            Command::Txn(txn) => self.op(&OpRequest::Txn(txn)),
+            Command::LeaseRevoke(request) => self.lease(Write, request.id),
+            Command::LeaseKeepAlive(request) => self.lease(Write, request.id),
+            Command::LeaseGrant(_) => Ok(()),
+            Command::Alarm(request) if request.action == 0 => Ok(()),
+            Command::Restore(it)
+            | Command::GuardedRestore(GuardedRestoreRequest { restore: it, .. }) => [Write, Read]
+                .into_iter()
+                .try_for_each(|access| self.range(access, &it.key, &it.range_end)),
+            Command::HoldHistory(hold) => self.range(Write, &hold.key, b""),
+            Command::Delivery(it) => {
+                self.range(Write, &delivery::key(&it.folder, "position"), b"")?;
+                if let Some(DeliveryStep::Advance(advance)) = &it.step
+                    && advance.failed.is_some()
+                {
+                    self.range(Write, &delivery::failed_key(&it.folder, advance.position), b"")?;
+                }
+                self.range(Read, (&it.prefix).max(&Bytes::from("\0")), &prefix_end(&it.prefix))
+            }
             _ => Err(AuthError::NotRoot),
         }
     }

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{Caller, KeySpan, KvError, TimeMark};
-use quorate_mvcc::{DiffPage, DiffQuery, HistoryPage, HistoryQuery, NativeQuery, NativeResponse};
+use quorate_mvcc::{DiffPage, DiffQuery, HistoryPage, HistoryQuery};
 
 use super::native::check_readable;
 use super::{Model, Moment, Moments};
@@ -28,9 +29,9 @@ impl Model {
     pub(crate) fn check_query(
         &self,
         caller: &Caller,
-        query: &NativeQuery,
+        query: &ViewQuery,
         moment: Moment,
-        result: &Result<NativeResponse, KvError>,
+        result: &Result<Response, KvError>,
     ) -> Verdict {
         let at = Moments { first: moment, last: moment };
         let compacted = self.compacted_during(at).next().map_or(-1, |(_, revision)| revision);
@@ -40,20 +41,18 @@ impl Model {
         same(&result.as_ref().err(), &refusal.as_ref())?;
         match (query, result) {
             (_, Err(_)) => Ok(()),
-            (NativeQuery::History(query), Ok(NativeResponse::History(page))) => {
+            (ViewQuery::History(query), Ok(Response::History(page))) => {
                 past.check_history(query, page)
             }
-            (NativeQuery::Diff(query), Ok(NativeResponse::Diff(page))) => {
-                past.check_diff(query, page)
-            }
-            (NativeQuery::RevisionAt(time_us), Ok(NativeResponse::RevisionAt(found))) => {
+            (ViewQuery::Diff(query), Ok(Response::Diff(page))) => past.check_diff(query, page),
+            (ViewQuery::RevisionAt(time_us), Ok(Response::RevisionAt(found))) => {
                 past.check_revision_at(*time_us, *found)
             }
-            (NativeQuery::Delivery(key), Ok(NativeResponse::Delivery(found))) => {
+            (ViewQuery::Delivery(key), Ok(Response::Delivery(found))) => {
                 let found = found.map(|it| (it.position, it.consumer, it.is_displaced));
                 same(&found, &self.delivery_at(key, moment))
             }
-            (NativeQuery::Usage { prefix, with_nested }, Ok(NativeResponse::Usage(all))) => {
+            (ViewQuery::Usage { prefix, with_nested }, Ok(Response::Usage(all))) => {
                 let found = all.iter().map(|it| (&it.prefix, [it.keys, it.bytes], it.limits));
                 let limits = self.native.limits.during(at).flat_map(|(_, limits)| limits);
                 let is_asked =
@@ -69,16 +68,16 @@ impl Model {
 }
 
 impl Past<'_> {
-    fn refusal(&self, query: &NativeQuery) -> Result<(), KvError> {
+    fn refusal(&self, query: &ViewQuery) -> Result<(), KvError> {
         let readable = |revision| check_readable(revision, self.head, self.compacted);
         match query {
-            NativeQuery::History(query) if query.last > self.head => readable(query.last),
-            NativeQuery::History(query) => match (query.from, query.after) {
+            ViewQuery::History(query) if query.last > self.head => readable(query.last),
+            ViewQuery::History(query) => match (query.from, query.after) {
                 (Some(from), _) if !query.newest_first => readable(from.revision - 1),
                 (_, after) => after.map_or(Ok(()), |after| readable(after.max(1))),
             },
-            NativeQuery::Diff(query) => readable(query.from).and(readable(query.to)),
-            NativeQuery::RevisionAt(time) if self.marks().all(|it| it.time_us > *time) => {
+            ViewQuery::Diff(query) => readable(query.from).and(readable(query.to)),
+            ViewQuery::RevisionAt(time) if self.marks().all(|it| it.time_us > *time) => {
                 let oldest = self.marks().next().map(|mark| mark.time());
                 let unknown = Err(KvError::UnknownTime { oldest });
                 if self.compacted > 1 { readable(self.compacted - 1) } else { unknown }

@@ -1,35 +1,32 @@
 //! Validation of requests, before anything is proposed or read.
 
-use prost::Message;
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Command, CommandKind, DeleteRangeRequest, KvError, Limits, Member, MemberChange,
-    MemberChangeKind, MembersChangeRequest, OpRequest, PutRequest, RangeRequest, RequestOp,
-    TreeAction, TreeError, TreeErrorKind, TreeRequest, TxnRequest,
+    DeleteRangeRequest, KvError, Limits, Member, MemberChange, MemberChangeKind,
+    MembersChangeRequest, OpRequest, PutRequest, RangeRequest, RequestOp, TreeAction, TreeError,
+    TreeErrorKind, TreeRequest, TxnRequest,
 };
 
 /// Rejects a command as a client of a member with these limits must.
 pub(crate) fn check_command(command: &Command, limits: &Limits) -> Result<(), KvError> {
-    match &command.kind {
-        None => return Err(KvError::MalformedCommand),
-        Some(CommandKind::Put(put)) => check_put(put, limits)?,
-        Some(CommandKind::DeleteRange(delete)) => check_key(&delete.key)?,
-        Some(CommandKind::Txn(txn)) => check_txn(txn, limits)?,
-        Some(CommandKind::LeaseGrant(grant)) if grant.ttl > TTL_MAX => {
+    match command {
+        Command::Put(put) => check_put(put, limits)?,
+        Command::DeleteRange(delete) => check_key(&delete.key)?,
+        Command::Txn(txn) => check_txn(txn, limits)?,
+        Command::LeaseGrant(grant) if grant.ttl > TTL_MAX => {
             return Err(KvError::LeaseTtlTooLarge { ttl: grant.ttl, limit: TTL_MAX });
         }
-        Some(CommandKind::Alarm(alarm)) => {
+        Command::Alarm(alarm) => {
             let known = (0..=2).contains(&alarm.action) && (0..=2).contains(&alarm.alarm);
             known.then_some(()).ok_or(KvError::InvalidAlarm)?;
         }
-        Some(CommandKind::MembersFound(request)) => {
-            request.members.iter().try_for_each(check_member)?
-        }
-        Some(CommandKind::MembersChange(request)) => check_changes(request)?,
-        Some(CommandKind::MemberPublish(request)) => {
+        Command::MembersFound(request) => request.members.iter().try_for_each(check_member)?,
+        Command::MembersChange(request) => check_changes(request)?,
+        Command::MemberPublish(request) => {
             check_member(request.member.as_ref().ok_or(KvError::InvalidMember)?)?;
         }
-        Some(CommandKind::Tree(request)) => check_tree(request, limits)?,
-        Some(_) => {}
+        Command::Tree(request) => check_tree(request, limits)?,
+        _ => {}
     }
     let size = command.encoded_len() as u64;
     let limit = limits.request_bytes_max;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use prost::Message;
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, CommandResponse, Compare, CompareResult, LeaseExpireRequest,
-    LeaseTimeToLiveRequest, Limits, Member, MembersFoundRequest, TargetUnion,
+    COMMANDS_VERSION, Compare, CompareResult, LeaseExpireRequest, LeaseTimeToLiveRequest, Limits,
+    Member, MembersFoundRequest, TargetUnion,
 };
 use quorate_mvcc::{RequestError, Store, TreeHistory};
 use quorate_types::{
@@ -26,7 +26,7 @@ fn id(incarnation: u64, sequence: u64) -> CommandId {
 }
 
 fn bytes(command: impl Into<Command>) -> Bytes {
-    command.into().encode_to_vec().into()
+    command.into().to_payload()
 }
 
 fn put(model: &mut Model, sequence: u64, key: &'static str) -> Option<Outcome> {
@@ -107,7 +107,7 @@ impl Pair {
     fn check(&mut self, call: &Call, limits: &Limits) {
         match call {
             Call::Write(payload) => {
-                let command = Command::decode(payload.clone()).expect("requests are commands");
+                let command = Command::decode(payload).expect("requests are commands");
                 let told = command.validate(limits);
                 assert_eq!(told, check_command(&command, limits), "{command:?}");
                 self.refused[0] += u64::from(told.is_err());
@@ -262,10 +262,10 @@ impl Pair {
         let position = LogPosition::new(Term::new(1), index);
         let entry = CommittedEntry { position, commands, membership: None };
         let mut outcomes = Vec::new();
-        self.store.apply(&[entry], &mut outcomes).expect("the engine works");
+        self.store.apply_entries(&[entry], &mut outcomes).expect("the engine works");
         let expected = self.model.apply(self.index, id, 1, payload).expect("it is new");
         let result = outcomes.pop().expect("it is new").result;
-        assert_eq!(result, expected.result, "{:?}", Command::decode(payload.clone()));
+        assert_eq!(result, expected.result, "{:?}", Command::decode(payload));
         assert_eq!(self.store.reader().revision(), self.model.revision());
         self.refused[1] += u64::from(result.is_err());
         self.refused[2] += u64::from(result.is_ok());

@@ -5,8 +5,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    CommandKind, KvError, LeaseExpireRequest, TreeAction, TreeError, TreeErrorKind, TreeEvent,
-    TreeNode, TreeRead, TreeRequest, TreeResponse, TreeTtl, TreeWait,
+    KvError, LeaseExpireRequest, TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode,
+    TreeRead, TreeRequest, TreeResponse, TreeTtl, TreeWait,
 };
 
 use super::times::Times;
@@ -271,12 +271,6 @@ impl Tree {
 }
 
 impl Model {
-    /// Rejects commands that some members do not support yet.
-    pub(super) fn check_known(&self, command: &CommandKind) -> Result<(), KvError> {
-        let is_new = matches!(command, CommandKind::Tree(_));
-        if is_new && self.cluster().version < SINCE { Err(KvError::NotKnownToAll) } else { Ok(()) }
-    }
-
     pub(super) fn tree_change(&mut self, request: &TreeRequest) -> Result<TreeResponse, KvError> {
         if matches!(request.action(), TreeAction::Get | TreeAction::Expire) {
             return Err(KvError::MalformedCommand);
@@ -428,9 +422,6 @@ fn difference(request: &TreeRequest, node: &Node) -> Option<String> {
 
 /// Largest number of bytes of a value in an error.
 const SHOWN_MAX: usize = 1_000;
-
-/// First cluster version that supports the v2 store.
-const SINCE: u32 = 2;
 
 /// Number of events that the members of a run keep.
 pub(crate) const TREE_EVENTS_MAX: u64 = 50;

@@ -1,9 +1,8 @@
 //! Valid and invalid watch responses, made by hand: one for each rule.
 
 use bytes::Bytes;
-use quorate_kv_api::{
-    CommandResponse, Event, EventType, KeySpan, KeyValue, PutRequest, RangeRequest,
-};
+use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{Event, EventType, KeySpan, KeyValue, PutRequest, RangeRequest};
 use quorate_kv_api::{PutResponse, RangeResponse, ResponseHeader};
 use quorate_mvcc::WatchBatch;
 use quorate_types::{
@@ -31,7 +30,7 @@ fn model() -> Model {
     let commands: [Command; 4] =
         [put("a", "2").into(), put("b", "3").into(), txn.into(), put("a", "5").into()];
     for (sequence, command) in (1..).zip(commands) {
-        let payload = command.encode_to_vec().into();
+        let payload = command.to_payload();
         let outcome = model.apply(sequence, id(sequence), 1, &payload);
         assert!(outcome.is_some_and(|outcome| outcome.changed));
     }
@@ -182,7 +181,7 @@ fn a_put_deleted_again_in_the_compact_revision_may_be_missing() {
     let success = vec![put("a"), put("k"), put("b"), delete.into()];
     let txn = Command::from(TxnRequest { success, ..TxnRequest::default() });
     let mut model = Model::new();
-    model.apply(1, id(1), 1, &txn.encode_to_vec().into()).expect("it is new");
+    model.apply(1, id(1), 1, &txn.to_payload()).expect("it is new");
     let event = |key| self::put(key, [2, 2, 1], "v");
     let check = |query: &WatchQuery, events: &[Event], next, fragment, compacted| {
         let batch = WatchBatch { revision: 2, fragment, ..batch(events, next) };
@@ -285,7 +284,7 @@ fn log() -> AppliedLog {
 }
 
 fn payload() -> Bytes {
-    Command::from(PutRequest::new("k", "v")).encode_to_vec().into()
+    Command::from(PutRequest::new("k", "v")).to_payload()
 }
 
 /// Returns the response to the command that makes the revision after `sequence`.

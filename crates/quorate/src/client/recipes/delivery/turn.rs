@@ -11,7 +11,8 @@ use quorate_kv_api::{LeaseGrantResponse, TxnResponse};
 use quorate_types::Instant;
 
 use super::Delivery;
-use super::compat::{self, Lock};
+use super::version_5::{self, Lock};
+use crate::client::IN_KIND;
 use crate::client::recipes::Session;
 use crate::client::recipes::limit::Limit;
 use crate::error::Error;
@@ -102,7 +103,7 @@ impl<'a> Turn<'a> {
     /// does not know that none is waiting.
     pub(super) fn holds_in_vain(&self) -> bool {
         match self.lock {
-            Some(_) => compat::is_far(self.delivery, self.stored, self.position),
+            Some(_) => version_5::is_far(self.delivery, self.stored, self.position),
             None => self.idle_from.is_some_and(|idle| self.stored < idle && idle <= self.position),
         }
     }
@@ -122,7 +123,7 @@ impl<'a> Turn<'a> {
             None => {
                 let advance = Advance { lease: self.session.lease(), position, failed };
                 let response = self.delivery.send(Some(DeliveryStep::Advance(advance))).await?;
-                response.into_command::<TxnResponse>().expect(IN_KIND).succeeded
+                TxnResponse::try_from(response).expect(IN_KIND).succeeded
             }
         };
         if !is_stored {
@@ -138,13 +139,12 @@ impl<'a> Turn<'a> {
 /// Waits until the delivery has no consumer, and becomes it. Waiting reads only the member's state.
 async fn claim(delivery: &Delivery) -> Result<Session, End> {
     let client = &delivery.client;
-    let ttl = delivery.session_seconds.max(client.seam().limits().lease_ttl_min);
+    let ttl = delivery.session_seconds.max(client.backend.limits().lease_ttl_min);
     while !is_stopped(delivery) {
         if delivery.state().await?.1.consumer == 0 {
             let asked = client.now();
             let grant = delivery.send(Some(DeliveryStep::Claim(ttl)));
-            let grant =
-                grant.then(|it| Ok(it.into_command::<LeaseGrantResponse>().expect(IN_KIND)));
+            let grant = grant.then(|it| Ok(LeaseGrantResponse::try_from(it).expect(IN_KIND)));
             let granted = Session::granted(client, grant).await?;
             if granted.id != 0 {
                 return Ok(Session::keeping(client.clone(), &granted, asked));
@@ -181,5 +181,3 @@ pub(super) fn is_stopped(delivery: &Delivery) -> bool {
 
 /// How often a waiting process checks whether it must end, or can become the consumer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-const IN_KIND: &str = "a request is answered in kind";

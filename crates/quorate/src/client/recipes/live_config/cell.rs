@@ -5,8 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use quorate_kv_api::protocol::Response;
+
 use super::LiveState;
-use crate::client::seam::{Promise, Response, TaskHandle};
+use crate::client::backend::{ResponsePromise, TaskHandle};
 use crate::error::Error;
 
 /// The state, and those that wait for the next one.
@@ -21,7 +23,7 @@ pub(super) struct LiveCell<T> {
 struct Inner<T> {
     state: LiveState<T>,
     /// Promises for a state that is newer than a given revision, by number.
-    waiting: BTreeMap<u64, Promise>,
+    waiting: BTreeMap<u64, ResponsePromise>,
     /// The number of the next promise.
     number: u64,
     end: Option<End>,
@@ -63,7 +65,7 @@ impl<T> LiveCell<T> {
         let waiting = std::mem::take(&mut inner.waiting);
         drop(inner);
         for promise in waiting.into_values() {
-            promise.keep(Ok(Response::Done));
+            promise(Ok(Response::Done));
         }
     }
 
@@ -99,9 +101,9 @@ impl End {
 }
 
 /// Without an error, dropping the promise reports that the member has stopped.
-fn give_up(promise: Promise, error: Option<Error>) {
+fn give_up(promise: ResponsePromise, error: Option<Error>) {
     if let Some(error) = error {
-        promise.keep(Err(error));
+        promise(Err(error));
     }
 }
 
@@ -113,13 +115,13 @@ pub(super) struct Waiting<'a, T> {
 
 impl<'a, T> Waiting<'a, T> {
     /// Fulfills `promise` as soon as the state is newer than the revision `after`.
-    pub(super) fn new(shared: &'a LiveCell<T>, after: i64, promise: Promise) -> Self {
+    pub(super) fn new(shared: &'a LiveCell<T>, after: i64, promise: ResponsePromise) -> Self {
         let mut inner = shared.inner.lock();
         let number = inner.number;
         inner.number += 1;
         if inner.state.revision > after {
             drop(inner);
-            promise.keep(Ok(Response::Done));
+            promise(Ok(Response::Done));
         } else if let Some(end) = &inner.end {
             let error = end.error();
             drop(inner);

@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::KeyValue;
 use quorate_types::Instant;
+use quorate_types::Task;
 
 use super::LiveState;
 use super::cell::LiveCell;
 use crate::client::recipes::RecipeError;
 use crate::client::recipes::follow::{Followed, Follower};
-use crate::client::seam::Task;
 use crate::error::Error;
 
 /// Parses a value, or returns the reason why it cannot.

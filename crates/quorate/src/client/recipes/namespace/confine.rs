@@ -1,49 +1,40 @@
 //! Requests into a namespace: the prefix is added to their keys.
 
 use bytes::Bytes;
-use quorate_kv_api::{CommandRequest as _, KeySpan, NativeCommand, prefix_end};
-use quorate_mvcc::NativeQuery;
+use quorate_kv_api::protocol::{Command, Query, ViewQuery};
+use quorate_kv_api::{CommandRequest as _, KeySpan, KvError, prefix_end};
 
-use crate::client::seam::Request;
-
-/// Adds the prefix to every key of a request.
-pub(super) fn request(prefix: &Bytes, request: &mut Request) {
-    match request {
-        Request::Write(command) => {
-            command.visit_keys(&mut |key, range_end| visited(prefix, key, range_end));
-        }
-        Request::Range(read) => span(prefix, &mut read.range.key, &mut read.range.range_end),
-        Request::ReadTxn(txn) => {
-            txn.visit_keys(&mut |key, range_end| visited(prefix, key, range_end));
-        }
-        Request::Watch(query) | Request::WatchNow(query) => watched(prefix, &mut query.span),
-        // These have no keys, or are about the whole store.
-        Request::Hash(_)
-        | Request::LeaseTimeToLive(_)
-        | Request::Leases
-        | Request::Alarms
-        | Request::Members
-        | Request::Swept(_)
-        | Request::Tree(_)
-        | Request::TreeWait(_) => {}
-    }
-}
-
-pub(super) fn native_command(prefix: &Bytes, command: &mut NativeCommand) {
+/// Adds the prefix to every key of a command.
+pub(super) fn command(prefix: &Bytes, command: &mut Command) -> Result<(), KvError> {
     command.visit_keys(&mut |key, range_end| visited(prefix, key, range_end));
+    if matches!(command, Command::Tree(_)) { Err(KvError::NoTreeInNamespace) } else { Ok(()) }
 }
 
-/// Returns `None` for a query that this function does not know, which must not pass unconfined.
-pub(super) fn native_query(prefix: &Bytes, mut query: NativeQuery) -> Option<NativeQuery> {
-    match &mut query {
-        NativeQuery::History(query) => watched(prefix, &mut query.span),
-        NativeQuery::Diff(query) => watched(prefix, &mut query.span),
-        NativeQuery::Usage { prefix: inner, .. } => *inner = key(prefix, inner),
-        NativeQuery::Delivery(inner) => *inner = key(prefix, inner),
-        NativeQuery::RevisionAt(_) => {}
-        _ => return None,
+/// Adds the prefix to every key of a query.
+pub(super) fn query(prefix: &Bytes, query: &mut Query) -> Result<(), KvError> {
+    match query {
+        Query::Range(read) => span(prefix, &mut read.range.key, &mut read.range.range_end),
+        Query::ReadTxn(txn) => txn.visit_keys(&mut |key, end| visited(prefix, key, end)),
+        Query::Watch(query) | Query::WatchNow(query) => watched(prefix, &mut query.span),
+        Query::View(ViewQuery::History(query)) => watched(prefix, &mut query.span),
+        Query::View(ViewQuery::Diff(query)) => watched(prefix, &mut query.span),
+        Query::View(ViewQuery::Usage { prefix: inner, .. } | ViewQuery::Delivery(inner)) => {
+            *inner = key(prefix, inner)
+        }
+        Query::Known(inner) => self::query(prefix, inner)?,
+        Query::Tree(_) | Query::TreeWait(_) => return Err(KvError::NoTreeInNamespace),
+        // These have no keys, or are about the whole store.
+        Query::Hash(_)
+        | Query::LeaseTimeToLive(_)
+        | Query::Leases
+        | Query::Alarms
+        | Query::Members
+        | Query::GarbageCollection(_)
+        | Query::Auth(_)
+        | Query::HealthReport
+        | Query::View(ViewQuery::RevisionAt(_)) => {}
     }
-    Some(query)
+    Ok(())
 }
 
 /// Confines a single key or a range.

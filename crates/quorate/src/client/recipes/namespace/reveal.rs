@@ -1,10 +1,8 @@
 //! Responses from a namespace: the prefix is removed from their keys.
 
 use bytes::Bytes;
-use quorate_kv_api::{CommandResponse, DeleteRangeResponse, KeyValue, OpResponse, TxnResponse};
-use quorate_mvcc::NativeResponse;
-
-use crate::client::seam::Response;
+use quorate_kv_api::protocol::{CommandResponse, Response};
+use quorate_kv_api::{DeleteRangeResponse, KeyValue, OpResponse, TxnResponse};
 
 /// Removes the prefix from every key of a response.
 pub(super) fn response(prefix: &Bytes, response: &mut Response) {
@@ -18,28 +16,29 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
                 values(prefix, &mut event.prev_kv);
             }
         }
-        // These have no keys.
-        Response::Hash(_) | Response::Leases(_) | Response::TreeNews(_) | Response::Done => {}
-    }
-}
-
-pub(super) fn native_response(prefix: &Bytes, response: &mut NativeResponse) {
-    match response {
-        NativeResponse::History(page) => {
+        Response::History(page) => {
             for change in &mut page.changes {
                 key(prefix, &mut change.key);
                 values(prefix, change.before.iter_mut().chain(&mut change.after));
             }
         }
-        NativeResponse::Diff(page) => {
+        Response::Diff(page) => {
             page.next.iter_mut().for_each(|next| key(prefix, next));
             for difference in &mut page.differences {
                 key(prefix, &mut difference.key);
                 values(prefix, difference.before.iter_mut().chain(&mut difference.after));
             }
         }
-        NativeResponse::Usage(all) => all.iter_mut().for_each(|it| key(prefix, &mut it.prefix)),
-        _ => {}
+        Response::Usage(all) => all.iter_mut().for_each(|it| key(prefix, &mut it.prefix)),
+        Response::Unconfirmed(response) => self::response(prefix, response),
+        // These have no keys.
+        Response::Hash(_)
+        | Response::Leases(_)
+        | Response::TreeNews(_)
+        | Response::Auth(_)
+        | Response::RevisionAt(_)
+        | Response::Delivery(_)
+        | Response::Done => {}
     }
 }
 
@@ -49,7 +48,15 @@ fn command(prefix: &Bytes, response: &mut CommandResponse) {
         CommandResponse::DeleteRange(deleted) => values(prefix, &mut deleted.prev_kvs),
         CommandResponse::Txn(response) => txn(prefix, response),
         // Only commands about keys have keys in their responses.
-        _ => {}
+        CommandResponse::Compaction(_)
+        | CommandResponse::LeaseGrant(_)
+        | CommandResponse::LeaseRevoke(_)
+        | CommandResponse::LeaseKeepAlive(_)
+        | CommandResponse::Alarm(_)
+        | CommandResponse::Members(_)
+        | CommandResponse::Tree(_)
+        | CommandResponse::Restore(_)
+        | CommandResponse::Header(_) => {}
     }
 }
 

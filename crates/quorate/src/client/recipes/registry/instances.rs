@@ -118,9 +118,9 @@ impl Iterator for Instances {
     type Item = Result<InstanceChange, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let seam = self.client.seam();
+        let runtime = self.client.runtime();
         let mut told = None;
-        seam.block_on(None, &mut |context| self.poll(context).map(|next| told = next));
+        runtime.wait(None, &mut |context| self.poll(context).map(|next| told = next));
         told
     }
 }

@@ -1,11 +1,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message as _;
-use quorate_kv_api::{
-    COMMANDS_VERSION, Caller, Command, Member, MembersFoundRequest, NativeCommand, Proposal,
-    PutRequest,
-};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{COMMANDS_VERSION, Member, MembersFoundRequest, PutRequest};
 use quorate_mvcc::{Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_types::{
@@ -40,7 +37,7 @@ impl Leader {
     }
 
     fn command(&mut self, command: impl Into<Command>) {
-        self.apply(command.into().encode_to_vec().into());
+        self.apply(command.into().to_payload());
     }
 
     fn apply(&mut self, payload: Bytes) {
@@ -49,7 +46,7 @@ impl Leader {
         let commands = vec![LoggedCommand { id, floor: sequence, payload }];
         let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
         let entry = CommittedEntry { position, commands, membership: None };
-        self.store.apply(&[entry], &mut Vec::new()).expect("memory does not fail");
+        self.store.apply_entries(&[entry], &mut Vec::new()).expect("memory does not fail");
     }
 
     /// Runs with clocks that are wrong by so many hours, the first its own. Returns how many hours
@@ -64,8 +61,8 @@ impl Leader {
             self.history.set_other_clocks(errors[1..].iter().map(time).collect());
             let now = Instant::ZERO + HOUR * self.hour;
             let work = self.history.step(now, true, || time(&errors[0])).expect("readable");
-            let mark = NativeCommand::MarkTime(work.mark.expect("a key has changed"));
-            self.apply(Proposal::of_native(&mark, Caller::application()));
+            let mark = Command::MarkTime(work.mark.expect("a key has changed"));
+            self.apply(mark.to_payload());
             work.compaction.into_iter().for_each(|compaction| self.command(compaction));
         }
         let reader = self.store.reader();

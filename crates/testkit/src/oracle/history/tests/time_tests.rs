@@ -39,7 +39,7 @@ fn check_read(call: Call, found: Found, times: (u64, u64), expected: Option<&str
         .zip(&answers)
         .map(|(command, (sequence, response))| {
             let answer = Answer { result: Ok(response.clone()), ..answer(*sequence) };
-            let call = Call::Write(command.encode_to_vec().into());
+            let call = Call::Write(command.to_payload());
             record(call, (sequence * 20 - 10, sequence * 20), Ending::Answered(answer))
         })
         .collect();
@@ -90,7 +90,7 @@ fn an_alarm_exists_once_it_was_raised() {
 fn state_without_a_revision_does_not_go_back_between_reads() {
     let (grant, granted) = commands()[0].clone();
     let log = log_of(std::slice::from_ref(&grant), &[(1, granted)]);
-    let write = record(Call::Write(grant.encode_to_vec().into()), (0, 10), Ending::Unknown);
+    let write = record(Call::Write(grant.to_payload()), (0, 10), Ending::Unknown);
     let list = |leases: &[i64], times| {
         let header = ResponseHeader::at(1);
         let leases = leases.iter().map(|id| LeaseStatus { id: *id }).collect();
@@ -110,7 +110,7 @@ fn compacted_revisions_can_be_read_until_the_compaction() {
     let log = log_of(&[put("k", "a"), put("k", "b"), compact.clone()], &[(3, response.clone())]);
     let check = |serializable, is_found, times, expected| {
         let compacted = Answer { result: Ok(response.clone()), ..answer(3) };
-        let call = Call::Write(compact.encode_to_vec().into());
+        let call = Call::Write(compact.to_payload());
         let range = RangeRequest { revision: 2, serializable, ..RangeRequest::key("k") };
         let header = ResponseHeader::at(3);
         let kvs = vec![kv("k", [2, 2, 1], "a")];
@@ -148,7 +148,7 @@ fn writes_without_a_revision_have_a_position_in_time() {
     let log = log_of(&[delete("a"), delete("b")], &[(1, nothing()), (2, nothing())]);
     let call = |key, sequence, times| {
         let answer = Answer { result: Ok(nothing()), ..answer(sequence) };
-        record(Call::Write(delete(key).encode_to_vec().into()), times, Ending::Answered(answer))
+        record(Call::Write(delete(key).to_payload()), times, Ending::Answered(answer))
     };
     check_log(&[call("b", 2, (0, 10)), call("a", 1, (10, 20))], &log, None);
     check_log(&[call("b", 2, (0, 10)), call("a", 1, (11, 20))], &log, Some("real-time-order"));

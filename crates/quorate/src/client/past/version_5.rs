@@ -2,11 +2,11 @@
 
 use std::future::poll_fn;
 
-use quorate_kv_api::{KvError, NativeCommand, RestoreRequest};
+use quorate_kv_api::protocol::RestoreResponse;
+use quorate_kv_api::{KvError, RestoreRequest};
 
 use super::Keys;
 use crate::client::Client;
-use crate::client::seam::Response;
 use crate::error::Error;
 
 /// Makes a restore that has nothing to skip, and refuses any other.
@@ -14,7 +14,7 @@ pub(super) async fn restore(
     client: &Client,
     keys: Keys,
     request: RestoreRequest,
-) -> Result<Response, Error> {
+) -> Result<RestoreResponse, Error> {
     for _ in 0..ATTEMPTS_MAX {
         let now = client.confirm_revision().await?;
         let mut differences = client.diff(keys.clone(), now, request.revision);
@@ -24,8 +24,7 @@ pub(super) async fn restore(
             }
         }
         let unchanged_since = request.unchanged_since.or(Some(now));
-        let command = NativeCommand::Restore(RestoreRequest { unchanged_since, ..request.clone() });
-        match client.write_native(command).await {
+        match client.write(RestoreRequest { unchanged_since, ..request.clone() }).await {
             Err(Error::Refused(KvError::ChangedSince { .. }))
                 if request.unchanged_since.is_none() => {}
             other => return other,

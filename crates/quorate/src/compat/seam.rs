@@ -1,28 +1,56 @@
-//! The interface between handles and a member.
+//! The released interface between handles and a member. Applications do not need this module.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_kv_api::protocol::{self, Query};
 use quorate_kv_api::{
     AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandResponse, Constraint, KeySpan,
     KvError, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits,
-    NativeCommand, RangeRequest, RangeResponse, ResponseHeader, TreeRead, TreeWait, TxnRequest,
+    NativeCommand, RangeResponse, ResponseHeader, StoreHash, TreeNews, TreeRead, TreeWait,
+    TxnRequest, WatchQuery,
 };
-use quorate_mvcc::{
-    NativeQuery, NativeResponse, Operation, StoreHash, TreeNews, WatchBatch, WatchQuery,
-};
-pub use quorate_raft_node::driver::Task;
+pub use quorate_kv_api::{Read, WatchAnswer};
+use quorate_mvcc::{NativeQuery, NativeResponse, Operation};
 use quorate_types::Instant;
+pub use quorate_types::Task;
 
+pub use crate::client::backend::{TaskHandle, Unique, WatchPermit, is_local_txn};
 use crate::client::known::Known;
 use crate::client::pending::Pending;
 pub use crate::client::pending::Wait;
 use crate::error::Error;
+// Version 0.1.0 exported these here.
+#[doc(hidden)]
+pub use {
+    super::simulation::KvMachine, crate::member::maintenance::membership::MemberFacts,
+    crate::member::space_quota::SpaceQuota, quorate_mvcc::LessorTiming,
+};
+
+use super::simulation::MaintenanceWork;
+use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 use crate::status::{Consensus, Status};
+
+/// The former name of [`Maintenance`].
+#[deprecated(since = "0.1.1", note = "use `simulation::Maintenance`")]
+pub type Housekeeper = Maintenance;
+
+/// The former name of [`MaintenanceConfig`].
+#[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceConfig`")]
+pub type HousekeeperConfig = MaintenanceConfig;
+
+/// The former name of [`MaintenanceWork`].
+#[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceWork`")]
+pub type Chores = MaintenanceWork;
+
+/// The former name of [`WatchPermit`].
+#[deprecated(since = "0.1.1", note = "use `WatchPermit`")]
+pub type WatchPlace = WatchPermit;
 
 /// A request that was validated against the limits of its member.
 #[derive(Clone, Debug, PartialEq)]
+#[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub enum Request {
     /// A change to be replicated.
     Write(Command),
@@ -74,43 +102,9 @@ impl Request {
     }
 }
 
-/// Returns whether a read-only transaction is served from the member's own state, without a quorum:
-/// it contains reads, and all of them are `serializable`.
-///
-/// ```
-/// use quorate::api::{RangeRequest, TxnRequest};
-/// use quorate::seam::is_local_txn;
-/// let read = RangeRequest { serializable: true, ..RangeRequest::key("k") };
-/// let txn = TxnRequest { success: vec![read.into()], ..TxnRequest::default() };
-/// assert!(is_local_txn(&txn) && !is_local_txn(&TxnRequest::default()));
-/// ```
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M191))]
-pub fn is_local_txn(txn: &TxnRequest) -> bool {
-    txn.is_serializable()
-}
-
-/// A read of a range of keys.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Read {
-    /// The keys; they are read from the member's own state if the request is `serializable`.
-    pub range: RangeRequest,
-    /// The minimum revision of the member's own state, for a `serializable` range.
-    pub at_least: Option<i64>,
-    /// Whether a leader may answer under its leader lease, unless the range is `serializable`.
-    pub by_clock: bool,
-    /// Whether the keys beyond the limit are ignored. The count is then the number of returned
-    /// keys.
-    pub is_part: bool,
-}
-
-impl From<RangeRequest> for Read {
-    fn from(range: RangeRequest) -> Self {
-        Self { range, at_least: None, by_clock: false, is_part: false }
-    }
-}
-
 /// The response to a [`Request`], of the corresponding kind.
 #[derive(Clone, Debug, PartialEq)]
+#[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub enum Response {
     /// The response to a command, or to a read-only transaction or a list of alarms.
     Command(CommandResponse),
@@ -170,16 +164,8 @@ impl<T: Into<CommandResponse>> From<T> for Response {
     }
 }
 
-/// The next part of a watch.
-#[derive(Clone, Debug, PartialEq)]
-pub struct WatchAnswer {
-    /// The header that every response has.
-    pub header: ResponseHeader,
-    /// The events, and the position of the watch after them.
-    pub batch: WatchBatch,
-}
-
 /// The interface of a member for its handles.
+#[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub trait Seam: Send + Sync {
     /// Starts a request, which takes effect or fails even if the returned handle is dropped. It
     /// completes at the latest a little after `timeout`.
@@ -326,73 +312,8 @@ pub trait Seam: Send + Sync {
     fn promise(&self) -> (Promise, Pending<Response>);
 }
 
-/// The handle of a task on a member. Dropping it cancels the task.
-#[must_use = "dropping this cancels the task"]
-pub struct TaskHandle(Option<Box<dyn FnOnce() + Send + Sync>>);
-
-impl std::fmt::Debug for TaskHandle {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TaskHandle").finish_non_exhaustive()
-    }
-}
-
-impl TaskHandle {
-    /// Creates the handle of a task that is cancelled by calling `withdraw`; for implementations of
-    /// [`Seam`].
-    pub fn new(withdraw: impl FnOnce() + Send + Sync + 'static) -> Self {
-        Self(Some(Box::new(withdraw)))
-    }
-
-    /// Lets the task run to its end.
-    pub fn detach(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for TaskHandle {
-    fn drop(&mut self) {
-        if let Some(withdraw) = self.0.take() {
-            withdraw();
-        }
-    }
-}
-
-/// A reservation of one of the watches that a member allows. Dropping it releases the reservation.
-pub struct WatchPermit(#[expect(dead_code, reason = "held to be dropped")] Box<dyn Send + Sync>);
-
-impl std::fmt::Debug for WatchPermit {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WatchPermit").finish_non_exhaustive()
-    }
-}
-
-impl WatchPermit {
-    /// Creates a reservation that lasts until `held` is dropped.
-    pub fn new(held: impl Send + Sync + 'static) -> Self {
-        Self(Box::new(held))
-    }
-}
-
-/// A name that is never used again; see [`Seam::unique`]. It is displayed as hexadecimal digits and
-/// hyphens.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Unique {
-    /// The member.
-    pub member: u64,
-    /// The incarnation of the member: drawn at random at each opening, so that names are not reused
-    /// after a loss of data.
-    pub life: u64,
-    /// The number of the name within that incarnation.
-    pub number: u64,
-}
-
-impl std::fmt::Display for Unique {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:016x}-{:x}-{:x}", self.member, self.life, self.number)
-    }
-}
-
 /// The sending end of [`Seam::promise`]. If it is dropped, the receiver gets [`Error::Stopped`].
+#[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub struct Promise(Box<dyn FnOnce(Result<Response, Error>) + Send>);
 
 impl std::fmt::Debug for Promise {
@@ -410,5 +331,81 @@ impl Promise {
     /// Fulfills the promise with `result`.
     pub fn keep(self, result: Result<Response, Error>) {
         (self.0)(result);
+    }
+}
+
+/// Returns the command as the error if the request is a write.
+impl TryFrom<Request> for Query {
+    type Error = Command;
+
+    fn try_from(request: Request) -> Result<Self, Command> {
+        Ok(match request {
+            Request::Write(command) => return Err(command),
+            Request::Swept(revision) => Self::GarbageCollection(revision),
+            Request::Range(read) => Self::Range(read),
+            Request::ReadTxn(txn) => Self::ReadTxn(txn),
+            Request::Hash(revision) => Self::Hash(revision),
+            Request::LeaseTimeToLive(request) => Self::LeaseTimeToLive(request),
+            Request::Leases => Self::Leases,
+            Request::Alarms => Self::Alarms,
+            Request::Members => Self::Members,
+            Request::Watch(query) => Self::Watch(query),
+            Request::WatchNow(query) => Self::WatchNow(query),
+            Request::Tree(read) => Self::Tree(read),
+            Request::TreeWait(wait) => Self::TreeWait(wait),
+        })
+    }
+}
+
+/// Returns the query unchanged as the error if no request stands for it.
+impl TryFrom<Query> for Request {
+    type Error = Query;
+
+    fn try_from(query: Query) -> Result<Self, Query> {
+        Ok(match query {
+            Query::GarbageCollection(revision) => Self::Swept(revision),
+            Query::Range(read) => Self::Range(read),
+            Query::ReadTxn(txn) => Self::ReadTxn(txn),
+            Query::Hash(revision) => Self::Hash(revision),
+            Query::LeaseTimeToLive(request) => Self::LeaseTimeToLive(request),
+            Query::Leases => Self::Leases,
+            Query::Alarms => Self::Alarms,
+            Query::Members => Self::Members,
+            Query::Watch(query) => Self::Watch(query),
+            Query::WatchNow(query) => Self::WatchNow(query),
+            Query::Tree(read) => Self::Tree(read),
+            Query::TreeWait(wait) => Self::TreeWait(wait),
+            other => return Err(other),
+        })
+    }
+}
+
+impl Response {
+    /// Converts the response to a request. Applications must not use this.
+    #[doc(hidden)]
+    pub fn from_present(response: protocol::Response) -> Self {
+        match response {
+            protocol::Response::Command(response) => Self::Command(response.into()),
+            protocol::Response::Range(range) => Self::Range(range),
+            protocol::Response::Hash(hash) => Self::Hash(hash),
+            protocol::Response::LeaseTimeToLive(found) => Self::LeaseTimeToLive(found),
+            protocol::Response::Leases(leases) => Self::Leases(leases),
+            protocol::Response::Watch(batch) => Self::Watch(batch),
+            protocol::Response::TreeNews(news) => Self::TreeNews(news),
+            _ => Self::Done,
+        }
+    }
+
+    pub(super) fn into_present(self) -> protocol::Response {
+        match self {
+            Self::Command(response) => protocol::Response::Command(response.into()),
+            Self::Range(range) => protocol::Response::Range(range),
+            Self::Hash(hash) => protocol::Response::Hash(hash),
+            Self::LeaseTimeToLive(found) => protocol::Response::LeaseTimeToLive(found),
+            Self::Leases(leases) => protocol::Response::Leases(leases),
+            Self::Watch(batch) => protocol::Response::Watch(batch),
+            Self::TreeNews(news) => protocol::Response::TreeNews(news),
+            Self::Done => protocol::Response::Done,
+        }
     }
 }

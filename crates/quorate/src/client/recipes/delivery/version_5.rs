@@ -2,20 +2,20 @@
 //! key, and the consumer is the holder of a lock.
 
 use bytes::Bytes;
+use quorate_kv_api::HoldRequest;
 use quorate_kv_api::delivery::{CONSUMER, POSITION, Position, failed_key};
-use quorate_kv_api::{HoldRequest, NativeCommand};
+use quorate_kv_api::protocol::CommandResponse;
 
 use super::Delivery;
 use crate::client::pending::Pending;
 use crate::client::recipes::{Guard, Mutex, Session};
 use crate::client::request::{mod_revision, put};
-use crate::client::seam::Response;
 use crate::error::Error;
 
-pub(super) fn create(delivery: &Delivery) -> Pending<Response> {
+pub(super) fn create(delivery: &Delivery) -> Pending<CommandResponse> {
     let key = delivery.key(POSITION);
     let hold = HoldRequest { key, revisions_max: delivery.held_revisions_max };
-    delivery.client.write_native(NativeCommand::HoldHistory(hold))
+    delivery.client.write(hold).then(|header| Ok(header.into()))
 }
 
 pub(super) async fn seek(delivery: &Delivery, revision: i64) -> Result<(), Error> {

@@ -1,0 +1,7 @@
+//! Released names and signatures, as adapters to the present ones.
+
+#![allow(deprecated, reason = "this module defines the deprecated items")]
+
+mod client;
+pub mod seam;
+pub(crate) mod simulation;

@@ -1,0 +1,89 @@
+//! Commands on their way to consensus, and the limits that this member enforces for them.
+
+use std::time::Duration;
+
+use quorate_kv_api::protocol::{Command, Response};
+use quorate_kv_api::{AUTH_VERSION, KvError};
+use quorate_mvcc::Operation;
+
+use super::MemberBackend;
+use crate::client::backend::{Backend as _, Runtime as _};
+use crate::client::pending::Pending;
+use crate::error::Error;
+use crate::member::Answer;
+use crate::member::admission::Rates;
+use crate::member::space_quota::SpaceQuota;
+
+impl MemberBackend {
+    /// Proposes a command, unless this member refuses it.
+    pub(super) fn write(
+        &self,
+        mut command: Command,
+        timeout: Duration,
+    ) -> Result<Pending<Response>, Error> {
+        let counted = self.counted_write(&mut command)?;
+        self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
+        let payload = command.to_payload_of(self.caller());
+        let proposed = self.member.driver.propose(command.name(), payload, timeout);
+        Ok(self.pending(proposed, |member, answer: Answer| Ok(member.signed(answer?.into()))))
+    }
+
+    /// Returns the write that a command counts as for the quota and for rates, if that is another.
+    fn counted_write(&self, command: &mut Command) -> Result<Option<Command>, Error> {
+        let member = &self.member;
+        let counted = member.space_quota.counted_write(&*member.reader()?, command);
+        if let Command::GuardedRestore(request) = command {
+            member.measure_room();
+            // Counting a restore takes time, and one cannot be much larger than the state.
+            let room = member.room.measured.lock().bytes();
+            let room = room.filter(|room| room / 8 <= member.size());
+            request.room = request.room.into_iter().chain(room).min();
+        }
+        counted.map_err(|error| member.read_error(error))
+    }
+
+    fn check_write(&self, command: &Command, timeout: Duration) -> Result<(), Error> {
+        let member = &self.member;
+        if !member.has_room_for(command.space_cost()) || !member.has_room_for_copies(command)? {
+            return Err(KvError::NoSpace.into());
+        }
+        let is_full = member.space_quota.lacks_room(command, || member.size_for_quota());
+        if !self.caller().is_application() {
+            self.caller().validate()?;
+            // The state machine decides, once all members support that. A caller without the
+            // permission raises no alarm.
+            let reader = member.reader()?;
+            if is_full || reader.members().version().max(command.since()) < AUTH_VERSION {
+                self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
+            }
+        }
+        if is_full {
+            // If it is lost, the next write raises it again.
+            let _abandoned = member.propose(&SpaceQuota::alarm_command(member.member_id), timeout);
+            return Err(KvError::NoSpace.into());
+        }
+        self.check_prefixes(command)
+    }
+
+    /// Checks the old versions of the prefixes of a command, and counts it against their writes per
+    /// second.
+    fn check_prefixes(&self, command: &Command) -> Result<(), Error> {
+        let Ok(reader) = self.member.reader() else { return Ok(()) };
+        let Some(prefixes) = reader.limited_prefixes() else { return Ok(()) };
+        let size = || self.member.size_for_quota();
+        let share = self.member.space_quota.check_old_versions(&reader, command, size);
+        let rates = Rates::of(&prefixes, command);
+        if rates.is_empty() && share.is_ok() {
+            return Ok(());
+        }
+        // A caller without the permission must not use up the writes of others. The state machine
+        // refuses it, unless a grant is on its way to this member.
+        let caller = self.caller();
+        let is_denied = || reader.authorized(caller, Operation::Apply(command), || Ok(())).is_err();
+        if !caller.is_application() && is_denied() {
+            return Ok(());
+        }
+        share.map_err(|error| self.member.read_error(error))?;
+        Ok(self.member.admission.admit_write(&rates, self.now())?)
+    }
+}

@@ -1,0 +1,63 @@
+//! The runtime of a member's clients: its clock and its threads.
+
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use quorate_kv_api::protocol::Response;
+use quorate_raft_node::driver::{Deadline, block_on, completion, wake};
+use quorate_types::Instant;
+use quorate_types::Task;
+
+use super::MemberBackend;
+use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
+use crate::client::pending::Pending;
+use crate::error::Error;
+
+impl Runtime for MemberBackend {
+    fn now(&self) -> Instant {
+        self.member.driver.now()
+    }
+
+    fn sleep(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+
+    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+        let timers = match kind {
+            TaskKind::Own => self.member.timers.clone(),
+            TaskKind::Foreign => self.member.foreign_tasks.timers(&self.member.timers).clone(),
+        };
+        let number = timers.spawn(task);
+        TaskHandle::new(move || timers.withdraw(number))
+    }
+
+    fn wait(
+        &self,
+        until: Option<Instant>,
+        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
+    ) -> bool {
+        let now = self.now();
+        let deadline =
+            until.map_or(Deadline::NEVER, |until| Deadline::after(until.saturating_since(now)));
+        block_on(deadline, poll)
+    }
+
+    fn wake(&self, waker: Waker) {
+        wake(waker);
+    }
+
+    fn unique(&self) -> Unique {
+        Unique {
+            member: self.member.member_id.get(),
+            life: self.member.birth,
+            number: self.member.uniques.fetch_add(1, Ordering::Relaxed),
+        }
+    }
+
+    fn promise(&self) -> (ResponsePromise, Pending<Response>) {
+        let (completer, completion) = completion();
+        let promise: ResponsePromise = Box::new(move |result| completer.complete(Ok(result)));
+        (promise, self.pending(completion, |_, result: Result<Response, Error>| result))
+    }
+}

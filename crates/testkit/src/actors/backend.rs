@@ -1,0 +1,189 @@
+//! The simulated member behind an actor's client.
+
+use std::future::Future as _;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use quorate::backend::{
+    Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, Wait, WatchPermit,
+};
+use quorate::error::KvError;
+use quorate::monitoring::{Consensus, Status};
+use quorate::settings::Limits;
+use quorate::simulation::Rates;
+use quorate::{Client, Error, Pending};
+use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan};
+use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion, wake};
+use quorate_types::{Instant, Task};
+
+use super::stage::{Ask, Asked, Stage, current};
+
+/// One incarnation of a member.
+#[derive(Clone)]
+pub(crate) struct SimulatedMember {
+    stage: Arc<Stage>,
+    place: usize,
+    life: u64,
+    limits: Limits,
+    caller: Caller,
+}
+
+impl SimulatedMember {
+    pub(crate) fn new(stage: Arc<Stage>, place: usize, life: u64) -> Self {
+        Self { stage, place, life, limits: Limits::default(), caller: Caller::default() }
+    }
+
+    /// Asks the simulator, and returns the wait for its response.
+    fn ask<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(Completer<Result<T, Error>>) -> Ask,
+    ) -> Pending<T> {
+        let (completer, completion) = completion();
+        self.stage.ask(ask(completer));
+        Pending::waiting(Box::new(Turns(completion)))
+    }
+
+    fn call(&self, request: Asked, timeout: Duration) -> Pending<Response> {
+        let Self { place, life, caller, .. } = self.clone();
+        self.ask(|completer| Ask::Request { place, life, caller, request, timeout, completer })
+    }
+}
+
+impl Backend for SimulatedMember {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        if let Some((prefixes, admission)) = self.stage.admission(self.place, self.life)
+            && let Err(refused) = admission.admit_write(&Rates::of(&prefixes, &command), self.now())
+        {
+            return Pending::ready(Err(refused.into()));
+        }
+        self.call(Asked::Command(command), timeout)
+    }
+
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        let Self { place, life, caller, .. } = self.clone();
+        match query {
+            Query::Known(query) => self.query(*query, timeout),
+            Query::Auth(query) => {
+                self.ask(|completer| Ask::Users { place, life, caller, query, completer })
+            }
+            Query::View(query) => {
+                self.ask(|completer| Ask::Query { place, life, caller, query, completer })
+            }
+            Query::HealthReport => {
+                self.stage.ask(Ask::HealthReport { place, life });
+                Pending::ready(Ok(Response::Done))
+            }
+            query => self.call(Asked::Query(query), timeout),
+        }
+    }
+
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        match span.zip(self.stage.admission(self.place, self.life)) {
+            Some((span, (prefixes, admission))) => admission.admit_watch(&prefixes, span),
+            // Actors have few watches, so a member has no limit.
+            None => Ok(WatchPermit::new(())),
+        }
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        let Self { place, life, .. } = *self;
+        let Some((_, timeout)) = seen else {
+            return self.ask(|completer| Ask::Status { place, life, completer });
+        };
+        let client = Client::over(Arc::new(self.clone()), Arc::new(self.clone()), timeout);
+        let pause = client.after(STATUS_POLL_INTERVAL);
+        Pending::steps(client.runtime(), async move {
+            pause.await?;
+            client.status().await
+        })
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        Arc::new(Self { caller: self.caller.narrowed(constraint), ..self.clone() })
+    }
+
+    fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    fn cluster_version(&self) -> u32 {
+        COMMANDS_VERSION
+    }
+}
+
+impl Runtime for SimulatedMember {
+    fn now(&self) -> Instant {
+        self.stage.seen(|seen| seen.now)
+    }
+
+    fn sleep(&self, duration: Duration) {
+        let (stage, actor) = current();
+        stage.sleep(actor, duration);
+    }
+
+    fn spawn(&self, _kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+        let stage = self.stage.clone();
+        let number = self.stage.leave_task(self.place, self.life, task);
+        TaskHandle::new(move || stage.ask(Ask::Withdrawal { number }))
+    }
+
+    fn wait(
+        &self,
+        until: Option<Instant>,
+        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
+    ) -> bool {
+        let (stage, actor) = current();
+        stage.block_on(actor, until, poll).is_some()
+    }
+
+    fn wake(&self, waker: Waker) {
+        wake(waker);
+    }
+
+    fn unique(&self) -> Unique {
+        Unique { member: self.place as u64 + 1, life: self.life, number: self.stage.count() }
+    }
+
+    fn promise(&self) -> (ResponsePromise, Pending<Response>) {
+        let (completer, completion) = completion();
+        let promise: ResponsePromise = Box::new(move |result| completer.complete(result));
+        (promise, Pending::waiting(Box::new(Turns(completion))))
+    }
+}
+
+/// A future that yields the turn while it waits.
+struct Turns<T>(Completion<Result<T, Error>>);
+
+impl<T: Send> Turns<T> {
+    fn wait_until(&mut self, until: Option<Instant>) -> Option<Result<T, Error>> {
+        let (stage, actor) = current();
+        stage.block_on(actor, until, |context| self.poll(context))
+    }
+}
+
+impl<T: Send> Wait<T> for Turns<T> {
+    fn wait(mut self: Box<Self>) -> Result<T, Error> {
+        self.wait_until(None).expect("there is no time limit")
+    }
+
+    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
+        let (stage, _) = current();
+        self.wait_until(Some(stage.seen(|seen| seen.now) + timeout))
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
+        Pin::new(&mut self.0)
+            .poll(context)
+            .map(|answer| answer.unwrap_or_else(|Abandoned| Err(Error::Stopped(StopCause::Closed))))
+    }
+}
+
+/// A simulated member does not notify of changes, so its status is read this often.
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(5);
