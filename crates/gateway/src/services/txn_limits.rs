@@ -2,11 +2,12 @@
 //! bytes in a message and hundreds of bytes in memory.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt as _, stream};
 use http::Request;
-use http_body::{Body as HttpBody, Frame};
+use http_body::{Body as _, Frame};
+use http_body_util::{BodyStream, StreamBody};
 use quorate::api::TxnRequest;
 use quorate::settings::Limits;
 use tonic::Status;
@@ -32,7 +33,8 @@ impl TxnLimits {
         let message = begun.get(FRAME_HEAD_SIZE..).unwrap_or_default();
         TxnRequest::check_encoded(message, &self.limits)
             .map_err(|refused| refusal::status(refused.into()))?;
-        Ok(Request::from_parts(head, Body::new(Begun { begun: Some(begun), rest })))
+        let frames = stream::iter([Ok(Frame::data(begun))]).chain(BodyStream::new(rest));
+        Ok(Request::from_parts(head, Body::new(StreamBody::new(frames))))
     }
 }
 
@@ -55,27 +57,6 @@ async fn begin(body: &mut Body, size_max: usize) -> Bytes {
             Some(Ok(Ok(data))) => begun.extend_from_slice(&data),
             // The error is reported when the rest is read.
             _ => return begun.freeze(),
-        }
-    }
-}
-
-/// A body with its first part already read.
-struct Begun {
-    begun: Option<Bytes>,
-    rest: Body,
-}
-
-impl HttpBody for Begun {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        match self.begun.take() {
-            Some(begun) => Poll::Ready(Some(Ok(Frame::data(begun)))),
-            None => Pin::new(&mut self.rest).poll_frame(context),
         }
     }
 }
