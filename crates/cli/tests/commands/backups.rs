@@ -88,7 +88,7 @@ fn folders_are_compared_forced_and_converted() {
 fn the_alias_backup_keeps_its_sentences_and_statuses() {
     let site = Site::with_member(Engine::Checkpoint);
     let run = |line: &str| site.quorate(line).arg0("backup").output().unwrap();
-    let members = "--token t --member a=h:1,h:2 --member b=h:3";
+    let members = "--token t --member a=h:1 --member b=h:2,h:3";
     for (line, start) in [
         ("save data file", "file contains cluster "),
         ("verify file", "file is valid and contains cluster "),
