@@ -257,7 +257,11 @@ impl Store {
         entries: &[CommittedEntry],
         outcomes: &mut Vec<CommandOutcome>,
     ) -> Result<(), StoreError> {
-        self.shared.damage.check()?;
+        let shared = self.shared.clone();
+        // The first check does not wait for a state that is being discarded.
+        shared.damage.check()?;
+        let _writer = shared.damage.writer.lock();
+        shared.damage.check()?;
         self.check_running()?;
         let outcomes_before = outcomes.len();
         self.apply_run(entries, outcomes).map_err(|failure| {
@@ -371,12 +375,13 @@ impl Store {
     /// [`StoreError::Storage`], [`StoreError::Corrupt`]; the store then refuses all later writes.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M64, M86, M04, M65, M206))]
     pub fn install(&mut self, staged: StagedSnapshot) -> Result<(), StoreError> {
+        let shared = self.shared.clone();
+        let _writer = shared.damage.writer.lock();
         let is_repair = self.shared.damage.awaits_repair();
         if !is_repair {
             self.check_running()?;
         }
         let restore = staged.into_restore()?;
-        let shared = self.shared.clone();
         let mut sweeping = shared.sweeping().lock();
         sweeping.end();
         self.shared.begin(i64::MAX);
@@ -386,6 +391,7 @@ impl Store {
             self.shared.tables.conceal().map_err(|failure| self.stop(failure.into()))?;
         }
         restore.commit().map_err(|failure| self.stop(failure.into()))?;
+        self.shared.tables.mark_as_filled();
         upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
         let view = self.engine().view().map_err(|failure| self.stop(failure.into()))?;
         let mut derived = Derived::load(&*view).map_err(|failure| self.stop(failure))?;

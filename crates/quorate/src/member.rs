@@ -24,6 +24,7 @@ pub(crate) mod requests;
 pub(crate) mod room;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
+mod staging;
 pub(crate) mod tokens;
 
 use std::sync::Arc;

@@ -121,6 +121,9 @@ seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }
 seed! { in lacks_room: mutant!(M116, command.space_cost(), command.space_cost().max(512)) }
 seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
+// member/staging.rs
+seed! { in finish: mutant!(M393, reader.applied().index < position.index, false) }
+
 // client/liveness.rs
 seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
 

@@ -25,7 +25,7 @@ pub enum Remedy {
     Rewritten,
     /// The log was written again, without the entries that the state contains.
     LogRebuilt,
-    /// The state was discarded, to be replaced from the log or by a snapshot of another member.
+    /// The state was replaced, from the log or by a snapshot of another member.
     StateReplaced,
     /// The state is flushed, so that the present entries in the log files are not needed.
     EntriesDropped,
@@ -58,7 +58,7 @@ impl fmt::Display for Repair {
             Remedy::BitCorrected => "the bit was corrected",
             Remedy::Rewritten => "the file was written again",
             Remedy::LogRebuilt => "the log was rebuilt without the entries that the state contains",
-            Remedy::StateReplaced => "a new state is needed, from the log or another member",
+            Remedy::StateReplaced => "the state was replaced, from the log or another member",
             Remedy::EntriesDropped => "the state is flushed, so that these entries are not needed",
         };
         write!(f, "{} was damaged ({}); {done}", self.path.display(), self.damage)

@@ -264,6 +264,8 @@ pub struct Counts {
     pub snapshots_installed: u64,
     /// Installed snapshots with broken and resumed streams.
     pub snapshots_resumed: u64,
+    /// States that were discarded to make room for a snapshot.
+    pub states_discarded: u64,
     /// Blocks of snapshots that were delayed by a rate limit.
     pub snapshot_blocks_paced: u64,
     /// Callers that were notified that a snapshot replaced the result of their command.
@@ -372,7 +374,7 @@ enum Merge {
     Max,
 }
 
-const FIELDS: [Field; 54] = [
+const FIELDS: [Field; 55] = [
     ("operations", Merge::Sum, |counts| &mut counts.operations),
     ("operations done", Merge::Sum, |counts| &mut counts.operations_done),
     ("operations failed", Merge::Sum, |counts| &mut counts.operations_failed),
@@ -386,6 +388,7 @@ const FIELDS: [Field; 54] = [
     ("snapshots sent", Merge::Sum, |counts| &mut counts.snapshots_sent),
     ("snapshots installed", Merge::Sum, |counts| &mut counts.snapshots_installed),
     ("resumed snapshots installed", Merge::Sum, |counts| &mut counts.snapshots_resumed),
+    ("states discarded for room", Merge::Sum, |counts| &mut counts.states_discarded),
     ("paced snapshot blocks", Merge::Sum, |counts| &mut counts.snapshot_blocks_paced),
     ("answers lost in snapshots", Merge::Sum, |counts| &mut counts.answers_lost),
     ("progress repaired", Merge::Sum, |counts| &mut counts.progress_repaired),

@@ -1,5 +1,6 @@
 //! One simulated member: its disk, its clock, and the threads of its present incarnation.
 
+pub(crate) mod disk;
 pub(crate) mod enrollment;
 pub(crate) mod machine;
 
@@ -67,6 +68,8 @@ pub(crate) struct Member {
     pub(crate) lacks_state: bool,
     /// Whether a fault has ever removed its state. A copy of its disk may be from that time.
     pub(crate) has_lost_state: bool,
+    /// Whether it has emptied its engine since it last installed a snapshot or was opened.
+    pub(crate) is_discarded: bool,
     /// Number of times that each thread began to work; selects the noise.
     pub(crate) noise: Noise,
     /// The newest revisions that clients of this member have observed.
@@ -145,6 +148,8 @@ pub(crate) struct Repair {
     pub(crate) unreadable: Vec<LogIndex>,
     /// The committed entries that wait, in case no snapshot arrives.
     pub(crate) held_entries: Vec<LogEntry>,
+    /// The snapshots that this incarnation could not store.
+    pub(crate) failed_snapshots: u32,
 }
 
 impl Repair {
@@ -168,6 +173,8 @@ pub(crate) struct Received {
     pub(crate) picture: u64,
     pub(crate) staged: Box<dyn Staged>,
     pub(crate) is_whole: bool,
+    /// Whether a block has not fitted on the disk.
+    pub(crate) has_overflowed: bool,
     /// Whether it arrived in several streams.
     pub(crate) is_resumed: bool,
     /// Time since which the core has known about it, by the member's clock.
@@ -218,6 +225,7 @@ impl Member {
             disk_failures: Vec::new(),
             lacks_state: false,
             has_lost_state: false,
+            is_discarded: false,
             noise: Noise::default(),
             seen: Seen::default(),
             enrollment: Enrollment::vacant(usize::try_from(id.get() - 1).unwrap_or(usize::MAX)),

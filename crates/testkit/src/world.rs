@@ -29,6 +29,7 @@ mod stalls;
 mod steady;
 mod steps;
 mod storage;
+mod tight_disks;
 mod tree_waits;
 mod usurpation;
 mod watchers;

@@ -102,12 +102,17 @@ fn damage_while_running(node: &Node, data: &Path, kinds: &[&str]) {
     let left = std::cell::RefCell::new(Vec::from_iter(left));
     wait_for(&format!("the repair of {kinds:?}"), || {
         let mut left = left.borrow_mut();
+        // A repair replaces the files before it is reported.
+        let is_repairing = || node.problems().iter().any(|it| matches!(it, Problem::Damage(_)));
+        let is_intact = !is_repairing();
         left.retain(|(_, flipped)| !flipped.iter().any(|(file, _)| is_reported(node, file)));
         for (kind, flipped) in left.iter_mut() {
             let lasts = |(file, content): &(PathBuf, Vec<u8>)| {
                 std::fs::read(file).is_ok_and(|found| found.starts_with(content))
             };
             if !flipped.last().is_some_and(lasts)
+                && is_intact
+                && !is_repairing()
                 && let Some(file) = files_by_kind(data).remove(*kind)
             {
                 flipped.extend(flip_bit(&file).map(|content| (file, content)));
@@ -279,6 +284,35 @@ fn a_follower_gets_a_snapshot_if_it_needs_damaged_entries() {
     until_repaired(group.node(behind), group.node(others[0]));
     let is_known = |(place, file): &(usize, PathBuf)| is_reported(group.node(*place), file);
     wait_for("a report", || damaged.iter().any(is_known).then_some(()));
+}
+
+#[test]
+fn a_state_that_is_rebuilt_from_the_log_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = Config::new(folder.path()).engine(Engine::Checkpoint);
+    let node = Node::open(config.clone()).unwrap();
+    assert_eq!(node.metrics().repairs_count, 0);
+    node.put("key", "value").wait().unwrap();
+    node.kill();
+    std::fs::remove_dir_all(folder.path().join("state")).unwrap();
+    let node = Node::open(config).unwrap();
+    assert!(is_reported(&node, &folder.path().join("state")));
+    assert!(node.get("key").wait().unwrap().is_some());
+}
+
+#[test]
+fn a_repair_is_reported_only_when_it_is_complete() {
+    let mut group = filled(forgetful);
+    (0..3).for_each(|index| group.take(index).close().wait().unwrap());
+    let state = group.path(0).join("state");
+    std::fs::remove_dir_all(&state).unwrap();
+    group.open(0);
+    let is_waiting = |it: &Problem| matches!(it, Problem::NeedsBackup { .. });
+    wait_for("the advice", || group.node(0).problems().iter().any(is_waiting).then_some(()));
+    assert_eq!(group.node(0).metrics().repairs_count, 0);
+    (1..3).for_each(|index| group.open(index));
+    until_repaired(group.node(0), group.node(1));
+    assert!(is_reported(group.node(0), &state));
 }
 
 #[test]

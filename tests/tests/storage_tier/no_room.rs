@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use quorate::api::{PutRequest, RequestOp};
 use quorate::error::KvError;
 use quorate::hub::Hub;
+use quorate::monitoring::Problem;
 use quorate::settings::Engine;
 use quorate::{ByteSize, Cluster, Config, Error, Node, Range};
 use quorate_types::SplitMix64;
@@ -228,9 +229,65 @@ fn a_member_without_room_for_a_snapshot_takes_it_later() {
         until("its end", || late.metrics().work.snapshots.is_empty());
         let known = late.range(Range::all().count_only().local()).wait();
         assert_eq!(known.expect("it serves what it has").count, 1, "{engine}");
+        until("the report", || has(&late, |it| matches!(it, Problem::NoRoomForSnapshot)));
         until("a write without that member", || put(&first, "other", 8, 0));
         fs::remove_file(ballast).expect("removable");
         assert_eq!(count(&late), 2_502, "{engine}");
+        assert!(!has(&late, |it| matches!(it, Problem::NoRoomForSnapshot)), "{engine}");
+    }
+}
+
+/// Gives the third member 10 MB of keys and closes it. The others write them again. Then `change`
+/// gets its data folder, and it is opened with room for a quarter of a second state.
+fn check_one_state_fits(engine: Engine, change: fn(&Path)) -> Option<Vec<Problem>> {
+    let disks = mount_three("256m")?;
+    let hub = Hub::new();
+    let [first, _second, late] = [0, 1, 2].map(|it| open_member(&disks, it, engine, &hub));
+    let write = |node: &Node| (0..25).for_each(|batch| until("room", || put_batch(node, batch)));
+    write(&late);
+    late.close().wait().expect("closes");
+    write(&first);
+    write(&first);
+    let revision = first.put("last", "").wait().expect("there is room").header.revision;
+    first.compact(revision).wait().expect("compacted");
+    change(&disks[2].folder.path().join("data"));
+    disks[2].leave(12 << 20);
+    let late = open_member(&disks, 2, engine, &hub);
+    until("the snapshot", || {
+        assert!(put(&first, "last", 8, 0), "{engine}: the others refuse a write");
+        assert!(!has(&late, |it| matches!(it, Problem::NeedsBackup { .. })), "{engine}");
+        let keys = late.range(Range::all().count_only().local());
+        late.metrics().status.damage.is_none() && keys.wait().is_ok_and(|it| it.count == 2_501)
+    });
+    let hash = |node: &Node| node.hash(revision).wait().expect("the member serves").hash;
+    assert_eq!(hash(&late), hash(&first), "{engine}");
+    Some(late.problems())
+}
+
+fn has(node: &Node, is_wanted: fn(&Problem) -> bool) -> bool {
+    node.problems().iter().any(is_wanted)
+}
+
+#[test]
+fn a_member_that_is_behind_discards_its_state_if_a_snapshot_needs_the_room() {
+    for engine in ENGINES {
+        let Some(problems) = check_one_state_fits(engine, |_| ()) else {
+            return println!("skipped: cannot mount");
+        };
+        assert!(!problems.iter().any(|it| matches!(it, Problem::Repaired(_))), "{problems:?}");
+    }
+}
+
+#[test]
+fn a_damaged_state_is_discarded_if_a_snapshot_needs_the_room() {
+    let damage = |data: &Path| {
+        fs::write(data.join("state/CURRENT-GENERATION"), "damaged").expect("writable");
+    };
+    for engine in ENGINES {
+        let Some(problems) = check_one_state_fits(engine, damage) else {
+            return println!("skipped: cannot mount");
+        };
+        assert!(problems.iter().any(|it| matches!(it, Problem::Repaired(_))), "{problems:?}");
     }
 }
 

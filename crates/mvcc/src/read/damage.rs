@@ -21,6 +21,8 @@ pub(crate) struct Damage {
     is_unusable: AtomicBool,
     /// Whether the state is used in spite of its damage, because no snapshot has arrived.
     is_stranded: AtomicBool,
+    /// Held while entries are applied, and while the content of the engine is replaced.
+    pub(crate) writer: Mutex<()>,
     /// The cause of the latest repair, until it is reported. A repair may be over by then.
     unreported: Mutex<Option<StoreError>>,
 }
@@ -143,5 +145,37 @@ impl Reader {
         self.shared.damage.mark_as_unusable();
         self.shared.damage.record(cause, true);
         *self.shared.auth.write() = AuthState::locked();
+    }
+
+    /// Empties the engine durably, and lets the state wait for a snapshot for this `cause`. Nothing
+    /// is applied or installed between the call of `is_useless` and that.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`].
+    #[doc(hidden)]
+    pub fn discard_if(
+        &self,
+        is_useless: impl FnOnce() -> bool,
+        cause: &StoreError,
+    ) -> Result<(), StoreError> {
+        let shared = &self.shared;
+        let _writer = shared.damage.writer.lock();
+        if !is_useless() {
+            return Ok(());
+        }
+        let empty = shared.engine().restore()?;
+        shared.damage.mark_as_unusable();
+        shared.damage.record(cause, true);
+        shared.sweeping().lock().end();
+        shared.begin(i64::MAX);
+        shared.tables.mark_as_discarded();
+        Ok(empty.commit()?)
+    }
+
+    /// Returns whether [`Self::discard_if`] has emptied the engine since the last snapshot.
+    #[doc(hidden)]
+    pub fn is_discarded(&self) -> bool {
+        self.shared.tables.is_discarded()
     }
 }

@@ -59,6 +59,13 @@ impl StagedSnapshot {
         Self::over(Box::new(Nowhere), None)
     }
 
+    /// Discards what was stored, and only checks the remaining blocks. The snapshot must not be
+    /// installed then. Not for applications.
+    #[doc(hidden)]
+    pub fn stop_storing(&mut self) {
+        self.restore = Box::new(Nowhere);
+    }
+
     fn over(restore: Box<dyn Restore>, succession: Option<Succession>) -> Self {
         Self {
             restore,

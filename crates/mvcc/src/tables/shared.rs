@@ -1,6 +1,7 @@
 //! The engine as the writer and the readers share it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 use quorate_storage::{Engine, StorageError, View};
@@ -10,11 +11,13 @@ pub(crate) struct SharedTables {
     engine: Arc<dyn Engine>,
     /// The view that readers use while the engine contains parts of an incomplete run.
     pub(crate) concealed: RwLock<Option<Arc<dyn View>>>,
+    /// Whether the engine was emptied, to make room for a snapshot.
+    is_discarded: AtomicBool,
 }
 
 impl SharedTables {
     pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
-        Self { engine, concealed: RwLock::new(None) }
+        Self { engine, concealed: RwLock::new(None), is_discarded: AtomicBool::new(false) }
     }
 
     pub(crate) fn engine(&self) -> &Arc<dyn Engine> {
@@ -24,7 +27,27 @@ impl SharedTables {
     /// Returns a view of the state that readers may see.
     pub(crate) fn view(&self) -> Result<Arc<dyn View>, StorageError> {
         let concealed = self.concealed.read();
+        if self.is_discarded() {
+            let detail = "it was discarded".to_owned();
+            return Err(StorageError::Corrupt { path: "state".into(), offset: 0, detail });
+        }
         concealed.clone().map_or_else(|| self.engine.view(), Ok)
+    }
+
+    /// Refuses views until [`Self::mark_as_filled`], because the engine is about to be emptied.
+    pub(crate) fn mark_as_discarded(&self) {
+        let mut concealed = self.concealed.write();
+        *concealed = None;
+        self.is_discarded.store(true, Ordering::SeqCst);
+    }
+
+    /// Notes that the engine has a content again.
+    pub(crate) fn mark_as_filled(&self) {
+        self.is_discarded.store(false, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_discarded(&self) -> bool {
+        self.is_discarded.load(Ordering::SeqCst)
     }
 
     /// Keeps the current content of the engine as the readers' view until [`Self::reveal`],

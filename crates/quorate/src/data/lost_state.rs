@@ -12,6 +12,8 @@ use tracing::error;
 use super::peers_file::PeersFile;
 #[cfg(feature = "durable")]
 use crate::config::Data;
+#[cfg(feature = "durable")]
+use crate::config::engine::Engine;
 use crate::config::{Config, Network};
 use crate::data::last_backup;
 use crate::data::repairs::damaged_file;
@@ -22,6 +24,7 @@ impl OpenData {
     /// Opens the data of a member and its state machine. If the state is lost and the member has
     /// peers, the store waits for a snapshot from one of them.
     pub(crate) fn open_with_store(config: &Config) -> Result<(Self, Store), OpenError> {
+        let is_missing = is_state_missing(config);
         let ((mut data, store), damage) = match Self::open_both(config) {
             Ok(opened) => (opened, None),
             Err(error) => {
@@ -46,6 +49,8 @@ impl OpenData {
         } else if let Some(damage) = damage {
             // The log has every entry.
             data.note(replacement_of(&damage, &data.place));
+        } else if is_missing && data.log.state().last > start.index {
+            data.note(Repair::new(path, "it is missing", Remedy::StateReplaced));
         }
         let store = store.answering_only(data.identity.member_id);
         Ok((data, store.with_tree_history(config.tree_history)))
@@ -86,6 +91,15 @@ impl HeldData {
             Self::Folder { path, .. } => super::folder::remove_damaged_state(path),
             _ => Ok(()),
         }
+    }
+}
+
+/// Returns whether the data are in a folder without a state.
+fn is_state_missing(config: &Config) -> bool {
+    match &config.data {
+        #[cfg(feature = "durable")]
+        Data::Folder(path) => matches!(Engine::of(&path.join("state")), Ok(None)),
+        _ => false,
     }
 }
 

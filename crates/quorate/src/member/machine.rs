@@ -1,6 +1,5 @@
 //! The key-value store as the state machine of consensus.
 
-use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Instant, UNIX_EPOCH};
@@ -8,7 +7,7 @@ use std::time::{Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{KvError, Member, OpRequest, RequestOp};
-use quorate_mvcc::{CommandOutcome, Members, SnapshotReader, StagedSnapshot, Store};
+use quorate_mvcc::{CommandOutcome, Members, SnapshotReader, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{
     BootstrapCommand, BootstrapMember, DamageHandler, EarlyParts, Flusher, MachineError, Origin,
@@ -27,6 +26,7 @@ use crate::member::maintenance::growth::GrowthSignal;
 use crate::member::maintenance::membership::registration;
 use crate::member::renewals;
 use crate::member::room::Room;
+use crate::member::staging::{IncomingSnapshot, SnapshotStager};
 use crate::member::tokens::Tokens;
 
 /// Connects two crates that do not depend on each other: the store and consensus.
@@ -88,8 +88,10 @@ impl StoreMachine {
         self
     }
 
-    /// Makes flushes and snapshots respect the room on the disk.
-    pub(crate) fn within(self, room: Arc<Room>) -> Self {
+    /// Makes flushes and snapshots respect the room on the disk. Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(self, room: Arc<Room>) -> Self {
         Self { room, ..self }
     }
 
@@ -153,6 +155,7 @@ impl StateMachine for StoreMachine {
     ) -> Result<(), MachineError> {
         self.store.journal().is_auditing = self.audit.is_wanted();
         self.store.apply_entries(entries, &mut self.outcomes).map_err(MachineError::new)?;
+        self.room.lacks_for_snapshot.store(false, Ordering::Relaxed);
         self.pass_on_journal();
         self.growth.look(&self.store);
         self.look_at_members();
@@ -170,13 +173,15 @@ impl StateMachine for StoreMachine {
     }
 
     fn stager(&self) -> Arc<dyn Stager> {
-        Arc::new(EngineHandle(self.store.engine().clone(), self.room.clone()))
+        let engine = self.store.engine().clone();
+        Arc::new(SnapshotStager { engine, reader: self.store.reader(), room: self.room.clone() })
     }
 
     fn install(&mut self, staged: Box<dyn Staged>) -> Result<(), MachineError> {
-        let staged: Box<StagedBlocks> =
+        let incoming: Box<IncomingSnapshot> =
             staged.into_any().downcast().expect("staged by this machine's own stager");
-        self.store.install(staged.0).map_err(MachineError::new)?;
+        self.store.install(incoming.staged).map_err(MachineError::new)?;
+        self.room.lacks_for_snapshot.store(false, Ordering::Relaxed);
         self.look_at_members();
         Ok(())
     }
@@ -268,13 +273,6 @@ impl Flusher for EngineHandle {
     }
 }
 
-impl Stager for EngineHandle {
-    fn begin(&self) -> Result<Box<dyn Staged>, MachineError> {
-        let staged = StagedSnapshot::begin(&self.0).map_err(MachineError::new)?;
-        Ok(Box::new(StagedBlocks(staged, self.1.clone())))
-    }
-}
-
 struct Source(SnapshotReader);
 
 impl SnapshotSource for Source {
@@ -300,30 +298,5 @@ impl SnapshotSource for Source {
 
     fn go_back(&mut self, blocks: u64) {
         self.0.go_back(blocks);
-    }
-}
-
-struct StagedBlocks(StagedSnapshot, Arc<Room>);
-
-impl Staged for StagedBlocks {
-    fn push(&mut self, block: &[u8]) -> Result<(), MachineError> {
-        if !self.1.fits(2 * block.len() as u64) {
-            let full = std::io::ErrorKind::StorageFull.into();
-            return Err(MachineError::new(StorageError::io("write", "a snapshot", full)));
-        }
-        self.0.push_block(block).map_err(MachineError::new)
-    }
-
-    fn part(&self) -> SnapshotPart {
-        self.0.part()
-    }
-
-    fn finish(&mut self) -> Result<LogPosition, MachineError> {
-        self.0.finish().map_err(MachineError::new)?;
-        Ok(self.0.position())
-    }
-
-    fn into_any(self: Box<Self>) -> Box<dyn Any> {
-        self
     }
 }

@@ -345,6 +345,7 @@ fn work_on_state(
         let _abandoned = member.propose(&command, CHORE_TIMEOUT);
     }
     if !is_intact {
+        member.attend_to_room();
         return Ok(work.next);
     }
     if let Some(history) = &mut maintenance.history {

@@ -13,6 +13,7 @@ use tracing::{Level, warn};
 use crate::data::last_backup::BackupInfo;
 use crate::data::repairs::{damaged_file, log};
 use crate::data::{HeldData, last_backup};
+use crate::member::Member;
 use crate::member::maintenance::scrubber::Scrubbing;
 use crate::member::monitoring::metrics::Metrics;
 use crate::member::monitoring::metrics::page::Page;
@@ -27,33 +28,47 @@ struct Record {
     count: u64,
     /// The newest repairs with their times, oldest first.
     newest: VecDeque<(Instant, Repair)>,
+    /// The repairs that are complete once a snapshot has replaced the state.
+    begun: Vec<Repair>,
     scrubbing: Scrubbing,
     last_backup: Option<BackupInfo>,
     /// Whether the state is damaged, and no other member replaces it.
     needs_backup: bool,
 }
 
+impl Record {
+    fn add(&mut self, repair: Repair) {
+        self.count += 1;
+        if self.newest.len() == KEPT_MAX {
+            self.newest.pop_front();
+        }
+        self.newest.push_back((Instant::now(), repair));
+    }
+}
+
 impl Repairs {
     /// Creates the record with the repairs of the opening.
     pub(crate) fn of_opening(logged: Vec<Repair>) -> Self {
         let repairs = Self::default();
-        logged.into_iter().for_each(|repair| repairs.record(repair));
+        logged.into_iter().for_each(|repair| repairs.0.lock().add(repair));
         repairs
     }
 
-    /// Records a repair, and logs it.
+    /// Records a complete repair, and logs it.
     pub(crate) fn note(&self, repair: Repair) {
         log(&repair);
-        self.record(repair);
+        self.0.lock().add(repair);
     }
 
-    fn record(&self, repair: Repair) {
-        let mut record = self.0.lock();
-        record.count += 1;
-        if record.newest.len() == KEPT_MAX {
-            record.newest.pop_front();
+    /// Logs damage of the state, whose repair has begun.
+    pub(crate) fn begin(&self, repair: Repair) {
+        let file = repair.path.display().to_string();
+        let damage = repair.damage.clone();
+        defer(Level::WARN, move || warn!(%file, %damage, "state is damaged"));
+        let begun = &mut self.0.lock().begun;
+        if begun.len() < KEPT_MAX && begun.iter().all(|it| it.path != repair.path) {
+            begun.push(repair);
         }
-        record.newest.push_back((Instant::now(), repair));
     }
 
     pub(crate) fn scrubbing(&self) -> MappedMutexGuard<'_, Scrubbing> {
@@ -121,6 +136,17 @@ impl NotedBackup {
             defer(Level::WARN, move || warn!(%error, "cannot record the backup"));
         }
         self.0 = newest;
+    }
+}
+
+impl Member {
+    /// Records the repairs that have begun as complete, if the state is intact.
+    pub(crate) fn settle_repairs(&self) {
+        let mut record = self.repairs.0.lock();
+        if self.reader().is_ok_and(|reader| reader.damage().is_none()) {
+            let begun = std::mem::take(&mut record.begun);
+            begun.into_iter().inspect(log).for_each(|repair| record.add(repair));
+        }
     }
 }
 

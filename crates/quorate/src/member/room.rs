@@ -29,6 +29,8 @@ pub struct Room {
     is_flush_waiting: AtomicBool,
     /// Whether the next flush also frees the space of removed data.
     pub(crate) wants_reclaim: AtomicBool,
+    /// Whether a snapshot has not fitted since the state last advanced, and would not without it.
+    pub(crate) lacks_for_snapshot: AtomicBool,
 }
 
 impl std::fmt::Debug for Room {
@@ -118,9 +120,9 @@ impl Room {
         Self { disk, ..Self::default() }
     }
 
-    /// Returns whether `size` bytes can be written without taking the last space from the log.
-    pub(crate) fn fits(&self, size: u64) -> bool {
-        self.disk.as_ref().is_none_or(|disk| fits(size, disk.free()))
+    /// Returns the bytes that can be written now.
+    pub(crate) fn free(&self) -> u64 {
+        self.disk.as_ref().map_or(u64::MAX, |disk| disk.free())
     }
 
     /// Measures the own disk, and combines that with the reports of the others.
@@ -216,7 +218,7 @@ impl Room {
 
     /// Returns whether a flush fits. If not, it is requested again when it does.
     pub(crate) fn admits_flush(&self, engine: &dyn Engine) -> bool {
-        let admits = self.disk.is_none() || self.fits(engine.space_needs().flush);
+        let admits = self.disk.is_none() || fits(engine.space_needs().flush, self.free());
         self.is_flush_waiting.store(!admits, Ordering::Relaxed);
         admits
     }
@@ -274,7 +276,7 @@ impl Member {
         let is_waiting = self.room.is_flush_waiting.load(Ordering::Relaxed);
         // A flush also resumes the merges that had no room.
         let has_grown = self.room.measured.lock().has_grown_to(disk.free());
-        if has_grown || is_waiting && self.room.fits(reader.engine().space_needs().flush) {
+        if has_grown || is_waiting && fits(reader.engine().space_needs().flush, disk.free()) {
             let _abandoned = self.driver.flush();
         }
         if own.is_exhausted && self.driver.leadership().leads {

@@ -91,7 +91,7 @@ impl<T, R> Core<T, R> {
                 }
             }
             PeerBody::ViewPart(part) => self.on_picture_part(from, &part, now),
-            PeerBody::PictureQuestion(name) => self.on_picture_question(from, name),
+            PeerBody::PictureQuestion(name) => self.on_picture_question(from, name, now),
             PeerBody::SnapshotRequest(request) => self.on_snapshot_request(from, request, now),
             PeerBody::EarlyResponses(batch) => self.on_early_responses(from, batch, now),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),

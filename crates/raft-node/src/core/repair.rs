@@ -240,6 +240,7 @@ impl<T, R> Core<T, R> {
             waited.as_nanos() / (self.tuning.election_timeout * TIMEOUTS_PER_PEER).as_nanos();
         if is_due
             && !self.appends.replacing()
+            && !self.puts_off_snapshots(now)
             && let Some(peer) = sender.or_else(|| self.peer_to_ask(turn))
         {
             let index = self.raw.raft.raft_log.committed;

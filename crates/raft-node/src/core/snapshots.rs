@@ -186,14 +186,16 @@ impl<T, R> Core<T, R> {
         head: Bytes,
         now: Instant,
     ) -> Result<OfferReply, CoreError> {
-        let is_busy = self.snapshots.incoming.has_staged() || self.appends.replacing();
+        let is_busy = self.snapshots.incoming.has_staged()
+            || self.appends.replacing()
+            || self.puts_off_snapshots(now);
         if let Some((_, after)) = self.repairing_head(from, &head, now) {
             // One copy is enough, but the leader's is never put off.
             let other = self.snapshots.incoming.sender().filter(|sender| *sender != from);
             if is_busy || other.is_some() && self.leader() != Some(from) {
                 return Ok(OfferReply::Refuse);
             }
-            return Ok(self.accept_offer(from, self.raw.raft.term, after));
+            return Ok(self.accept_offer(from, self.raw.raft.term, after, now));
         }
         if self.is_obsolete_answer(from, &head) {
             self.note_better_copy(from);
@@ -220,10 +222,28 @@ impl<T, R> Core<T, R> {
         if index <= log.committed {
             return Ok(OfferReply::Refuse);
         }
-        Ok(self.accept_offer(from, message.term, after))
+        Ok(self.accept_offer(from, message.term, after, now))
     }
 
-    fn accept_offer(&mut self, from: MemberId, term: u64, after: Option<ViewPart>) -> OfferReply {
+    /// Notes that this member could not store the snapshot whose break is reported next.
+    #[doc(hidden)]
+    pub fn back_off_from_snapshots(&mut self, now: Instant) {
+        self.snapshots.incoming.backoff.fail(now, self.tuning.election_timeout);
+    }
+
+    /// Whether this member neither asks for a snapshot nor accepts one, after such a failure.
+    pub(super) fn puts_off_snapshots(&self, now: Instant) -> bool {
+        self.snapshots.incoming.backoff.is_paused(now, self.resources.log_room())
+    }
+
+    fn accept_offer(
+        &mut self,
+        from: MemberId,
+        term: u64,
+        after: Option<ViewPart>,
+        now: Instant,
+    ) -> OfferReply {
+        self.snapshots.incoming.backoff.begin_attempt(now, self.resources.log_room());
         let (reply, replaced) = self.snapshots.incoming.accept(from, term, after.as_ref());
         self.outputs.discard.extend(replaced);
         if reply != OfferReply::Refuse
@@ -279,8 +299,10 @@ impl<T, R> Core<T, R> {
     }
 
     /// Answers a peer that asks how much of a snapshot this member has.
-    pub(super) fn on_picture_question(&mut self, from: MemberId, name: ViewName) {
-        if let Some(part) = self.snapshots.incoming.held(from, &name) {
+    pub(super) fn on_picture_question(&mut self, from: MemberId, name: ViewName, now: Instant) {
+        if let Some(part) = self.snapshots.incoming.held(from, &name)
+            && !self.puts_off_snapshots(now)
+        {
             self.send(from, PeerBody::ViewPart(ViewPart::new(name, part)));
         }
     }

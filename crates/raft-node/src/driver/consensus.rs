@@ -186,6 +186,10 @@ impl<R: Send + 'static> Consensus<R> {
                 self.core.drop_damaged_log();
                 return Ok(());
             }
+            Event::SnapshotFailed => {
+                self.core.back_off_from_snapshots(self.monitor.clock.now());
+                return Ok(());
+            }
             Event::EarlyResponses(responses) => {
                 self.core.respond_early(responses, self.monitor.clock.now());
                 return Ok(());

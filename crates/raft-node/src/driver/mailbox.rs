@@ -46,6 +46,8 @@ pub(super) enum Event<R> {
     },
     /// A thread has found damage in the log.
     LogDamaged,
+    /// A snapshot from a peer could not be stored.
+    SnapshotFailed,
     /// The results of the lookahead.
     EarlyResponses(Vec<(CommandId, Bytes)>),
     Stop,

@@ -16,7 +16,7 @@ use quorate_types::{ByteSize, LogPosition, MemberId};
 use self::blocks::read_block;
 use super::completion::{Completer, completion};
 use super::damage::Damage;
-use super::mailbox::Mailbox;
+use super::mailbox::{Event, Mailbox};
 use super::metrics::Transit;
 use super::monitor::Monitor;
 use super::sync::thread::JoinHandle;
@@ -170,6 +170,9 @@ impl<R> SnapshotExchange<R> {
         match &collected {
             Ok(_) => self.monitor.logger.snapshot_ended(from, false, part.size, true),
             Err(cause) => self.monitor.logger.snapshot_not_received(from, part.size, cause.clone()),
+        }
+        if received.is_none() {
+            self.mailbox.send(Event::SnapshotFailed);
         }
         let id = self.shelf.lock().keep(received);
         self.mailbox.report(match collected {

@@ -167,3 +167,17 @@ fn the_room_of_a_member_does_not_count_while_it_needs_a_snapshot() {
     assert_eq!(cluster.applied(behind), cluster.applied(leader));
     assert_eq!(cluster.rooms_count(leader), 3);
 }
+
+#[test]
+fn snapshots_that_cannot_be_stored_become_rare_until_there_is_room() {
+    let (mut cluster, leader, behind) = broken_off(Tuning::default(), &[]);
+    cluster.set_log_room(behind, ByteSize::mib(10));
+    let mut count = 0;
+    for _ in 0..100 {
+        cluster.run_for(STREAM / 2);
+        count += cluster.fail_streams();
+    }
+    assert!((3..=10).contains(&count), "{count} streams");
+    cluster.set_log_room(behind, ByteSize::mib(20));
+    catch_up(&mut cluster, leader, behind);
+}

@@ -103,6 +103,26 @@ impl Cluster {
         broken.into_iter().for_each(|stream| self.break_stream(stream).expect("both go on"));
     }
 
+    /// Ends all snapshot streams in flight because their receivers cannot store them. Returns their
+    /// number.
+    pub(crate) fn fail_streams(&mut self) -> usize {
+        let failed = std::mem::take(&mut self.streams);
+        for &Stream { from, to, staged: id, .. } in &failed {
+            let now = self.time_of(to);
+            self.members[to].core.back_off_from_snapshots(now);
+            let (sender, part) = (self.members[from].id, SnapshotPart::default());
+            self.input(to, Input::SnapshotBroken { id, from: sender, part });
+            let to = self.members[to].id;
+            self.input(from, Input::SnapshotSent { to, end: SnapshotEnd::Broken });
+        }
+        failed.len()
+    }
+
+    /// Sets the bytes that the log of a member can take.
+    pub(crate) fn set_log_room(&mut self, member: usize, size: ByteSize) {
+        self.members[member].core.set_room(DiskRoom::default(), size.bytes());
+    }
+
     /// Makes `usurper` the leader of a later term as soon as any member has opened a snapshot.
     pub(crate) fn depose_when_opening(&mut self, usurper: usize) {
         self.usurper = Some(usurper);

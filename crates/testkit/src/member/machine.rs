@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::simulation::{GivenAddresses, StoreMachine};
+use quorate::simulation::{GivenAddresses, Room, StoreMachine};
 use quorate_kv_api::Member;
 use quorate_mvcc::{Store, TABLES, TreeHistory};
 use quorate_raft_node::{MachineError, StateMachine, TargetMembership};
@@ -11,6 +11,7 @@ use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{ByteSize, CommandId, CommittedEntry};
 
+use crate::member::disk::SimulatedDisk;
 use crate::oracle::model::TREE_EVENTS_MAX;
 use crate::oracle::state_hash::logical_hash;
 use crate::plan::Limits;
@@ -37,6 +38,8 @@ fn as_opened(engine: &MemoryEngine, limits: &Limits) -> Result<Arc<dyn Engine>, 
 /// The state machine of one incarnation of a member.
 pub(crate) struct Machine {
     pub(crate) kv: StoreMachine,
+    /// The disk as incoming snapshots see it.
+    pub(crate) disk: Arc<SimulatedDisk>,
     /// The members that consensus was last notified of.
     told: Option<Arc<TargetMembership>>,
     place: usize,
@@ -60,8 +63,10 @@ impl Machine {
         let store = store.with_read_limits(limits.read_limits());
         let history = TreeHistory { events_max: TREE_EVENTS_MAX, ..TreeHistory::default() };
         let store = store.with_tree_history(history);
-        let kv = StoreMachine::new(store).with_given_addresses(given);
-        Ok(Self { told: kv.roster(), kv, place, sabotage })
+        let disk = Arc::new(SimulatedDisk::default());
+        let room = Arc::new(Room::on(Some(disk.clone())));
+        let kv = StoreMachine::new(store).with_given_addresses(given).within(room);
+        Ok(Self { told: kv.roster(), kv, disk, place, sabotage })
     }
 
     /// Lets the member begin the log of its cluster.

@@ -252,6 +252,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M375, M, "", "raft-node/src/core/log/flushes.rs"),
     row(Mutant::M391, M, "", "raft-node/src/core/repair.rs"),
     row(Mutant::M392, M, "", "raft-node/src/core/repair.rs"),
+    row(Mutant::M393, M, "", "quorate/src/member/staging.rs"),
     row(Mutant::M312, S, "", "raft-node/src/recovery.rs"),
     row(Mutant::M313, M, "", "mvcc/src/store.rs"),
     steady(Mutant::M320, "raft-node/src/core/reads.rs"),

@@ -33,7 +33,7 @@ const BROKEN: &[(&str, &str)] = &[
     ),
     ("nothing-invented", "A write took effect more often than it was requested."),
     ("failed-without-effect", "A write took effect although it was reported as failed."),
-    ("disk-room", "A member accepted a write although its disk was full."),
+    ("disk-room", "A member accepted a write on a full disk, or made no room for a snapshot."),
     ("lease-early", "A lease expired before its time."),
     ("lease-time", "The reported remaining time of a lease is wrong."),
     ("effect-after-call", "A response contains a write that was only requested later."),

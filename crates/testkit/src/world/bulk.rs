@@ -33,6 +33,8 @@ pub(super) struct Transfer {
     /// Set once the receiver has accepted it.
     received: Option<Received>,
     steps: u64,
+    /// The number of blocks after which the disk of the receiver is full.
+    blocks_max: u64,
     /// Whether its sender still wants it to continue.
     pub(super) is_wanted: bool,
     /// Whether it has ended, and its sender is about to be notified.
@@ -89,6 +91,7 @@ impl World<'_> {
             size_left: size_max.saturating_sub(after.size + after.blocks * LENGTH_SIZE),
             received: None,
             steps: 0,
+            blocks_max: u64::MAX,
             is_wanted: true,
             has_ended: false,
         };
@@ -184,12 +187,14 @@ impl World<'_> {
             }
             return Ok(());
         };
+        transfer.blocks_max = self.blocks_that_fit(id, place);
         transfer.received = match reply {
             OfferReply::Refuse => None,
             OfferReply::Begin => stager.begin().ok().map(|staged| Received {
                 picture: transfer.opened.picture,
                 staged,
                 is_whole: false,
+                has_overflowed: false,
                 is_resumed: false,
                 since: None,
             }),
@@ -290,9 +295,16 @@ impl World<'_> {
             Violation::new("snapshot-size", detail)
         })?;
         let Some(received) = &mut transfer.received else { return Ok(Moved::Broken) };
-        if received.staged.push(&block).is_err() {
+        let Some(receiver) = self.running(transfer.to) else { return Ok(Moved::Broken) };
+        let is_full = received.staged.part().blocks >= transfer.blocks_max;
+        receiver.machine.disk.set_free(if is_full { 0 } else { u64::MAX });
+        let pushed = received.staged.push(&block);
+        receiver.machine.disk.set_free(u64::MAX);
+        received.has_overflowed |= is_full;
+        if let Err(error) = pushed {
             // Nothing is kept of a stream with an error in it.
             transfer.received = None;
+            self.snapshot_failed(transfer.to, &error)?;
             return Ok(Moved::Broken);
         }
         Ok(Moved::On)
@@ -303,6 +315,9 @@ impl World<'_> {
             self.end_transfer(id, transfer, SnapshotEnd::Broken);
             return Ok(());
         };
+        if received.has_overflowed {
+            return self.complete_without_room(id, transfer, received);
+        }
         let position = received.staged.finish().map_err(|error| {
             Violation::new("snapshot-complete", format!("a stream without gaps: {:?}", error.0))
         })?;
@@ -325,6 +340,34 @@ impl World<'_> {
         }
         let end = if delivered { SnapshotEnd::Delivered } else { SnapshotEnd::Broken };
         self.end_transfer(id, transfer, end);
+        Ok(())
+    }
+
+    /// Ends a stream that did not fit. Its receiver must not use it, and must make room for the next.
+    fn complete_without_room(
+        &mut self,
+        id: u64,
+        transfer: Transfer,
+        mut received: Received,
+    ) -> Result<(), Violation> {
+        let to = transfer.to;
+        // Otherwise the faults could take the last state, and the stream breaks instead.
+        if self.others_have_states(to) {
+            let finished = received.staged.finish();
+            let Some(reader) = self.running(to).map(|it| it.machine.kv.store().reader()) else {
+                return Ok(());
+            };
+            let is_behind = reader.applied().index < transfer.opened.source.position().index;
+            let has_room = reader.is_discarded() || !is_behind || reader.engine().view().is_err();
+            let failure = finished.err().filter(|_| has_room).ok_or_else(|| {
+                Violation::new(
+                    "disk-room",
+                    format!("member {} makes no room for a snapshot", to + 1),
+                )
+            })?;
+            self.snapshot_failed(to, &failure)?;
+        }
+        self.break_off(id, transfer);
         Ok(())
     }
 

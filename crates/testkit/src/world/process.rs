@@ -30,6 +30,9 @@ impl World<'_> {
     /// Opens a member with the content of its disk.
     pub(super) fn start(&mut self, place: usize) -> Result<(), Violation> {
         self.counts.starts += 1;
+        if std::mem::take(&mut self.members[place].is_discarded) {
+            self.holdings[place].durable_applied = 0;
+        }
         let incarnation = self.members[place].log.state().incarnation;
         match self.open(place) {
             Ok(running) => {

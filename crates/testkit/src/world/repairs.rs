@@ -32,9 +32,7 @@ impl World<'_> {
         place: usize,
         failure: &MachineError,
     ) -> Result<(), Violation> {
-        let id = self.members[place].id;
-        let has_source = self.members.iter().all(|it| !it.lacks_state && !it.enrollment.is_lost)
-            && self.consensus.memberships.last().voters().any(|voter| voter != id);
+        let has_source = !self.members[place].lacks_state && self.others_have_states(place);
         let member = &mut self.members[place];
         let handler = member.running.as_ref().and_then(|it| it.machine.kv.damage_handler());
         let is_repairable = handler.is_some_and(|handler| handler.takes(failure));
@@ -148,6 +146,7 @@ impl World<'_> {
 
     /// Serves the reads that have waited for the snapshot that was just installed.
     pub(super) fn end_repair(&mut self, place: usize) -> Result<(), Violation> {
+        self.members[place].is_discarded = false;
         if !std::mem::take(&mut self.members[place].lacks_state) {
             return Ok(());
         }

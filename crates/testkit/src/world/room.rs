@@ -2,17 +2,16 @@
 //! and the compaction of a full store. Runs with actors have none of these.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate::simulation::{Room, RoomReports, SpaceFacts, SpaceMaintenance};
 use quorate_kv_api::Limits;
 use quorate_kv_api::protocol::Command;
 use quorate_storage::Engine;
-use quorate_storage::space::Disk;
 use quorate_types::ByteSize;
 
 use super::World;
 use super::maintenance::CHORE_TIMEOUT;
+use crate::member::disk::{CAPACITY, SimulatedDisk};
 use crate::oracle::history::Call;
 use crate::oracle::model::takes_space;
 use crate::plan::scarcity::Scarcity;
@@ -54,7 +53,7 @@ impl World<'_> {
             && self.recovery.is_none();
         let size = if is_filled { 0 } else { for_state + Room::kept_from_state(CAPACITY) };
         let used = member.engine.size_bytes() + reports.probe.log_size.bytes();
-        disk.free.store(size.saturating_sub(used), Ordering::Relaxed);
+        disk.set_free(size.saturating_sub(used));
         let reader = running.machine.kv.store().reader();
         room.measure(&reader, &reports, member.local_time(self.now));
         Some(if is_filled { 0 } else { for_state.saturating_sub(reader.size_bytes()) })
@@ -121,21 +120,3 @@ impl World<'_> {
         Ok(())
     }
 }
-
-/// A disk without a reserve. The world sets its free space before each measurement.
-#[derive(Debug, Default)]
-struct SimulatedDisk {
-    free: AtomicU64,
-}
-
-impl Disk for SimulatedDisk {
-    fn capacity(&self) -> u64 {
-        CAPACITY
-    }
-
-    fn free(&self) -> u64 {
-        self.free.load(Ordering::Relaxed)
-    }
-}
-
-const CAPACITY: u64 = ByteSize::mib(64).bytes();

@@ -491,4 +491,6 @@ mutants! {
     M391,
     /// A member with a damaged state takes no snapshot of entries that its log has.
     M392,
+    /// A member that is behind keeps its state, although a snapshot needs the room.
+    M393,
 }

@@ -2,6 +2,7 @@
 //! records what a member without a state needs to find its peers.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use quorate_mvcc::{Members, Reader};
 use quorate_transport::PeerAddress;
@@ -13,11 +14,15 @@ use crate::address;
 use crate::data::HeldData;
 use crate::data::lost_state::replacement_of;
 use crate::member::Member;
+use crate::member::monitoring::problems::Problem;
 
 /// What the last look has seen.
 #[derive(Default)]
 pub(super) struct StateRepair {
     is_repairing: bool,
+    /// Whether the state was discarded for lack of room.
+    is_discarded: bool,
+    lacks_room: bool,
     /// Since when the state has waited without an arriving snapshot.
     waits_since: Option<Instant>,
     /// The members whose addresses were recorded; `None` before the first look at an intact state.
@@ -28,10 +33,14 @@ impl StateRepair {
     /// Returns whether the state is intact.
     pub(super) fn look(&mut self, member: &Member, reader: &Reader, place: &HeldData) -> bool {
         if let Some(damage) = reader.take_new_damage() {
-            member.repairs.note(replacement_of(&damage, place));
+            if damage.is_damage() {
+                member.repairs.begin(replacement_of(&damage, place));
+            }
             member.driver.check_damage();
             self.is_repairing = true;
         }
+        member.settle_repairs();
+        self.look_at_room(member, reader, place);
         let waits = reader.check_intact().is_err();
         self.look_at_need(member, reader, waits);
         if waits {
@@ -42,10 +51,8 @@ impl StateRepair {
             let revision = reader.revision();
             defer(Level::INFO, move || info!(%member, revision, "state is repaired"));
         }
-        if self.recorded.is_none()
-            && let Err(error) = place.remove_damaged_state()
-        {
-            defer(Level::WARN, move || warn!(%error, "cannot remove the damaged state"));
+        if self.recorded.is_none() {
+            remove_damaged_state(place);
         }
         let members = reader.members();
         let is_known = self.recorded.as_ref().is_some_and(|known| Arc::ptr_eq(known, &members));
@@ -64,11 +71,30 @@ impl StateRepair {
         self.recorded = None;
     }
 
+    /// Reports a lack of room for a snapshot. A state that was set aside goes with the present one.
+    fn look_at_room(&mut self, member: &Member, reader: &Reader, place: &HeldData) {
+        let lacks_room = member.room.lacks_for_snapshot.load(Ordering::Relaxed);
+        let is_discarded = reader.is_discarded();
+        if is_discarded && reader.engine().view().is_err() {
+            // A failed write stops the member.
+            let _abandoned = member.driver.flush();
+        }
+        let member = member.member_id;
+        if !std::mem::replace(&mut self.lacks_room, lacks_room) && lacks_room {
+            let problem = Problem::NoRoomForSnapshot;
+            defer(Level::WARN, move || warn!(%member, %problem, "no room"));
+        }
+        if !std::mem::replace(&mut self.is_discarded, is_discarded) && is_discarded {
+            remove_damaged_state(place);
+            defer(Level::WARN, move || warn!(%member, "state is discarded for a snapshot's room"));
+        }
+    }
+
     /// Reports when no other member replaces a damaged state.
     fn look_at_need(&mut self, member: &Member, reader: &Reader, waits: bool) {
         let now = member.driver.now();
-        // Without room no snapshot begins, however intact the others are.
-        let is_idle = waits && member.driver.snapshots().is_empty() && member.room.fits(BEGIN_SIZE);
+        // A snapshot that did not fit was offered by a member with an intact state.
+        let is_idle = waits && member.driver.snapshots().is_empty() && !self.lacks_room;
         self.waits_since = self.waits_since.or(Some(now)).filter(|_| is_idle);
         let wait_max = member.election_timeout * TIMEOUTS_BEFORE_ADVICE;
         let needs_backup = match waits {
@@ -84,6 +110,12 @@ impl StateRepair {
     }
 }
 
+fn remove_damaged_state(place: &HeldData) {
+    if let Err(error) = place.remove_damaged_state() {
+        defer(Level::WARN, move || warn!(%error, "cannot remove the damaged state"));
+    }
+}
+
 fn peers_of(members: &Members, own: &Member) -> Vec<PeerAddress> {
     let peers = members.list().filter_map(|peer| {
         let member = MemberId::from_u64(peer.id).filter(|id| *id != own.member_id)?;
@@ -94,6 +126,3 @@ fn peers_of(members: &Members, own: &Member) -> Vec<PeerAddress> {
 
 /// Several peers have been asked for a snapshot by then.
 const TIMEOUTS_BEFORE_ADVICE: u32 = 10;
-
-/// The room for the first blocks of a snapshot.
-const BEGIN_SIZE: u64 = 8 << 20;

@@ -82,6 +82,7 @@ impl Metrics {
 
 impl Member {
     pub(crate) fn metrics(&self) -> Metrics {
+        self.settle_repairs();
         let scrubbing = self.repairs.scrubbing().clone();
         Metrics {
             status: self.status(),

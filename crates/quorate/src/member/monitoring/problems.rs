@@ -1,6 +1,7 @@
 //! Problems that keep a member from serving normally.
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{AlarmMember, AlarmType};
@@ -89,6 +90,8 @@ pub enum Problem {
         /// The newest backup that this member has written, if any.
         newest: Option<BackupInfo>,
     },
+    /// The member needs a snapshot, which does not fit on its disk even without its own state.
+    NoRoomForSnapshot,
 }
 
 impl fmt::Display for Problem {
@@ -116,6 +119,10 @@ impl fmt::Display for Problem {
                 write!(f, "no running member has an intact state; start one, or {advice}")
             }
             Self::Repaired(repair) => repair.fmt(f),
+            Self::NoRoomForSnapshot => f.write_str(
+                "the state of the other members does not fit on this member's disk; free space, \
+                 or enlarge the disk",
+            ),
             Self::DiskFull => f.write_str(
                 "a member's disk is full, apart from the room to rewrite its data; free space to \
                  resume writes",
@@ -175,11 +182,14 @@ impl Member {
         let repairing = self.reader().ok().and_then(|reader| reader.check_intact().err());
         problems.extend(repairing.or(damage).map(Problem::Damage));
         problems.extend(self.repairs.need_of_backup());
+        let lacks_room = self.room.lacks_for_snapshot.load(Ordering::Relaxed);
+        problems.extend(lacks_room.then_some(Problem::NoRoomForSnapshot));
         problems.extend(alarms.into_iter().map(Problem::Alarm));
         problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
         problems.extend(self.members_down.lock().iter().cloned());
         problems.extend(self.disagreements());
+        self.settle_repairs();
         problems.extend(self.repairs.problems());
         problems.extend(
             self.room.history_share.lock().percent.map(|percent| Problem::HistoryGrows { percent }),

@@ -143,13 +143,18 @@ impl<T, R> Core<T, R> {
             applied: self.applied.index.get(),
             disk: state.bytes().saturating_add(self.raw.store().kept().size()),
             memory: memory.map(ByteSize::bytes),
-            room: self.resources.room.map(|(room, _)| room),
+            room: self.resources.room.map(|(room, _)| room).filter(|_| !self.repairs.is_damaged()),
             ..WireResources::default()
         })
     }
 }
 
 impl Resources {
+    /// Returns the bytes of entries that the log can take.
+    pub(crate) fn log_room(&self) -> u64 {
+        self.room.map_or(u64::MAX, |(_, left)| left)
+    }
+
     /// Returns whether the log has room for entries of `size` bytes, and counts them if so.
     pub(crate) fn take_log_room(&mut self, size: u64) -> bool {
         let Some((_, left)) = &mut self.room else { return true };

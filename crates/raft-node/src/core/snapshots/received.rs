@@ -19,6 +19,37 @@ pub(crate) struct Parts {
     kept: Option<KeptPart>,
     /// A complete snapshot that the `raft` crate has accepted and that is not installed yet.
     staged: Option<(u64, LogPosition)>,
+    pub(super) backoff: SnapshotBackoff,
+}
+
+/// The pause after snapshots that this member could not store. It doubles with each of them, and
+/// ends early when the disk has more room.
+#[derive(Default)]
+pub(super) struct SnapshotBackoff {
+    /// When the last stream began, and the room of the disk then.
+    attempt: (Instant, u64),
+    /// The failures since a snapshot was last received.
+    failures: u32,
+    until: Instant,
+}
+
+impl SnapshotBackoff {
+    pub(super) fn begin_attempt(&mut self, now: Instant, room: u64) {
+        self.attempt = (now, room);
+    }
+
+    /// Begins a pause that fits the cost of the attempt. The first failure may have made room, and
+    /// gets none.
+    pub(super) fn fail(&mut self, now: Instant, pause_min: Duration) {
+        let factor = (1 << self.failures.min(DOUBLINGS_MAX)) - 1;
+        self.until = now + ((now - self.attempt.0).max(pause_min) * factor).min(PAUSE_MAX);
+        self.failures += 1;
+    }
+
+    pub(super) fn is_paused(&self, now: Instant, room: u64) -> bool {
+        let before = self.attempt.1;
+        now < self.until && room <= before.saturating_add(GROWTH_MIN.max(before / 8))
+    }
 }
 
 /// The source of a snapshot.
@@ -138,6 +169,7 @@ impl Parts {
     pub(crate) fn stage(&mut self, id: u64, position: LogPosition) {
         assert!(self.staged.is_none(), "one snapshot at a time");
         self.staged = Some((id, position));
+        self.backoff = SnapshotBackoff::default();
     }
 
     /// Returns the id of the staged snapshot, which must be the one at `position`.
@@ -147,3 +179,12 @@ impl Parts {
         id
     }
 }
+
+/// A member tries at least this often, because the state of the others may have shrunk.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// A pause takes at most 31 times as long as the attempt before it.
+const DOUBLINGS_MAX: u32 = 5;
+
+/// The room varies by less without any cause.
+const GROWTH_MIN: u64 = 1 << 20;
