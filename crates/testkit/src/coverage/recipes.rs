@@ -32,6 +32,8 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("typed::stream", STREAM),
     exempt("streamed::get_ref", LOCAL),
     exempt("streamed::into_inner", LOCAL),
+    exempt("recipes/election::below", OF_OBSERVERS),
+    exempt("recipes/election::poll_with_header", OF_OBSERVERS),
     exempt("auth::new", LOCAL),
     exempt("auth::with_cost", LOCAL),
     exempt("auth::matches", LOCAL),
@@ -52,6 +54,7 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
 
 const LOCAL: &str = "makes no request";
 const OF_BACKENDS: &str = "creates the responses of backends, such as that of the simulator";
+const OF_OBSERVERS: &str = "runs inside the simulated calls of an observer; public for the gateway";
 const OF_NODE: &str = "needs the threads of a node; tested with real members";
 const STREAM: &str = "implements a trait with poll_next";
 

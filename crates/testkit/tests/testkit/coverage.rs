@@ -95,12 +95,14 @@ fn functions(file: &str, code: &str) -> Vec<Function> {
 }
 
 /// Returns the API: all methods of `Client` and `Node`, wherever they are, and every public
-/// function of the module `client` and of the files that add to `Client`. The backend is below it.
+/// function of the module `client` and of the files that add to `Client`. Its backend, and the key
+/// that the recipes share with the gateway, are below it.
 fn api() -> Vec<Function> {
     let mut api = Vec::new();
     for (file, code) in sources("quorate/src") {
         let found = functions(&file, &code);
-        let is_whole = (file.starts_with("client") && file != "client/backend.rs")
+        let is_below = ["client/backend.rs", "client/recipes/queue_key.rs"].contains(&&*file);
+        let is_whole = (file.starts_with("client") && !is_below)
             || found.iter().any(|function| function.owner == "Client");
         api.extend(found.into_iter().filter(|function| is_whole || function.owner == "Node"));
     }
