@@ -2,7 +2,7 @@
 //!
 //! [`protocol`]: crate::protocol
 
-#![allow(deprecated, reason = "this module defines the deprecated items")]
+#![expect(deprecated, reason = "this module defines the deprecated items")]
 
 mod command;
 mod proposal;

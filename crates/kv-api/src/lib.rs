@@ -48,7 +48,7 @@ pub use auth::{
     Caller, Constraint, Credentials, GUEST, Login, Permission, ROOT, Secret,
 };
 pub use compaction::{CompactionRequest, CompactionResponse};
-#[allow(deprecated, reason = "their released paths")]
+#[expect(deprecated, reason = "their released paths")]
 pub use compat::{
     Command, CommandKind, CommandResponse, NativeCommand, NativeQuery, NativeResponse, Proposal,
 };

@@ -99,9 +99,8 @@ impl WatchPosition {
 
 /// A batch of events in order of their revisions.
 ///
-/// A batch is full after 1,000 revisions or 2 MiB of events (see
-/// [`ReadLimits`](crate::ReadLimits)). The current revision is still completed, unless it has more
-/// than 100,000 events or 64 MiB.
+/// A batch is full after 1,000 revisions or 2 MiB of events by default. The current revision is
+/// still completed, unless it has more than 100,000 events or 64 MiB.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WatchBatch {
     /// The events.
@@ -118,7 +117,7 @@ pub struct WatchBatch {
 
 impl WatchBatch {
     /// Returns whether the batch has events, or all events up to its revision were searched.
-    /// Otherwise call [`Reader::watch_part`](crate::Reader::watch_part) again from [`Self::next`].
+    /// Otherwise ask again from [`Self::next`].
     pub fn is_whole(&self) -> bool {
         !self.events.is_empty() || self.next.revision > self.revision
     }

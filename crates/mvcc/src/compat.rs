@@ -1,6 +1,6 @@
 //! Released names and signatures, as adapters to the present ones.
 
-#![allow(deprecated, reason = "this module defines the deprecated items")]
+#![expect(deprecated, reason = "this module defines the deprecated items")]
 
 use quorate_kv_api::{Command, CommandResponse, KvError};
 pub use quorate_kv_api::{NativeQuery, NativeResponse};

@@ -101,7 +101,7 @@ pub use apply::audit::{AuditOutcome, AuditRecord, Journal};
 pub use auth::needs::Operation;
 pub use auth::{AuthState, Realm, User};
 pub use budget::ReadLimits;
-#[allow(deprecated, reason = "their released paths")]
+#[expect(deprecated, reason = "their released paths")]
 pub use compat::{NativeQuery, NativeResponse, Outcome, Ranging, Sweeper};
 pub use error::{RequestError, StoreError};
 pub use keys::hash::Hashing;

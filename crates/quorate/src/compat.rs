@@ -1,6 +1,6 @@
 //! Released names and signatures, as adapters to the present ones.
 
-#![allow(deprecated, reason = "this module defines the deprecated items")]
+#![expect(deprecated, reason = "this module defines the deprecated items")]
 
 mod client;
 pub mod seam;

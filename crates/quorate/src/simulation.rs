@@ -2,7 +2,7 @@
 
 pub use quorate_mvcc::LessorTiming;
 
-#[allow(deprecated, reason = "their released paths")]
+#[expect(deprecated, reason = "their released paths")]
 pub use crate::compat::simulation::{KvMachine, MaintenanceWork};
 pub use crate::config::maintenance::KeptHistory;
 pub use crate::data::given_addresses::GivenAddresses;

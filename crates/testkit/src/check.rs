@@ -1,6 +1,6 @@
 //! Checks of what actors observed. Every run also checks the guarantees of the cluster itself.
 
-#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
 
 mod handed_out;
 mod holders;

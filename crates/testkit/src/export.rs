@@ -3,7 +3,7 @@
 //! Calls on single keys get the format that `simulate check --model kv` reads: `put`, `get` and
 //! `delete` with a key. The others are written with their complete requests and responses.
 
-#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! The requests in etcd's log: its `InternalRaftRequest`.
 
-#![allow(deprecated, reason = "`Action` was released with this form of a command")]
+#![expect(deprecated, reason = "`Action` was released with this form of a command")]
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

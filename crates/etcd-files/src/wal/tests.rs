@@ -1,6 +1,6 @@
 //! Tests with logs that a real etcd rarely leaves.
 
-#![allow(deprecated, reason = "`Action` was released with this form of a command")]
+#![expect(deprecated, reason = "`Action` was released with this form of a command")]
 
 use quorate_kv_api::{Command, CommandKind, PutRequest};
 use quorate_types::SplitMix64;

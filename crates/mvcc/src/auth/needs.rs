@@ -3,6 +3,8 @@
 //! The matches on commands have no wildcard, and the writes are destructured completely. A new
 //! command, or a new option of a write, therefore does not compile until it has a rule here.
 
+#![expect(deprecated, reason = "three operations keep their released types")]
+
 use quorate_kv_api::Access::{Read, Write};
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POSITION};
 use quorate_kv_api::protocol::{Command, Query, ViewQuery};
@@ -17,7 +19,6 @@ use crate::RequestError;
 /// Something that a caller wants to do.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-#[allow(deprecated, reason = "three variants keep their released types")]
 pub enum Operation<'a> {
     /// Applies a command.
     #[doc(hidden)]

@@ -14,7 +14,8 @@ use crate::lease::timing::{LessorTiming, Subject, Timing};
 /// state.
 ///
 /// Every member has one. The store notifies it when leases are granted, renewed and removed; it
-/// learns the time only from [`Self::tick`]. A lease is measured from the first tick after its
+/// learns the time only from ticks: calls of `due_commands`. A lease is measured from the first
+/// tick after its
 /// grant or renewal, so it may expire late by up to the time between two ticks, and never early.
 ///
 /// ```
@@ -36,7 +37,8 @@ use crate::lease::timing::{LessorTiming, Subject, Timing};
 /// let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: 1 };
 /// let position = LogPosition::new(term, LogIndex::new(1));
 /// let commands = vec![LoggedCommand { id, floor: 1, payload: grant }];
-/// store.apply_entries(&[CommittedEntry { position, commands, membership: None }], &mut Vec::new())?;
+/// let entry = CommittedEntry { position, commands, membership: None };
+/// store.apply_entries(&[entry], &mut Vec::new())?;
 ///
 /// let granted = Instant::ZERO + Duration::from_secs(1);
 /// assert_eq!(lessor.due_commands(granted, term, true), []);

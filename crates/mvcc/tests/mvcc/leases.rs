@@ -220,7 +220,8 @@ proptest! {
                     // A member that has applied the log from the beginning sends its state.
                     let mut other = open(&crate::harness::engine());
                     let later = story.entries.len().min(end + kept);
-                    other.apply_entries(&story.entries[..later], &mut Vec::new()).expect("memory works");
+                    let entries = &story.entries[..later];
+                    other.apply_entries(entries, &mut Vec::new()).expect("memory works");
                     copy_to(other.snapshot().expect("memory does not fail"), &mut store);
                 }
             }

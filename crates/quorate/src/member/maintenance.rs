@@ -43,7 +43,7 @@ use crate::member::repairs::NotedBackup;
 use crate::member::space_quota::SpaceQuota;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
-/// [`Self::step`] is called by a thread of the member, or by a simulator.
+/// `advance` is called by a thread of the member, or by a simulator.
 pub struct Maintenance {
     reader: Reader,
     /// Measure the time to live of leases and of the nodes of the v2 store.

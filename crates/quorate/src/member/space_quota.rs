@@ -154,3 +154,15 @@ fn check_puts(
         _ => Ok(()),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_full_state_lacks_room() {
+        let quota = SpaceQuota::new(Some(ByteSize::mib(1)));
+        let command = PutRequest::new("k", "v").into();
+        assert!(quota.lacks_room(&command, || 1 << 20) && !quota.lacks_room(&command, || 0));
+    }
+}

@@ -1,6 +1,6 @@
 //! Programs that wrap the released trait `Seam`.
 
-#![allow(deprecated, reason = "these tests are about the deprecated items")]
+#![expect(deprecated, reason = "these tests are about the deprecated items")]
 
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -1,6 +1,6 @@
 //! What actors did: their notes, and their calls with the outcomes that they observed.
 
-#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};

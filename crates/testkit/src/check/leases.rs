@@ -1,6 +1,6 @@
 //! Checks whether holders of leases learn in time that a lease is lost.
 
-#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Linearizability of each key by search: a second check that does not use the log.
 
-#![allow(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
 
 use std::collections::BTreeSet;
 

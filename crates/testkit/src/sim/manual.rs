@@ -1,7 +1,7 @@
 //! Manual control of a simulated cluster, step by step, for authors of harnesses and for exact
 //! scenarios.
 
-#![allow(deprecated, reason = "`Manual` was released with these forms of calls")]
+#![expect(deprecated, reason = "`Manual` was released with these forms of calls")]
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Tests of the testkit's API for users: simulations of their own code, live runs, and manual
 //! control.
 
-#![allow(deprecated, reason = "`Manual` and `RunHistory` were released with these forms of calls")]
+#![expect(deprecated, reason = "`Manual` and `RunHistory` were released with these forms of calls")]
 
 use quorate_kv_api::CommandResponse;
 use std::time::Duration;
