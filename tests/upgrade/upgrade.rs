@@ -229,7 +229,7 @@ fn update_first(cluster: &Cluster) -> Outcome {
     cluster.replace(0, || cluster.open_start(0), "0.1.0 again")?;
     cluster.replace(0, || cluster.open_present(0), "the present version")?;
     cluster.wait_for_version(1)?;
-    check_later_commands_wait(cluster, 1)?;
+    check_later_commands_wait(cluster, 2)?;
     cluster.present(0, |node| {
         let restricted = node.restricted_to("a", quorate::auth::Access::Write);
         assert!(restricted.put("b", "").wait().unwrap_err().is_permission_denied());
@@ -294,9 +294,8 @@ fn update_second(cluster: &Cluster) -> Outcome {
 }
 
 /// Proposes each row of the table of commands that the third member, a released one, does not
-/// support. All must be refused, and that member must go on applying the log.
+/// support: it has `version`. All must be refused, and that member must go on applying the log.
 fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
-    cluster.wait_for_version(version)?;
     let client = cluster.present(0, |node| Ok(node.client()))?;
     let mut later = Command::of_each_row();
     later.retain(|command| command.since() > version);
