@@ -36,7 +36,7 @@ impl Model for Queue {
         &self,
         queue: &VecDeque<u64>,
         call: &Call,
-        answer: Option<&Option<u64>>,
+        response: Option<&Option<u64>>,
     ) -> Step<VecDeque<u64>> {
         let mut next = queue.clone();
         let popped = match call {
@@ -47,7 +47,11 @@ impl Model for Queue {
             Call::Pop => next.pop_front(),
         };
         // An unknown response permits any result.
-        if answer.is_none_or(|answer| *answer == popped) { Step::To(next) } else { Step::Refused }
+        if response.is_none_or(|response| *response == popped) {
+            Step::To(next)
+        } else {
+            Step::Refused
+        }
     }
 }
 

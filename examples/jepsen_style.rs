@@ -39,8 +39,8 @@ fn every_job_is_done_exactly_once(bug: bool) -> Sim {
                 if !bug {
                     done = done.when(mod_revision(job.key.clone()).equals(job.mod_revision));
                 }
-                let answer = done.then(put(job.key.clone(), "done")).commit().wait()?;
-                if answer.succeeded {
+                let response = done.then(put(job.key.clone(), "done")).commit().wait()?;
+                if response.succeeded {
                     me.note("done", String::from_utf8_lossy(&job.key));
                 }
             }

@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The process of the leader dies: its lease is no longer renewed.
     nodes.remove(0).close().wait()?;
     let closed = Instant::now();
-    let (name, token) = elections.recv_timeout(PATIENCE)?;
+    let (name, token) = elections.recv_timeout(TIMEOUT)?;
     println!("{name} leads {:.2?} after a was closed, fencing token {token}", closed.elapsed());
     ensure(token > leads.token(), "a later leader has a greater token")?;
 
@@ -60,7 +60,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // After a leader resigns, the next one is elected at once.
     let resigned = Instant::now();
-    let (name, last) = elections.recv_timeout(PATIENCE)?;
+    let (name, last) = elections.recv_timeout(TIMEOUT)?;
     println!("{name} leads {:.2?} later, fencing token {last}", resigned.elapsed());
     ensure(last > token, "and the next leader an even greater one")?;
     for other in others {
@@ -89,4 +89,4 @@ fn ensure(holds: bool, what: &str) -> Result<(), String> {
 /// Time after which a dead leader is replaced.
 const SESSION_SECONDS: i64 = 2;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);

@@ -30,8 +30,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // An application gets changes of the leader as an iterator, or as a stream.
     let leader = nodes[0].leader_changes().find_map(|now| now.member);
     let leader = leader.ok_or("the member has stopped")?;
-    let place = nodes.iter().position(|node| node.member_id() == leader);
-    nodes.remove(place.ok_or("the leader is not one of these members")?).kill();
+    let index = nodes.iter().position(|node| node.member_id() == leader);
+    nodes.remove(index.ok_or("the leader is not one of these members")?).kill();
 
     // The first remaining member, whichever it is, reports the next leader.
     let next = nodes[0].leader_changes().find_map(|now| now.member.filter(|next| *next != leader));

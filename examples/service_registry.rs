@@ -39,7 +39,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let registered_b = services.register(&session_b, "search", &at_b).wait()?;
 
     // A third process uses the service. It gets the present instances, then all changes.
-    let mut alive = Alive { changes: services.watch(&c, "search")?, addresses: BTreeMap::new() };
+    let mut alive =
+        LiveAddresses { changes: services.watch(&c, "search")?, addresses: BTreeMap::new() };
     alive.until(&["10.0.0.1:8080", "10.0.0.2:8080"])?;
 
     // An instance gets another address.
@@ -65,12 +66,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// The present addresses, as a client keeps them.
-struct Alive {
+struct LiveAddresses {
     changes: Instances,
     addresses: BTreeMap<String, String>,
 }
 
-impl Alive {
+impl LiveAddresses {
     /// Follows the changes until exactly these addresses are registered.
     fn until(&mut self, expected: &[&str]) -> Result<(), Box<dyn Error>> {
         while !self.addresses.values().eq(expected) {

@@ -48,12 +48,12 @@ impl Gate {
 
 /// A state that only consists of its position.
 #[derive(Clone, Default)]
-struct Counting {
+struct PositionMachine {
     applied: LogPosition,
     gate: Arc<Gate>,
 }
 
-impl StateMachine for Counting {
+impl StateMachine for PositionMachine {
     type Response = ();
 
     fn applied(&self) -> LogPosition {
@@ -82,7 +82,7 @@ impl StateMachine for Counting {
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
-        Ok(Box::new(Picture { position: self.applied, part: SnapshotPart::default() }))
+        Ok(Box::new(PositionSnapshot { position: self.applied, part: SnapshotPart::default() }))
     }
 
     fn stager(&self) -> Arc<dyn Stager> {
@@ -90,7 +90,7 @@ impl StateMachine for Counting {
     }
 
     fn install(&mut self, staged: Box<dyn Staged>) -> Result<(), MachineError> {
-        let staged = staged.into_any().downcast::<Collected>().expect("what it began itself");
+        let staged = staged.into_any().downcast::<PositionSink>().expect("what it began itself");
         self.applied = staged.position;
         Ok(())
     }
@@ -100,19 +100,19 @@ impl StateMachine for Counting {
     }
 }
 
-impl Flusher for Counting {
+impl Flusher for PositionMachine {
     fn flush(&self) -> Result<(), StorageError> {
         Ok(())
     }
 }
 
 /// A snapshot of the state.
-struct Picture {
+struct PositionSnapshot {
     position: LogPosition,
     part: SnapshotPart,
 }
 
-impl SnapshotSource for Picture {
+impl SnapshotSource for PositionSnapshot {
     fn position(&self) -> LogPosition {
         self.position
     }
@@ -143,9 +143,9 @@ impl SnapshotSource for Picture {
     }
 }
 
-impl Stager for Counting {
+impl Stager for PositionMachine {
     fn begin(&self) -> Result<Box<dyn Staged>, MachineError> {
-        Ok(Box::new(Collected::default()))
+        Ok(Box::new(PositionSink::default()))
     }
 }
 
@@ -156,12 +156,12 @@ fn only_block(position: LogPosition) -> SnapshotPart {
 
 /// The position received from a snapshot.
 #[derive(Default)]
-struct Collected {
+struct PositionSink {
     position: LogPosition,
     part: SnapshotPart,
 }
 
-impl Staged for Collected {
+impl Staged for PositionSink {
     fn push(&mut self, block: &[u8]) -> Result<(), MachineError> {
         let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("eight bytes"));
         let (term, index) = block.split_at(8);
@@ -187,7 +187,7 @@ pub(crate) fn measure(folder: &Path, scale: f64) -> Result<Vec<Figure>, BenchErr
     let hub = Hub::new();
     let gates = [(); 3].map(|()| Arc::new(Gate::default()));
     let members: Vec<Driver<()>> =
-        (0..3).map(|place| open(folder, &hub, place, gates[place].clone())).collect();
+        (0..3).map(|slot| open(folder, &hub, slot, gates[slot].clone())).collect();
     let leads = |member: &Driver<()>| member.leadership().leads;
     while !members.iter().any(leads) {
         std::thread::sleep(Duration::from_millis(10));
@@ -211,9 +211,9 @@ pub(crate) fn measure(folder: &Path, scale: f64) -> Result<Vec<Figure>, BenchErr
     Ok(figures)
 }
 
-fn open(folder: &Path, hub: &Hub, place: usize, gate: Arc<Gate>) -> Driver<()> {
+fn open(folder: &Path, hub: &Hub, slot: usize, gate: Arc<Gate>) -> Driver<()> {
     let ids = [1, 2, 3].map(MemberId::new);
-    let member = ids[place];
+    let member = ids[slot];
     let log = RaftEngineLog::open(folder.join(member.to_string()), RaftEngineLogOptions::default());
     let config = DriverConfig {
         slow_request: Duration::from_secs(60),
@@ -227,7 +227,7 @@ fn open(folder: &Path, hub: &Hub, place: usize, gate: Arc<Gate>) -> Driver<()> {
         seed: member.get(),
         tuning: Tuning::default(),
     };
-    let machine = Counting { gate, ..Counting::default() };
+    let machine = PositionMachine { gate, ..PositionMachine::default() };
     let transport = hub.join(ClusterId::new(1), member, ids.into_iter().filter(|id| *id != member));
     Driver::start(config, Box::new(log.expect("a new folder")), machine, transport)
         .expect("a sound start")
@@ -238,16 +238,16 @@ fn open(folder: &Path, hub: &Hub, place: usize, gate: Arc<Gate>) -> Driver<()> {
 fn load(leader: &Driver<()>, time: Duration) -> f64 {
     let payload = value(1, 1 << 10);
     let start = Instant::now();
-    let mut answered = 0;
+    let mut acknowledged = 0;
     let mut waiting = VecDeque::new();
     while start.elapsed() < time {
         waiting.push_back(leader.propose("bench", payload.clone(), time));
         if waiting.len() >= UNDER_WAY {
             let mut oldest = waiting.pop_front().expect("just counted");
-            answered += u64::from(matches!(oldest.wait(), Ok(Ok(()))));
+            acknowledged += u64::from(matches!(oldest.wait(), Ok(Ok(()))));
         }
     }
-    answered as f64 / start.elapsed().as_secs_f64()
+    acknowledged as f64 / start.elapsed().as_secs_f64()
 }
 
 /// Number of commands in flight.

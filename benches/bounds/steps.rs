@@ -128,7 +128,7 @@ fn delete(
     let before = resident_size(None);
     reset_resident_peak();
     let start = Instant::now();
-    let deleted = node.with_timeout(PATIENCE).delete_prefix(PREFIX).wait().map_err(failed(case))?;
+    let deleted = node.with_timeout(TIMEOUT).delete_prefix(PREFIX).wait().map_err(failed(case))?;
     assert_eq!(deleted.deleted as u64, count, "all of them");
     Ok(vec![
         ("keys", count.to_string()),
@@ -160,4 +160,4 @@ pub(crate) fn growth(before: Option<u64>) -> String {
 }
 
 /// Longer than any deletion takes.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);

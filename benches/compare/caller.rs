@@ -115,20 +115,20 @@ impl Renewer {
         let requests = Request::new(UnboundedReceiverStream::new(requests));
         let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
         let codec = ProstCodec::<KeepAlive, LeaseKeepAliveResponse>::default();
-        let mut answers = server.streaming(requests, path, codec).await?.into_inner();
-        answers.message().await?.ok_or("the stream of renewals has ended")?;
-        Ok(Self::Server(lease, sender, answers))
+        let mut responses = server.streaming(requests, path, codec).await?.into_inner();
+        responses.message().await?.ok_or("the stream of renewals has ended")?;
+        Ok(Self::Server(lease, sender, responses))
     }
 
     pub(crate) async fn renew(&mut self) -> Outcome {
-        let answer = match self {
+        let response = match self {
             Self::Member(client, lease) => client.lease_keep_alive(*lease).await?,
-            Self::Server(lease, sender, answers) => {
+            Self::Server(lease, sender, responses) => {
                 sender.send(KeepAlive { id: *lease })?;
-                answers.message().await?.ok_or("the stream of renewals has ended")?
+                responses.message().await?.ok_or("the stream of renewals has ended")?
             }
         };
-        if answer.ttl > 0 { Ok(()) } else { Err("the lease has ended".into()) }
+        if response.ttl > 0 { Ok(()) } else { Err("the lease has ended".into()) }
     }
 }
 

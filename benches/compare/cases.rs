@@ -8,7 +8,7 @@ use quorate_benches::servers::member_program;
 use quorate_etcd_tests::etcd::{HOW_TO_GET, binaries};
 
 use crate::caller::Read;
-use crate::load::{self, Load, Measured, VALUE_SIZE, Work};
+use crate::load::{self, Load, LoadResult, VALUE_SIZE, Work};
 use crate::options::Options;
 use crate::references::References;
 use crate::report::{Report, Row};
@@ -110,7 +110,7 @@ fn measure(
     subject: &Subject,
     options: &Options,
     rates: &mut HashMap<&'static str, f64>,
-) -> Outcome<Measured> {
+) -> Outcome<LoadResult> {
     let load = Load { callers, rate: None, time: options.time };
     let most = Load { callers: MANY, ..load };
     match case.asks {

@@ -36,7 +36,7 @@ pub(crate) enum Work {
 }
 
 /// Result of a measurement.
-pub(crate) struct Measured {
+pub(crate) struct LoadResult {
     /// Requests per second.
     pub(crate) rate: f64,
     pub(crate) taken: Latencies,
@@ -56,12 +56,12 @@ pub(crate) struct Load {
 }
 
 /// Runs callers until the time is over.
-pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<Measured> {
+pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<LoadResult> {
     let runtime = runtime(subject, load.callers)?;
     let workers: Vec<Worker> = runtime.block_on(async {
         let mut workers = Vec::new();
-        for place in 0..load.callers {
-            workers.push(Worker::new(subject.caller(place).await?, work, place).await?);
+        for index in 0..load.callers {
+            workers.push(Worker::new(subject.caller(index).await?, work, index).await?);
         }
         Outcome::Ok(workers)
     })?;
@@ -76,10 +76,10 @@ pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<Measured
     let taken = taken?;
     let cpu = cpu.map_err(|_| "the clock panicked")?;
     let client_cpu = client_cpu.map_err(|_| "the clock panicked")?.filter(|_| !subject.is_linked());
-    let answered = u32::try_from(taken.len())?.max(1);
-    let rate = f64::from(answered) / load.time.as_secs_f64();
-    let [cpu, client_cpu] = [cpu, client_cpu].map(|cpu| cpu.map(|cpu| cpu / answered));
-    Ok(Measured { rate, taken, cpu, client_cpu })
+    let acknowledged = u32::try_from(taken.len())?.max(1);
+    let rate = f64::from(acknowledged) / load.time.as_secs_f64();
+    let [cpu, client_cpu] = [cpu, client_cpu].map(|cpu| cpu.map(|cpu| cpu / acknowledged));
+    Ok(LoadResult { rate, taken, cpu, client_cpu })
 }
 
 /// Returns a runtime for callers. A single caller is woken on the thread that waits for it; if it
@@ -138,15 +138,15 @@ enum Asks {
 }
 
 impl Worker {
-    async fn new(caller: Caller, work: Work, place: usize) -> Outcome<Self> {
-        let place = place as u64;
+    async fn new(caller: Caller, work: Work, index: usize) -> Outcome<Self> {
+        let index = index as u64;
         let size = if let Work::Put(size) = work { size } else { VALUE_SIZE };
         let asks = match work {
             Work::KeepAlive => Asks::ToRenew(Renewer::new(caller).await?),
             Work::Lock => Asks::ForLock(Contender::new(caller).await?),
             _ => Asks::For(work, caller),
         };
-        Ok(Self { asks, random: SplitMix64::new(place), value: value(place, size) })
+        Ok(Self { asks, random: SplitMix64::new(index), value: value(index, size) })
     }
 
     async fn run(mut self, load: Load, start: Instant) -> Outcome<Latencies> {
@@ -232,8 +232,8 @@ pub(crate) fn fill(subject: &Subject) -> Outcome {
         while let Some(filled) = filling.join_next().await {
             filled??;
         }
-        for place in 0..subject.members as usize {
-            subject.caller(place).await?.read(RangeRequest::key(key(0)), Read::Majority).await?;
+        for index in 0..subject.members as usize {
+            subject.caller(index).await?.read(RangeRequest::key(key(0)), Read::Majority).await?;
         }
         Ok(())
     })

@@ -7,7 +7,7 @@ use quorate_benches::error::Outcome;
 use quorate_benches::folder::data_folder;
 use quorate_benches::latency::latencies;
 
-use crate::load::{Load, Measured};
+use crate::load::{Load, LoadResult};
 
 /// The stores that the program knows.
 pub(crate) const NAMES: [&str; 2] = ["hiqlite", "d-engine"];
@@ -18,7 +18,7 @@ pub(crate) fn run(
     (name, members): (&str, u32),
     (request, load): (&str, Load),
     data: &Path,
-) -> Outcome<Measured> {
+) -> Outcome<LoadResult> {
     let folder = data_folder(data)?;
     let output = Command::new(program)
         .args([name, &members.to_string(), request, &load.callers.to_string()])
@@ -37,5 +37,5 @@ pub(crate) fn run(
         }
     }
     let rate = taken.len() as f64 / load.time.as_secs_f64();
-    Ok(Measured { rate, taken, cpu: None, client_cpu: None })
+    Ok(LoadResult { rate, taken, cpu: None, client_cpu: None })
 }

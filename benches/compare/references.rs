@@ -25,10 +25,10 @@ impl References {
 /// Measures a message to a waiting thread and its response, which are two wake-ups.
 fn wakes() -> Outcome<Latencies> {
     let (to_other, asked) = channel::<()>();
-    let (answer, from_other) = channel::<()>();
+    let (response, from_other) = channel::<()>();
     let other = thread::spawn(move || {
         // Ends when the other thread drops its channel.
-        while asked.recv().is_ok() && answer.send(()).is_ok() {}
+        while asked.recv().is_ok() && response.send(()).is_ok() {}
     });
     let mut taken = latencies();
     for _ in 0..ROUNDS {

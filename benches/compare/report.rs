@@ -8,7 +8,7 @@ use quorate_benches::error::Outcome;
 use quorate_benches::latency::{Latencies, micros};
 use serde_json::json;
 
-use crate::load::Measured;
+use crate::load::LoadResult;
 use crate::references::References;
 use crate::subject::Kind;
 
@@ -19,7 +19,7 @@ pub(crate) struct Report {
 /// Results of one subject.
 pub(crate) struct Row {
     pub(crate) name: &'static str,
-    pub(crate) measured: Measured,
+    pub(crate) measured: LoadResult,
 }
 
 impl Report {

@@ -67,7 +67,7 @@ fn write(node: &Node, count: u64, path: &Path, time: Duration) -> Outcome {
     show("memory after loading", mebibytes(resident_size(None)));
     // This removes nothing, but flushes the state.
     let flush = CompactionRequest { revision: 1, physical: true };
-    node.with_timeout(PATIENCE).compact_with(flush).wait()?;
+    node.with_timeout(TIMEOUT).compact_with(flush).wait()?;
     // If RocksDB removes a file meanwhile, the size is unknown.
     let sizes = ["state", "log"].map(|name| mebibytes(size_of(&path.join(name)).ok()));
     show("disk after loading, state; log", sizes.join("; "));
@@ -81,7 +81,7 @@ fn write(node: &Node, count: u64, path: &Path, time: Duration) -> Outcome {
     let gets = rate(node, time, |client| client.get(key(random.below(count))).wait().map(drop))?;
     show("µs for a get, one caller", whole(1e6 / gets));
     let begun = Instant::now();
-    node.with_timeout(PATIENCE).range(Range::prefix(PREFIX).limit(1)).wait()?;
+    node.with_timeout(TIMEOUT).range(Range::prefix(PREFIX).limit(1)).wait()?;
     show("first range, which counts all keys", seconds(begun));
     show("µs for the first 1,000 keys", range_time(node, time)?);
     for _ in 0..OVERWRITES {
@@ -98,7 +98,7 @@ fn write(node: &Node, count: u64, path: &Path, time: Duration) -> Outcome {
     let revision = node.put(key(0), new_value).wait()?.header.revision;
     let begun = Instant::now();
     let physical = CompactionRequest { revision, physical: true };
-    node.with_timeout(PATIENCE).compact_with(physical).wait()?;
+    node.with_timeout(TIMEOUT).compact_with(physical).wait()?;
     show("compaction, until its garbage is gone", seconds(begun));
 
     let backup = path.with_extension("backup");
@@ -162,7 +162,7 @@ fn mebibytes(size: Option<u64>) -> String {
 }
 
 /// Longer than any request takes.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Number of times that some keys are put again.
 const OVERWRITES: u32 = 10;

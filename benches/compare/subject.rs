@@ -27,10 +27,10 @@ pub(crate) enum Kind {
 pub(crate) struct Subject {
     pub(crate) kind: Kind,
     pub(crate) members: u32,
-    serves: Serves,
+    serves: Backends,
 }
 
-enum Serves {
+enum Backends {
     Members { clients: Vec<Client>, _members: Members },
     Servers(Servers),
 }
@@ -82,7 +82,7 @@ impl Subject {
                 // The leader comes first: a single caller uses it.
                 let mut clients = members_here.clients(At::Leader);
                 clients.extend(members_here.clients(At::Followers));
-                let serves = Serves::Members { clients, _members: members_here };
+                let serves = Backends::Members { clients, _members: members_here };
                 return Ok(Some(Self { kind, members, serves }));
             }
             Kind::Gateway => &programs.member,
@@ -90,23 +90,23 @@ impl Subject {
         };
         let Some(program) = program else { return Ok(None) };
         let servers = Servers::start(program, members as usize, data)?;
-        Ok(Some(Self { kind, members, serves: Serves::Servers(servers) }))
+        Ok(Some(Self { kind, members, serves: Backends::Servers(servers) }))
     }
 
     /// Returns whether callers need no network.
     pub(crate) fn is_linked(&self) -> bool {
-        matches!(self.serves, Serves::Members { .. })
+        matches!(self.serves, Backends::Members { .. })
     }
 
     /// Creates a caller: callers use the members in turn, the first one the leader.
-    pub(crate) async fn caller(&self, place: usize) -> Outcome<Caller> {
+    pub(crate) async fn caller(&self, index: usize) -> Outcome<Caller> {
         match &self.serves {
-            Serves::Members { clients, .. } => {
-                Ok(Caller::Member(clients[place % clients.len()].clone()))
+            Backends::Members { clients, .. } => {
+                Ok(Caller::Member(clients[index % clients.len()].clone()))
             }
-            Serves::Servers(servers) => {
+            Backends::Servers(servers) => {
                 let urls = servers.urls();
-                Ok(Caller::Server(connect(&urls[place % urls.len()]).await?))
+                Ok(Caller::Server(connect(&urls[index % urls.len()]).await?))
             }
         }
     }
@@ -115,8 +115,8 @@ impl Subject {
     /// the callers.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
         match &self.serves {
-            Serves::Members { .. } => cpu_time(None),
-            Serves::Servers(servers) => servers.processes().map(|id| cpu_time(Some(id))).sum(),
+            Backends::Members { .. } => cpu_time(None),
+            Backends::Servers(servers) => servers.processes().map(|id| cpu_time(Some(id))).sum(),
         }
     }
 }

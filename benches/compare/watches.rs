@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio_stream::StreamExt as _;
 
 use crate::caller::Caller;
-use crate::load::{KEYS, Measured, VALUE_SIZE, WARM_UP, runtime};
+use crate::load::{KEYS, LoadResult, VALUE_SIZE, WARM_UP, runtime};
 use crate::subject::Subject;
 
 /// Counts the events that all `watchers` receive together while `writers` put.
@@ -22,7 +22,7 @@ pub(crate) fn run(
     watchers: usize,
     writers: usize,
     time: Duration,
-) -> Outcome<Measured> {
+) -> Outcome<LoadResult> {
     runtime(subject, watchers + writers)?.block_on(async {
         let seen = Arc::new(AtomicU64::new(0));
         let mut watching = begin(subject, watchers, &seen).await?;
@@ -57,7 +57,7 @@ pub(crate) fn run(
             return Err("a watch has ended".into());
         }
         let rate = f64::from(events) / time.as_secs_f64();
-        Ok(Measured { rate, taken: latencies(), cpu, client_cpu: None })
+        Ok(LoadResult { rate, taken: latencies(), cpu, client_cpu: None })
     })
 }
 
@@ -83,10 +83,10 @@ async fn begin(
                 });
             }
             Caller::Server(mut server) => {
-                let mut answers = watch(&mut server, watchers / streams).await?;
+                let mut responses = watch(&mut server, watchers / streams).await?;
                 watching.spawn(async move {
-                    while let Some(answer) = answers.message().await? {
-                        seen.fetch_add(answer.events.len() as u64, Ordering::Relaxed);
+                    while let Some(response) = responses.message().await? {
+                        seen.fetch_add(response.events.len() as u64, Ordering::Relaxed);
                     }
                     Ok(())
                 });

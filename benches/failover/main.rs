@@ -63,13 +63,13 @@ impl Members {
             self.nodes.iter().try_for_each(|node| node.put("all", "well").wait().map(drop))?;
             let leader = self.nodes[0].leader_changes().find_map(|leader| leader.member);
             let leader = leader.ok_or("the member has stopped")?;
-            let place = self.nodes.iter().position(|node| node.member_id() == leader);
-            let place = place.ok_or("the leader is not one of these members")?;
-            self.nodes.remove(place).kill();
+            let slot = self.nodes.iter().position(|node| node.member_id() == leader);
+            let slot = slot.ok_or("the leader is not one of these members")?;
+            self.nodes.remove(slot).kill();
             let killed = Instant::now();
             self.nodes[death % 2].put("after", "it").wait()?;
             pauses.push(killed.elapsed());
-            self.nodes.insert(place, Node::open(self.configs[place].clone())?);
+            self.nodes.insert(slot, Node::open(self.configs[slot].clone())?);
         }
         Ok(pauses)
     }

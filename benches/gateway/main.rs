@@ -11,7 +11,7 @@
 //! second, the median latency, and the ratio.
 
 mod memory;
-mod tree;
+mod v2;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,7 +22,7 @@ use quorate_benches::servers::{Servers, member_program};
 use quorate_etcd_tests::etcd::{HOW_TO_GET, binaries};
 use tokio::runtime::Runtime;
 
-use tree::Call;
+use v2::Call;
 
 fn main() -> Outcome {
     let seconds = std::env::args().find_map(|text| text.parse().ok()).unwrap_or(5.0);
@@ -60,7 +60,7 @@ fn compare(
     print!("{:20}", format!("{} at {clients}", call.name()));
     for program in programs {
         let servers = Servers::start(program, members, Path::new("."))?;
-        let taken = tree::measure(servers.urls(), call, clients, time)?;
+        let taken = v2::measure(servers.urls(), call, clients, time)?;
         let rate = taken.len() as f64 / time.as_secs_f64();
         let [_, median, ..] = micros(&taken);
         print!(" {rate:8.0} {median:6.0}");

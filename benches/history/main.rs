@@ -1,4 +1,4 @@
-//! What history and limits cost a put, and how fast the past is read and restored. One member on
+//! What history and limits cost a put, and how fast the history is read and restored. One member on
 //! RocksDB.
 //!
 //! ```sh

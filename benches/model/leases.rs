@@ -41,7 +41,7 @@ pub(crate) fn run(bench: &Bench<'_>) -> Result<(), BenchError> {
     let table = Table::new(&columns);
     let mut ends = Vec::new();
     for &engine in &options.engines {
-        let Ending { before, during, first, last } = end_together(bench, engine, leases)?;
+        let LeaseExpiry { before, during, first, last } = end_together(bench, engine, leases)?;
         for (when, flow) in [("before", before), ("during", during)] {
             let name = format!("{}, puts {when}", engine.name());
             table.row(std::iter::once(name).chain(flow.cells()));
@@ -103,7 +103,7 @@ fn grant(client: &Client, count: u64, ttl: i64) -> Result<Vec<i64>, Error> {
 }
 
 /// Leases that expired together.
-struct Ending {
+struct LeaseExpiry {
     /// Puts before the first lease had expired.
     before: Flow,
     /// Puts from then until the last lease had expired.
@@ -114,7 +114,11 @@ struct Ending {
     last: f64,
 }
 
-fn end_together(bench: &Bench<'_>, engine: EngineKind, count: u64) -> Result<Ending, BenchError> {
+fn end_together(
+    bench: &Bench<'_>,
+    engine: EngineKind,
+    count: u64,
+) -> Result<LeaseExpiry, BenchError> {
     let members = bench.members(engine, 1)?;
     let client = members.leader();
     let failed = |error| bench.failed(error);
@@ -157,7 +161,7 @@ fn end_together(bench: &Bench<'_>, engine: EngineKind, count: u64) -> Result<End
     };
     let before = before.map_err(failed)?;
     let during = during.map_err(failed)?;
-    Ok(Ending { before, during, first: after(first), last: after(last) })
+    Ok(LeaseExpiry { before, during, first: after(first), last: after(last) })
 }
 
 const PREFIX: &str = "leased/";

@@ -50,22 +50,22 @@ struct Fanout {
 }
 
 /// State that the writer and the watchers share.
-struct Shared {
+struct FanoutState {
     /// Revision of the first put.
     first: i64,
     start: Instant,
     /// Time when the put of a revision was acknowledged, in nanoseconds after `start`; 0 before
     /// that.
-    answered: Vec<AtomicU64>,
+    acknowledged: Vec<AtomicU64>,
     /// Number of events that watchers have received so far.
     delivered: AtomicU64,
     /// Whether a watcher missed an event or received one twice.
     is_broken: AtomicBool,
 }
 
-impl Shared {
-    fn answered(&self, revision: i64) -> &AtomicU64 {
-        &self.answered[(revision - self.first) as usize % self.answered.len()]
+impl FanoutState {
+    fn responded(&self, revision: i64) -> &AtomicU64 {
+        &self.acknowledged[(revision - self.first) as usize % self.acknowledged.len()]
     }
 
     fn nanos(&self) -> u64 {
@@ -89,10 +89,10 @@ fn measure(
         let watch = Watch::prefix(PREFIX).from_revision(first);
         watchers.push(client.watch(watch).wait().map_err(failed)?);
     }
-    let shared = Shared {
+    let shared = FanoutState {
         first,
         start: Instant::now(),
-        answered: (0..ANSWERED_COUNT).map(|_| AtomicU64::new(0)).collect(),
+        acknowledged: (0..ACK_COUNT).map(|_| AtomicU64::new(0)).collect(),
         delivered: AtomicU64::new(0),
         is_broken: AtomicBool::new(false),
     };
@@ -122,31 +122,31 @@ fn measure(
 /// of puts and of delivered events, and the duration in seconds.
 fn write(
     client: &Client,
-    shared: &Shared,
+    shared: &FanoutState,
     watchers: u64,
     ahead: u64,
     time: Duration,
 ) -> Result<(f64, f64, f64), quorate::Error> {
     let puts = Puts::new(client, 1);
     let (sender, receiver) = sync_channel::<quorate::Pending<quorate::api::PutResponse>>(UNDER_WAY);
-    let answers = || {
+    let responses = || {
         for pending in receiver {
             let revision = pending.wait()?.header.revision;
-            shared.answered(revision).store(shared.nanos(), Ordering::Relaxed);
+            shared.responded(revision).store(shared.nanos(), Ordering::Relaxed);
         }
         Ok::<(), quorate::Error>(())
     };
     let mut made = 0;
     let behind = |made: u64| made * watchers - shared.delivered.load(Ordering::Relaxed);
     thread::scope(|scope| {
-        let answers = scope.spawn(answers);
+        let responses = scope.spawn(responses);
         let start = Instant::now();
-        while start.elapsed() < time && !answers.is_finished() {
+        while start.elapsed() < time && !responses.is_finished() {
             if behind(made) > (ahead - 1) * watchers {
                 thread::sleep(WRITER_PAUSE);
                 continue;
             }
-            shared.answered(shared.first + made as i64).store(0, Ordering::Relaxed);
+            shared.responded(shared.first + made as i64).store(0, Ordering::Relaxed);
             let pending = client.put(format!("{PREFIX}{:04}", made % 1_000), puts.value(made));
             if sender.send(pending).is_err() {
                 break;
@@ -154,7 +154,7 @@ fn write(
             made += 1;
         }
         drop(sender);
-        answers.join().expect("the thread does not panic")?;
+        responses.join().expect("the thread does not panic")?;
         while behind(made) > 0 && !shared.is_broken.load(Ordering::Relaxed) {
             thread::sleep(WRITER_PAUSE);
         }
@@ -164,7 +164,7 @@ fn write(
 }
 
 /// Receives events until the member stops; one in `every` watchers records latencies.
-fn follow_all(watchers: Vec<Watcher>, every: usize, shared: &Shared) -> Latencies {
+fn follow_all(watchers: Vec<Watcher>, every: usize, shared: &FanoutState) -> Latencies {
     let taken = std::cell::RefCell::new(latencies());
     let tasks = watchers.into_iter().enumerate().map(|(index, watcher)| {
         let latencies = (index % every == 0).then_some(&taken);
@@ -177,7 +177,7 @@ fn follow_all(watchers: Vec<Watcher>, every: usize, shared: &Shared) -> Latencie
 async fn follow(
     watcher: Watcher,
     latencies: Option<&std::cell::RefCell<Latencies>>,
-    shared: &Shared,
+    shared: &FanoutState,
 ) {
     let mut expected = shared.first;
     let mut responses = watcher.stream();
@@ -191,11 +191,11 @@ async fn follow(
             }
             expected += 1;
             if let Some(latencies) = latencies {
-                let answered = match shared.answered(revision).load(Ordering::Relaxed) {
+                let acknowledged = match shared.responded(revision).load(Ordering::Relaxed) {
                     0 => now,
-                    answered => answered,
+                    acknowledged => acknowledged,
                 };
-                latencies.borrow_mut().saturating_record(now.saturating_sub(answered));
+                latencies.borrow_mut().saturating_record(now.saturating_sub(acknowledged));
             }
         }
         shared.delivered.fetch_add(response.events.len() as u64, Ordering::Relaxed);
@@ -211,7 +211,7 @@ const THREADS: usize = 2;
 const OBSERVERS_MAX: u64 = 100;
 
 /// Much more than the number of puts that any watcher is behind.
-const ANSWERED_COUNT: usize = 1 << 16;
+const ACK_COUNT: usize = 1 << 16;
 
 /// Short compared with the measured times, long enough to leave the processor to others.
 const WRITER_PAUSE: Duration = Duration::from_micros(20);

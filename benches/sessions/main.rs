@@ -66,8 +66,8 @@ fn measure(at: At, load: Load, time: Duration, data: &Path) -> Outcome {
             });
         }
         let renewing = [(At::Leader, &mut leader), (At::Followers, &mut followers)];
-        let threads = renewing.map(|(place, taken)| {
-            let clients = members.clients(place);
+        let threads = renewing.map(|(index, taken)| {
+            let clients = members.clients(index);
             scope.spawn(move || renew(&clients, begun + time, taken))
         });
         let renewed = threads.map(|thread| thread.join().expect("it does not panic"));
@@ -97,7 +97,7 @@ fn renew(clients: &[Client], until: Instant, taken: &mut Latencies) -> Outcome {
     for client in clients.iter().cycle().take_while(|_| Instant::now() < until) {
         let begun = Instant::now();
         // A failed renewal counts with its duration, too.
-        let _answer = client.lease_keep_alive(lease).wait();
+        let _response = client.lease_keep_alive(lease).wait();
         taken.saturating_record(u64::try_from(begun.elapsed().as_nanos())?);
         std::thread::sleep(PAUSE);
     }

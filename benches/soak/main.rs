@@ -14,7 +14,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use quorate::auth::Access;
-use quorate::settings::TreeHistory;
+use quorate::settings::V2History;
 use quorate::{Client, Cluster, Config, Error, Node, Range, Security, Watch, put};
 use quorate_benches::keys::{PREFIX, fill, key, value};
 use quorate_benches::latency::{Latencies, latencies, micros};
@@ -32,7 +32,7 @@ const ROUND: Duration = Duration::from_secs(15);
 const HELD: &str = "no thread panics with the lock";
 
 /// The latencies of one kind since the last line, and the number of failures.
-type Measured = Mutex<(Latencies, u64)>;
+type LatencyLog = Mutex<(Latencies, u64)>;
 
 fn main() -> Outcome {
     let minutes = std::env::args().find_map(|it| it.parse::<u32>().ok()).unwrap_or(60);
@@ -44,7 +44,7 @@ fn main() -> Outcome {
     let open = |name: &str| {
         let config = Config::new(folder.path().join(name)).named(name).cluster(cluster.clone());
         // The default history would fill for longer than the run.
-        let config = config.tree_history(TreeHistory { events_max: 1_000, ..Default::default() });
+        let config = config.v2_history(V2History { events_max: 1_000, ..Default::default() });
         Node::open(config.over_tcp(Security::Insecure).hash_check_interval(Some(ROUND * 8)))
     };
     let mut nodes = NAMES.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
@@ -66,10 +66,10 @@ fn main() -> Outcome {
                 nodes[0].backup(sink())?;
             }
             if round % 4 == 1 {
-                let place = 1 + round as usize / 4 % 2;
-                nodes.remove(place).kill();
-                nodes.insert(place, open(NAMES[place])?);
-                clients.write().expect(HELD)[place] = nodes[place].client();
+                let slot = 1 + round as usize / 4 % 2;
+                nodes.remove(slot).kill();
+                nodes.insert(slot, open(NAMES[slot])?);
+                clients.write().expect(HELD)[slot] = nodes[slot].client();
             }
         }
         Ok(())
@@ -85,7 +85,7 @@ fn main() -> Outcome {
 }
 
 /// Makes requests at all members in turn, until there are none.
-fn load((kind, pause): (&str, u64), clients: &RwLock<Vec<Client>>, measured: &Measured) {
+fn load((kind, pause): (&str, u64), clients: &RwLock<Vec<Client>>, measured: &LatencyLog) {
     for number in 0_u64.. {
         let Some(client) = clients.read().expect(HELD).get(number as usize % 3).cloned() else {
             return;
@@ -124,13 +124,13 @@ fn request(kind: &str, client: &Client, number: u64) -> Result<(), Error> {
             client.delete(name).wait().map(drop)
         }
         _ => {
-            client.tree().set(&format!("{name}/file"), "").wait()?;
-            client.tree().delete_all(&name).wait().map(drop)
+            client.v2().set(&format!("{name}/file"), "").wait()?;
+            client.v2().delete_all(&name).wait().map(drop)
         }
     }
 }
 
-fn report(minute: u32, node: &Node, measured: &[Measured]) -> Outcome {
+fn report(minute: u32, node: &Node, measured: &[LatencyLog]) -> Outcome {
     let memory = resident_size(None).unwrap_or(0) >> 20;
     let state = node.metrics().store.map_or(0, |store| store.size.bytes() >> 20);
     let files = std::fs::read_dir("/proc/self/fd")?.count();

@@ -39,8 +39,8 @@ where
 {
     client.ready().await?;
     let path = PathAndQuery::from_static(path);
-    let answer = client.unary(request.into_request(), path, ProstCodec::default()).await?;
-    Ok(answer.into_inner())
+    let response = client.unary(request.into_request(), path, ProstCodec::default()).await?;
+    Ok(response.into_inner())
 }
 
 /// Begins `count` watches of all [keys](crate::keys) on one stream.
@@ -60,11 +60,11 @@ pub async fn watch(client: &mut Grpc<Channel>, count: usize) -> Outcome<Streamin
     let requests = tokio_stream::iter(vec![create; count]).chain(tokio_stream::pending());
     let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
     let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
-    let mut answers = client.streaming(Request::new(requests), path, codec).await?.into_inner();
+    let mut responses = client.streaming(Request::new(requests), path, codec).await?.into_inner();
     for _ in 0..count {
-        if !answers.message().await?.is_some_and(|answer| answer.created) {
+        if !responses.message().await?.is_some_and(|response| response.created) {
             return Err("a watch does not begin".into());
         }
     }
-    Ok(answers)
+    Ok(responses)
 }

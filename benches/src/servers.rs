@@ -32,13 +32,13 @@ impl Servers {
         let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut servers = Self { name, children: vec![], urls: urls(count)?, _folder: folder };
         let peers = urls(count)?;
-        let named = |(place, url)| format!("m{place}={url}");
+        let named = |(slot, url)| format!("m{slot}={url}");
         let cluster: Vec<String> = peers.iter().enumerate().map(named).collect();
-        for (place, peer) in peers.iter().enumerate() {
-            let own = servers._folder.path().join(format!("m{place}"));
-            let url = &servers.urls[place];
+        for (slot, peer) in peers.iter().enumerate() {
+            let own = servers._folder.path().join(format!("m{slot}"));
+            let url = &servers.urls[slot];
             let mut command = Command::new(program);
-            command.arg(format!("--name=m{place}")).arg("--data-dir").arg(&own);
+            command.arg(format!("--name=m{slot}")).arg("--data-dir").arg(&own);
             command.args(["--listen-client-urls", url, "--advertise-client-urls", url]);
             command.args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]);
             command.args([

@@ -40,16 +40,16 @@ fn config(folder: &Path) -> Config {
 fn directories(folder: &Path) -> Outcome {
     for (kind, child) in [("empty", ""), ("filled", "/child")] {
         let node = Node::open(config(&folder.join(kind)))?;
-        let tree = node.tree();
+        let v2 = node.v2();
         let mut times = Vec::new();
         for part in 0..10 {
             let begun = Instant::now();
             for round in 0..500 {
                 let paths = || (0..10).map(|it| format!("/{part}-{round}-{it}"));
                 let made: Vec<_> =
-                    paths().map(|path| tree.create_directory(&(path + child))).collect();
+                    paths().map(|path| v2.create_directory(&(path + child))).collect();
                 made.into_iter().try_for_each(|made| made.wait().map(drop))?;
-                let gone: Vec<_> = paths().map(|path| tree.delete_all(&path)).collect();
+                let gone: Vec<_> = paths().map(|path| v2.delete_all(&path)).collect();
                 gone.into_iter().try_for_each(|gone| gone.wait().map(drop))?;
             }
             times.push(begun.elapsed().as_millis());

@@ -13,7 +13,7 @@ use quorate::{Client, Error};
 
 use crate::failure::Failure;
 use crate::load::latencies;
-use crate::members::{Members, Named, POLL_INTERVAL};
+use crate::members::{Members, NamedClient, POLL_INTERVAL};
 use crate::progress::Progress;
 
 /// Results of the writes.
@@ -59,8 +59,8 @@ impl Tally {
 }
 
 /// State that the writing threads share.
-struct Writing<'a> {
-    members: &'a [Named],
+struct WriterState<'a> {
+    members: &'a [NamedClient],
     /// Members that have reported that they stopped, in the same order.
     stopped: Vec<AtomicBool>,
     prefix: &'a str,
@@ -85,7 +85,7 @@ pub(crate) fn write_and_kill(
     progress: &Progress,
 ) -> Result<Failover, Failure> {
     let clients = members.running();
-    let writing = Writing {
+    let writing = WriterState {
         members: &clients,
         stopped: clients.iter().map(|_| AtomicBool::new(false)).collect(),
         prefix,
@@ -117,7 +117,7 @@ pub(crate) fn write_and_kill(
     Ok(Failover { time: recovered.duration_since(killed), tally })
 }
 
-impl Writing<'_> {
+impl WriterState<'_> {
     /// Runs one thread: its share of the writes, and more until the cluster has recovered.
     fn write(&self, thread: usize) -> Result<Tally, Error> {
         let mut tally = Tally::new();

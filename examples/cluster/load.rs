@@ -11,7 +11,7 @@ use quorate::{Client, Error, put};
 
 use crate::failure::Failure;
 use crate::input::{Input, LINE_SIZE_MAX};
-use crate::members::Named;
+use crate::members::NamedClient;
 use crate::progress::Progress;
 
 /// Results of the load.
@@ -68,7 +68,11 @@ type Queue<'a> = Mutex<btree_map::Iter<'a, Bytes, Bytes>>;
 /// # Errors
 ///
 /// Returns the first [`Failure::Request`] that is not worth a retry.
-pub(crate) fn load(members: &[Named], input: &Input, progress: &Progress) -> Result<Load, Failure> {
+pub(crate) fn load(
+    members: &[NamedClient],
+    input: &Input,
+    progress: &Progress,
+) -> Result<Load, Failure> {
     let queue = Queue::new(input.entries.iter());
     let started = Instant::now();
     let results: Vec<Result<Load, Error>> = thread::scope(|scope| {

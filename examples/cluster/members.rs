@@ -20,7 +20,7 @@ pub(crate) struct Members {
 }
 
 /// A running member's name and client.
-pub(crate) type Named = (&'static str, Client);
+pub(crate) type NamedClient = (&'static str, Client);
 
 impl Members {
     /// Opens all three members.
@@ -84,7 +84,7 @@ impl Members {
     }
 
     /// Returns clients of the running members.
-    pub(crate) fn running(&self) -> Vec<Named> {
+    pub(crate) fn running(&self) -> Vec<NamedClient> {
         let nodes = NAMES.into_iter().zip(&self.nodes);
         nodes.filter_map(|(name, node)| Some((name, node.as_ref()?.client()))).collect()
     }

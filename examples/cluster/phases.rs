@@ -13,7 +13,7 @@ use crate::members::Members;
 use crate::progress::Progress;
 use crate::report::{Report, Restart};
 use crate::text::{self, say};
-use crate::verify::{self, Check, Expected};
+use crate::verify::{self, Check, ExpectedContent};
 
 /// Runs all phases and prints their results. Returns whether all checks passed.
 ///
@@ -50,7 +50,7 @@ fn read(arguments: &Arguments) -> Result<Input, Failure> {
 /// A cluster, and its expected content.
 struct Run {
     members: Members,
-    expected: Expected,
+    expected: ExpectedContent,
 }
 
 impl Run {
@@ -65,7 +65,7 @@ impl Run {
         }
         let is_reused = folder.is_reused;
         let started = Instant::now();
-        let run = Self { members: Members::open(folder)?, expected: Expected::default() };
+        let run = Self { members: Members::open(folder)?, expected: ExpectedContent::default() };
         run.say_leader(started)?;
         if is_reused { run.adopt() } else { Ok(run) }
     }

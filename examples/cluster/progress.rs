@@ -28,7 +28,7 @@ impl Progress {
         let before = self.done.fetch_add(count, Ordering::Relaxed);
         match &self.bar {
             Some(bar) => bar.inc(count),
-            None => self.tell(before, before + count),
+            None => self.report(before, before + count),
         }
     }
 
@@ -45,7 +45,7 @@ impl Progress {
     }
 
     /// Prints a line for each mark that was passed.
-    fn tell(&self, before: u64, after: u64) {
+    fn report(&self, before: u64, after: u64) {
         let Some(mark) = passed(self.total, before, after) else { return };
         let done = text::grouped(after);
         let total = text::grouped(self.total);

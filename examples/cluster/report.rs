@@ -9,7 +9,7 @@ use crate::failover::Failover;
 use crate::folder::NAMES;
 use crate::load::Load;
 use crate::text::{counted, duration, grouped, rate};
-use crate::verify::{Check, Found};
+use crate::verify::{Check, MemberResult};
 
 /// All measurements and comparisons.
 pub(crate) struct Report {
@@ -154,7 +154,7 @@ fn check_row([moment, entries, revision, hash]: [String; 4], members: [&str; 3])
     row.trim_end().to_owned()
 }
 
-fn state(found: Option<&Found>) -> &'static str {
+fn state(found: Option<&MemberResult>) -> &'static str {
     match found {
         None => "down",
         Some(found) if found.differences.is_empty() => "ok",
@@ -166,7 +166,7 @@ fn state(found: Option<&Found>) -> &'static str {
 fn difference_lines(check: &Check) -> Vec<String> {
     let mut lines = Vec::new();
     for (name, found) in NAMES.iter().zip(&check.found) {
-        let Some(Found { differences, .. }) = found else { continue };
+        let Some(MemberResult { differences, .. }) = found else { continue };
         if differences.is_empty() {
             continue;
         }
@@ -194,12 +194,12 @@ mod tests {
     use crate::load::latencies;
     use crate::verify::Differences;
 
-    fn found(hash: u32, differences: Differences) -> Option<Found> {
+    fn found(hash: u32, differences: Differences) -> Option<MemberResult> {
         let hash = StoreHash { hash, revision: 3_450_000, compact_revision: -1 };
-        Some(Found { hash, differences })
+        Some(MemberResult { hash, differences })
     }
 
-    fn report(found: [Option<Found>; 3]) -> Report {
+    fn report(found: [Option<MemberResult>; 3]) -> Report {
         let mut latencies = latencies();
         latencies.saturating_record(123_456_789);
         let write = BTreeMap::from([(Bytes::from("key"), Bytes::from("value"))]);
@@ -232,7 +232,7 @@ mod tests {
         }
     }
 
-    fn check(found: [Option<Found>; 3], expected: &[&str]) {
+    fn check(found: [Option<MemberResult>; 3], expected: &[&str]) {
         let report = report(found);
         let lines = report.lines();
         assert!(lines.iter().all(|line| line.chars().count() <= 80), "{lines:#?}");

@@ -8,12 +8,12 @@ use quorate::{Client, Error, KeyValue, Range};
 
 use crate::failure::Failure;
 use crate::folder::NAMES;
-use crate::members::Named;
+use crate::members::NamedClient;
 use crate::text;
 
 /// The complete expected content of a cluster.
 #[derive(Default)]
-pub(crate) struct Expected {
+pub(crate) struct ExpectedContent {
     /// All acknowledged entries.
     pub(crate) entries: BTreeMap<Bytes, Bytes>,
     /// Writes with an unknown outcome: they may exist or not.
@@ -29,11 +29,11 @@ pub(crate) struct Check {
     /// Number of entries that each member must have.
     pub(crate) entry_count: u64,
     /// Results for the members in the order of [`NAMES`]; `None` for one that was down.
-    pub(crate) found: [Option<Found>; 3],
+    pub(crate) found: [Option<MemberResult>; 3],
 }
 
 /// The result for one member.
-pub(crate) struct Found {
+pub(crate) struct MemberResult {
     /// Hash of its history up to the revision.
     pub(crate) hash: StoreHash,
     /// Missing and different entries.
@@ -98,19 +98,19 @@ enum Kind {
 /// Returns [`Failure::Request`] if a member cannot be read.
 pub(crate) fn check(
     moment: &'static str,
-    members: &[Named],
-    expected: &Expected,
+    members: &[NamedClient],
+    expected: &ExpectedContent,
 ) -> Result<Check, Failure> {
     let failed = |source| Failure::Request { action: "read the members back", source };
     let revision = newest_revision(members).map_err(failed)?;
     let mut found = [None, None, None];
-    for (place, name) in found.iter_mut().zip(NAMES) {
+    for (index, name) in found.iter_mut().zip(NAMES) {
         let Some((_, client)) = members.iter().find(|(running, _)| *running == name) else {
             continue;
         };
         let differences = compare(client, revision, expected).map_err(failed)?;
         let hash = client.hash(revision).wait().map_err(failed)?;
-        *place = Some(Found { hash, differences });
+        *index = Some(MemberResult { hash, differences });
     }
     Ok(Check { moment, revision, entry_count: expected.entries.len() as u64, found })
 }
@@ -120,7 +120,7 @@ pub(crate) fn check(
 /// # Errors
 ///
 /// Returns [`Failure::Request`] if it cannot be read.
-pub(crate) fn read_all(members: &[Named]) -> Result<(i64, BTreeMap<Bytes, Bytes>), Failure> {
+pub(crate) fn read_all(members: &[NamedClient]) -> Result<(i64, BTreeMap<Bytes, Bytes>), Failure> {
     let failed = |source| Failure::Request { action: "read the content of the folder", source };
     let revision = newest_revision(members).map_err(failed)?;
     let mut entries = BTreeMap::new();
@@ -132,13 +132,17 @@ pub(crate) fn read_all(members: &[Named]) -> Result<(i64, BTreeMap<Bytes, Bytes>
 }
 
 /// Returns a revision that contains all writes acknowledged so far.
-fn newest_revision(members: &[Named]) -> Result<i64, Error> {
+fn newest_revision(members: &[NamedClient]) -> Result<i64, Error> {
     let Some((_, client)) = members.first() else { return Ok(0) };
     let response = client.range(Range::all().count_only()).wait()?;
     Ok(response.header.revision)
 }
 
-fn compare(client: &Client, revision: i64, expected: &Expected) -> Result<Differences, Error> {
+fn compare(
+    client: &Client,
+    revision: i64,
+    expected: &ExpectedContent,
+) -> Result<Differences, Error> {
     let mut comparison = Comparison {
         expected: expected.entries.iter().peekable(),
         uncertain: &expected.uncertain,

@@ -42,9 +42,9 @@ impl Instances {
         let addresses = free_addresses()?.join(",");
         let (sender, lines) = channel();
         let mut running = Vec::new();
-        for (place, name) in NAMES.into_iter().enumerate() {
+        for (slot, name) in NAMES.into_iter().enumerate() {
             let mut command = Command::new(std::env::current_exe()?);
-            command.arg(name).arg(folder.path().join(name)).arg(&addresses).arg(extra(place));
+            command.arg(name).arg(folder.path().join(name)).arg(&addresses).arg(extra(slot));
             let mut child = command.stdout(Stdio::piped()).spawn()?;
             let output = child.stdout.take().ok_or("its output is piped")?;
             let name = name.to_owned();
@@ -65,8 +65,8 @@ impl Instances {
     /// Kills an instance without a warning, as a power failure would.
     pub(crate) fn kill(&mut self, name: &str) -> Result<(), Box<dyn Error>> {
         println!("   {name} is killed");
-        let place = self.running.iter().position(|(running, _)| running == name);
-        let (_, mut child) = self.running.swap_remove(place.ok_or("it runs")?);
+        let slot = self.running.iter().position(|(running, _)| running == name);
+        let (_, mut child) = self.running.swap_remove(slot.ok_or("it runs")?);
         child.kill()?;
         child.wait()?;
         Ok(())

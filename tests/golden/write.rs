@@ -12,8 +12,8 @@
 mod contents;
 #[path = "../tests/cluster/golden/folders.rs"]
 mod folders;
-#[path = "../tests/cluster/golden/past.rs"]
-mod past;
+#[path = "../tests/cluster/golden/history.rs"]
+mod history;
 #[path = "../tests/cluster/golden/users.rs"]
 mod users;
 
@@ -50,12 +50,12 @@ fn write(golden: &str, configure: fn(&Path) -> Vec<Config>, engines: &[Engine]) 
     contents::contents(last)?;
     write_users(last)?;
     write_keys(last)?;
-    write_past(last)?;
+    write_history(last)?;
     nodes.into_iter().try_for_each(|node| node.close().wait())?;
 
     let nodes = open(configure(live.path()))?;
     write_tail(&nodes[0])?;
-    write_past_tail(&nodes[0])?;
+    write_history_tail(&nodes[0])?;
     let written = nodes.iter().map(describe).collect::<Outcome<Vec<String>>>()?;
     copy(live.path(), Path::new(golden));
     trim(Path::new(golden))?;
@@ -88,7 +88,7 @@ fn open(configs: Vec<Config>) -> Outcome<Vec<Node>> {
 }
 
 fn describe(node: &Node) -> Outcome<String> {
-    Ok(contents::contents(node)? + &users::users(node)? + &past::past(node)?)
+    Ok(contents::contents(node)? + &users::users(node)? + &history::history(node)?)
 }
 
 fn write_users(node: &Node) -> Outcome {
@@ -124,16 +124,16 @@ fn write_keys(node: &Node) -> Outcome {
     writer.txn().then(put("key/12", "created")).then(delete("key/07")).commit().wait()?;
     writer.put("key/05", "created again").wait()?;
     node.put("key/01", "replaces a first value").wait()?;
-    node.tree().set("/folder/file", "in the v2 store").wait()?;
-    node.tree().set("/other", "deleted later").wait()?;
+    node.v2().set("/folder/file", "in the v2 store").wait()?;
+    node.v2().set("/other", "deleted later").wait()?;
     Ok(())
 }
 
 /// Writes limits, a hold, and a time mark.
-fn write_past(node: &Node) -> Outcome {
+fn write_history(node: &Node) -> Outcome {
     let limits = PrefixLimits::default().keys(100).bytes(10_000);
     node.set_limits("key/", limits.writes_per_second(1_000).watches(5)).wait()?;
-    past::delivery(node).create().wait()?;
+    history::delivery(node).create().wait()?;
     node.put("key/03", "delivered").wait()?;
     node.put("key/03", "waits for its delivery").wait()?;
     deliver_one(node)?;
@@ -141,7 +141,7 @@ fn write_past(node: &Node) -> Outcome {
 }
 
 fn deliver_one(node: &Node) -> Outcome {
-    let delivery = past::delivery(node);
+    let delivery = history::delivery(node);
     let control = delivery.clone();
     let handler = move |_: &quorate::Event| {
         control.stop();
@@ -158,12 +158,12 @@ fn write_tail(node: &Node) -> Outcome {
     node.put("key/02", "changed in the log only").wait()?;
     node.delete_prefix("key/1").wait()?;
     node.lease_revoke(8).wait()?;
-    node.tree().delete("/other").wait()?;
+    node.v2().delete("/other").wait()?;
     Ok(())
 }
 
 /// Writes a restore, limits, a position and a time mark that only the log will have.
-fn write_past_tail(node: &Node) -> Outcome {
+fn write_history_tail(node: &Node) -> Outcome {
     let deletion = node.history("key/1").newest_first().next().ok_or("no change")??;
     node.restore("key/1", deletion.revision - 1).wait()?;
     node.set_limits("leased/", PrefixLimits::default().keys(3)).wait()?;

@@ -43,7 +43,6 @@ mod storage_tier {
     mod full;
     mod kills;
     mod latecomer;
-    mod life;
     mod limits;
     mod matrix;
     mod members;
@@ -54,6 +53,7 @@ mod storage_tier {
     mod power;
     mod process;
     mod solo;
+    mod store_run;
     mod stores;
     mod stream;
     mod surroundings;

@@ -48,59 +48,59 @@ struct Cluster {
     addresses: Vec<String>,
     nodes: [Mutex<Option<Node>>; 3],
     /// Numbers of all acknowledged puts.
-    answered: Mutex<BTreeSet<u64>>,
+    acknowledged: Mutex<BTreeSet<u64>>,
     count: AtomicU64,
     ends: AtomicBool,
 }
 
 /// Opens a member with one of the crates, whose types differ although their API is the same.
 macro_rules! open {
-    ($version:ident, $cluster:expr, $place:expr) => {{
+    ($version:ident, $cluster:expr, $slot:expr) => {{
         let members = NAMES.into_iter().zip(&$cluster.addresses);
         let cluster =
             members.fold($version::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
-        let (folder, name) = $cluster.config($place);
+        let (folder, name) = $cluster.config($slot);
         let config = $version::Config::new(folder).named(name).cluster(cluster);
         $version::Node::open(config.over_tcp($version::Security::Insecure))
     }};
 }
 
 impl Cluster {
-    fn config(&self, place: usize) -> (PathBuf, &'static str) {
-        (self.folder.join(NAMES[place]), NAMES[place])
+    fn config(&self, slot: usize) -> (PathBuf, &'static str) {
+        (self.folder.join(NAMES[slot]), NAMES[slot])
     }
 
-    fn open_earlier(&self, place: usize) -> Result<Node, v0_0_8::OpenError> {
+    fn open_earlier(&self, slot: usize) -> Result<Node, v0_0_8::OpenError> {
         let members = NAMES.into_iter().zip(&self.addresses);
         let cluster =
             members.fold(v0_0_8::Cluster::new("upgrade"), |all, (name, at)| all.member(name, at));
-        let (folder, name) = self.config(place);
+        let (folder, name) = self.config(slot);
         let config = v0_0_8::Config::new(folder).named(name).cluster(cluster).over_tcp();
         Ok(Node::Earlier(v0_0_8::Node::open(config)?))
     }
 
-    fn open_start(&self, place: usize) -> Outcome<Node> {
+    fn open_start(&self, slot: usize) -> Outcome<Node> {
         match self.start {
-            Start::Earlier => Ok(self.open_earlier(place)?),
-            Start::First => self.open_first(place),
-            Start::Second => self.open_second(place),
+            Start::Earlier => Ok(self.open_earlier(slot)?),
+            Start::First => self.open_first(slot),
+            Start::Second => self.open_second(slot),
         }
     }
 
-    fn open_first(&self, place: usize) -> Outcome<Node> {
-        Ok(Node::First(open!(v0_1_0, self, place)?))
+    fn open_first(&self, slot: usize) -> Outcome<Node> {
+        Ok(Node::First(open!(v0_1_0, self, slot)?))
     }
 
-    fn open_second(&self, place: usize) -> Outcome<Node> {
-        Ok(Node::Second(open!(v0_1_1, self, place)?))
+    fn open_second(&self, slot: usize) -> Outcome<Node> {
+        Ok(Node::Second(open!(v0_1_1, self, slot)?))
     }
 
-    fn open_present(&self, place: usize) -> Outcome<Node> {
-        Ok(Node::Present(open!(quorate, self, place)?))
+    fn open_present(&self, slot: usize) -> Outcome<Node> {
+        Ok(Node::Present(open!(quorate, self, slot)?))
     }
 
-    fn close(&self, place: usize) -> Outcome {
-        match self.nodes[place].lock().unwrap().take() {
+    fn close(&self, slot: usize) -> Outcome {
+        match self.nodes[slot].lock().unwrap().take() {
             Some(Node::Earlier(node)) => node.close().wait()?,
             Some(Node::First(node)) => node.close().wait()?,
             Some(Node::Second(node)) => node.close().wait()?,
@@ -110,11 +110,11 @@ impl Cluster {
         Ok(())
     }
 
-    fn replace(&self, place: usize, open: impl FnOnce() -> Outcome<Node>, what: &str) -> Outcome {
-        self.close(place)?;
-        *self.nodes[place].lock().unwrap() = Some(open()?);
+    fn replace(&self, slot: usize, open: impl FnOnce() -> Outcome<Node>, what: &str) -> Outcome {
+        self.close(slot)?;
+        *self.nodes[slot].lock().unwrap() = Some(open()?);
         self.wait_until_written(50);
-        println!("member {} runs {what}", NAMES[place]);
+        println!("member {} runs {what}", NAMES[slot]);
         Ok(())
     }
 
@@ -134,15 +134,15 @@ impl Cluster {
                 None => false,
             };
             if written {
-                self.answered.lock().unwrap().insert(number);
+                self.acknowledged.lock().unwrap().insert(number);
             }
         }
     }
 
     /// Waits for this number of further acknowledgements.
     fn wait_until_written(&self, more: usize) {
-        let before = self.answered.lock().unwrap().len();
-        while self.answered.lock().unwrap().len() < before + more {
+        let before = self.acknowledged.lock().unwrap().len();
+        while self.acknowledged.lock().unwrap().len() < before + more {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -165,10 +165,10 @@ impl Cluster {
 
     fn second<T>(
         &self,
-        place: usize,
+        slot: usize,
         look: impl FnOnce(&v0_1_1::Node) -> Outcome<T>,
     ) -> Outcome<T> {
-        match &*self.nodes[place].lock().unwrap() {
+        match &*self.nodes[slot].lock().unwrap() {
             Some(Node::Second(node)) => look(node),
             _ => Err("the member does not run 0.1.1".into()),
         }
@@ -176,10 +176,10 @@ impl Cluster {
 
     fn present<T>(
         &self,
-        place: usize,
+        slot: usize,
         look: impl FnOnce(&quorate::Node) -> Outcome<T>,
     ) -> Outcome<T> {
-        match &*self.nodes[place].lock().unwrap() {
+        match &*self.nodes[slot].lock().unwrap() {
             Some(Node::Present(node)) => look(node),
             _ => Err("the member runs the earlier version".into()),
         }
@@ -201,12 +201,12 @@ fn roll(start: Start) -> Outcome {
         folder: folder.path().to_owned(),
         addresses,
         nodes: Default::default(),
-        answered: Mutex::default(),
+        acknowledged: Mutex::default(),
         count: AtomicU64::new(0),
         ends: AtomicBool::new(false),
     };
-    for place in 0..3 {
-        *cluster.nodes[place].lock().unwrap() = Some(cluster.open_start(place)?);
+    for slot in 0..3 {
+        *cluster.nodes[slot].lock().unwrap() = Some(cluster.open_start(slot)?);
     }
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.write());
@@ -264,9 +264,9 @@ fn update_second(cluster: &Cluster) -> Outcome {
         v0_1_1::recipes::Delivery::new(node, "delivery", "tenant/").create().wait()?;
         Ok(node.put("tenant/first", "good").wait()?.header.revision)
     })?;
-    for place in 0..2 {
-        cluster.replace(place, || cluster.open_present(place), "the present version")?;
-        cluster.present(place, |node| {
+    for slot in 0..2 {
+        cluster.replace(slot, || cluster.open_present(slot), "the present version")?;
+        cluster.present(slot, |node| {
             assert!(node.auth().is_enabled().wait()?);
             let refused = node.put("tenant/second", "").wait().unwrap_err().to_string();
             assert!(refused.contains("limit"), "{refused}");
@@ -325,9 +325,9 @@ fn deliver_during_last_update(cluster: &Cluster) -> Outcome {
     let (sender, events) = std::sync::mpsc::channel();
     let running = delivery.run(move |event: &quorate::Event| sender.send(event.revision()));
     let consumer = std::thread::spawn(move || running.wait());
-    let patience = Duration::from_secs(120);
+    let timeout = Duration::from_secs(120);
     for _ in 0..5 {
-        events.recv_timeout(patience)?;
+        events.recv_timeout(timeout)?;
     }
     let session = quorate::recipes::Session::open(&client, 600).wait()?;
     let before = client.revision_at(At::Now).wait()?;
@@ -339,13 +339,13 @@ fn deliver_during_last_update(cluster: &Cluster) -> Outcome {
     let started = Instant::now();
     let wait_for = |is_done: &dyn Fn() -> bool| {
         while !is_done() {
-            assert!(started.elapsed() < patience, "the present rules do not apply");
+            assert!(started.elapsed() < timeout, "the present rules do not apply");
             std::thread::sleep(Duration::from_millis(50));
         }
     };
     wait_for(&|| restore().is_ok_and(|restored| restored.skipped == 1));
     let last = client.put("tenant/first", "last").wait()?.header.revision;
-    while events.recv_timeout(patience)? != last {}
+    while events.recv_timeout(timeout)? != last {}
     let compact = || client.compact(client.revision_at(At::Now).wait()?).wait();
     wait_for(&|| compact().is_ok());
     delivery.stop();
@@ -383,21 +383,21 @@ fn update_earlier(cluster: &Cluster) -> Outcome {
 
 /// Checks that all members have every acknowledged write.
 fn check(cluster: &Cluster) -> Outcome {
-    let answered = cluster.answered.lock().unwrap();
+    let acknowledged = cluster.acknowledged.lock().unwrap();
     let mut hashes = BTreeSet::new();
     let revision = cluster.present(0, |node| Ok(node.hash(0).wait()?.revision))?;
-    for place in 0..3 {
-        cluster.present(place, |node| {
+    for slot in 0..3 {
+        cluster.present(slot, |node| {
             let found = node.range(quorate::Range::prefix("key/").keys_only()).wait()?;
             let keys: BTreeSet<_> = found.kvs.into_iter().map(|kv| kv.key).collect();
             let key = |number: &u64| format!("key/{number:08}");
-            if !answered.iter().all(|number| keys.contains(key(number).as_bytes())) {
-                return Err(format!("member {place} lacks acknowledged writes").into());
+            if !acknowledged.iter().all(|number| keys.contains(key(number).as_bytes())) {
+                return Err(format!("member {slot} lacks acknowledged writes").into());
             }
             hashes.insert(node.hash(revision).wait()?.hash);
             Ok(())
         })?;
     }
-    println!("{} puts were acknowledged, and all members have them", answered.len());
+    println!("{} puts were acknowledged, and all members have them", acknowledged.len());
     if hashes.len() == 1 { Ok(()) } else { Err("the members differ".into()) }
 }

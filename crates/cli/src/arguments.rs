@@ -100,7 +100,7 @@ pub(crate) enum Command {
         /// The file to create.
         file: PathBuf,
         #[command(flatten)]
-        access: Access,
+        access: ClusterAccess,
     },
     /// Measure one member on this machine, beside the disk and etcd.
     Bench(Bench),
@@ -131,7 +131,7 @@ pub(crate) struct NewMember {
 
 /// The credentials for a running cluster.
 #[derive(Args, Clone, Default)]
-pub(crate) struct Access {
+pub(crate) struct ClusterAccess {
     /// The authorities that https servers are verified with.
     #[arg(long, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
@@ -180,7 +180,7 @@ pub(crate) struct Import {
     #[command(flatten)]
     pub(crate) member: NewMember,
     #[command(flatten)]
-    pub(crate) access: Access,
+    pub(crate) access: ClusterAccess,
 }
 
 #[derive(Args)]
@@ -188,7 +188,7 @@ pub(crate) struct Inspect {
     /// The data folder of a stopped member or etcd, a backup, or a snapshot.
     pub(crate) source: PathBuf,
     #[command(subcommand)]
-    pub(crate) subject: Option<Subject>,
+    pub(crate) subject: Option<InspectSubject>,
     /// Sum up sizes by this many parts of a key, which slashes separate.
     #[arg(long, value_name = "N", default_value_t = 2)]
     pub(crate) depth: usize,
@@ -198,7 +198,7 @@ pub(crate) struct Inspect {
 }
 
 #[derive(Subcommand)]
-pub(crate) enum Subject {
+pub(crate) enum InspectSubject {
     /// List keys with their revisions, versions, leases and sizes.
     Keys {
         /// Only keys that start with this.

@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 use tonic::transport::Uri;
 use tonic::{Code, Status, Streaming};
 
-use crate::arguments::Access;
+use crate::arguments::ClusterAccess;
 use crate::failure::Failure;
 use crate::progress;
 use messages::{SnapshotPart, WatchResponse};
@@ -25,11 +25,11 @@ pub(crate) struct Remote {
     runtime: Runtime,
     /// The members; the first one is in use.
     urls: Vec<String>,
-    access: Access,
+    access: ClusterAccess,
 }
 
 /// The reason why work with a cluster has ended.
-pub(crate) enum Stop {
+pub(crate) enum StopReason {
     /// The cluster has refused a call, or cannot be reached.
     Call(Status),
     Failed(Failure),
@@ -37,7 +37,7 @@ pub(crate) enum Stop {
 
 impl Remote {
     /// Connects to the first member that responds. The URLs are separated by commas.
-    pub(crate) fn connect(urls: &str, access: &Access) -> Result<Self, Failure> {
+    pub(crate) fn connect(urls: &str, access: &ClusterAccess) -> Result<Self, Failure> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(|it| Failure::new(format!("cannot start a thread: {it}")))?;
         let urls: Vec<String> = urls.split(',').map(|url| url.trim().to_owned()).collect();
@@ -45,7 +45,7 @@ impl Remote {
         let mut remote = Self { connection, runtime, urls, access: access.clone() };
         let mut connected = remote.log_in();
         for _ in 1..remote.urls.len() {
-            if connected.as_ref().is_err_and(Stop::is_temporary) {
+            if connected.as_ref().is_err_and(StopReason::is_temporary) {
                 connected = remote.reconnect();
             }
         }
@@ -54,7 +54,7 @@ impl Remote {
     }
 
     /// Connects to the next member, and logs in again.
-    pub(crate) fn reconnect(&mut self) -> Result<(), Stop> {
+    pub(crate) fn reconnect(&mut self) -> Result<(), StopReason> {
         self.urls.rotate_left(1);
         self.connection = connection(&self.runtime, self.url(), &self.access)?;
         self.log_in()
@@ -100,7 +100,7 @@ impl Remote {
     }
 
     /// Writes a snapshot of the member into `file`.
-    pub(crate) fn download(&self, mut file: &File) -> Result<(), Stop> {
+    pub(crate) fn download(&self, mut file: &File) -> Result<(), StopReason> {
         let bar = progress::bar("downloading", 0);
         let parts = self.connection.stream::<SnapshotPart>("Maintenance/Snapshot", (), false);
         let mut parts = self.within(LONG_TIMEOUT, parts).unwrap_or_else(timed_out)?;
@@ -117,10 +117,10 @@ impl Remote {
         Ok(())
     }
 
-    pub(crate) fn failure(&self, stop: Stop) -> Failure {
+    pub(crate) fn failure(&self, stop: StopReason) -> Failure {
         let status = match stop {
-            Stop::Call(status) => status,
-            Stop::Failed(failure) => return failure,
+            StopReason::Call(status) => status,
+            StopReason::Failed(failure) => return failure,
         };
         let cause = std::error::Error::source(&status).map(Failure::of);
         let text = cause.as_ref().map_or(status.message(), Failure::message);
@@ -136,7 +136,7 @@ impl Remote {
         }
     }
 
-    fn log_in(&mut self) -> Result<(), Stop> {
+    fn log_in(&mut self) -> Result<(), StopReason> {
         if let Some(user) = &self.access.user {
             let from_environment = || Some((&user[..], std::env::var("QUORATE_PASSWORD").ok()?));
             let given = user.split_once(':').map(|(name, password)| (name, password.to_owned()));
@@ -154,7 +154,7 @@ impl Remote {
     }
 }
 
-impl Stop {
+impl StopReason {
     /// Returns whether another attempt, maybe at another member, can succeed.
     pub(crate) fn is_temporary(&self) -> bool {
         use Code::{Cancelled, DeadlineExceeded, Internal, Unauthenticated, Unavailable, Unknown};
@@ -167,25 +167,25 @@ impl Stop {
     }
 }
 
-impl From<Status> for Stop {
+impl From<Status> for StopReason {
     fn from(status: Status) -> Self {
         Self::Call(status)
     }
 }
 
-impl From<Failure> for Stop {
+impl From<Failure> for StopReason {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
-impl From<quorate::backup::BackupError> for Stop {
+impl From<quorate::backup::BackupError> for StopReason {
     fn from(error: quorate::backup::BackupError) -> Self {
         Self::Failed(error.into())
     }
 }
 
-fn connection(runtime: &Runtime, url: &str, access: &Access) -> Result<Connection, Failure> {
+fn connection(runtime: &Runtime, url: &str, access: &ClusterAccess) -> Result<Connection, Failure> {
     let invalid = || Failure::usage(format!("{url} is not of the form http://HOST:PORT"));
     let uri = url.parse::<Uri>().ok().filter(|uri| uri.port().is_some()).ok_or_else(invalid)?;
     let mut credentials = Credentials::default();

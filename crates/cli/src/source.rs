@@ -32,7 +32,7 @@ pub(crate) enum Kind {
 pub(crate) struct Scratch(pub(crate) PathBuf);
 
 /// A source that was copied, so that it can be read like a member.
-pub(crate) struct Opened {
+pub(crate) struct OpenSource {
     pub(crate) content: Inspection,
     /// The header, if it is a backup in Quorate's format.
     pub(crate) backup: Option<BackupInfo>,
@@ -86,7 +86,7 @@ impl Scratch {
     }
 }
 
-impl Opened {
+impl OpenSource {
     /// Opens a source of any kind without changing it.
     pub(crate) fn new(path: &Path, kind: Kind, scratch: &Scratch) -> Result<Self, Failure> {
         if let Kind::EtcdFile | Kind::EtcdFolder = kind {

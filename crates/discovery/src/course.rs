@@ -23,14 +23,14 @@ pub struct Progress {
 }
 
 /// The state that all clones of a discovery share.
-pub(crate) struct Shared {
+pub(crate) struct SearchState {
     progress: Mutex<Progress>,
     /// Dropped to cancel the search, which disconnects `cancelled`.
     going: Mutex<Option<Sender<()>>>,
     cancelled: Receiver<()>,
 }
 
-impl Shared {
+impl SearchState {
     pub(crate) fn new() -> Arc<Self> {
         let (going, cancelled) = channel::bounded(0);
         let progress = Mutex::default();
@@ -48,15 +48,15 @@ impl Shared {
 }
 
 /// One search, from its start to its deadline.
-pub(crate) struct Course {
-    shared: Arc<Shared>,
+pub(crate) struct SearchRun {
+    shared: Arc<SearchState>,
     deadline: Option<Instant>,
     /// The number of failed attempts since the last success.
     failures: u32,
 }
 
-impl Course {
-    pub(crate) fn begin(shared: Arc<Shared>, within: Option<Duration>) -> Self {
+impl SearchRun {
+    pub(crate) fn begin(shared: Arc<SearchState>, within: Option<Duration>) -> Self {
         *shared.progress.lock() = Progress::default();
         // A timeout that overflows the clock means no deadline.
         let deadline = within.and_then(|within| Instant::now().checked_add(within));

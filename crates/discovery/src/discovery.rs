@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::course::{Course, Progress, Shared};
+use crate::course::{Progress, SearchRun, SearchState};
 use crate::credentials::Credentials;
-use crate::dns::Records;
+use crate::dns::DnsLocation;
 use crate::error::DiscoveryError;
-use crate::token::Token;
+use crate::token::TokenLocation;
 use crate::{http, url};
 
 /// How the members of a new cluster find each other.
@@ -28,21 +28,21 @@ use crate::{http, url};
 /// ```
 #[derive(Clone)]
 pub struct Discovery {
-    way: Way,
+    way: Mechanism,
     within: Option<Duration>,
     proxy: Option<String>,
-    shared: Arc<Shared>,
+    shared: Arc<SearchState>,
 }
 
 #[derive(Clone, Debug)]
-enum Way {
+enum Mechanism {
     Url(String),
-    Token(Token),
-    Dns(Records),
+    Token(TokenLocation),
+    Dns(DnsLocation),
 }
 
 /// The member that runs the discovery.
-pub struct Newcomer<'a> {
+pub struct JoiningMember<'a> {
     /// Its name.
     pub name: &'a str,
     /// Its peer URLs, each with `http://` or `https://`.
@@ -55,9 +55,9 @@ pub struct Newcomer<'a> {
     pub registration: &'a mut dyn Registration,
 }
 
-impl std::fmt::Debug for Newcomer<'_> {
+impl std::fmt::Debug for JoiningMember<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Newcomer").finish_non_exhaustive()
+        f.debug_struct("JoiningMember").finish_non_exhaustive()
     }
 }
 
@@ -81,7 +81,7 @@ impl Discovery {
     /// API of any etcd (`http://HOST:2379/v2/keys/DIRECTORY`), or of a service in front of one. Its
     /// key `_config/size` contains the number of members.
     pub fn url(url: impl Into<String>) -> Self {
-        Self::new(Way::Url(url.into()))
+        Self::new(Mechanism::Url(url.into()))
     }
 
     /// Uses a token in the keys of an etcd, like `--discovery-token` and `--discovery-endpoints` of
@@ -93,7 +93,7 @@ impl Discovery {
         endpoints: impl IntoIterator<Item = E>,
     ) -> Self {
         let endpoints = endpoints.into_iter().map(Into::into).collect();
-        Self::new(Way::Token(Token {
+        Self::new(Mechanism::Token(TokenLocation {
             token: token.into(),
             endpoints,
             credentials: Credentials::default(),
@@ -106,11 +106,11 @@ impl Discovery {
     /// others. The records name all members, so no member waits for another. If members have
     /// records of both kinds, those with the scheme of this member's own URLs are used.
     pub fn dns(domain: impl Into<String>) -> Self {
-        Self::new(Way::Dns(Records::of(domain.into())))
+        Self::new(Mechanism::Dns(DnsLocation::of(domain.into())))
     }
 
-    fn new(way: Way) -> Self {
-        Self { way, within: None, proxy: None, shared: Shared::new() }
+    fn new(way: Mechanism) -> Self {
+        Self { way, within: None, proxy: None, shared: SearchState::new() }
     }
 
     /// Sets a suffix of the services for [`Self::dns`], like `--discovery-srv-name` of etcd, so
@@ -118,7 +118,7 @@ impl Discovery {
     /// `_etcd-server-x._tcp.DOMAIN`.
     #[must_use]
     pub fn service_suffix(mut self, suffix: impl Into<String>) -> Self {
-        if let Way::Dns(records) = &mut self.way {
+        if let Mechanism::Dns(records) = &mut self.way {
             records.suffix = suffix.into();
         }
         self
@@ -128,7 +128,7 @@ impl Discovery {
     /// members, like `--initial-cluster-token` of etcd. Default `etcd-cluster`.
     #[must_use]
     pub fn with_token(mut self, token: impl Into<String>) -> Self {
-        if let Way::Dns(records) = &mut self.way {
+        if let Mechanism::Dns(records) = &mut self.way {
             records.token = token.into();
         }
         self
@@ -137,7 +137,7 @@ impl Discovery {
     /// Sets the name server for [`Self::dns`]. Default: those in the machine's configuration.
     #[must_use]
     pub fn name_server(mut self, address: SocketAddr) -> Self {
-        if let Way::Dns(records) = &mut self.way {
+        if let Mechanism::Dns(records) = &mut self.way {
             records.servers = vec![address];
         }
         self
@@ -146,7 +146,7 @@ impl Discovery {
     /// Sets the credentials for [`Self::token`]. Requests are then gRPC, and use no proxy.
     #[must_use]
     pub fn credentials(mut self, credentials: Credentials) -> Self {
-        if let Way::Token(token) = &mut self.way {
+        if let Mechanism::Token(token) = &mut self.way {
             token.credentials = credentials;
         }
         self
@@ -156,7 +156,7 @@ impl Discovery {
     /// Default 5 s.
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
-        if let Way::Token(token) = &mut self.way {
+        if let Mechanism::Token(token) = &mut self.way {
             token.timeout = timeout;
         }
         self
@@ -190,25 +190,25 @@ impl Discovery {
     /// complete discovery URL, or the token.
     pub fn cluster_token(&self) -> &str {
         match &self.way {
-            Way::Url(url) => url,
-            Way::Token(token) => &token.token,
-            Way::Dns(records) => &records.token,
+            Mechanism::Url(url) => url,
+            Mechanism::Token(token) => &token.token,
+            Mechanism::Dns(records) => &records.token,
         }
     }
 
     /// Searches for the members of the cluster, and blocks until all are known. Returns them in the
-    /// format of etcd's `--initial-cluster`, including the newcomer.
+    /// format of etcd's `--initial-cluster`, including the joining member.
     ///
     /// # Errors
     ///
     /// [`DiscoveryError`]. Temporary failures are retried.
-    pub fn find(&self, newcomer: Newcomer<'_>) -> Result<String, DiscoveryError> {
-        let mut course = Course::begin(self.shared.clone(), self.within);
+    pub fn find(&self, joiner: JoiningMember<'_>) -> Result<String, DiscoveryError> {
+        let mut course = SearchRun::begin(self.shared.clone(), self.within);
         let agent = http::agent(self.proxy.as_deref())?;
         match &self.way {
-            Way::Url(url) => url::find(url, agent, &mut course, newcomer),
-            Way::Token(token) => token.find(agent, &mut course, newcomer),
-            Way::Dns(records) => records.find(&mut course, &newcomer),
+            Mechanism::Url(url) => url::find(url, agent, &mut course, joiner),
+            Mechanism::Token(token) => token.find(agent, &mut course, joiner),
+            Mechanism::Dns(records) => records.find(&mut course, &joiner),
         }
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
-use crate::course::Course;
-use crate::discovery::Newcomer;
-use crate::dns_query::{self, Target};
+use crate::course::SearchRun;
+use crate::discovery::JoiningMember;
+use crate::dns_query::{self, SrvTarget};
 use crate::error::DiscoveryError;
 
 /// The location of the records.
 #[derive(Clone, Debug)]
-pub(crate) struct Records {
+pub(crate) struct DnsLocation {
     /// Distinguishes the cluster from others with the same members.
     pub(crate) token: String,
     pub(crate) domain: String,
@@ -22,30 +22,30 @@ pub(crate) struct Records {
 
 /// The content of a record, with the addresses of its host.
 #[derive(Clone)]
-struct Record {
+struct DnsRecord {
     scheme: &'static str,
     /// Host and port.
-    place: String,
+    endpoint: String,
     addresses: BTreeSet<SocketAddr>,
 }
 
-impl Records {
+impl DnsLocation {
     pub(crate) fn of(domain: String) -> Self {
         let token = "etcd-cluster".to_owned();
         Self { token, domain, suffix: String::new(), servers: Vec::new() }
     }
 
-    /// Looks up the records and identifies the newcomer among them, by its address.
+    /// Looks up the records and identifies the joining member among them, by its address.
     pub(crate) fn find(
         &self,
-        course: &mut Course,
-        newcomer: &Newcomer<'_>,
+        course: &mut SearchRun,
+        joiner: &JoiningMember<'_>,
     ) -> Result<String, DiscoveryError> {
         let records = self.clone();
-        let urls = newcomer.urls.to_vec();
+        let urls = joiner.urls.to_vec();
         let (found, own) = course.run(move || (records.look_up(), addresses_of(&urls)))?;
-        let found = one_for_each_member(found?, newcomer.urls);
-        let members = describe(&found, &own, newcomer)?;
+        let found = one_for_each_member(found?, joiner.urls);
+        let members = describe(&found, &own, joiner)?;
         course.found(found.len(), found.len());
         Ok(members)
     }
@@ -56,7 +56,7 @@ impl Records {
     }
 
     /// Returns all records with a resolvable host, those for `https` first.
-    fn look_up(&self) -> Result<Vec<Record>, DiscoveryError> {
+    fn look_up(&self) -> Result<Vec<DnsRecord>, DiscoveryError> {
         let services = [("https", "etcd-server-ssl"), ("http", "etcd-server")]
             .map(|(scheme, service)| (scheme, self.service(service)));
         let mut records = Vec::new();
@@ -66,13 +66,13 @@ impl Records {
                 trouble.push(error);
                 Vec::new()
             });
-            for Target { host, port } in targets {
-                let place = format!("{host}:{port}");
+            for SrvTarget { host, port } in targets {
+                let endpoint = format!("{host}:{port}");
                 match resolve(&host, port) {
                     Ok(found) => {
-                        records.push(Record { scheme, place, addresses: found.collect() });
+                        records.push(DnsRecord { scheme, endpoint, addresses: found.collect() });
                     }
-                    Err(error) => trouble.push(format!("{place}: {error}")),
+                    Err(error) => trouble.push(format!("{endpoint}: {error}")),
                 }
             }
         }
@@ -97,20 +97,20 @@ fn resolve(host: &str, port: u16) -> std::io::Result<impl Iterator<Item = Socket
 }
 
 /// Keeps one record for each member. If members have records of both kinds, those with the scheme
-/// of the newcomer's own URLs are kept, which all members of a cluster share. So each member gets
-/// the same description of the cluster.
-fn one_for_each_member(mut records: Vec<Record>, own_urls: &[String]) -> Vec<Record> {
-    records.sort_by(|a, b| (b.scheme, &a.place).cmp(&(a.scheme, &b.place)));
-    let mut distinct: Vec<Record> = Vec::new();
+/// of the joining member's own URLs are kept, which all members of a cluster share. So each member
+/// gets the same description of the cluster.
+fn one_for_each_member(mut records: Vec<DnsRecord>, own_urls: &[String]) -> Vec<DnsRecord> {
+    records.sort_by(|a, b| (b.scheme, &a.endpoint).cmp(&(a.scheme, &b.endpoint)));
+    let mut distinct: Vec<DnsRecord> = Vec::new();
     for record in records {
-        let is_same = |known: &Record| known.scheme == record.scheme && known.leads_to(&record);
+        let is_same = |known: &DnsRecord| known.scheme == record.scheme && known.leads_to(&record);
         if !distinct.iter().any(is_same) {
             distinct.push(record);
         }
     }
     let is_encrypted = own_urls.iter().any(|url| url.starts_with("https://"));
     let own_scheme = if is_encrypted { "https" } else { "http" };
-    let is_counted = |record: &&Record| {
+    let is_counted = |record: &&DnsRecord| {
         record.scheme == own_scheme || !has_record_of(own_scheme, record, &distinct)
     };
     distinct.iter().filter(is_counted).cloned().collect()
@@ -119,7 +119,7 @@ fn one_for_each_member(mut records: Vec<Record>, own_urls: &[String]) -> Vec<Rec
 /// Returns whether the member of `record` also has a record with `scheme`. That may have another
 /// port. Then members on a shared host are distinguished by their number: if there are as many
 /// records of either kind, they are the same members.
-fn has_record_of(scheme: &str, record: &Record, all: &[Record]) -> bool {
+fn has_record_of(scheme: &str, record: &DnsRecord, all: &[DnsRecord]) -> bool {
     let count = |scheme: &str| {
         all.iter().filter(|it| it.scheme == scheme && it.shares_host_with(record)).count()
     };
@@ -127,7 +127,7 @@ fn has_record_of(scheme: &str, record: &Record, all: &[Record]) -> bool {
         || count(scheme) == count(record.scheme)
 }
 
-impl Record {
+impl DnsRecord {
     /// Returns whether both records lead to the same socket.
     fn leads_to(&self, other: &Self) -> bool {
         !self.addresses.is_disjoint(&other.addresses)
@@ -142,9 +142,9 @@ impl Record {
 /// Returns the addresses of the hosts in URLs, each with the scheme of its URL.
 fn addresses_of(urls: &[String]) -> Vec<(String, SocketAddr)> {
     let mut found = Vec::new();
-    for (scheme, place) in urls.iter().filter_map(|url| url.split_once("://")) {
+    for (scheme, endpoint) in urls.iter().filter_map(|url| url.split_once("://")) {
         // A host without an address cannot match a record, so errors are ignored.
-        for address in place.to_socket_addrs().into_iter().flatten() {
+        for address in endpoint.to_socket_addrs().into_iter().flatten() {
             found.push((scheme.to_owned(), address));
         }
     }
@@ -153,23 +153,23 @@ fn addresses_of(urls: &[String]) -> Vec<(String, SocketAddr)> {
 
 /// Returns the members in etcd's format: this one with its name, the others with numbers.
 fn describe(
-    records: &[Record],
+    records: &[DnsRecord],
     own: &[(String, SocketAddr)],
-    newcomer: &Newcomer<'_>,
+    joiner: &JoiningMember<'_>,
 ) -> Result<String, DiscoveryError> {
     let mut number = 0;
     let mut members = Vec::new();
     let mut own_count = 0;
     let urls: Vec<String> =
-        records.iter().map(|record| format!("{}://{}", record.scheme, record.place)).collect();
+        records.iter().map(|record| format!("{}://{}", record.scheme, record.endpoint)).collect();
     for (record, url) in records.iter().zip(&urls) {
         let mut matching = own.iter().filter(|(_, address)| record.addresses.contains(address));
         if matching.any(|(scheme, _)| scheme == record.scheme) {
             own_count += 1;
-            members.push(format!("{}={url}", newcomer.name));
+            members.push(format!("{}={url}", joiner.name));
             continue;
         }
-        if number.to_string() == newcomer.name {
+        if number.to_string() == joiner.name {
             number += 1;
         }
         members.push(format!("{number}={url}"));
@@ -178,8 +178,8 @@ fn describe(
     if own_count == 1 {
         return Ok(members.join(","));
     }
-    let name = newcomer.name.to_owned();
-    let own = newcomer.urls.join(", ");
+    let name = joiner.name.to_owned();
+    let own = joiner.urls.join(", ");
     Err(DiscoveryError::NotAmongRecords { name, urls: own, members: urls.join(", ") })
 }
 
@@ -202,21 +202,21 @@ mod tests {
         }
     }
 
-    fn record(scheme: &'static str, place: &str) -> Record {
-        let addresses = addresses_of(&[format!("http://{place}")]);
+    fn record(scheme: &'static str, endpoint: &str) -> DnsRecord {
+        let addresses = addresses_of(&[format!("http://{endpoint}")]);
         let addresses = addresses.into_iter().map(|(_, address)| address).collect();
-        Record { scheme, place: place.to_owned(), addresses }
+        DnsRecord { scheme, endpoint: endpoint.to_owned(), addresses }
     }
 
     /// Returns the members that result from records, given as URLs.
     fn members_of(records: &[&str], name: &str, url: &str) -> Result<String, DiscoveryError> {
         let records = records.iter().map(|url| match url.split_once("://") {
-            Some(("https", place)) => record("https", place),
-            Some((_, place)) => record("http", place),
+            Some(("https", endpoint)) => record("https", endpoint),
+            Some((_, endpoint)) => record("http", endpoint),
             None => panic!("{url} has no scheme"),
         });
         let urls = [url.to_owned()];
-        let newcomer = Newcomer {
+        let joiner = JoiningMember {
             name,
             urls: &urls,
             id: String::new(),
@@ -224,7 +224,7 @@ mod tests {
             registration: &mut Nothing,
         };
         let records = one_for_each_member(records.collect(), &urls);
-        describe(&records, &addresses_of(&urls), &newcomer)
+        describe(&records, &addresses_of(&urls), &joiner)
     }
 
     fn members(name: &str, url: &str) -> Result<String, DiscoveryError> {

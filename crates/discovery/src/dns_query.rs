@@ -12,14 +12,14 @@ use crate::resolver::Resolver;
 
 /// The host and port of a service in a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Target {
+pub(crate) struct SrvTarget {
     pub(crate) host: String,
     pub(crate) port: u16,
 }
 
 /// Queries `servers` in turn, or those in the machine's configuration, for the records of
 /// `service`. Returns an empty list if there are none.
-pub(crate) fn look_up(service: &str, servers: &[SocketAddr]) -> Result<Vec<Target>, String> {
+pub(crate) fn look_up(service: &str, servers: &[SocketAddr]) -> Result<Vec<SrvTarget>, String> {
     let resolver = Resolver::new(servers);
     let mut outcome = Ok(Vec::new());
     for name in resolver.candidates(service) {
@@ -33,7 +33,7 @@ pub(crate) fn look_up(service: &str, servers: &[SocketAddr]) -> Result<Vec<Targe
 }
 
 /// Returns the answer of the first server that gives one.
-fn ask_any(name: &str, resolver: &Resolver) -> Result<Vec<Target>, String> {
+fn ask_any(name: &str, resolver: &Resolver) -> Result<Vec<SrvTarget>, String> {
     let Resolver { servers, attempts, timeout, rotates, .. } = resolver;
     let first =
         if *rotates { RandomState::new().hash_one(name) as usize % servers.len() } else { 0 };
@@ -47,15 +47,15 @@ fn ask_any(name: &str, resolver: &Resolver) -> Result<Vec<Target>, String> {
     Err(last)
 }
 
-fn ask(service: &str, server: SocketAddr, timeout: Duration) -> io::Result<Vec<Target>> {
+fn ask(service: &str, server: SocketAddr, timeout: Duration) -> io::Result<Vec<SrvTarget>> {
     let id = RandomState::new().hash_one(service) as u16;
     let question = question(id, service)?;
-    let answer = ask_by_udp(&question, id, server, timeout)?;
-    match read(&answer, id)? {
+    let response = ask_by_udp(&question, id, server, timeout)?;
+    match read(&response, id)? {
         Some(targets) => Ok(targets),
         None => {
-            let answer = ask_by_tcp(&question, server, timeout)?;
-            read(&answer, id)?.ok_or_else(|| invalid("the answer over TCP is truncated"))
+            let response = ask_by_tcp(&question, server, timeout)?;
+            read(&response, id)?.ok_or_else(|| invalid("the answer over TCP is truncated"))
         }
     }
 }
@@ -83,17 +83,17 @@ fn ask_by_udp(
     socket.connect(server)?;
     socket.send(question)?;
     let deadline = Instant::now() + timeout;
-    let mut answer = vec![0; ANSWER_SIZE_MAX];
+    let mut response = vec![0; RESPONSE_SIZE_MAX];
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Err(io::ErrorKind::TimedOut.into());
         }
         socket.set_read_timeout(Some(left))?;
-        let count = socket.recv(&mut answer)?;
-        if answer[..count].starts_with(&id.to_be_bytes()) {
-            answer.truncate(count);
-            return Ok(answer);
+        let count = socket.recv(&mut response)?;
+        if response[..count].starts_with(&id.to_be_bytes()) {
+            response.truncate(count);
+            return Ok(response);
         }
     }
 }
@@ -106,10 +106,10 @@ fn ask_by_tcp(question: &[u8], server: SocketAddr, timeout: Duration) -> io::Res
     stream.set_write_timeout(Some(timeout))?;
     let size = u16::try_from(question.len()).map_err(|_| invalid("the name is too long"))?;
     stream.write_all(&[&size.to_be_bytes(), question].concat())?;
-    let mut answer = Vec::new();
-    let mut part = vec![0; ANSWER_SIZE_MAX];
+    let mut response = Vec::new();
+    let mut part = vec![0; RESPONSE_SIZE_MAX];
     loop {
-        if let Some((size, content)) = answer.split_first_chunk::<2>() {
+        if let Some((size, content)) = response.split_first_chunk::<2>() {
             let size = usize::from(u16::from_be_bytes(*size));
             if content.len() >= size {
                 return Ok(content[..size].to_vec());
@@ -122,14 +122,14 @@ fn ask_by_tcp(question: &[u8], server: SocketAddr, timeout: Duration) -> io::Res
         stream.set_read_timeout(Some(left))?;
         match stream.read(&mut part)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            count => answer.extend_from_slice(&part[..count]),
+            count => response.extend_from_slice(&part[..count]),
         }
     }
 }
 
 /// Decodes an answer; returns `None` if it was truncated.
-fn read(answer: &[u8], id: u16) -> io::Result<Option<Vec<Target>>> {
-    let packet = Packet::parse(answer).map_err(|error| invalid(&error.to_string()))?;
+fn read(response: &[u8], id: u16) -> io::Result<Option<Vec<SrvTarget>>> {
+    let packet = Packet::parse(response).map_err(|error| invalid(&error.to_string()))?;
     if packet.id() != id || !packet.has_flags(PacketFlag::RESPONSE) {
         return Err(invalid("the answer does not match the query"));
     }
@@ -141,7 +141,7 @@ fn read(answer: &[u8], id: u16) -> io::Result<Option<Vec<Target>>> {
         refusal => return Err(invalid(&format!("the server returned {refusal:?}"))),
     }
     let targets = packet.answers.iter().filter_map(|record| match &record.rdata {
-        RData::SRV(srv) => Some(Target { host: srv.target.to_string(), port: srv.port }),
+        RData::SRV(srv) => Some(SrvTarget { host: srv.target.to_string(), port: srv.port }),
         _ => None,
     });
     Ok(Some(targets.take(TARGETS_MAX).collect()))
@@ -152,7 +152,7 @@ fn invalid(detail: &str) -> io::Error {
 }
 
 /// The longest DNS message.
-const ANSWER_SIZE_MAX: usize = 1 << 16;
+const RESPONSE_SIZE_MAX: usize = 1 << 16;
 
 /// More than any cluster has members; limits the number of hosts that are resolved.
 const TARGETS_MAX: usize = 32;
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    fn answer() -> Vec<u8> {
+    fn response() -> Vec<u8> {
         let name = || Name::new_unchecked("_etcd-server._tcp.example.org");
         let target = Name::new_unchecked("a.example.org");
         let srv = RData::SRV(SRV { priority: 0, weight: 0, port: 2380, target });
@@ -174,20 +174,20 @@ mod tests {
     }
 
     #[test]
-    fn answers_contain_hosts_and_ports() {
-        let found = read(&answer(), 7).expect("it is valid").expect("it is whole");
-        assert_eq!(found, [Target { host: "a.example.org".to_owned(), port: 2380 }]);
-        assert!(read(&answer(), 8).is_err(), "another question");
+    fn responses_contain_hosts_and_ports() {
+        let found = read(&response(), 7).expect("it is valid").expect("it is whole");
+        assert_eq!(found, [SrvTarget { host: "a.example.org".to_owned(), port: 2380 }]);
+        assert!(read(&response(), 8).is_err(), "another question");
     }
 
     /// None of them may panic or hang.
     #[test]
-    fn damaged_answers_are_decoded_or_refused() {
-        let answer = answer();
-        for position in 0..answer.len() {
-            drop(read(&answer[..position], 7));
+    fn damaged_responses_are_decoded_or_refused() {
+        let response = response();
+        for position in 0..response.len() {
+            drop(read(&response[..position], 7));
             for value in 0..=255 {
-                let mut damaged = answer.clone();
+                let mut damaged = response.clone();
                 damaged[position] = value;
                 drop(read(&damaged, 7));
             }

@@ -72,13 +72,13 @@ pub enum DiscoveryError {
     /// The server at the address is not a discovery service.
     #[error("discovery: bad discovery endpoint: {detail}")]
     InvalidAnswer {
-        /// What is wrong with its answer.
+        /// What is wrong with its response.
         detail: String,
     },
     /// The discovery service refused the request.
     #[error("discovery: refused by the service: {answer}")]
     Refused {
-        /// The text of its answer.
+        /// The text of its response.
         answer: String,
     },
     /// The DNS has no records of members.

@@ -11,7 +11,7 @@ use crate::error::DiscoveryError;
 
 /// A request that can be sent several times.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
+pub(crate) struct HttpCall {
     pub(crate) method: &'static str,
     pub(crate) url: String,
     /// Names and values.
@@ -25,7 +25,7 @@ pub(crate) struct Request {
 
 /// The response to a request.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     /// The header `X-Etcd-Index`, if it is a number.
     pub(crate) etcd_index: Option<u64>,
@@ -34,14 +34,14 @@ pub(crate) struct Answer {
 
 /// Why there is no response.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum HttpFailure {
     /// The request timed out.
     TimedOut,
     /// The connection failed, or the response was incomplete or too long.
     Broken(String),
 }
 
-impl Request {
+impl HttpCall {
     pub(crate) fn get(url: String) -> Self {
         let headers = Vec::new();
         let body = String::new();
@@ -71,35 +71,35 @@ pub(crate) fn agent(proxy: Option<&str>) -> Result<Agent, DiscoveryError> {
 }
 
 /// Sends a request, and follows redirects with the same method and body.
-pub(crate) fn send(agent: &Agent, mut request: Request) -> Result<Answer, Failure> {
+pub(crate) fn send(agent: &Agent, mut request: HttpCall) -> Result<HttpResponse, HttpFailure> {
     for _ in 0..=REDIRECTS_MAX {
         match send_once(agent, &request)? {
-            Step::Answered(answer) => return Ok(answer),
-            Step::Redirected(url) => {
+            HttpStep::Response(response) => return Ok(response),
+            HttpStep::Redirected(url) => {
                 if !is_as_safe(&request.url, &url) {
-                    return Err(Failure::Broken(format!("refused the redirect to {url:?}")));
+                    return Err(HttpFailure::Broken(format!("refused the redirect to {url:?}")));
                 }
                 request.url = url;
             }
         }
     }
-    Err(Failure::Broken(format!("redirected more than {REDIRECTS_MAX} times")))
+    Err(HttpFailure::Broken(format!("redirected more than {REDIRECTS_MAX} times")))
 }
 
-enum Step {
-    Answered(Answer),
+enum HttpStep {
+    Response(HttpResponse),
     Redirected(String),
 }
 
-fn send_once(agent: &Agent, request: &Request) -> Result<Step, Failure> {
+fn send_once(agent: &Agent, request: &HttpCall) -> Result<HttpStep, HttpFailure> {
     let broken =
-        |error: &dyn std::fmt::Display| Failure::Broken(format!("{}: {error}", request.url));
+        |error: &dyn std::fmt::Display| HttpFailure::Broken(format!("{}: {error}", request.url));
     let mut http = HttpRequest::builder().method(request.method).uri(&request.url);
     for (name, value) in &request.headers {
         http = http.header(*name, value);
     }
     let failed = |error: ureq::Error| match error {
-        ureq::Error::Timeout(_) => Failure::TimedOut,
+        ureq::Error::Timeout(_) => HttpFailure::TimedOut,
         error => broken(&error),
     };
     let response = if request.body.is_empty() {
@@ -115,7 +115,7 @@ fn send_once(agent: &Agent, request: &Request) -> Result<Step, Failure> {
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let status = response.status().as_u16();
     if let Some(url) = header("location").filter(|_| (300..400).contains(&status)) {
-        return Ok(Step::Redirected(url));
+        return Ok(HttpStep::Redirected(url));
     }
     let etcd_index = header("x-etcd-index").and_then(|index| index.parse().ok());
     let mut reader = response.body_mut().as_reader();
@@ -131,7 +131,7 @@ fn send_once(agent: &Agent, request: &Request) -> Result<Step, Failure> {
             return Err(broken(&format!("the answer has more than {BODY_SIZE_MAX} bytes")));
         }
     }
-    Ok(Step::Answered(Answer { status, etcd_index, body }))
+    Ok(HttpStep::Response(HttpResponse { status, etcd_index, body }))
 }
 
 /// Returns whether a redirect stays with HTTP and does not drop encryption.
@@ -139,7 +139,7 @@ fn is_as_safe(from: &str, to: &str) -> bool {
     to.starts_with("https://") || (to.starts_with("http://") && !from.starts_with("https://"))
 }
 
-/// The timeout of requests that are answered at once, as in etcd.
+/// The timeout of requests that are served at once, as in etcd.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of long polls, which are then sent again. An abandoned request stays open for this

@@ -11,6 +11,7 @@
 
 #![warn(missing_debug_implementations)]
 
+mod compat;
 mod course;
 mod credentials;
 mod discovery;
@@ -25,7 +26,9 @@ mod resolver;
 mod token;
 mod url;
 
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::Newcomer;
 pub use course::Progress;
 pub use credentials::Credentials;
-pub use discovery::{Discovery, Newcomer, Registration};
+pub use discovery::{Discovery, JoiningMember, Registration};
 pub use error::DiscoveryError;

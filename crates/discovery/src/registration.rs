@@ -6,7 +6,7 @@ use crate::error::DiscoveryError;
 
 /// A registered member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Registered {
+pub(crate) struct RegistryEntry {
     /// Its id, in hexadecimal.
     pub(crate) id: String,
     /// Its name with its URLs.
@@ -27,15 +27,16 @@ pub(crate) fn read_size(text: &str, max: usize) -> Result<usize, DiscoveryError>
     size.ok_or_else(|| DiscoveryError::InvalidSize { found: text.to_owned(), max })
 }
 
-/// Sorts the registered members by time, and refuses a newcomer that is not among the first `size`.
+/// Sorts the registered members by time, and refuses a joining member that is not among the first
+/// `size`.
 pub(crate) fn order(
-    members: &mut Vec<Registered>,
+    members: &mut Vec<RegistryEntry>,
     size: usize,
-    newcomer: &str,
+    joiner: &str,
 ) -> Result<(), DiscoveryError> {
     members.sort_by_key(|member| member.since);
-    let place = members.iter().position(|member| member.id == newcomer);
-    if place.unwrap_or(members.len()) >= size {
+    let index = members.iter().position(|member| member.id == joiner);
+    if index.unwrap_or(members.len()) >= size {
         members.truncate(size);
         return Err(DiscoveryError::ClusterFull { members: joined(members) });
     }
@@ -44,7 +45,7 @@ pub(crate) fn order(
 }
 
 /// Returns the complete cluster of `members`, which need distinct names.
-pub(crate) fn cluster(members: &[Registered]) -> Result<String, DiscoveryError> {
+pub(crate) fn cluster(members: &[RegistryEntry]) -> Result<String, DiscoveryError> {
     let text = joined(members);
     let name = |part: &'_ str| part.split('=').next().unwrap_or_default().to_owned();
     let parts = text.split(',').filter(|part| !part.is_empty());
@@ -55,7 +56,7 @@ pub(crate) fn cluster(members: &[Registered]) -> Result<String, DiscoveryError> 
     Err(DiscoveryError::DuplicateName { members: text })
 }
 
-fn joined(members: &[Registered]) -> String {
+fn joined(members: &[RegistryEntry]) -> String {
     let values: Vec<&str> = members.iter().map(|member| member.value.as_str()).collect();
     values.join(",")
 }
@@ -64,8 +65,8 @@ fn joined(members: &[Registered]) -> String {
 mod tests {
     use super::*;
 
-    fn registered(members: &[(&str, &str, u64)]) -> Vec<Registered> {
-        let member = |(id, value, since): &(&str, &str, u64)| Registered {
+    fn registered(members: &[(&str, &str, u64)]) -> Vec<RegistryEntry> {
+        let member = |(id, value, since): &(&str, &str, u64)| RegistryEntry {
             id: (*id).to_owned(),
             value: (*value).to_owned(),
             since: *since,
@@ -76,9 +77,9 @@ mod tests {
     #[test]
     fn the_first_registered_members_form_the_cluster() {
         let all = registered(&[("c", "c=3", 9), ("a", "a=1", 5), ("b", "b=2", 7)]);
-        let order = |size, newcomer| {
+        let order = |size, joiner| {
             let mut members = all.clone();
-            order(&mut members, size, newcomer).map(|()| joined(&members))
+            order(&mut members, size, joiner).map(|()| joined(&members))
         };
         assert_eq!(order(2, "b").as_deref(), Ok("a=1,b=2"));
         let full = DiscoveryError::ClusterFull { members: "a=1,b=2".to_owned() };

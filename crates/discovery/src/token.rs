@@ -15,16 +15,16 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use ureq::Agent;
 
-use crate::course::Course;
+use crate::course::SearchRun;
 use crate::credentials::Credentials;
-use crate::discovery::Newcomer;
+use crate::discovery::JoiningMember;
 use crate::error::DiscoveryError;
-use crate::http::{self, Answer, Failure, Request, WAIT_TIMEOUT};
-use crate::registration::{self, Registered};
+use crate::http::{self, HttpCall, HttpFailure, HttpResponse, WAIT_TIMEOUT};
+use crate::registration::{self, RegistryEntry};
 
 /// The location of a token.
 #[derive(Clone, Debug)]
-pub(crate) struct Token {
+pub(crate) struct TokenLocation {
     pub(crate) token: String,
     /// URLs without a path.
     pub(crate) endpoints: Vec<String>,
@@ -33,17 +33,17 @@ pub(crate) struct Token {
     pub(crate) timeout: Duration,
 }
 
-impl Token {
+impl TokenLocation {
     /// Registers under the token, and waits until all other members have registered.
     pub(crate) fn find(
         &self,
         agent: Agent,
-        course: &mut Course,
-        newcomer: Newcomer<'_>,
+        course: &mut SearchRun,
+        joiner: JoiningMember<'_>,
     ) -> Result<String, DiscoveryError> {
         self.check()?;
         let prefix = format!("/_etcd/registry/{}", self.token);
-        let mut registry = Registry {
+        let mut registry = TokenRegistry {
             token: self,
             prefix,
             agent,
@@ -52,16 +52,16 @@ impl Token {
             endpoint: 0,
             json_trouble: String::new(),
         };
-        registry.members(&newcomer)?;
+        registry.members(&joiner)?;
         // Writing the same value again is harmless, so no record of the registration is needed.
-        let value = registration::describe(newcomer.name, newcomer.urls);
-        let own = format!("{}/members/{}", registry.prefix, newcomer.id);
+        let value = registration::describe(joiner.name, joiner.urls);
+        let own = format!("{}/members/{}", registry.prefix, joiner.id);
         registry.ask(PUT, &own, &value)?;
-        let mut listing = registry.members(&newcomer)?;
+        let mut listing = registry.members(&joiner)?;
         while listing.members.len() < listing.size {
             let is_written = registry.wait(listing.revision)?;
             let known = listing.members.len();
-            listing = registry.members(&newcomer)?;
+            listing = registry.members(&joiner)?;
             if is_written && listing.members.len() <= known {
                 // The backoff limits the rate of requests if the server reports many changes.
                 let trouble = "unexpected change of the registry".to_owned();
@@ -92,11 +92,11 @@ impl Token {
     }
 }
 
-struct Registry<'a> {
-    token: &'a Token,
+struct TokenRegistry<'a> {
+    token: &'a TokenLocation,
     prefix: String,
     agent: Agent,
-    course: &'a mut Course,
+    course: &'a mut SearchRun,
     /// The index in [`APIS`] of the name that the server supports, as far as known.
     api: usize,
     /// The index of the current endpoint.
@@ -105,31 +105,31 @@ struct Registry<'a> {
     json_trouble: String,
 }
 
-struct Listing {
+struct TokenListing {
     size: usize,
-    members: Vec<Registered>,
+    members: Vec<RegistryEntry>,
     revision: u64,
 }
 
-impl Registry<'_> {
+impl TokenRegistry<'_> {
     /// Requests the size and the members. Fails if the cluster is full.
-    fn members(&mut self, newcomer: &Newcomer<'_>) -> Result<Listing, DiscoveryError> {
+    fn members(&mut self, joiner: &JoiningMember<'_>) -> Result<TokenListing, DiscoveryError> {
         let key = format!("{}/_config/size", self.prefix);
         let size = self.ask(RANGE, &key, "")?;
         let size = size.kvs.first().ok_or(DiscoveryError::SizeNotFound { key })?;
-        let size = registration::read_size(&size.value, newcomer.size_max)?;
+        let size = registration::read_size(&size.value, joiner.size_max)?;
         let (first, end) = self.span();
-        let Answered { header, kvs } = self.ask(RANGE, &first, &end)?;
+        let V3Response { header, kvs } = self.ask(RANGE, &first, &end)?;
         let members = kvs.into_iter().filter(|member| member.value.contains('='));
-        let member = |kv: KeyValue| Registered {
+        let member = |kv: KeyValue| RegistryEntry {
             id: kv.key.rsplit('/').next().unwrap_or_default().to_owned(),
             value: kv.value.trim().to_owned(),
             since: kv.create_revision,
         };
-        let mut members: Vec<Registered> = members.map(member).collect();
+        let mut members: Vec<RegistryEntry> = members.map(member).collect();
         self.course.found(members.len().min(size), size);
-        registration::order(&mut members, size, &newcomer.id)?;
-        Ok(Listing { size, members, revision: header.revision })
+        registration::order(&mut members, size, &joiner.id)?;
+        Ok(TokenListing { size, members, revision: header.revision })
     }
 
     /// Returns the key range of the members.
@@ -146,74 +146,82 @@ impl Registry<'_> {
         let (first, end) = self.span();
         let mut watch = json!({ "key": BASE64.encode(first), "range_end": BASE64.encode(end) });
         watch["start_revision"] = json!(revision.saturating_add(1).to_string());
-        let request = Request {
+        let request = HttpCall {
             timeout: WAIT_TIMEOUT,
-            is_enough: |answer| {
-                let text = String::from_utf8_lossy(answer);
+            is_enough: |response| {
+                let text = String::from_utf8_lossy(response);
                 text.contains("\"events\"") || text.contains("\"canceled\"")
             },
             ..self.request("watch", &json!({ "create_request": watch }))
         };
         match self.send(request)? {
-            Err(Failure::TimedOut) => Ok(false),
-            Ok(answer) if answer.status == 200 && !answer.body.is_empty() => Ok(true),
-            answer => self.try_another(answer).map(|()| false),
+            Err(HttpFailure::TimedOut) => Ok(false),
+            Ok(response) if response.status == 200 && !response.body.is_empty() => Ok(true),
+            response => self.try_another(response).map(|()| false),
         }
     }
 
-    /// Repeats the request until a server answers it.
-    fn ask(&mut self, method: Method, key: &str, second: &str) -> Result<Answered, DiscoveryError> {
+    /// Repeats the request until a server responds to it.
+    fn ask(
+        &mut self,
+        method: V3Method,
+        key: &str,
+        second: &str,
+    ) -> Result<V3Response, DiscoveryError> {
         let question = json!({ "key": BASE64.encode(key), method.field: BASE64.encode(second) });
         loop {
             if self.api == GRPC {
                 match self.ask_by_grpc(method, key, second)? {
-                    Some(answer) => return Ok(answer),
+                    Some(response) => return Ok(response),
                     None => continue,
                 }
             }
-            let answer = self.send(self.request(method.path, &question))?;
-            match answer {
-                Ok(Answer { status: 200, body, .. }) => {
+            let response = self.send(self.request(method.path, &question))?;
+            match response {
+                Ok(HttpResponse { status: 200, body, .. }) => {
                     return serde_json::from_slice(&body).map_err(|error| {
                         let detail = format!("not a response of etcd's v3 API: {error}");
                         DiscoveryError::InvalidAnswer { detail }
                     });
                 }
-                answer => self.try_another(answer)?,
+                response => self.try_another(response)?,
             }
         }
     }
 
-    fn request(&self, method: &str, question: &Value) -> Request {
+    fn request(&self, method: &str, question: &Value) -> HttpCall {
         let endpoint = self.token.endpoints[self.endpoint].trim_end_matches('/');
-        Request {
+        HttpCall {
             method: "POST",
             headers: vec![("content-type", "application/json".to_owned())],
             body: question.to_string(),
             timeout: self.token.timeout,
-            ..Request::get(format!("{endpoint}/{}/{method}", APIS[self.api]))
+            ..HttpCall::get(format!("{endpoint}/{}/{method}", APIS[self.api]))
         }
     }
 
-    fn send(&self, request: Request) -> Result<Result<Answer, Failure>, DiscoveryError> {
+    fn send(&self, request: HttpCall) -> Result<Result<HttpResponse, HttpFailure>, DiscoveryError> {
         let agent = self.agent.clone();
         self.course.run(move || http::send(&agent, request))
     }
 
     /// Switches to an older name of the API, to gRPC, or to the next endpoint after a failure.
-    fn try_another(&mut self, answer: Result<Answer, Failure>) -> Result<(), DiscoveryError> {
-        let trouble = match answer {
-            Ok(Answer { status: 404, .. }) if self.api + 1 < APIS.len() => {
+    fn try_another(
+        &mut self,
+        response: Result<HttpResponse, HttpFailure>,
+    ) -> Result<(), DiscoveryError> {
+        let trouble = match response {
+            Ok(HttpResponse { status: 404, .. }) if self.api + 1 < APIS.len() => {
                 self.api += 1;
                 return Ok(());
             }
-            Ok(answer) => {
+            Ok(response) => {
                 let text: String =
-                    String::from_utf8_lossy(&answer.body).chars().take(200).collect();
-                format!("etcd returned status {}: {text}", answer.status)
+                    String::from_utf8_lossy(&response.body).chars().take(200).collect();
+                format!("etcd returned status {}: {text}", response.status)
             }
-            Err(Failure::TimedOut) => "request timed out".to_owned(),
-            Err(Failure::Broken(detail)) => detail,
+            Err(HttpFailure::TimedOut) => "request timed out".to_owned(),
+            Err(HttpFailure::Broken(detail)) => detail,
         };
         if self.agent.config().proxy().is_none() {
             self.api = GRPC;
@@ -234,7 +242,7 @@ impl Registry<'_> {
 /// The relevant part of etcd's response.
 #[derive(Deserialize, prost::Message)]
 #[serde(default)]
-struct Answered {
+struct V3Response {
     #[prost(message, required, tag = "1")]
     header: Header,
     #[prost(message, repeated, tag = "2")]
@@ -283,11 +291,11 @@ const GRPC: usize = APIS.len();
 
 /// A request with a key and one more field.
 #[derive(Clone, Copy)]
-struct Method {
+struct V3Method {
     path: &'static str,
     field: &'static str,
     grpc: &'static str,
 }
 
-const PUT: Method = Method { path: "kv/put", field: "value", grpc: "KV/Put" };
-const RANGE: Method = Method { path: "kv/range", field: "range_end", grpc: "KV/Range" };
+const PUT: V3Method = V3Method { path: "kv/put", field: "value", grpc: "KV/Put" };
+const RANGE: V3Method = V3Method { path: "kv/range", field: "range_end", grpc: "KV/Range" };

@@ -6,18 +6,18 @@
 use serde::Deserialize;
 use ureq::Agent;
 
-use crate::course::Course;
-use crate::discovery::Newcomer;
+use crate::course::SearchRun;
+use crate::discovery::JoiningMember;
 use crate::error::DiscoveryError;
-use crate::http::{self, Answer, Failure, Request, WAIT_TIMEOUT};
-use crate::registration::{self, Registered};
+use crate::http::{self, HttpCall, HttpFailure, HttpResponse, WAIT_TIMEOUT};
+use crate::registration::{self, RegistryEntry};
 
 /// Registers in the directory at `url`, and waits until all other members have registered.
 pub(crate) fn find(
     url: &str,
     agent: Agent,
-    course: &mut Course,
-    mut newcomer: Newcomer<'_>,
+    course: &mut SearchRun,
+    mut joiner: JoiningMember<'_>,
 ) -> Result<String, DiscoveryError> {
     let is_url = ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme));
     if !is_url || url.contains(['?', '#', ' ']) {
@@ -25,7 +25,7 @@ pub(crate) fn find(
         return Err(DiscoveryError::InvalidUrl { url: url.to_owned(), expected });
     }
     let directory = url.trim_end_matches('/').to_owned();
-    let mut registry = Registry { directory, agent, course, newcomer: &mut newcomer };
+    let mut registry = UrlRegistry { directory, agent, course, joiner: &mut joiner };
     let before = registry.check()?;
     registry.register(&before)?;
     loop {
@@ -36,23 +36,23 @@ pub(crate) fn find(
     }
 }
 
-struct Registry<'a, 'b> {
+struct UrlRegistry<'a, 'b> {
     directory: String,
     agent: Agent,
-    course: &'a mut Course,
-    newcomer: &'a mut Newcomer<'b>,
+    course: &'a mut SearchRun,
+    joiner: &'a mut JoiningMember<'b>,
 }
 
 /// The registered members at one moment.
-struct Listing {
+struct UrlListing {
     size: usize,
-    members: Vec<Registered>,
+    members: Vec<RegistryEntry>,
     /// The index of the last change that is included.
     index: u64,
 }
 
 /// Why a request failed.
-enum Problem {
+enum UrlFailure {
     /// A temporary failure; the request may be sent again.
     Passing(String),
     /// A permanent failure.
@@ -61,47 +61,47 @@ enum Problem {
     Refused(u32, String),
 }
 
-impl Registry<'_, '_> {
-    /// Requests the size and the members until both are answered. Fails if the cluster is full.
-    fn check(&mut self) -> Result<Listing, DiscoveryError> {
+impl UrlRegistry<'_, '_> {
+    /// Requests the size and the members until both have a response. Fails if the cluster is full.
+    fn check(&mut self) -> Result<UrlListing, DiscoveryError> {
         loop {
             match self.list() {
                 Ok(mut listing) => {
                     self.course.found(listing.members.len().min(listing.size), listing.size);
-                    registration::order(&mut listing.members, listing.size, &self.newcomer.id)?;
+                    registration::order(&mut listing.members, listing.size, &self.joiner.id)?;
                     return Ok(listing);
                 }
-                Err(Problem::Passing(trouble)) => self.course.back_off(trouble)?,
+                Err(UrlFailure::Passing(trouble)) => self.course.back_off(trouble)?,
                 Err(problem) => return Err(problem.into_error()),
             }
         }
     }
 
-    fn list(&mut self) -> Result<Listing, Problem> {
+    fn list(&mut self) -> Result<UrlListing, UrlFailure> {
         let key = format!("{}/_config/size", self.directory);
-        let size = match self.ask(Request::get(format!("{key}{PLAIN}"))) {
-            Err(Problem::Refused(KEY_NOT_FOUND, _)) => {
-                return Err(Problem::Final(DiscoveryError::SizeNotFound { key }));
+        let size = match self.ask(HttpCall::get(format!("{key}{PLAIN}"))) {
+            Err(UrlFailure::Refused(KEY_NOT_FOUND, _)) => {
+                return Err(UrlFailure::Final(DiscoveryError::SizeNotFound { key }));
             }
-            answer => answer?.0.value,
+            response => response?.0.value,
         };
         let size =
-            registration::read_size(&size, self.newcomer.size_max).map_err(Problem::Final)?;
-        let (directory, index) = self.ask(Request::get(format!("{}{PLAIN}", self.directory)))?;
+            registration::read_size(&size, self.joiner.size_max).map_err(UrlFailure::Final)?;
+        let (directory, index) = self.ask(HttpCall::get(format!("{}{PLAIN}", self.directory)))?;
         let members = directory.nodes.into_iter().filter(Node::is_member);
-        Ok(Listing { size, members: members.map(Node::into_member).collect(), index })
+        Ok(UrlListing { size, members: members.map(Node::into_member).collect(), index })
     }
 
     /// Registers this member, unless an earlier attempt did that.
-    fn register(&mut self, before: &Listing) -> Result<(), DiscoveryError> {
-        let Newcomer { name, urls, id, registration, .. } = &mut self.newcomer;
+    fn register(&mut self, before: &UrlListing) -> Result<(), DiscoveryError> {
+        let JoiningMember { name, urls, id, registration, .. } = &mut self.joiner;
         let key = format!("{}/{id}", self.directory);
         let value = registration::describe(name, urls);
-        let put = Request {
+        let put = HttpCall {
             method: "PUT",
             headers: vec![("content-type", "application/x-www-form-urlencoded".to_owned())],
             body: format!("value={}", form_encoded(&value)),
-            ..Request::get(format!("{key}?prevExist=false"))
+            ..HttpCall::get(format!("{key}?prevExist=false"))
         };
         let is_listed = before.members.iter().any(|member| member.id == *id);
         let mut may_be_own = registration.is_begun(id);
@@ -112,14 +112,14 @@ impl Registry<'_, '_> {
             match self.ask(put.clone()) {
                 Ok((node, _)) => return self.see(&key, node.created_index),
                 // The request may have succeeded, so a later `NODE_EXISTS` may refer to it.
-                Err(Problem::Passing(trouble)) => {
+                Err(UrlFailure::Passing(trouble)) => {
                     may_be_own |= !is_listed;
                     self.course.back_off(trouble)?;
                 }
-                Err(Problem::Refused(NODE_EXISTS, _)) if may_be_own => {
+                Err(UrlFailure::Refused(NODE_EXISTS, _)) if may_be_own => {
                     return self.recognize(&key, &value);
                 }
-                Err(Problem::Refused(NODE_EXISTS, _)) => return self.give_up(),
+                Err(UrlFailure::Refused(NODE_EXISTS, _)) => return self.give_up(),
                 Err(problem) => return Err(problem.into_error()),
             }
         }
@@ -128,9 +128,9 @@ impl Registry<'_, '_> {
     /// Waits until the server shows the registration.
     fn see(&mut self, key: &str, created: u64) -> Result<(), DiscoveryError> {
         let url = format!("{key}?recursive=false&wait=true&waitIndex={created}");
-        match self.ask(Request { timeout: WAIT_TIMEOUT, ..Request::get(url) }) {
+        match self.ask(HttpCall { timeout: WAIT_TIMEOUT, ..HttpCall::get(url) }) {
             // The list of members is requested next in any case.
-            Ok(_) | Err(Problem::Passing(_) | Problem::Refused(..)) => Ok(()),
+            Ok(_) | Err(UrlFailure::Passing(_) | UrlFailure::Refused(..)) => Ok(()),
             Err(problem) => Err(problem.into_error()),
         }
     }
@@ -138,10 +138,10 @@ impl Registry<'_, '_> {
     /// Accepts the existing registration if it is the one that this member would write.
     fn recognize(&mut self, key: &str, value: &str) -> Result<(), DiscoveryError> {
         loop {
-            match self.ask(Request::get(format!("{key}{PLAIN}"))) {
+            match self.ask(HttpCall::get(format!("{key}{PLAIN}"))) {
                 Ok((node, _)) if node.value == value => return Ok(()),
-                Err(Problem::Passing(trouble)) => self.course.back_off(trouble)?,
-                Err(Problem::Final(error)) => return Err(error),
+                Err(UrlFailure::Passing(trouble)) => self.course.back_off(trouble)?,
+                Err(UrlFailure::Final(error)) => return Err(error),
                 _ => return self.give_up(),
             }
         }
@@ -149,18 +149,18 @@ impl Registry<'_, '_> {
 
     /// Leaves the registration to the member that created it.
     fn give_up(&mut self) -> Result<(), DiscoveryError> {
-        note(self.newcomer.registration, &self.newcomer.id, false)?;
-        Err(DiscoveryError::DuplicateId { id: self.newcomer.id.clone() })
+        note(self.joiner.registration, &self.joiner.id, false)?;
+        Err(DiscoveryError::DuplicateId { id: self.joiner.id.clone() })
     }
 
     /// Waits for the missing members. Returns `None` after an unexpected change, which requires a
     /// new listing.
-    fn wait(&mut self, listing: Listing) -> Result<Option<Vec<Registered>>, DiscoveryError> {
-        let Listing { size, mut members, mut index } = listing;
+    fn wait(&mut self, listing: UrlListing) -> Result<Option<Vec<RegistryEntry>>, DiscoveryError> {
+        let UrlListing { size, mut members, mut index } = listing;
         while members.len() < size {
             let after = index.saturating_add(1);
             let url = format!("{}?recursive=true&wait=true&waitIndex={after}", self.directory);
-            let request = Request { timeout: WAIT_TIMEOUT, ..Request::get(url) };
+            let request = HttpCall { timeout: WAIT_TIMEOUT, ..HttpCall::get(url) };
             let trouble = match self.wait_once(request) {
                 Ok(None) => continue,
                 Ok(Some(node)) if node.is_new_among(&members) => {
@@ -170,7 +170,7 @@ impl Registry<'_, '_> {
                     continue;
                 }
                 Ok(Some(_)) => "unexpected change of the registry".to_owned(),
-                Err(Problem::Passing(trouble) | Problem::Refused(INDEX_CLEARED, trouble)) => {
+                Err(UrlFailure::Passing(trouble) | UrlFailure::Refused(INDEX_CLEARED, trouble)) => {
                     trouble
                 }
                 Err(problem) => return Err(problem.into_error()),
@@ -183,27 +183,29 @@ impl Registry<'_, '_> {
     }
 
     /// Returns the next change, or `None` if there was none within the timeout.
-    fn wait_once(&mut self, request: Request) -> Result<Option<Node>, Problem> {
+    fn wait_once(&mut self, request: HttpCall) -> Result<Option<Node>, UrlFailure> {
         let agent = self.agent.clone();
-        let answer =
-            self.course.run(move || http::send(&agent, request)).map_err(Problem::Final)?;
-        match answer {
-            Err(Failure::TimedOut) => Ok(None),
-            answer => read(answer).map(|(node, _)| Some(node)),
+        let response =
+            self.course.run(move || http::send(&agent, request)).map_err(UrlFailure::Final)?;
+        match response {
+            Err(HttpFailure::TimedOut) => Ok(None),
+            response => read(response).map(|(node, _)| Some(node)),
         }
     }
 
-    fn ask(&mut self, request: Request) -> Result<(Node, u64), Problem> {
+    fn ask(&mut self, request: HttpCall) -> Result<(Node, u64), UrlFailure> {
         let agent = self.agent.clone();
-        read(self.course.run(move || http::send(&agent, request)).map_err(Problem::Final)?)
+        read(self.course.run(move || http::send(&agent, request)).map_err(UrlFailure::Final)?)
     }
 }
 
-impl Problem {
+impl UrlFailure {
     fn into_error(self) -> DiscoveryError {
         match self {
             Self::Final(error) => error,
-            Self::Passing(answer) | Self::Refused(_, answer) => DiscoveryError::Refused { answer },
+            Self::Passing(response) | Self::Refused(_, response) => {
+                DiscoveryError::Refused { answer: response }
+            }
         }
     }
 }
@@ -219,7 +221,7 @@ fn note(
 
 /// The relevant part of a response of etcd's v2 API.
 #[derive(Deserialize)]
-struct Answered {
+struct V2Reply {
     node: Node,
 }
 
@@ -254,44 +256,44 @@ impl Node {
         !self.key.contains("/_config") && !self.name().is_empty()
     }
 
-    fn is_new_among(&self, members: &[Registered]) -> bool {
+    fn is_new_among(&self, members: &[RegistryEntry]) -> bool {
         self.is_member()
             && self.created_index == self.modified_index
             && !self.value.is_empty()
             && members.iter().all(|member| member.id != self.name())
     }
 
-    fn into_member(self) -> Registered {
+    fn into_member(self) -> RegistryEntry {
         let id = self.name().to_owned();
-        Registered { id, value: self.value, since: self.created_index }
+        RegistryEntry { id, value: self.value, since: self.created_index }
     }
 }
 
-fn read(answer: Result<Answer, Failure>) -> Result<(Node, u64), Problem> {
-    let answer = answer.map_err(|failure| match failure {
-        Failure::TimedOut => Problem::Passing("request timed out".to_owned()),
-        Failure::Broken(detail) => Problem::Passing(detail),
+fn read(response: Result<HttpResponse, HttpFailure>) -> Result<(Node, u64), UrlFailure> {
+    let response = response.map_err(|failure| match failure {
+        HttpFailure::TimedOut => UrlFailure::Passing("request timed out".to_owned()),
+        HttpFailure::Broken(detail) => UrlFailure::Passing(detail),
     })?;
-    if answer.status >= 500 || answer.body.is_empty() {
-        let status = answer.status;
-        let size = answer.body.len();
+    if response.status >= 500 || response.body.is_empty() {
+        let status = response.status;
+        let size = response.body.len();
         let text = format!("the discovery service returned status {status} with {size} bytes");
-        return Err(Problem::Passing(text));
+        return Err(UrlFailure::Passing(text));
     }
-    if answer.status < 300 {
-        let found: Result<Answered, _> = serde_json::from_slice(&answer.body);
+    if response.status < 300 {
+        let found: Result<V2Reply, _> = serde_json::from_slice(&response.body);
         let found = found.map_err(|error| not_etcd(&error))?;
-        return Ok((found.node, answer.etcd_index.unwrap_or_default()));
+        return Ok((found.node, response.etcd_index.unwrap_or_default()));
     }
     let refusal: Refusal =
-        serde_json::from_slice(&answer.body).map_err(|error| not_etcd(&error))?;
+        serde_json::from_slice(&response.body).map_err(|error| not_etcd(&error))?;
     let Refusal { error_code, message, cause } = refusal;
-    Err(Problem::Refused(error_code, format!("{error_code}: {message} ({cause})")))
+    Err(UrlFailure::Refused(error_code, format!("{error_code}: {message} ({cause})")))
 }
 
-fn not_etcd(error: &serde_json::Error) -> Problem {
+fn not_etcd(error: &serde_json::Error) -> UrlFailure {
     let detail = format!("not a response of etcd's v2 API: {error}");
-    Problem::Final(DiscoveryError::InvalidAnswer { detail })
+    UrlFailure::Final(DiscoveryError::InvalidAnswer { detail })
 }
 
 /// Encodes the text as a value in a form body.

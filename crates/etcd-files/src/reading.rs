@@ -9,13 +9,13 @@ use prost::Message;
 use quorate_kv_api::{Limits, Stored, StoredAuth};
 use sha2::{Digest as _, Sha256};
 
-use crate::bolt::reader::{Database, Row};
+use crate::bolt::reader::{BoltFile, BoltRow};
 use crate::schema::{self, Summary, decode, decode_change, decode_revision};
 use crate::{FileError, LogTail};
 
 /// A snapshot of etcd, or the database `member/snap/db` of a stopped one.
 pub struct EtcdFile<R> {
-    database: Database<R>,
+    database: BoltFile<R>,
     summary: Summary,
     /// The last log entry that the database includes.
     applied: u64,
@@ -34,7 +34,7 @@ impl<R: Read + Seek> EtcdFile<R> {
     ///   [`FileError::Checksum`] if it is damaged.
     /// - [`FileError::Read`] if `file` fails.
     pub fn open(file: R) -> Result<Self, FileError> {
-        let database = Database::open(file)?;
+        let database = BoltFile::open(file)?;
         if !database.has_bucket(schema::KEYS) || !database.has_bucket(schema::META) {
             return Err(FileError::NotADatabase);
         }
@@ -71,7 +71,7 @@ impl<R: Read + Seek> EtcdFile<R> {
             if has_failed {
                 return None;
             }
-            let record = row.and_then(|(bucket, Row { key, value, .. })| match bucket {
+            let record = row.and_then(|(bucket, BoltRow { key, value, .. })| match bucket {
                 schema::KEYS => decode_change(&key, value).map(Stored::Change),
                 schema::LEASES => decode(bucket, &key, value).map(Stored::Lease),
                 _ => decode(bucket, &key, value).map(Stored::Row),
@@ -112,7 +112,7 @@ impl<R: Read + Seek> EtcdFile<R> {
     }
 
     fn read_meta(&mut self) -> Result<(), FileError> {
-        for Row { key, value, .. } in self.small_bucket(schema::META)? {
+        for BoltRow { key, value, .. } in self.small_bucket(schema::META)? {
             let malformed = |detail| FileError::record(schema::META, &key, detail);
             match &key[..] {
                 schema::STORAGE_VERSION => check_version(&value)?,
@@ -135,7 +135,7 @@ impl<R: Read + Seek> EtcdFile<R> {
         let users = self.messages(schema::USERS)?;
         let roles = self.messages(schema::ROLES)?;
         let mut auth = StoredAuth { is_enabled: false, revision: 1, users, roles };
-        for Row { key, value, .. } in self.small_bucket(schema::AUTH)? {
+        for BoltRow { key, value, .. } in self.small_bucket(schema::AUTH)? {
             let malformed = || FileError::record(schema::AUTH, &key, "unexpected value");
             match (&key[..], &value[..]) {
                 (schema::AUTH_ENABLED, [flag @ (0 | 1)]) => auth.is_enabled = *flag == 1,
@@ -147,10 +147,10 @@ impl<R: Read + Seek> EtcdFile<R> {
             }
         }
         self.summary.auth = auth;
-        for Row { key, .. } in self.small_bucket(schema::ALARMS)? {
+        for BoltRow { key, .. } in self.small_bucket(schema::ALARMS)? {
             self.summary.alarms.push(decode(schema::ALARMS, &key, key.clone())?);
         }
-        for Row { key, value, .. } in self.small_bucket(schema::OWN_META)? {
+        for BoltRow { key, value, .. } in self.small_bucket(schema::OWN_META)? {
             if key == schema::ORIGIN {
                 self.summary.origin = Some(decode(schema::OWN_META, &key, value)?);
             }
@@ -165,7 +165,7 @@ impl<R: Read + Seek> EtcdFile<R> {
     }
 
     /// Reads a bucket into memory.
-    fn small_bucket(&mut self, name: &'static str) -> Result<Vec<Row>, FileError> {
+    fn small_bucket(&mut self, name: &'static str) -> Result<Vec<BoltRow>, FileError> {
         let mut rows = Vec::new();
         let mut size = 0;
         for row in self.database.rows(name) {

@@ -14,12 +14,12 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::{FileError, LoggedRequest};
-use frames::{Frames, Record};
+use frames::{Record, WalReader};
 
 /// The entries of a log that the database beside it has not applied.
 ///
 /// It includes entries that are not known to be committed. etcd persists that knowledge late, so
-/// their clients may have been told that they succeeded.
+/// their clients may have been notified that they succeeded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct LogTail {
@@ -42,15 +42,15 @@ impl LogTail {
         let start = files.iter().rposition(|file| file.first_index <= next).ok_or(gap(next))?;
         let files = &files[start..];
         let mut reading =
-            Reading { tail: Self { last: applied, ..Self::default() }, applied, size: 0 };
+            TailReader { tail: Self { last: applied, ..Self::default() }, applied, size: 0 };
         let mut sum = None;
         for (number, file) in files.iter().enumerate() {
-            let mut frames = Frames::open(&file.path, sum, number + 1 == files.len())?;
+            let mut frames = WalReader::open(&file.path, sum, number + 1 == files.len())?;
             while let Some(record) = frames.next_record()? {
                 match reading.add(record) {
                     Ok(()) => {}
-                    Err(Fault::Malformed(detail)) => return Err(frames.damaged(detail)),
-                    Err(Fault::Missing(index)) => return Err(gap(index)),
+                    Err(WalFault::Malformed(detail)) => return Err(frames.damaged(detail)),
+                    Err(WalFault::Missing(index)) => return Err(gap(index)),
                 }
                 if reading.size > SIZE_MAX {
                     return Err(FileError::LogTooLong { path: folder.to_owned(), limit: SIZE_MAX });
@@ -68,21 +68,21 @@ impl LogTail {
 }
 
 /// A tail that is being read.
-struct Reading {
+struct TailReader {
     tail: LogTail,
     applied: u64,
     /// The size of the entries of all requests.
     size: usize,
 }
 
-enum Fault {
+enum WalFault {
     Malformed(&'static str),
     Missing(u64),
 }
 
-impl Reading {
-    fn add(&mut self, record: Record) -> Result<(), Fault> {
-        let malformed = |_| Fault::Malformed("the record cannot be decoded");
+impl TailReader {
+    fn add(&mut self, record: Record) -> Result<(), WalFault> {
+        let malformed = |_| WalFault::Malformed("the record cannot be decoded");
         match record.kind {
             KIND_METADATA => {
                 self.tail.cluster_id = Metadata::decode(record.data).map_err(malformed)?.cluster_id;
@@ -92,22 +92,22 @@ impl Reading {
             }
             KIND_ENTRY => self.add_entry(Entry::decode(record.data).map_err(malformed)?)?,
             frames::KIND_SUM | KIND_SNAPSHOT => {}
-            _ => return Err(Fault::Malformed("the record has an unknown type")),
+            _ => return Err(WalFault::Malformed("the record has an unknown type")),
         }
         Ok(())
     }
 
     /// Adds an entry, which replaces those with the same or a higher index.
-    fn add_entry(&mut self, entry: Entry) -> Result<(), Fault> {
+    fn add_entry(&mut self, entry: Entry) -> Result<(), WalFault> {
         let Entry { kind, index, data } = entry;
         if index.saturating_sub(1) > self.tail.last {
-            return Err(Fault::Missing(self.tail.last + 1));
+            return Err(WalFault::Missing(self.tail.last + 1));
         }
         let requests = &mut self.tail.requests;
         requests.truncate(requests.partition_point(|request| request.index < index));
         self.tail.last = index.max(self.applied);
         if index > self.applied && kind == ENTRY_NORMAL {
-            let request = LoggedRequest::decode(index, &data).map_err(Fault::Malformed)?;
+            let request = LoggedRequest::decode(index, &data).map_err(WalFault::Malformed)?;
             self.size += request.as_ref().map_or(0, |_| data.len() + size_of::<LoggedRequest>());
             requests.extend(request);
         }
@@ -117,19 +117,19 @@ impl Reading {
 
 /// A file of the log, whose name is `SEQUENCE-INDEX.wal` with hexadecimal numbers.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct LogFile {
+struct WalFile {
     sequence: u64,
     first_index: u64,
     path: PathBuf,
 }
 
-fn list(folder: &Path) -> io::Result<Vec<LogFile>> {
+fn list(folder: &Path) -> io::Result<Vec<WalFile>> {
     let parse = |path: PathBuf| {
         let name = path.file_name()?.to_str()?.strip_suffix(".wal")?;
         let (sequence, first_index) = name.split_once('-')?;
         let sequence = u64::from_str_radix(sequence, 16).ok()?;
         let first_index = u64::from_str_radix(first_index, 16).ok()?;
-        Some(LogFile { sequence, first_index, path })
+        Some(WalFile { sequence, first_index, path })
     };
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {

@@ -8,7 +8,7 @@ use prost::Message;
 use quorate_kv_api::{Stored, StoredAuth};
 use sha2::{Digest as _, Sha256};
 
-use crate::bolt::writer::{Layout, Writer};
+use crate::bolt::writer::{BoltWriter, Layout};
 use crate::schema::{self, Summary, encode_change, encode_revision};
 
 /// Writes a snapshot that etcd can restore.
@@ -16,7 +16,7 @@ use crate::schema::{self, Summary, encode_change, encode_revision};
 /// The start of the file depends on its size. So pass all records to [`Self::measuring`] first, and
 /// then records of the same sizes to [`Self::new`].
 pub struct SnapshotWriter<W> {
-    database: Writer<Summing<W>>,
+    database: BoltWriter<HashWriter<W>>,
     /// The layout that the file was begun with; `None` while it is measured.
     announced: Option<Layout>,
     /// The index of the current bucket in [`STREAMED`].
@@ -27,8 +27,8 @@ pub struct SnapshotWriter<W> {
 impl SnapshotWriter<io::Sink> {
     /// Creates a writer that only computes the [`Layout`].
     pub fn measuring() -> Self {
-        let out = Summing { out: io::sink(), sum: None };
-        let database = Writer::new(out, Layout::default()).expect("a sink never fails");
+        let out = HashWriter { out: io::sink(), sum: None };
+        let database = BoltWriter::new(out, Layout::default()).expect("a sink never fails");
         Self { database, announced: None, bucket: 0, own_rows: 0 }
     }
 }
@@ -40,7 +40,7 @@ impl<W: Write> SnapshotWriter<W> {
     ///
     /// The error of `out`.
     pub fn new(out: W, layout: Layout) -> io::Result<Self> {
-        let database = Writer::new(Summing { out, sum: Some(Sha256::new()) }, layout)?;
+        let database = BoltWriter::new(HashWriter { out, sum: Some(Sha256::new()) }, layout)?;
         Ok(Self { database, announced: Some(layout), bucket: 0, own_rows: 0 })
     }
 
@@ -85,7 +85,7 @@ impl<W: Write> SnapshotWriter<W> {
         for empty in [schema::MEMBERS, schema::REMOVED_MEMBERS, schema::CLUSTER] {
             database.end_bucket(empty)?;
         }
-        let (Summing { mut out, sum }, layout) = self.database.finish()?;
+        let (HashWriter { mut out, sum }, layout) = self.database.finish()?;
         if self.announced.is_some_and(|announced| announced != layout) {
             let detail = "the records differ from the measured ones";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, detail));
@@ -142,12 +142,12 @@ impl<W> fmt::Debug for SnapshotWriter<W> {
 }
 
 /// Computes the SHA-256 of what is written, unless the file is only measured.
-struct Summing<W> {
+struct HashWriter<W> {
     out: W,
     sum: Option<Sha256>,
 }
 
-impl<W: Write> Write for Summing<W> {
+impl<W: Write> Write for HashWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
         if let Some(sum) = &mut self.sum {

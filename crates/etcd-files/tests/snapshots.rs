@@ -54,7 +54,7 @@ fn read(file: &[u8]) -> Result<(Summary, Vec<Stored>), FileError> {
 }
 
 #[test]
-fn trees_of_every_height_are_read_as_written() {
+fn btrees_of_every_height_are_read_as_written() {
     // Each of these values has a leaf of its own, and a branch has 100 children.
     for count in [0, 1, 2, 99, 100, 101, 102, 103, 201, 202, 10_101, 10_202, 10_203] {
         let records = records(std::iter::repeat_n(3_900, count));
@@ -81,13 +81,13 @@ fn records_that_differ_from_the_measured_ones_give_no_snapshot() {
 }
 
 #[test]
-fn refusals_name_the_place() {
+fn refusals_name_the_location() {
     let file = write(&records([100, 100].into_iter())).unwrap();
     let size = file.len();
     let refusal = |file: &[u8]| read(file).unwrap_err().to_string();
-    let changed = |place: usize| {
+    let changed = |offset: usize| {
         let mut file = file.clone();
-        file[place] ^= 0x10;
+        file[offset] ^= 0x10;
         refusal(&file)
     };
     let truncated = |at: usize, of: usize| format!("the file is truncated at byte {at} of {of}");
@@ -124,9 +124,9 @@ fn random_damage_is_refused_or_read_without_a_panic() {
         let mut damaged = database.to_vec();
         for _ in 0..=random.draw() % 3 {
             let page = (random.draw() % pages) as usize;
-            let place = (random.draw() % [32, 128, 512][random.draw() as usize % 3]) as usize;
+            let offset = (random.draw() % [32, 128, 512][random.draw() as usize % 3]) as usize;
             let bytes = [0, 1, 0xff, (random.draw() % pages) as u8, random.draw() as u8];
-            damaged[page * PAGE + place] = bytes[random.draw() as usize % bytes.len()];
+            damaged[page * PAGE + offset] = bytes[random.draw() as usize % bytes.len()];
         }
         refused += usize::from(read(&damaged).is_err());
         if damaged != database {

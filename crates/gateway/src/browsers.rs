@@ -9,11 +9,11 @@ use axum::response::{IntoResponse as _, Response};
 use http::header::{HOST, HeaderName, ORIGIN, UPGRADE};
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::settings::Encrypted;
+use crate::settings::TlsMarker;
 
 /// The accepted hosts and origins.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Browsers {
+pub(crate) struct BrowserPolicy {
     /// The host names accepted for the server; empty for all.
     pub(crate) hosts: Arc<[String]>,
     /// The origins allowed for web pages; empty for all.
@@ -22,11 +22,11 @@ pub(crate) struct Browsers {
 
 /// Handles HTTP requests with an accepted host name, and sets the CORS headers.
 pub(crate) async fn admit(
-    State(browsers): State<Browsers>,
+    State(browsers): State<BrowserPolicy>,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_encrypted = request.extensions().get::<Encrypted>().is_some();
+    let is_encrypted = request.extensions().get::<TlsMarker>().is_some();
     if !is_encrypted && !browsers.knows(host(&request)) {
         return (StatusCode::MISDIRECTED_REQUEST, WRONG_HOST).into_response();
     }
@@ -49,7 +49,7 @@ pub(crate) async fn admit(
     response
 }
 
-impl Browsers {
+impl BrowserPolicy {
     pub(crate) fn knows(&self, host: &str) -> bool {
         self.hosts.is_empty() || self.hosts.iter().any(|known| known == host)
     }

@@ -7,21 +7,21 @@ use axum::Router;
 use axum::routing::any;
 use quorate::{ByteSize, Node, Operator};
 
-use crate::browsers::{self, Browsers};
-use crate::calls::{Closing, Supervision};
+use crate::browsers::{self, BrowserPolicy};
+use crate::calls::{CallLimits, ShutdownSignal};
 use crate::console;
 use crate::console::settings::ConsoleSettings;
-use crate::json::{self, Json};
+use crate::json::{self, JsonHandler};
 use crate::login::Authenticator;
 use crate::login::settings::AuthSettings;
-use crate::metrics::Metrics;
+use crate::metrics::GatewayMetrics;
 use crate::pages;
 use crate::server::Gateway;
-use crate::server::connection::Offered;
+use crate::server::connection::OfferedServices;
 use crate::server::socket::{ListenError, Socket};
-use crate::server::tls::{Credentials, Tls};
+use crate::server::tls::{LoadedTls, Tls};
 use crate::services::Services;
-use crate::services::access::Access;
+use crate::services::access::MemberAccess;
 use crate::services::txn_limits::TxnLimits;
 use crate::settings::{ClientLimits, ServiceSet};
 use crate::v2;
@@ -33,7 +33,7 @@ pub struct Builder {
     operator: Operator,
     addresses: Vec<(String, ServiceSet)>,
     tls: Option<Tls>,
-    browsers: Browsers,
+    browsers: BrowserPolicy,
     limits: ClientLimits,
     has_v2: bool,
     has_json: bool,
@@ -49,7 +49,7 @@ impl Builder {
             operator: node.operator(),
             addresses: Vec::new(),
             tls: None,
-            browsers: Browsers::default(),
+            browsers: BrowserPolicy::default(),
             limits: ClientLimits::default(),
             has_v2: false,
             has_json: true,
@@ -117,7 +117,7 @@ impl Builder {
     }
 
     /// Enables etcd's v2 API: `/v2/keys` and related paths, stored in the cluster's [v2
-    /// store](quorate::Client::tree); and `/new`, which creates discovery URLs for the bootstrap of
+    /// store](quorate::Client::v2); and `/new`, which creates discovery URLs for the bootstrap of
     /// other clusters. Default: disabled, as in etcd.
     pub fn with_v2(mut self) -> Self {
         self.has_v2 = true;
@@ -161,12 +161,12 @@ impl Builder {
     ///
     /// [`ListenError`]. No address is then listened at.
     pub fn serve(self) -> Result<Gateway, ListenError> {
-        let credentials = self.tls.clone().map(Credentials::read).transpose();
+        let credentials = self.tls.clone().map(LoadedTls::read).transpose();
         let credentials = credentials.map_err(ListenError::Certificates)?.map(Arc::new);
         let sockets = self.addresses.iter().map(|(url, _)| Socket::bind(url, credentials.as_ref()));
         let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
         let offers: Vec<ServiceSet> = self.addresses.iter().map(|(_, offer)| *offer).collect();
-        let (close, closing) = Closing::new();
+        let (close, closing) = ShutdownSignal::new();
         let limits = self.limits;
         let routers = self.routers(closing.clone());
         let offered = offers.into_iter().map(|offer| routers.of(offer));
@@ -181,17 +181,17 @@ impl Builder {
     /// member: [`Share`](quorate::descriptors::Share) returns how many connections it may hold.
     /// It must also limit failed logins, and its certificates name no users.
     pub fn into_router(self) -> Router {
-        self.routers(Closing::never()).of(ServiceSet::Everything).http
+        self.routers(ShutdownSignal::never()).of(ServiceSet::Everything).http
     }
 
-    fn routers(self, closing: Closing) -> Routers {
+    fn routers(self, closing: ShutdownSignal) -> Routers {
         let Self { operator, limits, browsers, ping_interval_min, .. } = self;
         operator.serve_peer_pages(pages::for_peers);
         let authenticator = Arc::new(Authenticator::new(operator.clone(), self.auth));
         let access =
-            Access::new(operator.clone(), authenticator.clone(), limits, self.learners_max);
-        let counters = Arc::new(Metrics::new());
-        let supervision = Supervision {
+            MemberAccess::new(operator.clone(), authenticator.clone(), limits, self.learners_max);
+        let counters = Arc::new(GatewayMetrics::new());
+        let supervision = CallLimits {
             closing: closing.clone(),
             operator: operator.clone(),
             metrics: counters.clone(),
@@ -204,11 +204,11 @@ impl Builder {
             let json = Router::new()
                 .route("/v3/{*path}", any(json::serve))
                 .route("/v3beta/{*path}", any(json::serve))
-                .with_state(Json::new(grpc.clone(), size_max, &of_member));
+                .with_state(JsonHandler::new(grpc.clone(), size_max, &of_member));
             http = http.merge(json);
         }
         let console = self.console.map(|settings| {
-            let context = console::Context {
+            let context = console::ConsoleContext {
                 operator: operator.clone(),
                 authenticator: authenticator.clone(),
                 browsers: browsers.clone(),
@@ -239,7 +239,7 @@ struct Routers {
 }
 
 impl Routers {
-    fn of(&self, offer: ServiceSet) -> Offered {
+    fn of(&self, offer: ServiceSet) -> OfferedServices {
         let grpc = self.grpc.clone();
         let http = self.http.clone();
         let (http, grpc) = match offer {
@@ -248,7 +248,7 @@ impl Routers {
             ServiceSet::Http => (http, None),
             ServiceSet::Metrics => (self.metrics.clone(), None),
         };
-        Offered {
+        OfferedServices {
             http,
             grpc,
             ping_interval_min: self.ping_interval_min,

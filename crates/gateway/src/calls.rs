@@ -18,21 +18,21 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::metrics::{CountedCall, Metrics};
+use crate::metrics::{CountedCall, GatewayMetrics};
 use crate::{publication, refusal};
 
 /// Signals that the server is shutting down.
 #[derive(Clone, Debug)]
-pub(crate) struct Closing(Option<watch::Receiver<bool>>);
+pub(crate) struct ShutdownSignal(Option<watch::Receiver<bool>>);
 
 /// Starts the shutdown of a server; also when dropped.
 #[derive(Debug)]
-pub(crate) struct Close(watch::Sender<bool>);
+pub(crate) struct ShutdownGuard(watch::Sender<bool>);
 
-impl Closing {
-    pub(crate) fn new() -> (Close, Self) {
+impl ShutdownSignal {
+    pub(crate) fn new() -> (ShutdownGuard, Self) {
         let (sender, receiver) = watch::channel(false);
-        (Close(sender), Self(Some(receiver)))
+        (ShutdownGuard(sender), Self(Some(receiver)))
     }
 
     /// Returns the signal for a server of the application, which ends its streams itself.
@@ -50,7 +50,7 @@ impl Closing {
     }
 }
 
-impl Close {
+impl ShutdownGuard {
     pub(crate) fn begin(&self) {
         self.0.send_replace(true);
     }
@@ -58,10 +58,10 @@ impl Close {
 
 /// The conditions that end a call.
 #[derive(Debug)]
-pub(crate) struct Supervision {
-    pub(crate) closing: Closing,
+pub(crate) struct CallLimits {
+    pub(crate) closing: ShutdownSignal,
     pub(crate) operator: Operator,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<GatewayMetrics>,
 }
 
 /// Returns whether a request is a gRPC call.
@@ -94,14 +94,14 @@ fn explained(response: Response<Body>, method: &str) -> Response<Body> {
     }
 }
 
-impl Supervision {
+impl CallLimits {
     /// Runs a call until its deadline. Its stream ends when the server shuts down, and when there
     /// is no leader if its client requires one.
-    pub(crate) async fn supervise<Answer: Future<Output = Response<Body>>>(
+    pub(crate) async fn supervise<Reply: Future<Output = Response<Body>>>(
         self: Arc<Self>,
         request: Request<Body>,
-        answer: impl FnOnce(Request<Body>) -> Answer,
-    ) -> Response<Ending> {
+        reply: impl FnOnce(Request<Body>) -> Reply,
+    ) -> Response<CallBody> {
         let mut call = self.metrics.start(request.uri().path());
         let wants_leader = request.headers().get("hasleader").is_some_and(|value| value == "true");
         let response = if !is_call(&request) {
@@ -110,23 +110,23 @@ impl Supervision {
             let uri = request.uri().clone();
             let timeout = request.headers().get("grpc-timeout").and_then(|it| it.to_str().ok());
             let timeout = timeout.and_then(parse_timeout);
-            let answer = async {
+            let reply = async {
                 match self.begin(uri.path(), wants_leader).await {
-                    Ok(()) => answer(request).await,
+                    Ok(()) => reply(request).await,
                     Err(refused) => refused.into_http(),
                 }
             };
             let response = match timeout {
-                Some(timeout) => match tokio::time::timeout(timeout, answer).await {
+                Some(timeout) => match tokio::time::timeout(timeout, reply).await {
                     Ok(response) => response,
                     Err(_) => Status::deadline_exceeded("context deadline exceeded").into_http(),
                 },
-                None => answer.await,
+                None => reply.await,
             };
             explained(response, uri.path())
         };
         call.observe(response.headers());
-        response.map(|body| Ending {
+        response.map(|body| CallBody {
             call,
             body,
             supervision: self,
@@ -145,17 +145,17 @@ impl Supervision {
     }
 
     /// Waits for a leader, for as long as other requests do: etcd's clients give up a watch
-    /// permanently if they are told that there is no leader.
+    /// permanently if they are notified that there is no leader.
     async fn led(&self) -> Result<(), Status> {
         let operator = &self.operator;
-        let patience = operator.timeout();
+        let timeout = operator.timeout();
         let arrived = operator.now();
         while let Some(leaderless) = operator.leaderless_for() {
-            if operator.has_been_led() && leaderless >= patience {
+            if operator.has_been_led() && leaderless >= timeout {
                 return Err(refusal::no_leader());
             }
             // A newly started etcd would not listen yet, and clients would retry.
-            if operator.now().saturating_since(arrived) >= patience {
+            if operator.now().saturating_since(arrived) >= timeout {
                 return Err(refusal::not_ready());
             }
             operator.after(LEADER_LOOK_INTERVAL).await.map_err(refusal::status)?;
@@ -179,14 +179,14 @@ impl Supervision {
 
     /// Waits until there has been no leader for some time.
     async fn leaderless(&self) {
-        let patience = self.operator.election_timeout() * LEADERLESS_TIMEOUTS;
+        let timeout = self.operator.election_timeout() * LEADERLESS_TIMEOUTS;
         let mut changes = self.operator.leader_changes().stream();
         let mut leader = changes.next().await;
         while let Some(now) = leader {
             let next = changes.next();
             leader = match now.member {
                 Some(_) => next.await,
-                None => match tokio::time::timeout(patience, next).await {
+                None => match tokio::time::timeout(timeout, next).await {
                     Ok(next) => next,
                     Err(_) => return,
                 },
@@ -215,17 +215,17 @@ pub(crate) fn parse_timeout(text: &str) -> Option<Duration> {
 
 /// The body of a response. If the server shuts down while the body waits for more data, it ends
 /// with a status. Otherwise streams would keep the server open forever or break without an error.
-pub(crate) struct Ending {
+pub(crate) struct CallBody {
     body: Body,
     call: CountedCall,
-    supervision: Arc<Supervision>,
+    supervision: Arc<CallLimits>,
     wants_leader: bool,
     /// Created when the body first has to wait; most responses are complete immediately.
     end: Option<BoxFuture<'static, Status>>,
     is_over: bool,
 }
 
-impl HttpBody for Ending {
+impl HttpBody for CallBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -249,9 +249,9 @@ impl HttpBody for Ending {
         let status = ready!(end.as_mut().poll(context));
         self.is_over = true;
         let mut trailers = HeaderMap::new();
-        let told = status.add_header(&mut trailers);
+        let reported = status.add_header(&mut trailers);
         self.call.observe(&trailers);
-        Poll::Ready(told.is_ok().then(|| Ok(Frame::trailers(trailers))))
+        Poll::Ready(reported.is_ok().then(|| Ok(Frame::trailers(trailers))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -263,7 +263,7 @@ impl HttpBody for Ending {
     }
 }
 
-/// Calls that are most needed while a member has no quorum. They are answered from its own state.
+/// Calls that are most needed while a member has no quorum. They are served from its own state.
 const OF_THE_MEMBER: [&str; 6] = [
     "/etcdserverpb.Auth/Authenticate",
     "/etcdserverpb.Maintenance/Status",

@@ -8,9 +8,9 @@ mod assets;
 mod cluster;
 mod failure;
 mod guard;
+mod history;
 mod keys;
 mod live;
-mod past;
 mod samples;
 mod sessions;
 pub(crate) mod settings;
@@ -32,21 +32,21 @@ use serde_json::Value;
 use self::cluster::Neighbors;
 use self::failure::Failure;
 use self::samples::Samples;
-use self::sessions::Sessions;
+use self::sessions::LoginSessions;
 use self::settings::ConsoleSettings;
-use self::visitor::{Admission, Visitor};
+use self::visitor::{GuardVerdict, Visitor};
 use self::wire::parse;
-use crate::browsers::Browsers;
-use crate::calls::Closing;
+use crate::browsers::BrowserPolicy;
+use crate::calls::ShutdownSignal;
 use crate::login::Authenticator;
 
 /// What the console takes over from its gateway.
-pub(crate) struct Context {
+pub(crate) struct ConsoleContext {
     /// It has all rights, so a call uses it only after those of its visitor were checked.
     pub(crate) operator: Operator,
     pub(crate) authenticator: Arc<Authenticator>,
-    pub(crate) browsers: Browsers,
-    pub(crate) closing: Closing,
+    pub(crate) browsers: BrowserPolicy,
+    pub(crate) closing: ShutdownSignal,
     pub(crate) learners_max: usize,
     /// The largest size of a client's message.
     pub(crate) size_max: usize,
@@ -54,18 +54,18 @@ pub(crate) struct Context {
 
 /// The state of the console of one gateway.
 struct Console {
-    gateway: Context,
+    gateway: ConsoleContext,
     settings: ConsoleSettings,
-    sessions: Sessions,
+    sessions: LoginSessions,
     samples: Samples,
     neighbors: Neighbors,
 }
 
 /// Returns the routes of the console, and starts to sample the metrics for its charts.
-pub(crate) fn router(gateway: Context, settings: ConsoleSettings) -> Router {
+pub(crate) fn router(gateway: ConsoleContext, settings: ConsoleSettings) -> Router {
     let console = Arc::new(Console {
         samples: Samples::start(gateway.operator.clone()),
-        sessions: Sessions::default(),
+        sessions: LoginSessions::default(),
         neighbors: Neighbors::default(),
         gateway,
         settings,
@@ -86,8 +86,8 @@ async fn serve(
 ) -> Result<Response, Failure> {
     let (head, body) = request.into_parts();
     guard::check_origin(&head)?;
-    let admission = Admission::of(&head);
-    let answer = match call.as_str() {
+    let admission = GuardVerdict::of(&head);
+    let response = match call.as_str() {
         "session" => console.session(admission).await?,
         "login" => {
             let login = parse(&read(body, LOGIN_SIZE_MAX).await?)?;
@@ -99,13 +99,13 @@ async fn serve(
             // Base64 makes four bytes of three.
             let body = read(body, console.gateway.size_max.saturating_mul(4) / 3).await?;
             tokio::select! {
-                answer = console.call(call, visitor, &body) => answer?,
+                response = console.call(call, visitor, &body) => response?,
                 () = console.gateway.closing.clone().begun() => return Err(Failure::closing()),
                 () = tokio::time::sleep(CALL_TIMEOUT) => return Err(Failure::too_long()),
             }
         }
     };
-    Ok(wire::response(&answer).into_response())
+    Ok(wire::response(&response).into_response())
 }
 
 impl Console {
@@ -118,8 +118,8 @@ impl Console {
             "children" => keys::children(visitor, parse(body)?).await,
             "count" => keys::count(visitor, parse(body)?).await,
             "get" => keys::get(client, parse(body)?).await,
-            "history" => past::history(&self.gateway.operator, client, parse(body)?).await,
-            "diff" => past::diff(client, parse(body)?).await,
+            "history" => history::history(&self.gateway.operator, client, parse(body)?).await,
+            "diff" => history::diff(client, parse(body)?).await,
             "watch" => live::watch(client, parse(body)?).await,
             "leases" => live::leases(client, parse(body)?).await,
             "queues" => live::queues(client, parse(body)?).await,
@@ -127,7 +127,7 @@ impl Console {
             _ if !self.settings.is_writable => Err(Failure::read_only()),
             "put" => keys::put(client, parse(body)?).await,
             "delete" => keys::delete(client, parse(body)?).await,
-            "restore" => past::restore(client, parse(body)?).await,
+            "restore" => history::restore(client, parse(body)?).await,
             "members" => cluster::change(&self.gateway, client, parse(body)?).await,
             _ => Err(Failure::invalid("there is no such call")),
         }

@@ -1,8 +1,8 @@
 //! The JSON API: each request is converted into a gRPC call, and the response back into JSON.
 
-mod answer;
 mod objects;
 mod paths;
+mod response;
 mod schema;
 mod websocket;
 
@@ -21,20 +21,20 @@ use tower::ServiceExt as _;
 use crate::login::attempts::CommonName;
 use crate::refusal;
 use crate::services::Services;
-use answer::Answer;
-use objects::{Objects, too_large};
-use schema::Call;
+use objects::{JsonObjects, too_large};
+use response::JsonEncoder;
+use schema::JsonMethod;
 
 /// The handler of the JSON API.
 #[derive(Clone)]
-pub(crate) struct Json {
+pub(crate) struct JsonHandler {
     services: Services,
     body_size_max: usize,
     /// The largest number of compares and operations of a transaction.
     txn_parts_max: usize,
 }
 
-impl Json {
+impl JsonHandler {
     pub(crate) fn new(services: Services, message_size_max: usize, limits: &Limits) -> Self {
         Self {
             services,
@@ -60,34 +60,34 @@ impl Json {
 
 /// Handles a request below `/v3/`.
 pub(crate) async fn serve(
-    State(json): State<Json>,
+    State(json): State<JsonHandler>,
     Path(path): Path<String>,
     request: Request,
 ) -> Response {
     match (request.method(), paths::method(&path)) {
         (_, None) => (StatusCode::NOT_FOUND, "Not Found").into_response(),
-        (&Method::POST, Some(method)) => json.call(Call::named(method), request).await,
+        (&Method::POST, Some(method)) => json.call(JsonMethod::named(method), request).await,
         (&Method::GET, Some(method)) if request.headers().contains_key(UPGRADE) => {
-            websocket::upgrade(json, Call::named(method), request).await
+            websocket::upgrade(json, JsonMethod::named(method), request).await
         }
         _ => (StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed").into_response(),
     }
 }
 
-impl Json {
+impl JsonHandler {
     /// Converts a JSON object into a gRPC frame.
-    fn frame(&self, call: &Call, text: &[u8]) -> Result<Bytes, Status> {
+    fn frame(&self, call: &JsonMethod, text: &[u8]) -> Result<Bytes, Status> {
         self.check(text)?;
         call.read(text).map_err(Status::invalid_argument)
     }
 
     /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
-    async fn frames(self, call: Call, body: Body) -> Result<Body, Status> {
+    async fn frames(self, call: JsonMethod, body: Body) -> Result<Body, Status> {
         if !call.takes_stream() {
             let text = to_bytes(body, self.body_size_max).await.map_err(|_| too_large())?;
             return self.frame(&call, &text).map(Body::from);
         }
-        let objects = Objects::new(body, self.body_size_max);
+        let objects = JsonObjects::new(body, self.body_size_max);
         let texts = stream::try_unfold(objects, |mut objects| async move {
             objects.next().await.map(|text| text.map(|text| (text, objects)))
         });
@@ -96,14 +96,14 @@ impl Json {
         Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(frames)))
     }
 
-    async fn call(self, call: Call, request: Request) -> Response {
+    async fn call(self, call: JsonMethod, request: Request) -> Response {
         let (head, body) = request.into_parts();
         let uri = call.uri();
         let read = self.clone().frames(call.clone(), body).await;
-        let answer = Answer::to(call);
+        let reply = JsonEncoder::to(call);
         let messages = match read {
             Ok(messages) => messages,
-            Err(cause) => return answer.refuse(&cause),
+            Err(cause) => return reply.refuse(&cause),
         };
         let mut request = Request::new(messages);
         *request.method_mut() = Method::POST;
@@ -114,7 +114,7 @@ impl Json {
         // A browser also presents its certificate for the requests of other sites.
         request.extensions_mut().remove::<CommonName>();
         match self.services.oneshot(request).await {
-            Ok(response) => answer.write(response).await,
+            Ok(response) => reply.write(response).await,
             Err(never) => match never {},
         }
     }

@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
-use self::attempts::{Attempts, CommonName};
+use self::attempts::{CommonName, LoginQueue};
 use self::settings::AuthSettings;
 use crate::refusal;
 
@@ -36,7 +36,7 @@ pub(crate) struct Authenticator {
 }
 
 /// A client as a request has identified it.
-pub(crate) struct Identified {
+pub(crate) struct ClientLogin {
     /// A handle with its rights.
     pub(crate) client: Client,
     /// Whether it is a valid user, or need not be one.
@@ -56,7 +56,7 @@ impl Authenticator {
         &self,
         headers: &HeaderMap,
         connection: &Extensions,
-    ) -> Result<Identified, Status> {
+    ) -> Result<ClientLogin, Status> {
         let token = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
         let token = token.map(|token| token.to_str().unwrap_or_default());
         let read = || match token {
@@ -75,7 +75,7 @@ impl Authenticator {
             true => self.anonymous.clone(),
             false => self.operator.narrowed(Constraint::Client(credentials)),
         };
-        Ok(Identified { client, is_valid })
+        Ok(ClientLogin { client, is_valid })
     }
 
     /// Identifies a client of the v2 API by its password or certificate.
@@ -90,7 +90,7 @@ impl Authenticator {
             let counts = self.is_valid(&named) && !headers.contains_key(ORIGIN);
             return Ok(if counts { named } else { Credentials::anonymous(Api::V2) });
         };
-        let attempts = connection.get::<Attempts>().cloned().unwrap_or_default();
+        let attempts = connection.get::<LoginQueue>().cloned().unwrap_or_default();
         let mut history = attempts.0.lock().await;
         let digest = digest(header.as_bytes());
         if let Some((known, credentials)) = &history.accepted
@@ -125,7 +125,7 @@ impl Authenticator {
         if user.len() + password.len() > LOGIN_SIZE_MAX {
             return Err(refusal::auth(AuthError::LoginFailed));
         }
-        let attempts = connection.get::<Attempts>().cloned().unwrap_or_default();
+        let attempts = connection.get::<LoginQueue>().cloned().unwrap_or_default();
         let verified = self.verify(Api::V3, &user, password, &mut *attempts.0.lock().await).await?;
         let ttl = self.settings.token_ttl;
         if let Some(jwt) = &self.settings.jwt {
@@ -166,7 +166,7 @@ impl Authenticator {
         password: String,
         connection: &Extensions,
     ) -> Result<Credentials, Status> {
-        let attempts = connection.get::<Attempts>().cloned().unwrap_or_default();
+        let attempts = connection.get::<LoginQueue>().cloned().unwrap_or_default();
         let verified = self.verify(Api::V3, &user, password, &mut *attempts.0.lock().await).await?;
         Ok(Credentials::password(Api::V3, user, verified.revision))
     }

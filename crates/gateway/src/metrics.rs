@@ -14,9 +14,9 @@ use crate::proto::DESCRIPTIONS;
 
 /// The counters of a gateway.
 #[derive(Debug, Default)]
-pub(crate) struct Metrics {
+pub(crate) struct GatewayMetrics {
     /// By path. Unknown methods are not counted, so clients cannot add series.
-    methods: HashMap<String, Arc<Method>>,
+    methods: HashMap<String, Arc<MethodMetrics>>,
     pub(crate) received_bytes: AtomicU64,
     pub(crate) sent_bytes: AtomicU64,
     pub(crate) health_successes: AtomicU64,
@@ -24,7 +24,7 @@ pub(crate) struct Metrics {
 }
 
 #[derive(Debug, Default)]
-struct Method {
+struct MethodMetrics {
     labels: String,
     started: AtomicU64,
     handled: [AtomicU64; CODES.len()],
@@ -33,12 +33,12 @@ struct Method {
 
 /// A call in flight, which is counted as handled when it is dropped.
 pub(crate) struct CountedCall {
-    method: Option<Arc<Method>>,
+    method: Option<Arc<MethodMetrics>>,
     started: Instant,
     code: Code,
 }
 
-impl Metrics {
+impl GatewayMetrics {
     pub(crate) fn new() -> Self {
         let mut metrics = Self::default();
         for service in DESCRIPTIONS.services() {
@@ -53,7 +53,7 @@ impl Metrics {
                 let name = method.name();
                 let labels =
                     format!("grpc_method={name:?},grpc_service={service:?},grpc_type={kind:?}");
-                let method = Arc::new(Method { labels, ..Method::default() });
+                let method = Arc::new(MethodMetrics { labels, ..MethodMetrics::default() });
                 metrics.methods.insert(format!("/{service}/{name}"), method);
             }
         }
@@ -78,7 +78,7 @@ impl Metrics {
         ] {
             page.count(&format!("etcd_{name}"), help, count.load(Relaxed));
         }
-        let mut methods: Vec<&Arc<Method>> = self.methods.values().collect();
+        let mut methods: Vec<&Arc<MethodMetrics>> = self.methods.values().collect();
         methods.sort_by_key(|method| &method.labels);
         page.head(STARTED, "counter", "calls that have started");
         for method in &methods {

@@ -21,14 +21,14 @@ use quorate_kv_api::Api;
 use serde_json::json;
 
 use crate::login::Authenticator;
-use crate::metrics::Metrics;
+use crate::metrics::GatewayMetrics;
 use crate::services::maintenance::alarms;
 use crate::version;
 
 /// Returns all pages of a member.
 pub(crate) fn all(
     operator: Operator,
-    counters: Arc<Metrics>,
+    counters: Arc<GatewayMetrics>,
     authenticator: Arc<Authenticator>,
 ) -> Router {
     watched(operator, counters, authenticator).route("/version", get(version))
@@ -37,7 +37,7 @@ pub(crate) fn all(
 /// Returns the pages for monitoring.
 pub(crate) fn watched(
     operator: Operator,
-    counters: Arc<Metrics>,
+    counters: Arc<GatewayMetrics>,
     authenticator: Arc<Authenticator>,
 ) -> Router {
     Router::new()
@@ -85,7 +85,7 @@ async fn version() -> Response {
 
 async fn metrics(
     State(operator): State<Operator>,
-    Extension(counters): Extension<Arc<Metrics>>,
+    Extension(counters): Extension<Arc<GatewayMetrics>>,
     Extension(authenticator): Extension<Arc<Authenticator>>,
     request: Parts,
 ) -> Response {
@@ -127,7 +127,7 @@ async fn may_see_prefixes(
 
 async fn health(
     State(operator): State<Operator>,
-    Extension(counters): Extension<Arc<Metrics>>,
+    Extension(counters): Extension<Arc<GatewayMetrics>>,
     RawQuery(query): RawQuery,
 ) -> Response {
     let query = query.unwrap_or_default();
@@ -138,8 +138,8 @@ async fn health(
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "false", &counters.health_failures),
     };
     counter.fetch_add(1, Ordering::Relaxed);
-    let told = json!({ "health": is_well, "reason": reason.unwrap_or_default() });
-    (status, [(CONTENT_TYPE, "text/plain; charset=utf-8")], format!("{told}\n")).into_response()
+    let body = json!({ "health": is_well, "reason": reason.unwrap_or_default() });
+    (status, [(CONTENT_TYPE, "text/plain; charset=utf-8")], format!("{body}\n")).into_response()
 }
 
 /// Returns an error with the first reason why the member is unhealthy.

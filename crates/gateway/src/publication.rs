@@ -48,8 +48,8 @@ pub(crate) async fn over(operator: &Operator) -> Result<(), Status> {
 
 /// Returns whether there has been no leader for longer than elections take.
 fn is_leaderless(operator: &Operator) -> bool {
-    let patience = operator.election_timeout() * 2;
-    operator.leaderless_for().is_some_and(|leaderless| leaderless >= patience)
+    let timeout = operator.election_timeout() * 2;
+    operator.leaderless_for().is_some_and(|leaderless| leaderless >= timeout)
 }
 
 /// The timeout for the publication of addresses. Members publish them as soon as there is a leader,

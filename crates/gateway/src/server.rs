@@ -26,12 +26,12 @@ use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use crate::builder::Builder;
-use crate::calls::{Close, Closing};
-use crate::server::connection::Offered;
+use crate::calls::{ShutdownGuard, ShutdownSignal};
+use crate::server::connection::OfferedServices;
 use crate::server::socket::{ListenError, Listener, Socket, SocketFile};
-use crate::server::tls::Credentials;
-use crate::server::warnings::Warnings;
-use crate::settings::{ClientLimits, ConnectionPermit, Loopback};
+use crate::server::tls::LoadedTls;
+use crate::server::warnings::WarningThrottle;
+use crate::settings::{ClientLimits, ConnectionPermit, LocalMarker};
 
 /// A server for clients of etcd. Dropping it shuts it down like [`Self::close`].
 ///
@@ -40,7 +40,7 @@ use crate::settings::{ClientLimits, ConnectionPermit, Loopback};
 #[derive(Debug)]
 pub struct Gateway {
     urls: Vec<String>,
-    close: Close,
+    close: ShutdownGuard,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -72,9 +72,9 @@ impl Gateway {
     }
 
     pub(crate) fn start(
-        sockets: Vec<(Socket, Offered)>,
+        sockets: Vec<(Socket, OfferedServices)>,
         limits: ClientLimits,
-        (close, closing): (Close, Closing),
+        (close, closing): (ShutdownGuard, ShutdownSignal),
     ) -> Result<Self, ListenError> {
         let urls = sockets.iter().map(|(socket, _)| socket.url()).collect::<io::Result<_>>();
         let urls = urls.map_err(ListenError::Thread)?;
@@ -86,19 +86,20 @@ impl Gateway {
             .map_err(ListenError::Thread)?;
         let listeners = {
             let _inside = runtime.enter();
-            sockets.into_iter().map(Entrance::new).collect::<io::Result<Vec<_>>>()
+            sockets.into_iter().map(BoundListener::new).collect::<io::Result<Vec<_>>>()
         };
         let listeners = listeners.map_err(ListenError::Thread)?;
         let share = Share::now();
         let connections_max = connections_max(limits.connections_max, &share);
-        let places = |count: u32| Places { free: Arc::new(Semaphore::new(count as usize)), count };
+        let limit =
+            |count: u32| ConnectionLimit { free: Arc::new(Semaphore::new(count as usize)), count };
         let server = Server {
             limits,
             closing,
             share,
             warnings: Arc::default(),
-            clients: places(connections_max),
-            monitors: places(MONITORS_MAX),
+            clients: limit(connections_max),
+            monitors: limit(MONITORS_MAX),
         };
         let thread = std::thread::Builder::new()
             .name("quorate-gateway".to_owned())
@@ -118,26 +119,26 @@ impl Drop for Gateway {
 #[derive(Clone)]
 struct Server {
     limits: ClientLimits,
-    closing: Closing,
+    closing: ShutdownSignal,
     share: Share,
-    warnings: Arc<Warnings>,
-    clients: Places,
+    warnings: Arc<WarningThrottle>,
+    clients: ConnectionLimit,
     /// For addresses that offer only monitoring.
-    monitors: Places,
+    monitors: ConnectionLimit,
 }
 
 /// A semaphore that limits the number of connections.
 #[derive(Clone)]
-struct Places {
+struct ConnectionLimit {
     free: Arc<Semaphore>,
     count: u32,
 }
 
 /// A [`Socket`] in the runtime, with the services offered there.
-struct Entrance {
+struct BoundListener {
     listener: AsyncListener,
-    credentials: Option<Arc<Credentials>>,
-    offered: Offered,
+    credentials: Option<Arc<LoadedTls>>,
+    offered: OfferedServices,
 }
 
 enum AsyncListener {
@@ -150,7 +151,7 @@ enum AsyncListener {
 }
 
 impl Server {
-    fn run(self, runtime: &Runtime, listeners: Vec<Entrance>) {
+    fn run(self, runtime: &Runtime, listeners: Vec<BoundListener>) {
         for listener in listeners {
             runtime.spawn(self.clone().accept(listener));
         }
@@ -158,8 +159,8 @@ impl Server {
             self.closing.clone().begun().await;
             // All permits are available once all connections are closed. A WebSocket whose client
             // does not read ends with the runtime.
-            for places in [&self.clients, &self.monitors] {
-                let closed = places.free.acquire_many(places.count);
+            for limit in [&self.clients, &self.monitors] {
+                let closed = limit.free.acquire_many(limit.count);
                 let _ended = tokio::time::timeout(self.limits.closing_timeout, closed).await;
             }
         });
@@ -167,14 +168,14 @@ impl Server {
 
     async fn serve(
         self,
-        accepted: Accepted,
-        credentials: Option<Arc<Credentials>>,
-        offered: Offered,
+        accepted: NewConnection,
+        credentials: Option<Arc<LoadedTls>>,
+        offered: OfferedServices,
     ) {
-        let Accepted { io, address, permit } = accepted;
+        let NewConnection { io, address, permit } = accepted;
         let Self { limits, closing, warnings, .. } = self;
         let is_loopback = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
-        let loopback = is_loopback.then_some(Loopback);
+        let loopback = is_loopback.then_some(LocalMarker);
         let Some(credentials) = credentials else {
             return connection::serve(io, None, loopback, permit, offered, limits, closing).await;
         };
@@ -194,28 +195,27 @@ impl Server {
     }
 
     /// Accepts connections until the server shuts down.
-    async fn accept(self, entrance: Entrance) {
+    async fn accept(self, entrance: BoundListener) {
         let mut closing = std::pin::pin!(self.closing.clone().begun());
-        let places =
-            if entrance.offered.is_for_monitoring { &self.monitors } else { &self.clients };
+        let limit = if entrance.offered.is_for_monitoring { &self.monitors } else { &self.clients };
         let mut quiet_until = Instant::now();
         loop {
             let next = async {
-                let place = places.free.clone().acquire_owned().await;
-                (place, entrance.listener.accept(&self.share).await)
+                let held = limit.free.clone().acquire_owned().await;
+                (held, entrance.listener.accept(&self.share).await)
             };
-            let (place, connected) = tokio::select! {
+            let (held, connected) = tokio::select! {
                 next = next => next,
                 () = closing.as_mut() => return,
             };
             match connected {
                 Ok((io, address)) => {
-                    let permit = ConnectionPermit::new(place.expect("it is never closed"));
+                    let permit = ConnectionPermit::new(held.expect("it is never closed"));
                     let server = self.clone();
                     let credentials = entrance.credentials.clone();
                     let offered = entrance.offered.clone();
                     tokio::spawn(server.serve(
-                        Accepted { io, address, permit },
+                        NewConnection { io, address, permit },
                         credentials,
                         offered,
                     ));
@@ -234,7 +234,7 @@ impl Server {
 }
 
 /// A new connection.
-struct Accepted {
+struct NewConnection {
     io: Box<dyn Io>,
     /// The address of the client; `None` for a unix socket.
     address: Option<SocketAddr>,
@@ -246,8 +246,10 @@ trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-impl Entrance {
-    fn new((Socket { listener, credentials }, offered): (Socket, Offered)) -> io::Result<Self> {
+impl BoundListener {
+    fn new(
+        (Socket { listener, credentials }, offered): (Socket, OfferedServices),
+    ) -> io::Result<Self> {
         let listener = match listener {
             Listener::Tcp(listener) => AsyncListener::Tcp(TcpListener::from_std(listener)?),
             Listener::Unix(listener, _file) => {

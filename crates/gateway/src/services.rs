@@ -28,7 +28,7 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{BoxError, Service};
 
-use crate::calls::Supervision;
+use crate::calls::CallLimits;
 use crate::proto;
 use crate::proto::etcdserverpb::auth_server::AuthServer;
 use crate::proto::etcdserverpb::cluster_server::ClusterServer;
@@ -39,24 +39,28 @@ use crate::proto::etcdserverpb::watch_server::WatchServer;
 use crate::proto::health::health_server::HealthServer;
 use crate::proto::v3electionpb::election_server::ElectionServer;
 use crate::proto::v3lockpb::lock_server::LockServer;
-use crate::services::access::Access;
-use crate::services::health::Serving;
+use crate::services::access::MemberAccess;
+use crate::services::health::HealthService;
 use crate::services::txn_limits::TxnLimits;
 
 /// The handler of gRPC calls.
 #[derive(Clone)]
-pub(crate) struct Services(Arc<All>);
+pub(crate) struct Services(Arc<ServiceTable>);
 
-struct All {
+struct ServiceTable {
     /// Called without routing, because most calls use this service and many of them are short.
-    kv: KvServer<Access>,
+    kv: KvServer<MemberAccess>,
     others: Routes,
     txn_limits: TxnLimits,
-    supervision: Arc<Supervision>,
+    supervision: Arc<CallLimits>,
 }
 
 impl Services {
-    pub(crate) fn new(access: &Access, txn_limits: TxnLimits, supervision: Supervision) -> Self {
+    pub(crate) fn new(
+        access: &MemberAccess,
+        txn_limits: TxnLimits,
+        supervision: CallLimits,
+    ) -> Self {
         macro_rules! bounded {
             ($server:ident) => {
                 $server::new(access.clone()).max_decoding_message_size(txn_limits.size_max)
@@ -69,27 +73,27 @@ impl Services {
             .add_service(bounded!(AuthServer))
             .add_service(bounded!(LockServer))
             .add_service(bounded!(ElectionServer))
-            .add_service(HealthServer::new(Serving(supervision.operator.clone())))
+            .add_service(HealthServer::new(HealthService(supervision.operator.clone())))
             .add_service(descriptions().build_v1().expect("they were written by the build"))
             .add_service(descriptions().build_v1alpha().expect("they were written by the build"))
             .prepare();
         let supervision = Arc::new(supervision);
-        Self(Arc::new(All { kv: bounded!(KvServer), others, txn_limits, supervision }))
+        Self(Arc::new(ServiceTable { kv: bounded!(KvServer), others, txn_limits, supervision }))
     }
 }
 
-impl All {
+impl ServiceTable {
     /// Passes a call to its service.
     async fn dispatch(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(KV));
-        let answered = match path {
+        let result = match path {
             Some(method) if method.starts_with('/') => match self.txn_limits.check(request).await {
                 Ok(request) => self.kv.clone().call(request).await,
                 Err(refused) => return refused.into_http(),
             },
             _ => self.others.clone().call(request).await,
         };
-        match answered {
+        match result {
             Ok(response) => response,
             Err(never) => match never {},
         }
@@ -120,8 +124,8 @@ where
         let request = request.map(|body| Body::new(body.map_frame(count)));
         Box::pin(async move {
             let supervision = all.supervision.clone();
-            let answer = supervision.supervise(request, |request| all.dispatch(request)).await;
-            Ok(answer.map(axum::body::Body::new))
+            let response = supervision.supervise(request, |request| all.dispatch(request)).await;
+            Ok(response.map(axum::body::Body::new))
         })
     }
 }

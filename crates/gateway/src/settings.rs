@@ -74,11 +74,11 @@ impl Default for ClientLimits {
 
 /// Marks a request as received over an encrypted connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Encrypted;
+pub(crate) struct TlsMarker;
 
 /// Marks a request as received from the same machine: over loopback or a unix socket.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Loopback;
+pub(crate) struct LocalMarker;
 
 /// The remaining watches allowed on a connection.
 #[derive(Clone, Debug)]
@@ -96,7 +96,7 @@ pub(crate) struct WatchSettings {
     /// The interval of progress notifications for watches that request them.
     pub(crate) progress_interval: Duration,
     /// The remaining watches allowed on the connection.
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
 }
 
 /// Counts a connection against [`ClientLimits::connections_max`] until all clones are dropped. A

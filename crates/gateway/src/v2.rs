@@ -1,11 +1,11 @@
 //! etcd's v2 API: a tree of files and directories over plain HTTP, with the related requests of its
 //! clients. etcd has removed it in version 3.6.
 
-mod answer;
 mod auth;
 mod form;
 mod keys;
 mod members;
+mod response;
 mod stats;
 mod tokens;
 mod wait;
@@ -25,35 +25,35 @@ use http::{HeaderValue, Method, StatusCode};
 use quorate::auth::Constraint;
 use quorate::{Client, Error, Operator};
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{TreeRequest, TreeResponse};
+use quorate_kv_api::{V2Request, V2Response};
 
-use crate::calls::Closing;
+use crate::calls::ShutdownSignal;
 use crate::login::Authenticator;
 use crate::publication;
-use stats::Terms;
+use stats::TermStart;
 
 /// The handler of v2 requests.
 #[derive(Clone)]
-pub(crate) struct V2 {
+pub(crate) struct V2Handler {
     /// It has all rights. Keys and changes go through [`Self::client`].
     operator: Operator,
     authenticator: Arc<Authenticator>,
-    closing: Closing,
+    closing: ShutdownSignal,
     /// The largest size of a request body in bytes.
     body_size_max: usize,
-    terms: Arc<Terms>,
+    terms: Arc<TermStart>,
 }
 
 /// Returns all paths of the v2 API, and the one that creates discovery tokens.
 pub(crate) fn router(
     operator: Operator,
     authenticator: Arc<Authenticator>,
-    closing: Closing,
+    closing: ShutdownSignal,
     message_size_max: usize,
 ) -> Router {
     // In a form, bytes other than letters are encoded with three characters.
     let body_size_max = message_size_max.saturating_mul(3);
-    let v2 = V2 { operator, authenticator, closing, body_size_max, terms: Arc::default() };
+    let v2 = V2Handler { operator, authenticator, closing, body_size_max, terms: Arc::default() };
     Router::new()
         .route("/v2/keys", any(keys::serve))
         .route("/v2/keys/", any(keys::serve))
@@ -79,7 +79,7 @@ async fn begin(State(operator): State<Operator>, request: Request, next: Next) -
     next.run(request).await
 }
 
-impl V2 {
+impl V2Handler {
     /// Returns a handle with the rights of the sender of a request.
     async fn client(&self, head: &Parts) -> Result<Client, Error> {
         let mut client = self.authenticator.identify_v2(&head.headers, &head.extensions).await?;
@@ -88,9 +88,9 @@ impl V2 {
     }
 
     /// Changes the v2 store. A client without the permission cannot write to the log.
-    async fn write(&self, client: &Client, request: TreeRequest) -> Result<TreeResponse, Error> {
-        self.operator.logins().check_command(client, &Command::Tree(request.clone())).await?;
-        client.tree().change(request).await
+    async fn write(&self, client: &Client, request: V2Request) -> Result<V2Response, Error> {
+        self.operator.logins().check_command(client, &Command::V2(request.clone())).await?;
+        client.v2().change(request).await
     }
 
     /// Returns the header with the cluster id.

@@ -12,8 +12,8 @@ use crate::{
     LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, Limits, MemberPublishRequest,
     MembersChangeRequest, MembersFoundRequest, MembersResponse, PutRequest, PutResponse,
-    ResponseHeader, RestoreRequest, SetLimitsRequest, TimeMark, TreeRequest, TreeResponse,
-    TxnRequest, TxnResponse, VersionRequest,
+    ResponseHeader, RestoreRequest, SetLimitsRequest, TimeMark, TxnRequest, TxnResponse, V2Request,
+    V2Response, VersionRequest,
 };
 
 /// Passes the table of all commands to the macro `$define`. A row is
@@ -63,7 +63,7 @@ macro_rules! with_commands {
             /// Raises the version of the cluster.
             Version(VersionRequest) -> ResponseHeader: Top(2007), 1, Urgent;
             /// Changes the v2 store.
-            Tree(TreeRequest) -> TreeResponse: Top(2008), 2, Ordinary;
+            V2(V2Request) -> V2Response: Top(2008), 2, Ordinary;
             /// Changes users and roles.
             Auth(AuthChange) -> ResponseHeader: Top(2009), 3, Urgent;
             /// Puts keys back to an earlier revision.
@@ -129,8 +129,13 @@ macro_rules! define_commands {
                 let name = match self {
                     $(Self::$name(_) => stringify!($name),)*
                 };
-                // Both forms of a restore are the same to an operator.
-                if matches!(self, Self::GuardedRestore(_)) { "Restore" } else { name }
+                match self {
+                    // Both forms of a restore are the same to an operator.
+                    Self::GuardedRestore(_) => "Restore",
+                    // Released metrics and log lines have this name.
+                    Self::V2(_) => "Tree",
+                    _ => name,
+                }
             }
 
             /// Returns the cluster version from which the command is applied: that of its row, or

@@ -5,6 +5,7 @@
 #![expect(deprecated, reason = "this module defines the deprecated items")]
 
 mod command;
+pub(crate) mod names;
 mod proposal;
 mod query;
 mod response;

@@ -70,7 +70,7 @@ pub enum DeliveryStep {
     /// has the lease 0 if there is a consumer, or no delivery.
     #[prost(int64, tag = "5")]
     Claim(i64),
-    /// Stores the progress of the consumer. It is answered like a transaction.
+    /// Stores the progress of the consumer. It is served like a transaction.
     #[prost(message, tag = "6")]
     Advance(Advance),
 }
@@ -81,7 +81,7 @@ pub struct Advance {
     /// The lease of the consumer.
     #[prost(int64, tag = "1")]
     pub lease: i64,
-    /// The place after the last change that it has handled.
+    /// The position after the last change that it has handled.
     #[prost(message, required, tag = "2")]
     pub position: Position,
     /// The record of that change, if it is moved aside.
@@ -99,7 +99,7 @@ pub struct ReleaseRequest {
 
 impl CommandRequest for ReleaseRequest {}
 
-/// The place after some change. As text it is `REVISION`, or `REVISION+PASSED` within one.
+/// The position after some change. As text it is `REVISION`, or `REVISION+PASSED` within one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Position {
     /// The first revision that may have changes to deliver.
@@ -111,7 +111,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Returns the place before all changes of a revision.
+    /// Returns the position before all changes of a revision.
     pub fn at(revision: i64) -> Self {
         Self { revision, passed: 0 }
     }
@@ -153,10 +153,10 @@ pub fn failed_key(folder: &[u8], position: Position) -> Bytes {
 
 /// Returns whether a key has the form of a [`failed_key`], in any folder.
 pub fn is_failed_key(key: &[u8]) -> bool {
-    let Some((start, place)) = key.split_last_chunk::<30>() else { return false };
+    let Some((start, index)) = key.split_last_chunk::<30>() else { return false };
     let fits =
         |(at, byte): (usize, &u8)| if at == 19 { *byte == b'-' } else { byte.is_ascii_digit() };
-    start.ends_with(FAILED.as_bytes()) && place.iter().enumerate().all(fits)
+    start.ends_with(FAILED.as_bytes()) && index.iter().enumerate().all(fits)
 }
 
 /// Returns whether the delivery in `folder` receives the changes of a key of its prefix. It skips

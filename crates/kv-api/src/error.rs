@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use thiserror::Error;
 
-use crate::{AuthError, LimitKind, TreeError};
+use crate::{AuthError, LimitKind, V2Error};
 
 /// A definite refusal by the key-value store: nothing was changed.
 ///
@@ -203,7 +203,7 @@ pub enum KvError {
     NotKnownToAll,
     /// The v2 store refused the request.
     #[error(transparent)]
-    Tree(#[from] TreeError),
+    Tree(#[from] V2Error),
     /// The v2 store belongs to the whole cluster and cannot be used within a namespace.
     #[error("v2 store is not available within a namespace")]
     NoTreeInNamespace,

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::{CommandRequest, KvError, Limits, ResponseHeader, TREE_VERSION};
+use crate::{CommandRequest, KvError, Limits, ResponseHeader, V2_VERSION};
 
 /// Creates a lease; etcd's `LeaseGrantRequest`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -171,7 +171,7 @@ pub struct LeaseCheckpointRequest {
 
 impl CommandRequest for LeaseCheckpointRequest {
     fn since(&self) -> u32 {
-        if self.of_nodes { TREE_VERSION } else { 0 }
+        if self.of_nodes { V2_VERSION } else { 0 }
     }
 }
 
@@ -194,7 +194,7 @@ pub struct LeaseExpireRequest {
 
 impl CommandRequest for LeaseExpireRequest {
     fn since(&self) -> u32 {
-        if self.of_node { TREE_VERSION } else { 0 }
+        if self.of_node { V2_VERSION } else { 0 }
     }
 }
 

@@ -35,9 +35,9 @@ mod request;
 mod response;
 mod span;
 mod stored;
-mod tree;
-mod tree_error;
 mod txn;
+mod v2;
+mod v2_error;
 mod validate;
 mod watch;
 mod write;
@@ -48,6 +48,11 @@ pub use auth::{
     Caller, Constraint, Credentials, GUEST, Login, Permission, ROOT, Secret,
 };
 pub use compaction::{CompactionRequest, CompactionResponse};
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::names::{
+    TREE_VERSION, TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead, TreeRequest,
+    TreeResponse, TreeTtl, TreeWait, check_tree_path, tree_path,
+};
 #[expect(deprecated, reason = "their released paths")]
 pub use compat::{
     Command, CommandKind, CommandResponse, NativeCommand, NativeQuery, NativeResponse, Proposal,
@@ -84,14 +89,14 @@ pub use stored::{
     Stored, StoredAuth, StoredChange, StoredLease, StoredRole, StoredRow, StoredUser,
     StoredUserOptions,
 };
-pub use tree::{
-    TREE_VERSION, TreeAction, TreeEvent, TreeNews, TreeNode, TreeRead, TreeRequest, TreeResponse,
-    TreeTtl, TreeWait, check_tree_path, tree_path,
-};
-pub use tree_error::{TreeError, TreeErrorKind};
 pub use txn::{
     Compare, CompareResult, CompareTarget, OpRequest, OpResponse, RequestOp, ResponseOp,
     TargetUnion, TxnRequest, TxnResponse,
 };
-pub use watch::{Event, EventType, WatchAnswer, WatchBatch, WatchPosition, WatchQuery};
+pub use v2::{
+    V2_VERSION, V2Action, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl, V2Update, V2Wait,
+    check_v2_path, v2_path,
+};
+pub use v2_error::{V2Error, V2ErrorKind};
+pub use watch::{Event, EventType, WatchBatch, WatchPosition, WatchQuery, WatchUpdate};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};

@@ -48,7 +48,7 @@ impl Limits {
     pub const RESPONSE_BYTES_MAX: u64 = 1 << 30;
 
     /// The largest number of parts in the path of a v2 node. etcd has no such limit.
-    pub const TREE_DEPTH_MAX: usize = 256;
+    pub const V2_DEPTH_MAX: usize = 256;
 
     /// The largest number of members of a cluster, voters and learners together.
     pub const MEMBERS_MAX: usize = 32;

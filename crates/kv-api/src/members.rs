@@ -167,6 +167,18 @@ impl From<MemberChangeKind> for MemberChange {
 }
 
 impl Member {
+    /// Returns the incarnation.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.life
+    }
+
+    /// Returns the boot id.
+    #[must_use]
+    pub fn boot_id(&self) -> u64 {
+        self.birth
+    }
+
     fn check(&self) -> Result<(), KvError> {
         let texts = || [&self.name].into_iter().chain(&self.peer_urls).chain(&self.client_urls);
         let count = self.peer_urls.len().max(self.client_urls.len());

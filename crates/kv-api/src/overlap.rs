@@ -22,12 +22,12 @@ pub(crate) fn check_branch(ops: &[RequestOp]) -> Result<(), KvError> {
 
 /// The keys that a branch puts and deletes, nested transactions included.
 #[derive(Default)]
-struct Written<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletions: Spans<'a>,
+    deletions: SpanSet<'a>,
 }
 
-impl<'a> Written<'a> {
+impl<'a> WriteSet<'a> {
     /// Adds a put that must not overlap a deletion. The caller has checked the other puts.
     fn put(&mut self, key: &'a [u8]) -> Result<(), KvError> {
         if self.deletions.contains(key) {
@@ -38,8 +38,8 @@ impl<'a> Written<'a> {
     }
 }
 
-fn collect(ops: &[RequestOp]) -> Result<Written<'_>, KvError> {
-    let mut written = Written::default();
+fn collect(ops: &[RequestOp]) -> Result<WriteSet<'_>, KvError> {
+    let mut written = WriteSet::default();
     for op in ops {
         if let Some(OpRequest::DeleteRange(request)) = &op.request {
             written.deletions.insert(request);
@@ -78,14 +78,14 @@ fn collect(ops: &[RequestOp]) -> Result<Written<'_>, KvError> {
 
 /// A set of keys, stored as single keys and as ranges.
 #[derive(Default)]
-struct Spans<'a> {
+struct SpanSet<'a> {
     keys: BTreeSet<&'a [u8]>,
     /// Maps the start of each range to its end. Ranges neither overlap nor touch, so only the last
     /// range that starts at or before a key can contain it.
     ranges: BTreeMap<&'a [u8], &'a [u8]>,
 }
 
-impl<'a> Spans<'a> {
+impl<'a> SpanSet<'a> {
     fn insert(&mut self, request: &'a DeleteRangeRequest) {
         match request.span() {
             KeySpan::Key(_) => {

@@ -1,4 +1,4 @@
-//! Queries of the history, and the pages that answer them.
+//! Queries of the history, and the pages that response them.
 
 use bytes::Bytes;
 

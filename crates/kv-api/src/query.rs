@@ -7,8 +7,8 @@ use crate::protocol::CommandResponse;
 use crate::{
     AuthInfo, AuthQuery, DiffPage, DiffQuery, HistoryPage, HistoryQuery, KeySpan,
     LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, Read,
-    ResponseHeader, StoreHash, TreeNews, TreeRead, TreeWait, TxnRequest, Usage, WatchAnswer,
-    WatchQuery, prefix_end,
+    ResponseHeader, StoreHash, TxnRequest, Usage, V2Read, V2Update, V2Wait, WatchQuery,
+    WatchUpdate, prefix_end,
 };
 
 /// A request that changes nothing in the cluster.
@@ -36,16 +36,16 @@ pub enum Query {
     /// Waits until the member has removed the data that was compacted up to a revision.
     GarbageCollection(i64),
     /// A read of the v2 store, which has the same response as a command about it.
-    Tree(TreeRead),
+    V2(V2Read),
     /// The next event of the v2 store. If there is none within the timeout, the response has none.
-    TreeWait(TreeWait),
+    V2Wait(V2Wait),
     /// Users and roles, from the member's own state.
     Auth(AuthQuery),
     /// History, usage or the state of a delivery.
     View(ViewQuery),
     /// Makes the leader contact all members now. The status has its report a moment later.
     HealthReport,
-    /// Another query, which the member's own state answers if there is no leader. The response is
+    /// Another query, which the member's own state serves if there is no leader. The response is
     /// then [`Response::Unconfirmed`]. Questions about the cluster matter most without a quorum.
     Known(Box<Query>),
 }
@@ -110,9 +110,9 @@ pub enum Response {
     /// All leases.
     Leases(LeaseLeasesResponse),
     /// The response to a watch.
-    Watch(WatchAnswer),
+    Watch(WatchUpdate),
     /// The response to a wait for an event of the v2 store.
-    TreeNews(TreeNews),
+    V2Update(V2Update),
     /// Users and roles.
     Auth(AuthInfo),
     /// A page of changes.
@@ -139,10 +139,10 @@ impl Response {
             Self::Range(range) => Some(&range.header),
             Self::LeaseTimeToLive(found) => Some(&found.header),
             Self::Leases(leases) => Some(&leases.header),
-            Self::Watch(answer) => Some(&answer.header),
+            Self::Watch(reply) => Some(&reply.header),
             Self::Unconfirmed(response) => response.header(),
             Self::Hash(_)
-            | Self::TreeNews(_)
+            | Self::V2Update(_)
             | Self::Auth(_)
             | Self::History(_)
             | Self::Diff(_)
@@ -160,10 +160,10 @@ impl Response {
             Self::Range(range) => Some(&mut range.header),
             Self::LeaseTimeToLive(found) => Some(&mut found.header),
             Self::Leases(leases) => Some(&mut leases.header),
-            Self::Watch(answer) => Some(&mut answer.header),
+            Self::Watch(reply) => Some(&mut reply.header),
             Self::Unconfirmed(response) => response.header_mut(),
             Self::Hash(_)
-            | Self::TreeNews(_)
+            | Self::V2Update(_)
             | Self::Auth(_)
             | Self::History(_)
             | Self::Diff(_)

@@ -129,7 +129,7 @@ pub struct Read {
     pub range: RangeRequest,
     /// The minimum revision of the member's own state, for a `serializable` range.
     pub at_least: Option<i64>,
-    /// Whether a leader may answer under its leader lease, unless the range is `serializable`.
+    /// Whether a leader may respond under its leader lease, unless the range is `serializable`.
     pub by_clock: bool,
     /// Whether the keys beyond the limit are ignored. The count is then the number of returned
     /// keys.

@@ -3,7 +3,7 @@
 use crate::{
     AlarmResponse, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse,
     LeaseKeepAliveResponse, LeaseRevokeResponse, MembersResponse, PutResponse, ResponseHeader,
-    Restored, TreeResponse, TxnResponse,
+    Restored, TxnResponse, V2Response,
 };
 
 /// Defines the responses. Each one has a header and is converted back by its type.
@@ -78,7 +78,7 @@ responses! {
     /// To a membership change.
     Members(MembersResponse),
     /// To a change of the v2 store.
-    Tree(TreeResponse),
+    V2(V2Response),
     /// To a restore.
     Restore(RestoreResponse),
 }

@@ -263,7 +263,7 @@ impl TxnRequest {
         self.ops().all(|op| matches!(op.request, Some(OpRequest::Range(_))))
     }
 
-    /// Returns whether a read-only transaction may be answered from possibly stale state: it
+    /// Returns whether a read-only transaction may be served from possibly stale state: it
     /// contains ranges, and all of them are serializable. Unlike in etcd, a transaction with
     /// compares only is linearizable, because it may decide whether a lock is still held.
     pub fn is_serializable(&self) -> bool {

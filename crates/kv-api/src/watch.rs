@@ -132,7 +132,7 @@ impl WatchBatch {
 
 /// The next part of a watch.
 #[derive(Clone, Debug, PartialEq)]
-pub struct WatchAnswer {
+pub struct WatchUpdate {
     /// The header that every response has.
     pub header: ResponseHeader,
     /// The events, and the position of the watch after them.

@@ -2,18 +2,18 @@
 
 use std::hash::Hash;
 
-use super::table::States;
+use super::table::StateSet;
 use super::{Model, Operation};
 
 /// Data about a part that is computed before the search. Operations get new numbers: first the
 /// completed ones, ordered by their calls, then the others, ordered by theirs.
-pub(super) struct Entries {
+pub(super) struct EntryList {
     /// Position of each operation in the history.
-    pub(super) places: Vec<u32>,
+    pub(super) positions: Vec<u32>,
     /// Number of completed operations.
-    pub(super) answered: u32,
+    pub(super) completed: u32,
     /// Calls and returns of the completed operations, oldest first.
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<ListEntry>,
     /// Position of the call of each completed operation in `entries`.
     pub(super) call_at: Vec<u32>,
     /// Position of its return.
@@ -37,44 +37,44 @@ pub(super) struct Entries {
 
 /// A call or a return.
 #[derive(Clone, Copy)]
-pub(super) struct Entry {
+pub(super) struct ListEntry {
     pub(super) operation: u32,
     pub(super) is_return: bool,
 }
 
-impl Entries {
+impl EntryList {
     /// Orders the operations at these positions of the history.
     pub(super) fn new<M: Model>(
         model: &M,
         history: &[Operation<M::Input, M::Output>],
-        places: &[u32],
+        positions: &[u32],
     ) -> Self {
-        let at = |place: u32| &history[place as usize];
-        let is_read = |place: u32| model.is_read(at(place).input(), at(place).output());
-        let (mut answered, mut unanswered): (Vec<u32>, Vec<u32>) =
-            places.iter().partition(|place| at(**place).return_time().is_some());
+        let at = |position: u32| &history[position as usize];
+        let is_read = |position: u32| model.is_read(at(position).input(), at(position).output());
+        let (mut completed, mut pending): (Vec<u32>, Vec<u32>) =
+            positions.iter().partition(|position| at(**position).return_time().is_some());
         // A read without a response proves nothing.
-        unanswered.retain(|place| !is_read(*place));
-        answered.sort_by_key(|place| (at(*place).call_time(), *place));
-        unanswered.sort_by_key(|place| (at(*place).call_time(), *place));
+        pending.retain(|position| !is_read(*position));
+        completed.sort_by_key(|position| (at(*position).call_time(), *position));
+        pending.sort_by_key(|position| (at(*position).call_time(), *position));
         let mut new = Self {
-            answered: answered.len() as u32,
-            entries: Vec::with_capacity(2 * answered.len()),
-            call_at: vec![0; answered.len()],
-            return_at: vec![0; answered.len()],
-            slots: vec![0; answered.len()],
+            completed: completed.len() as u32,
+            entries: Vec::with_capacity(2 * completed.len()),
+            call_at: vec![0; completed.len()],
+            return_at: vec![0; completed.len()],
+            slots: vec![0; completed.len()],
             slot_count: 0,
-            is_read: answered.iter().map(|place| is_read(*place)).collect(),
-            open_at: Vec::with_capacity(unanswered.len()),
-            kinds: kinds(&answered, |place| (at(place).input(), at(place).output())),
-            twins: twins(&unanswered, |place| at(place).input()),
-            places: [answered, unanswered].concat(),
+            is_read: completed.iter().map(|position| is_read(*position)).collect(),
+            open_at: Vec::with_capacity(pending.len()),
+            kinds: kinds(&completed, |position| (at(position).input(), at(position).output())),
+            twins: twins(&pending, |position| at(position).input()),
+            positions: [completed, pending].concat(),
         };
         // Of events at the same time, calls come first, so the operations count as concurrent.
-        let mut moments = Vec::with_capacity(2 * new.places.len());
-        for (operation, place) in (0..).zip(&new.places) {
-            moments.push((at(*place).call_time(), false, operation));
-            moments.extend(at(*place).return_time().map(|time| (time, true, operation)));
+        let mut moments = Vec::with_capacity(2 * new.positions.len());
+        for (operation, position) in (0..).zip(&new.positions) {
+            moments.push((at(*position).call_time(), false, operation));
+            moments.extend(at(*position).return_time().map(|time| (time, true, operation)));
         }
         moments.sort_unstable();
         new.arrange(&moments);
@@ -86,7 +86,7 @@ impl Entries {
         for &(_, is_return, operation) in moments {
             let number = operation as usize;
             let next = self.entries.len() as u32;
-            if operation >= self.answered {
+            if operation >= self.completed {
                 self.open_at.push(next);
                 continue;
             }
@@ -100,33 +100,33 @@ impl Entries {
                     self.slot_count - 1
                 });
             }
-            self.entries.push(Entry { operation, is_return });
+            self.entries.push(ListEntry { operation, is_return });
         }
     }
 }
 
 /// Returns for each of these operations the last earlier one with the same input.
-fn twins<T: Eq + Hash>(places: &[u32], input: impl Fn(u32) -> T) -> Vec<Option<u32>> {
-    let kinds = kinds(places, input);
-    let mut latest = vec![None; places.len()];
+fn twins<T: Eq + Hash>(positions: &[u32], input: impl Fn(u32) -> T) -> Vec<Option<u32>> {
+    let kinds = kinds(positions, input);
+    let mut latest = vec![None; positions.len()];
     let twin = |(number, kind): (u32, &u32)| latest[*kind as usize].replace(number);
     (0..).zip(&kinds).map(twin).collect()
 }
 
 /// Returns numbers from 0 on, equal for equal values.
-fn kinds<T: Eq + Hash>(places: &[u32], of: impl Fn(u32) -> T) -> Vec<u32> {
-    let mut states = States::new();
-    places.iter().map(|place| states.number(of(*place)).0).collect()
+fn kinds<T: Eq + Hash>(positions: &[u32], of: impl Fn(u32) -> T) -> Vec<u32> {
+    let mut states = StateSet::new();
+    positions.iter().map(|position| states.number(of(*position)).0).collect()
 }
 
 /// The numbers below a count, as a linked list from which a number can be removed and restored in
 /// constant time. Removals must be undone in reverse order.
-pub(super) struct Links {
+pub(super) struct LinkList {
     next: Vec<u32>,
     previous: Vec<u32>,
 }
 
-impl Links {
+impl LinkList {
     pub(super) fn new(count: u32) -> Self {
         // The number after the last one represents both ends.
         let next = (1..=count).chain([0]).collect();
@@ -183,8 +183,8 @@ mod tests {
             write(4, 9),
             write(2, 9),
         ];
-        let entries = Entries::new(&Register::new(0), &history, &[0, 1, 2, 3, 4, 5]);
-        assert_eq!(entries.places, [0, 1, 2, 3, 5, 4]);
+        let entries = EntryList::new(&Register::new(0), &history, &[0, 1, 2, 3, 4, 5]);
+        assert_eq!(entries.positions, [0, 1, 2, 3, 5, 4]);
         assert_eq!(entries.slots, [0, 1, 1, 2]);
         assert_eq!(entries.slot_count, 3);
         // Calls come before returns of the same time.
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn removed_numbers_can_be_restored() {
-        let mut links = Links::new(4);
+        let mut links = LinkList::new(4);
         links.take_out(1);
         links.take_out(0);
         links.take_out(3);
@@ -209,7 +209,7 @@ mod tests {
             order.push(links.after(order[order.len() - 1]));
         }
         assert_eq!(order, [0, 1, 2, 3]);
-        let empty = Links::new(0);
+        let empty = LinkList::new(0);
         assert!(empty.is_end(empty.first()));
     }
 }

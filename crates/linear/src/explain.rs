@@ -14,14 +14,14 @@ impl Counterexample {
         model: &M,
         history: &[Operation<M::Input, M::Output>],
     ) -> String {
-        let line = |place: usize| format!("    {}", in_words(model, &history[place]));
+        let line = |position: usize| format!("    {}", in_words(model, &history[position]));
         let mut lines = Vec::new();
         let of_key = self.key.as_ref().map_or(String::new(), |key| format!(" of key {key:?}"));
-        let placed = self.prefix.iter().filter(|place| history[**place].output().is_some());
-        let placed = placed.count();
-        let answered = self.answered;
+        let ordered = self.prefix.iter().filter(|position| history[**position].output().is_some());
+        let ordered = ordered.count();
+        let completed = self.answered;
         lines.push(format!(
-            "{placed} of {answered} completed operations{of_key} have a valid order."
+            "{ordered} of {completed} completed operations{of_key} have a valid order."
         ));
         lines.push("This one cannot follow them:".to_owned());
         lines.push(line(self.culprit));
@@ -33,17 +33,17 @@ impl Counterexample {
             lines.push("The last operations of the order are".to_owned());
         }
         let first = self.prefix.len().saturating_sub(BEFORE_MAX);
-        lines.extend(self.prefix[first..].iter().map(|place| line(*place)));
+        lines.extend(self.prefix[first..].iter().map(|position| line(*position)));
         // The latest calls are most likely to matter.
         let mut others = self.concurrent.clone();
-        others.retain(|place| !self.prefix[first..].contains(place));
-        others.sort_by_key(|place| std::cmp::Reverse(history[*place].call_time()));
+        others.retain(|position| !self.prefix[first..].contains(position));
+        others.sort_by_key(|position| std::cmp::Reverse(history[*position].call_time()));
         if !others.is_empty() {
             lines.push(match others.len().saturating_sub(CONCURRENT_MAX) {
                 0 => "Also in flight were".to_owned(),
                 more => format!("Also in flight were {more} more and"),
             });
-            lines.extend(others.iter().take(CONCURRENT_MAX).map(|place| line(*place)));
+            lines.extend(others.iter().take(CONCURRENT_MAX).map(|position| line(*position)));
         }
         lines.join("\n")
     }

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 /// Returns the hash of a value. Different values may share one.
 pub(super) fn hash_of(value: &(impl Hash + ?Sized)) -> u32 {
-    let mut hasher = Folding::default();
+    let mut hasher = FoldHasher::default();
     value.hash(&mut hasher);
     upper(hasher.finish())
 }
@@ -19,15 +19,15 @@ fn upper(hash: u64) -> u32 {
 }
 
 /// Multiplies and folds the two halves of the product into one word.
-struct Folding(u64);
+struct FoldHasher(u64);
 
-impl Default for Folding {
+impl Default for FoldHasher {
     fn default() -> Self {
         Self(SEED)
     }
 }
 
-impl Hasher for Folding {
+impl Hasher for FoldHasher {
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks::<8>();
         for word in words {

@@ -26,13 +26,14 @@
 //!
 //! The search is that of Wing and Gong (1993) with Lowe's cache of visited configurations (2017).
 //! Keys are independent objects (Herlihy and Wing's locality), so each is searched alone, all in
-//! turns. Some rules prune the search: an operation that only reads is placed as soon as it fits;
-//! one without a known outcome is placed only where it changes something; of equal ones, the one
-//! that returned first is placed first; and no operation is placed if a read that returns soon
+//! turns. Some rules prune the search: an operation that only reads is ordered as soon as it fits;
+//! one without a known outcome is ordered only where it changes something; of equal ones, the one
+//! that returned first is ordered first; and no operation is ordered if a read that returns soon
 //! would then be impossible.
 
 #![warn(missing_debug_implementations)]
 
+mod compat;
 mod culprit;
 mod entries;
 mod explain;

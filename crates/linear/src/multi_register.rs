@@ -50,9 +50,9 @@ impl<V: Clone + Eq + Hash + Debug> Model for MultiRegister<V> {
         output: Option<&Self::Output>,
     ) -> Step<Self::State> {
         let mut next = state.clone();
-        for (place, (name, access)) in input.iter().enumerate() {
-            let told = output.map(|output| output.get(place));
-            let fits = match (access, told) {
+        for (position, (name, access)) in input.iter().enumerate() {
+            let received = output.map(|output| output.get(position));
+            let fits = match (access, received) {
                 (_, None) | (RegisterInput::Write(_), Some(Some(RegisterOutput::Done))) => true,
                 (RegisterInput::Read, Some(Some(RegisterOutput::Value(value)))) => {
                     value == next.get(name).unwrap_or(&self.initial)
@@ -88,7 +88,7 @@ impl<V: Clone + Eq + Hash + Debug> Model for MultiRegister<V> {
                 other == name && matches!(access, RegisterInput::Write(to) if to == read)
             })
         };
-        input.iter().zip(output.into_iter().flatten()).all(|((name, _), told)| match told {
+        input.iter().zip(output.into_iter().flatten()).all(|((name, _), received)| match received {
             RegisterOutput::Value(read) => {
                 read == state.get(name).unwrap_or(&self.initial) || writes(name, read)
             }
@@ -102,8 +102,8 @@ impl<V: Clone + Eq + Hash + Debug> Model for MultiRegister<V> {
     }
 
     fn describe(&self, input: &Self::Input, output: Option<&Self::Output>) -> String {
-        let texts = input.iter().enumerate().map(|(place, (name, access))| {
-            match (access, output.and_then(|output| output.get(place))) {
+        let texts = input.iter().enumerate().map(|(position, (name, access))| {
+            match (access, output.and_then(|output| output.get(position))) {
                 (RegisterInput::Write(value), _) => format!("write {name} {value:?}"),
                 (_, Some(RegisterOutput::Value(value))) => format!("read {name} -> {value:?}"),
                 (RegisterInput::Read, _) => format!("read {name}"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::culprit;
-use super::search::{Progress, Search};
+use super::search::{Search, SearchState};
 use super::{Model, Operation};
 
 /// Limits on the cost of a check.
@@ -72,7 +72,7 @@ pub struct Part {
 pub struct Counterexample {
     /// The key; `None` for operations without one.
     pub key: Option<String>,
-    /// The operation that cannot be placed. All operations that returned before it have a valid
+    /// The operation that cannot be ordered. All operations that returned before it have a valid
     /// order, possibly with some that were in flight; with this operation there is none. So the
     /// error happened no later than its return, though possibly in another operation. (If the first
     /// such operation is too expensive to find, this is a later one.)
@@ -132,20 +132,23 @@ pub fn check<M: Model>(
 ) -> Verdict {
     assert!(history.len() < 1 << 31, "{} operations are too many", history.len());
     let mut keys: BTreeMap<Option<&str>, Vec<u32>> = BTreeMap::new();
-    for (place, operation) in (0..).zip(history) {
-        keys.entry(operation.key()).or_default().push(place);
+    for (position, operation) in (0..).zip(history) {
+        keys.entry(operation.key()).or_default().push(position);
     }
     // Short ones come first: they are the cheapest to refute.
     let mut keys: Vec<_> = keys.into_iter().collect();
-    keys.sort_by_key(|(_, places)| places.len());
-    Turns {
+    keys.sort_by_key(|(_, positions)| positions.len());
+    SearchSet {
         model,
         history,
         limits: *limits,
         steps: limits.steps,
         held: 0,
         end: limits.time.and_then(|time| Instant::now().checked_add(time)),
-        waiting: keys.into_iter().map(|(key, places)| Turn { key, places, search: None }).collect(),
+        waiting: keys
+            .into_iter()
+            .map(|(key, positions)| KeySearch { key, positions, search: None })
+            .collect(),
         found: Vec::new(),
         full: false,
     }
@@ -153,7 +156,7 @@ pub fn check<M: Model>(
 }
 
 /// All searches of one check.
-struct Turns<'a, M: Model> {
+struct SearchSet<'a, M: Model> {
     model: &'a M,
     history: &'a [Operation<M::Input, M::Output>],
     limits: Limits,
@@ -162,21 +165,21 @@ struct Turns<'a, M: Model> {
     /// Memory of the searches that wait for their next turn, in bytes.
     held: usize,
     end: Option<Instant>,
-    waiting: Vec<Turn<'a, M>>,
+    waiting: Vec<KeySearch<'a, M>>,
     found: Vec<Part>,
     /// Whether a search was abandoned because of its memory.
     full: bool,
 }
 
 /// The search for one key.
-struct Turn<'a, M: Model> {
+struct KeySearch<'a, M: Model> {
     key: Option<&'a str>,
-    places: Vec<u32>,
+    positions: Vec<u32>,
     /// Created in the first turn.
     search: Option<Search<'a, M>>,
 }
 
-impl<'a, M: Model> Turns<'a, M> {
+impl<'a, M: Model> SearchSet<'a, M> {
     fn take_all(mut self) -> Verdict {
         let mut steps = STEPS_FIRST;
         while !self.waiting.is_empty() {
@@ -195,8 +198,8 @@ impl<'a, M: Model> Turns<'a, M> {
     }
 
     /// Continues one search; a verdict ends the whole check.
-    fn take(&mut self, turn: Turn<'a, M>, steps: u64) -> Option<Verdict> {
-        let Turn { key, places, search } = turn;
+    fn take(&mut self, turn: KeySearch<'a, M>, steps: u64) -> Option<Verdict> {
+        let KeySearch { key, positions, search } = turn;
         let model = self.model;
         let history = self.history;
         let mut search = match search {
@@ -204,30 +207,30 @@ impl<'a, M: Model> Turns<'a, M> {
                 self.held -= search.bytes();
                 search
             }
-            None => Search::new(model, history, &places),
+            None => Search::new(model, history, &positions),
         };
         match self.run(&mut search, steps) {
             Err(exhausted) => return Some(Verdict::Unknown(exhausted)),
-            Ok(Progress::Found) => {
+            Ok(SearchState::Found) => {
                 let key = key.map(str::to_owned);
                 self.found.push(Part { key, order: search.order() });
             }
-            Ok(Progress::Refuted) => {
-                let found = self.counterexample(key, &places, &search);
+            Ok(SearchState::Refuted) => {
+                let found = self.counterexample(key, &positions, &search);
                 return Some(Verdict::NotLinearizable(Box::new(found)));
             }
             // The other keys may still be refuted, with the memory that this one used.
-            Ok(Progress::Full) => self.full = true,
-            Ok(Progress::Paused) => {
+            Ok(SearchState::Full) => self.full = true,
+            Ok(SearchState::Paused) => {
                 self.held += search.bytes();
-                self.waiting.push(Turn { key, places, search: Some(search) });
+                self.waiting.push(KeySearch { key, positions, search: Some(search) });
             }
         }
         None
     }
 
     /// Runs a search for some steps, or until a limit of the whole check is reached.
-    fn run(&mut self, search: &mut Search<'_, M>, steps: u64) -> Result<Progress, Exhausted> {
+    fn run(&mut self, search: &mut Search<'_, M>, steps: u64) -> Result<SearchState, Exhausted> {
         let mut left = steps;
         loop {
             if self.end.is_some_and(|end| Instant::now() >= end) {
@@ -238,7 +241,7 @@ impl<'a, M: Model> Turns<'a, M> {
             let progress = search.run(&mut unused, self.limits.memory.saturating_sub(self.held));
             left -= slice - unused;
             self.steps -= slice - unused;
-            if progress != Progress::Paused || left == 0 {
+            if progress != SearchState::Paused || left == 0 {
                 return Ok(progress);
             }
             if self.steps == 0 {
@@ -250,21 +253,22 @@ impl<'a, M: Model> Turns<'a, M> {
     fn counterexample(
         &self,
         key: Option<&str>,
-        places: &[u32],
+        positions: &[u32],
         search: &Search<'_, M>,
     ) -> Counterexample {
         let memory = self.limits.memory;
-        let stuck = culprit::find(self.model, self.history, places, search, memory);
+        let stuck = culprit::find(self.model, self.history, positions, search, memory);
         let culprit = &self.history[stuck.culprit];
-        let others = places.iter().map(|place| *place as usize);
-        let is_concurrent = |place: &usize| {
-            *place != stuck.culprit && self.history[*place].is_concurrent_with(culprit)
+        let others = positions.iter().map(|position| *position as usize);
+        let is_concurrent = |position: &usize| {
+            *position != stuck.culprit && self.history[*position].is_concurrent_with(culprit)
         };
-        let answered = others.clone().filter(|place| self.history[*place].output().is_some());
+        let completed =
+            others.clone().filter(|position| self.history[*position].output().is_some());
         Counterexample {
             key: key.map(str::to_owned),
             culprit: stuck.culprit,
-            answered: answered.count(),
+            answered: completed.count(),
             concurrent: others.filter(is_concurrent).collect(),
             prefix: stuck.prefix,
             states: stuck.states,

@@ -1,38 +1,38 @@
 //! The search for a valid order of the operations on one object.
 
-use super::entries::{Entries, Links};
-use super::table::{States, Tried};
+use super::entries::{EntryList, LinkList};
+use super::table::{StateSet, VisitedSet};
 use super::{Model, Operation, Step};
 
 /// A search that can be run step by step.
 ///
-/// Operations are placed one after another. The *barrier* is the return of the first operation that
-/// is not placed yet: only operations called before it may come next. What can follow depends on
-/// the barrier, the state, and which operations in flight at the barrier are placed, so each such
-/// combination is tried once. Of the incomplete operations, it is best to have placed few.
+/// Operations are ordered one after another. The *barrier* is the return of the first operation
+/// that is not ordered yet: only operations called before it may come next. What can follow depends
+/// on the barrier, the state, and which operations in flight at the barrier are ordered, so each
+/// such combination is tried once. Of the incomplete operations, it is best to have ordered few.
 pub(super) struct Search<'a, M: Model> {
     model: &'a M,
     history: &'a [Operation<M::Input, M::Output>],
-    entries: Entries,
-    /// Entries of completed operations that are not placed.
-    waiting: Links,
-    /// Incomplete operations that are not placed.
-    open: Links,
-    states: States<M::State>,
+    entries: EntryList,
+    /// Entries of completed operations that are not ordered.
+    waiting: LinkList,
+    /// Incomplete operations that are not ordered.
+    open: LinkList,
+    states: StateSet<M::State>,
     state_bytes: usize,
-    tried: Tried,
+    tried: VisitedSet,
     /// Present configuration: the row of `tried`, which has barrier and state in one word, then a
     /// bit for each slot, then one for each incomplete operation.
     row: Vec<u64>,
     barrier: u32,
     state: u32,
     next: Candidate,
-    /// The operations placed so far.
+    /// The operations ordered so far.
     path: Vec<u32>,
-    frames: Vec<Frame>,
+    frames: Vec<SearchFrame>,
     /// Rows of the frames, one after another.
     rows: Vec<u64>,
-    best: Best,
+    best: BestPrefix,
     bounds: Bounds,
     /// Operations that can happen before the next read returns; a field only to reuse its memory.
     ahead: Vec<&'a M::Input>,
@@ -46,22 +46,22 @@ enum Candidate {
     /// The operation that returns at the barrier: it must come soon.
     Urgent,
     /// The completed operation of this entry or a later one.
-    Answered(u32),
+    Completed(u32),
     /// This incomplete operation or a later one.
     Open(u32),
 }
 
 /// A position to backtrack to.
-struct Frame {
-    /// Number of placed operations.
-    placed: usize,
+struct SearchFrame {
+    /// Number of ordered operations.
+    ordered: usize,
     barrier: u32,
     state: u32,
 }
 
 /// The farthest configuration that was reached.
 #[derive(Default)]
-struct Best {
+struct BestPrefix {
     /// The return that could not be passed.
     barrier: u32,
     /// Order of the operations up to there.
@@ -83,7 +83,7 @@ pub(super) struct Bounds {
 
 /// State of a search after some steps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Progress {
+pub(super) enum SearchState {
     /// There is a valid order.
     Found,
     /// There is no valid order.
@@ -95,7 +95,7 @@ pub(super) enum Progress {
 }
 
 /// Evidence that there is no valid order, with operations as positions in the history.
-pub(super) struct Stuck {
+pub(super) struct DeadEnd {
     pub(super) culprit: usize,
     pub(super) prefix: Vec<usize>,
     pub(super) states: Vec<String>,
@@ -105,31 +105,31 @@ impl<'a, M: Model> Search<'a, M> {
     pub(super) fn new(
         model: &'a M,
         history: &'a [Operation<M::Input, M::Output>],
-        places: &[u32],
+        positions: &[u32],
     ) -> Self {
-        Self::until(model, history, places, Bounds { until: u32::MAX, ahead_until: u32::MAX })
+        Self::until(model, history, positions, Bounds { until: u32::MAX, ahead_until: u32::MAX })
     }
 
     /// Creates a search for an order up to a certain return only.
     pub(super) fn until(
         model: &'a M,
         history: &'a [Operation<M::Input, M::Output>],
-        places: &[u32],
+        positions: &[u32],
         bounds: Bounds,
     ) -> Self {
-        let entries = Entries::new(model, history, places);
-        let open_count = entries.places.len() as u32 - entries.answered;
+        let entries = EntryList::new(model, history, positions);
+        let open_count = entries.positions.len() as u32 - entries.completed;
         let width = 1 + words(entries.slot_count);
         let open_width = words(open_count);
         let mut search = Self {
             model,
             history,
-            waiting: Links::new(2 * entries.answered),
-            open: Links::new(open_count),
+            waiting: LinkList::new(2 * entries.completed),
+            open: LinkList::new(open_count),
             entries,
-            states: States::new(),
+            states: StateSet::new(),
             state_bytes: 0,
-            tried: Tried::new(width, open_width),
+            tried: VisitedSet::new(width, open_width),
             row: vec![0; width + open_width],
             barrier: 0,
             state: 0,
@@ -137,7 +137,7 @@ impl<'a, M: Model> Search<'a, M> {
             path: Vec::new(),
             frames: Vec::new(),
             rows: Vec::new(),
-            best: Best::default(),
+            best: BestPrefix::default(),
             bounds,
             ahead: Vec::new(),
             hopeless: 0,
@@ -149,24 +149,24 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     /// Runs at most this many steps with about this much memory.
-    pub(super) fn run(&mut self, steps: &mut u64, bytes_max: usize) -> Progress {
+    pub(super) fn run(&mut self, steps: &mut u64, bytes_max: usize) -> SearchState {
         loop {
             if self.waiting.is_end(self.waiting.first()) || self.barrier > self.bounds.until {
-                return Progress::Found;
+                return SearchState::Found;
             }
             if *steps == 0 {
-                return Progress::Paused;
+                return SearchState::Paused;
             }
             *steps -= 1;
             let Some(operation) = self.candidate() else {
                 if !self.ascend() {
-                    return Progress::Refuted;
+                    return SearchState::Refuted;
                 }
                 continue;
             };
             let Some(state) = self.step(operation) else { continue };
-            // An operation without a known outcome need not be placed where it changes nothing.
-            if operation >= self.entries.answered && state == self.state {
+            // An operation without a known outcome need not be ordered where it changes nothing.
+            if operation >= self.entries.completed && state == self.state {
                 continue;
             }
             self.descend(operation, state);
@@ -177,7 +177,7 @@ impl<'a, M: Model> Search<'a, M> {
             }
             self.note_reached();
             if self.bytes() > bytes_max {
-                return Progress::Full;
+                return SearchState::Full;
             }
         }
     }
@@ -189,7 +189,7 @@ impl<'a, M: Model> Search<'a, M> {
             + self.states.bytes()
             + self.state_bytes
             + self.rows.capacity() * size_of::<u64>()
-            + self.frames.capacity() * size_of::<Frame>()
+            + self.frames.capacity() * size_of::<SearchFrame>()
             + lists * size_of::<u32>()
     }
 
@@ -211,38 +211,38 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Returns the evidence about the return that the search could not pass; `culprit` may be
     /// another one.
-    pub(super) fn stuck(&self, culprit: u32) -> Stuck {
+    pub(super) fn stuck(&self, culprit: u32) -> DeadEnd {
         let entry = self.entries.entries[culprit as usize];
         let state = |id: &u32| self.model.describe_state(self.states.get(*id));
-        Stuck {
-            culprit: self.entries.places[entry.operation as usize] as usize,
+        DeadEnd {
+            culprit: self.entries.positions[entry.operation as usize] as usize,
             prefix: self.in_history(&self.best.path),
             states: self.best.states.iter().map(state).collect(),
         }
     }
 
     fn in_history(&self, path: &[u32]) -> Vec<usize> {
-        path.iter().map(|operation| self.entries.places[*operation as usize] as usize).collect()
+        path.iter().map(|operation| self.entries.positions[*operation as usize] as usize).collect()
     }
 
-    /// Returns the next operation that can be placed next.
+    /// Returns the next operation that can be ordered next.
     fn candidate(&mut self) -> Option<u32> {
         loop {
             match self.next {
                 Candidate::Urgent => {
-                    self.next = Candidate::Answered(self.waiting.first());
+                    self.next = Candidate::Completed(self.waiting.first());
                     let urgent = self.urgent();
                     if !self.entries.is_read[urgent as usize] {
                         return Some(urgent);
                     }
                 }
-                Candidate::Answered(at) if at == self.barrier => {
+                Candidate::Completed(at) if at == self.barrier => {
                     self.next = Candidate::Open(self.open.first());
                 }
-                Candidate::Answered(at) => {
-                    self.next = Candidate::Answered(self.waiting.after(at));
+                Candidate::Completed(at) => {
+                    self.next = Candidate::Completed(self.waiting.after(at));
                     let operation = self.entries.entries[at as usize].operation;
-                    // All reads that fit have been placed on the way here.
+                    // All reads that fit have been ordered on the way here.
                     if operation != self.urgent()
                         && !self.entries.is_read[operation as usize]
                         && !self.can_wait(operation)
@@ -257,8 +257,8 @@ impl<'a, M: Model> Search<'a, M> {
                     }
                     self.next = Candidate::Open(self.open.after(number));
                     let twin = self.entries.twins[number as usize];
-                    if twin.is_none_or(|twin| self.is_placed(self.entries.answered + twin)) {
-                        return Some(self.entries.answered + number);
+                    if twin.is_none_or(|twin| self.is_ordered(self.entries.completed + twin)) {
+                        return Some(self.entries.completed + number);
                     }
                 }
             }
@@ -279,7 +279,7 @@ impl<'a, M: Model> Search<'a, M> {
         hopeless.is_some()
     }
 
-    /// Returns the position of the next return of a read that is not placed, if it is not too far
+    /// Returns the position of the next return of a read that is not ordered, if it is not too far
     /// ahead; fills `others` with the operations that can happen before it.
     fn next_read(&self, others: &mut Vec<&'a M::Input>) -> Option<u32> {
         let mut at = self.waiting.first();
@@ -298,14 +298,14 @@ impl<'a, M: Model> Search<'a, M> {
         }
         let mut number = self.open.first();
         while !self.open.is_end(number) && self.entries.open_at[number as usize] <= at {
-            others.push(self.called(self.entries.answered + number).input());
+            others.push(self.called(self.entries.completed + number).input());
             number = self.open.after(number);
         }
         Some(at)
     }
 
     fn called(&self, operation: u32) -> &'a Operation<M::Input, M::Output> {
-        &self.history[self.entries.places[operation as usize] as usize]
+        &self.history[self.entries.positions[operation as usize] as usize]
     }
 
     /// Returns the operation that returns at the barrier.
@@ -348,13 +348,13 @@ impl<'a, M: Model> Search<'a, M> {
         number
     }
 
-    /// Places an operation, then all reads that fit.
+    /// Orders an operation, then all reads that fit.
     fn descend(&mut self, operation: u32, state: u32) {
-        let placed = self.path.len();
+        let ordered = self.path.len();
         let barrier = self.barrier;
-        self.frames.push(Frame { placed, barrier, state: self.state });
+        self.frames.push(SearchFrame { ordered, barrier, state: self.state });
         self.rows.extend_from_slice(&self.row);
-        self.place(operation);
+        self.append(operation);
         self.state = state;
         self.settle();
     }
@@ -363,28 +363,28 @@ impl<'a, M: Model> Search<'a, M> {
     /// one.
     fn ascend(&mut self) -> bool {
         let Some(frame) = self.frames.pop() else { return false };
-        let tried = self.path[frame.placed];
-        while self.path.len() > frame.placed {
+        let tried = self.path[frame.ordered];
+        while self.path.len() > frame.ordered {
             let operation = self.path.pop().expect("there are more than were placed");
             self.take_back(operation);
         }
-        self.best.shared = self.best.shared.min(frame.placed);
+        self.best.shared = self.best.shared.min(frame.ordered);
         let saved = self.rows.len() - self.row.len();
         self.row.copy_from_slice(&self.rows[saved..]);
         self.rows.truncate(saved);
         (self.barrier, self.state) = (frame.barrier, frame.state);
-        self.next = match tried.checked_sub(self.entries.answered) {
-            None if tried == self.urgent() => Candidate::Answered(self.waiting.first()),
+        self.next = match tried.checked_sub(self.entries.completed) {
+            None if tried == self.urgent() => Candidate::Completed(self.waiting.first()),
             None => {
                 let call = self.entries.call_at[tried as usize];
-                Candidate::Answered(self.waiting.after(call))
+                Candidate::Completed(self.waiting.after(call))
             }
             Some(number) => Candidate::Open(self.open.after(number)),
         };
         true
     }
 
-    /// Places all reads that fit, which never does harm, and finds the barrier.
+    /// Orders all reads that fit, which never does harm, and finds the barrier.
     fn settle(&mut self) {
         let mut at = self.waiting.first();
         while !self.waiting.is_end(at) && !self.entries.entries[at as usize].is_return {
@@ -395,7 +395,7 @@ impl<'a, M: Model> Search<'a, M> {
             {
                 assert!(state == self.state, "{} is no read", self.describe(operation));
                 self.pass(at);
-                self.place(operation);
+                self.append(operation);
                 // Its own return, which may come next, was removed as well.
                 let is_own = after == self.return_of(operation);
                 at = if is_own { self.waiting.after(after) } else { after };
@@ -429,22 +429,22 @@ impl<'a, M: Model> Search<'a, M> {
         self.entries.return_at[operation as usize]
     }
 
-    fn place(&mut self, operation: u32) {
-        match operation.checked_sub(self.entries.answered) {
+    fn append(&mut self, operation: u32) {
+        match operation.checked_sub(self.entries.completed) {
             None => {
                 self.waiting.take_out(self.entries.call_at[operation as usize]);
                 self.waiting.take_out(self.return_of(operation));
             }
             Some(number) => self.open.take_out(number),
         }
-        let (word, bit) = self.place_of_bit(operation);
+        let (word, bit) = self.bit_position(operation);
         self.row[word] |= bit;
         self.path.push(operation);
     }
 
     /// Undoes the placement of an operation; the row is restored separately as a whole.
     fn take_back(&mut self, operation: u32) {
-        match operation.checked_sub(self.entries.answered) {
+        match operation.checked_sub(self.entries.completed) {
             None => {
                 self.waiting.put_back(self.return_of(operation));
                 self.waiting.put_back(self.entries.call_at[operation as usize]);
@@ -453,13 +453,13 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    fn is_placed(&self, operation: u32) -> bool {
-        let (word, bit) = self.place_of_bit(operation);
+    fn is_ordered(&self, operation: u32) -> bool {
+        let (word, bit) = self.bit_position(operation);
         self.row[word] & bit != 0
     }
 
-    fn place_of_bit(&self, operation: u32) -> (usize, u64) {
-        match operation.checked_sub(self.entries.answered) {
+    fn bit_position(&self, operation: u32) -> (usize, u64) {
+        match operation.checked_sub(self.entries.completed) {
             None => {
                 let slot = self.entries.slots[operation as usize];
                 (1 + word(slot), bit(slot))

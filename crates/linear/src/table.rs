@@ -7,31 +7,31 @@ use std::hash::Hash;
 ///
 /// A configuration is a row of words. Its last words are a set of bits: the cost of getting there.
 /// It is useless to visit the same configuration again with the same cost or a superset of it.
-pub(super) struct Tried {
+pub(super) struct VisitedSet {
     /// Number of words of a row before the set.
     width: usize,
-    rows: Rows,
+    rows: WordRows,
     /// The rows without their sets.
-    places: Rows,
+    states: WordRows,
     /// For each of those the sets seen there, up to a limit.
     sets: Vec<Vec<u64>>,
     set_bytes: usize,
 }
 
-impl Tried {
+impl VisitedSet {
     pub(super) fn new(width: usize, set_width: usize) -> Self {
-        let rows = Rows::new(width + set_width);
-        let places = Rows::new(width);
-        Self { width, rows, places, sets: Vec::new(), set_bytes: 0 }
+        let rows = WordRows::new(width + set_width);
+        let states = WordRows::new(width);
+        Self { width, rows, states, sets: Vec::new(), set_bytes: 0 }
     }
 
     /// Records a row; returns whether it is worth continuing from there.
     pub(super) fn insert(&mut self, row: &[u64]) -> bool {
-        let (place, set) = row.split_at(self.width);
+        let (state, set) = row.split_at(self.width);
         if set.is_empty() {
             return self.rows.number(row).1;
         }
-        let (number, is_new) = self.places.number(place);
+        let (number, is_new) = self.states.number(state);
         if is_new {
             self.sets.push(Vec::new());
             self.set_bytes += size_of::<Vec<u64>>();
@@ -50,7 +50,7 @@ impl Tried {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.rows.bytes() + self.places.bytes() + 2 * self.set_bytes
+        self.rows.bytes() + self.states.bytes() + 2 * self.set_bytes
     }
 }
 
@@ -62,15 +62,15 @@ fn is_subset(smaller: &[u64], larger: &[u64]) -> bool {
 const SETS_MAX: usize = 64;
 
 /// Rows of words of equal length, each stored once.
-struct Rows {
+struct WordRows {
     width: usize,
     words: Vec<u64>,
-    index: Index,
+    index: HashIndex,
 }
 
-impl Rows {
+impl WordRows {
     fn new(width: usize) -> Self {
-        Self { width, words: Vec::new(), index: Index::default() }
+        Self { width, words: Vec::new(), index: HashIndex::default() }
     }
 
     /// Returns the number of a row, and whether it is new.
@@ -92,14 +92,14 @@ impl Rows {
 }
 
 /// States, each stored once, numbered in the order of their arrival.
-pub(super) struct States<State> {
+pub(super) struct StateSet<State> {
     states: Vec<State>,
-    index: Index,
+    index: HashIndex,
 }
 
-impl<State: Hash + Eq> States<State> {
+impl<State: Hash + Eq> StateSet<State> {
     pub(super) fn new() -> Self {
-        Self { states: Vec::new(), index: Index::default() }
+        Self { states: Vec::new(), index: HashIndex::default() }
     }
 
     /// Returns the number of a state, and whether it is new.
@@ -126,14 +126,14 @@ impl<State: Hash + Eq> States<State> {
 
 /// A hash table from hashes to consecutive numbers, with linear probing.
 #[derive(Default)]
-struct Index {
+struct HashIndex {
     /// The hash in the upper half, the number plus one in the lower half; zero if free. The length
     /// is a power of two.
     slots: Vec<u64>,
     count: u32,
 }
 
-impl Index {
+impl HashIndex {
     /// Returns the number under this hash for which `is_equal` holds; otherwise adds the next
     /// number and returns it as an error.
     fn find_or_add(&mut self, hash: u32, is_equal: impl Fn(u32) -> bool) -> Result<u32, u32> {
@@ -141,18 +141,18 @@ impl Index {
             self.grow();
         }
         let mask = self.slots.len() - 1;
-        let mut place = hash as usize & mask;
-        while self.slots[place] != 0 {
-            let slot = self.slots[place];
+        let mut state = hash as usize & mask;
+        while self.slots[state] != 0 {
+            let slot = self.slots[state];
             let id = (slot as u32) - 1;
             if (slot >> 32) as u32 == hash && is_equal(id) {
                 return Ok(id);
             }
-            place = (place + 1) & mask;
+            state = (state + 1) & mask;
         }
         let id = self.count;
         self.count = id.checked_add(1).expect("memory ends before four thousand million rows");
-        self.slots[place] = u64::from(hash) << 32 | u64::from(self.count);
+        self.slots[state] = u64::from(hash) << 32 | u64::from(self.count);
         Err(id)
     }
 
@@ -160,11 +160,11 @@ impl Index {
         let length = (self.slots.len() * 2).max(64);
         let old = std::mem::replace(&mut self.slots, vec![0; length]);
         for slot in old.into_iter().filter(|slot| *slot != 0) {
-            let mut place = (slot >> 32) as usize & (length - 1);
-            while self.slots[place] != 0 {
-                place = (place + 1) & (length - 1);
+            let mut state = (slot >> 32) as usize & (length - 1);
+            while self.slots[state] != 0 {
+                state = (state + 1) & (length - 1);
             }
-            self.slots[place] = slot;
+            self.slots[state] = slot;
         }
     }
 
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn each_row_is_new_only_once() {
-        let mut rows = Rows::new(2);
+        let mut rows = WordRows::new(2);
         for round in 0..2 {
             for left in 0..100_u64 {
                 for right in 0..100_u64 {
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_higher_cost_is_not_worth_continuing() {
-        let mut tried = Tried::new(1, 1);
+        let mut tried = VisitedSet::new(1, 1);
         assert!(tried.insert(&[5, 0b0110]));
         assert!(!tried.insert(&[5, 0b0110]));
         assert!(!tried.insert(&[5, 0b1110]));
@@ -200,13 +200,13 @@ mod tests {
         assert!(tried.insert(&[5, 0b1001]));
         assert!(tried.insert(&[5, 0b0010]));
         assert!(!tried.insert(&[5, 0b1010]));
-        let mut plain = Tried::new(1, 0);
+        let mut plain = VisitedSet::new(1, 0);
         assert_eq!([plain.insert(&[5]), plain.insert(&[5])], [true, false]);
     }
 
     #[test]
     fn rows_with_equal_hashes_are_distinguished() {
-        let mut index = Index::default();
+        let mut index = HashIndex::default();
         assert_eq!(index.find_or_add(7, |_| false), Err(0));
         assert_eq!(index.find_or_add(7, |_| false), Err(1));
         assert_eq!(index.find_or_add(7, |id| id == 1), Ok(1));
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn states_keep_their_numbers() {
-        let mut states = States::new();
+        let mut states = StateSet::new();
         assert_eq!(states.number("a"), (0, true));
         assert_eq!(states.number("b"), (1, true));
         assert_eq!(states.number("a"), (0, false));

@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_gateway::{AuthSettings, Jwt};
 use tracing::warn;
 
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 
-pub(crate) fn settings(given: &Given) -> Result<AuthSettings, Unusable> {
+pub(crate) fn settings(given: &FlagValues) -> Result<AuthSettings, BadValue> {
     // As in etcd, an invalid cost does not prevent the start.
     let with_cost = AuthSettings::default().bcrypt_cost(given.parse("bcrypt-cost")?);
     let mut settings =

@@ -5,18 +5,18 @@ use quorate::Cluster;
 use quorate::discovery::Discovery;
 
 use crate::discovery;
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 use crate::urls::urls;
 
 /// The data that a new member gets about its cluster.
-pub(crate) struct Beginning {
+pub(crate) struct StartMode {
     /// Addresses of this member for the others, separated by commas.
     pub(crate) address: String,
-    pub(crate) way: Way,
+    pub(crate) way: EntryMethod,
 }
 
 /// The addresses of members, as far as the flags contain them. A member with data uses them, too.
-pub(crate) struct Addresses {
+pub(crate) struct FlagAddresses {
     /// This member; `None` if only the default is known.
     pub(crate) own: Option<String>,
     /// All members.
@@ -24,7 +24,7 @@ pub(crate) struct Addresses {
 }
 
 /// The ways to enter a cluster.
-pub(crate) enum Way {
+pub(crate) enum EntryMethod {
     /// All members bootstrap it.
     Found(Cluster),
     /// A member of the cluster is reached at any of these addresses.
@@ -33,25 +33,25 @@ pub(crate) enum Way {
     Discover(Discovery),
 }
 
-impl Beginning {
-    pub(crate) fn read(given: &Given) -> Result<Self, Unusable> {
+impl StartMode {
+    pub(crate) fn read(given: &FlagValues) -> Result<Self, BadValue> {
         let name = given.text("name");
         let token = given.text("initial-cluster-token");
         let described = described(given)?;
         let address = address(given, described.as_ref())?;
         let discovery = discovery::read(given)?;
         let way = match (given.text("initial-cluster-state"), described, discovery) {
-            ("new", None, None) => Way::Found(Cluster::new(token).member(name, &address)),
-            ("new", Some(cluster), None) => Way::Found(cluster),
-            ("new", None, Some(discovery)) => Way::Discover(discovery),
-            ("existing", Some(cluster), None) => Way::Join(doors(given, &cluster)?),
+            ("new", None, None) => EntryMethod::Found(Cluster::new(token).member(name, &address)),
+            ("new", Some(cluster), None) => EntryMethod::Found(cluster),
+            ("new", None, Some(discovery)) => EntryMethod::Discover(discovery),
+            ("existing", Some(cluster), None) => EntryMethod::Join(join_via(given, &cluster)?),
             ("existing", None, None) => {
                 return Err(
                     given.wrong("initial-cluster", "it must contain the members of the cluster")
                 );
             }
             ("existing", None, Some(dns)) if given.has("discovery-srv") => {
-                Way::Join(doors(given, &discovery::members_in_dns(given, &dns)?)?)
+                EntryMethod::Join(join_via(given, &discovery::members_in_dns(given, &dns)?)?)
             }
             ("existing", _, Some(_)) => {
                 let why = "an existing cluster is joined by --initial-cluster, not discovered";
@@ -66,10 +66,10 @@ impl Beginning {
     }
 }
 
-impl Addresses {
+impl FlagAddresses {
     /// Reads the flags for a member with data. They may be outdated, so errors are only warnings.
-    pub(crate) fn read(given: &Given) -> Self {
-        let ignore = |error: &Unusable| tracing::warn!("{error}; it is ignored");
+    pub(crate) fn read(given: &FlagValues) -> Self {
+        let ignore = |error: &BadValue| tracing::warn!("{error}; it is ignored");
         let flag = "initial-advertise-peer-urls";
         let own = urls(given, flag).inspect_err(ignore).ok().map(|urls| urls.join(","));
         Self {
@@ -79,7 +79,7 @@ impl Addresses {
     }
 }
 
-fn described(given: &Given) -> Result<Option<Cluster>, Unusable> {
+fn described(given: &FlagValues) -> Result<Option<Cluster>, BadValue> {
     let Some(members) = given.some_text("initial-cluster") else { return Ok(None) };
     let cluster = Cluster::parse(members).map_err(|error| given.wrong("initial-cluster", error))?;
     Ok(Some(cluster.with_token(given.text("initial-cluster-token"))))
@@ -87,7 +87,7 @@ fn described(given: &Given) -> Result<Option<Cluster>, Unusable> {
 
 /// Returns the address of this member for the others: its own flag, or its address in the
 /// description of the cluster.
-fn address(given: &Given, described: Option<&Cluster>) -> Result<String, Unusable> {
+fn address(given: &FlagValues, described: Option<&Cluster>) -> Result<String, BadValue> {
     let flag = "initial-advertise-peer-urls";
     let own = urls(given, flag)?;
     let described = described.map(|cluster| cluster.addresses(given.text("name")));
@@ -98,12 +98,12 @@ fn address(given: &Given, described: Option<&Cluster>) -> Result<String, Unusabl
 }
 
 /// Returns the addresses of the other members.
-fn doors(given: &Given, cluster: &Cluster) -> Result<Vec<String>, Unusable> {
+fn join_via(given: &FlagValues, cluster: &Cluster) -> Result<Vec<String>, BadValue> {
     let others = cluster.names().filter(|other| *other != given.text("name"));
-    let doors: Vec<String> =
+    let join_via: Vec<String> =
         others.flat_map(|other| cluster.addresses(other)).map(str::to_owned).collect();
-    if doors.is_empty() {
+    if join_via.is_empty() {
         return Err(given.wrong("initial-cluster", "it contains no existing member"));
     }
-    Ok(doors)
+    Ok(join_via)
 }

@@ -6,15 +6,15 @@ use quorate::Node;
 use quorate_gateway::{AuthSettings, ClientLimits, ConsoleSettings, Gateway, ServiceSet, Tls};
 use tracing::{info, warn};
 
-use crate::failure::Failure;
-use crate::given::{Given, Unusable};
+use crate::failure::ExitError;
+use crate::given::{BadValue, FlagValues};
 use crate::security::warn_of_useless;
-use crate::self_signed::SelfSigned;
+use crate::self_signed::SelfSignedCert;
 use crate::settings::Settings;
 use crate::urls::{client_urls, listened_at};
 
 /// The flags about clients.
-pub(crate) struct Clients {
+pub(crate) struct ClientFlags {
     addresses: Vec<(ServiceSet, String)>,
     tls: Option<Tls>,
     hosts: Vec<String>,
@@ -22,19 +22,19 @@ pub(crate) struct Clients {
     limits: ClientLimits,
     has_v2: bool,
     has_json: bool,
-    self_signed: Option<SelfSigned>,
+    self_signed: Option<SelfSignedCert>,
     ping_interval_min: Duration,
     learners_max: usize,
     auth: AuthSettings,
     console: Option<ConsoleSettings>,
 }
 
-impl Clients {
-    pub(crate) fn read(given: &Given, settings: &Settings) -> Result<Self, Unusable> {
+impl ClientFlags {
+    pub(crate) fn read(given: &FlagValues, settings: &Settings) -> Result<Self, BadValue> {
         let addresses = addresses(given)?;
         let urls = [given.list("listen-client-urls"), settings.client_urls.clone()].concat();
         let signs_itself = given.parse("auto-tls")? && !given.has("cert-file");
-        let self_signed = signs_itself.then(|| SelfSigned::new(&settings.folder, &urls));
+        let self_signed = signs_itself.then(|| SelfSignedCert::new(&settings.folder, &urls));
         let tls = tls(given, self_signed.as_ref())?;
         if tls.is_none() && addresses.iter().any(|(_, url)| url.contains("s://")) {
             return Err(given.wrong("listen-client-urls", "https needs --cert-file and --key-file"));
@@ -56,7 +56,7 @@ impl Clients {
     }
 
     /// Starts the server for clients of the member.
-    pub(crate) fn serve(&self, node: &Node) -> Result<Gateway, Failure> {
+    pub(crate) fn serve(&self, node: &Node) -> Result<Gateway, ExitError> {
         if let Some(self_signed) = &self.self_signed {
             self_signed.create().map_err(quorate_gateway::ListenError::Certificates)?;
         }
@@ -96,7 +96,7 @@ impl Clients {
 }
 
 /// Returns the addresses to listen at, and the protocols of each.
-fn addresses(given: &Given) -> Result<Vec<(ServiceSet, String)>, Unusable> {
+fn addresses(given: &FlagValues) -> Result<Vec<(ServiceSet, String)>, BadValue> {
     let http = client_urls(given, "listen-client-http-urls")?;
     // As with etcd, separate addresses for HTTP mean that the other ones serve gRPC only.
     let offer = if http.is_empty() { ServiceSet::Everything } else { ServiceSet::Grpc };
@@ -113,7 +113,7 @@ fn addresses(given: &Given) -> Result<Vec<(ServiceSet, String)>, Unusable> {
 }
 
 /// Returns the settings of the console, if it is enabled.
-fn console(given: &Given) -> Result<Option<ConsoleSettings>, Unusable> {
+fn console(given: &FlagValues) -> Result<Option<ConsoleSettings>, BadValue> {
     let is_enabled: bool = given.parse("enable-console")?;
     let is_set = |name| match given.parse(name)? {
         true if !is_enabled => Err(given.wrong(name, "--enable-console is missing")),
@@ -130,12 +130,12 @@ fn console(given: &Given) -> Result<Option<ConsoleSettings>, Unusable> {
 }
 
 /// Returns the items of a list; none if it contains a star, which stands for all.
-fn unless_all(given: &Given, name: &str) -> Vec<String> {
+fn unless_all(given: &FlagValues, name: &str) -> Vec<String> {
     Some(given.list(name)).filter(|list| !list.iter().any(|it| it == "*")).unwrap_or_default()
 }
 
 /// Returns the limits. Intervals have the lower bounds that they have in etcd.
-fn limits(given: &Given) -> Result<ClientLimits, Unusable> {
+fn limits(given: &FlagValues) -> Result<ClientLimits, BadValue> {
     let ping = |name| {
         given
             .duration(name)
@@ -154,7 +154,7 @@ fn limits(given: &Given) -> Result<ClientLimits, Unusable> {
 }
 
 /// Returns the certificates for clients, if there are any.
-fn tls(given: &Given, self_signed: Option<&SelfSigned>) -> Result<Option<Tls>, Unusable> {
+fn tls(given: &FlagValues, self_signed: Option<&SelfSignedCert>) -> Result<Option<Tls>, BadValue> {
     let asks_for_certificates: bool = given.parse("client-cert-auth")?;
     let is_plain = given.list("listen-client-urls").iter().any(|url| url.starts_with("http://"));
     if asks_for_certificates && is_plain {

@@ -3,13 +3,13 @@
 use std::io;
 
 use quorate::Cluster;
-use quorate::discovery::{Credentials, Discovery, Newcomer, Registration};
+use quorate::discovery::{Credentials, Discovery, JoiningMember, Registration};
 use quorate::settings::Limits;
 
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 
 /// Returns the discovery service for the other members.
-pub(crate) fn read(given: &Given) -> Result<Option<Discovery>, Unusable> {
+pub(crate) fn read(given: &FlagValues) -> Result<Option<Discovery>, BadValue> {
     let flags = ["discovery", "discovery-token", "discovery-srv"];
     let mut ways = flags.into_iter().filter(|flag| given.some_text(flag).is_some());
     let Some(way) = ways.next() else { return Ok(None) };
@@ -30,7 +30,7 @@ pub(crate) fn read(given: &Given) -> Result<Option<Discovery>, Unusable> {
     }))
 }
 
-fn by_token(given: &Given, token: &str) -> Result<Discovery, Unusable> {
+fn by_token(given: &FlagValues, token: &str) -> Result<Discovery, BadValue> {
     let has_certificates = given.has("discovery-cacert") || given.has("discovery-cert");
     let is_plain = given.parse("discovery-insecure-transport")? && !has_certificates;
     let mut endpoints = given.list("discovery-endpoints");
@@ -46,7 +46,7 @@ fn by_token(given: &Given, token: &str) -> Result<Discovery, Unusable> {
     Ok(if timeout.is_zero() { discovery } else { discovery.request_timeout(timeout) })
 }
 
-fn credentials(given: &Given) -> Result<Credentials, Unusable> {
+fn credentials(given: &FlagValues) -> Result<Credentials, BadValue> {
     let mut credentials = Credentials::default();
     if let Some(authorities) = given.some_text("discovery-cacert") {
         credentials = credentials.trusting(authorities);
@@ -65,22 +65,25 @@ fn credentials(given: &Given) -> Result<Credentials, Unusable> {
 }
 
 /// Returns the members that the SRV records name, for a member that joins them.
-pub(crate) fn members_in_dns(given: &Given, discovery: &Discovery) -> Result<Cluster, Unusable> {
-    let newcomer = Newcomer {
+pub(crate) fn members_in_dns(
+    given: &FlagValues,
+    discovery: &Discovery,
+) -> Result<Cluster, BadValue> {
+    let joiner = JoiningMember {
         name: given.text("name"),
         urls: &given.list("initial-advertise-peer-urls"),
         id: String::new(),
         size_max: Limits::MEMBERS_MAX,
-        registration: &mut Unregistered,
+        registration: &mut NoRegistration,
     };
-    let members = discovery.find(newcomer).map_err(|error| given.wrong("discovery-srv", error))?;
+    let members = discovery.find(joiner).map_err(|error| given.wrong("discovery-srv", error))?;
     Cluster::parse(&members).map_err(|error| given.wrong("discovery-srv", error))
 }
 
 /// Members do not register in the DNS.
-struct Unregistered;
+struct NoRegistration;
 
-impl Registration for Unregistered {
+impl Registration for NoRegistration {
     fn is_begun(&mut self, _id: &str) -> bool {
         false
     }

@@ -9,13 +9,13 @@ use quorate::repair::RepairError;
 use quorate_gateway::ListenError;
 use thiserror::Error;
 
-use crate::given::Unusable;
+use crate::given::BadValue;
 
 /// An error that ends the program.
 #[derive(Debug, Error)]
-pub(crate) enum Failure {
+pub(crate) enum ExitError {
     #[error(transparent)]
-    Unusable(#[from] Unusable),
+    Unusable(#[from] BadValue),
     #[error("the member cannot start")]
     Open(#[from] OpenError),
     #[error("cannot serve clients")]
@@ -32,7 +32,7 @@ pub(crate) enum Failure {
     },
 }
 
-impl Failure {
+impl ExitError {
     /// Returns the error and its causes, in one line.
     pub(crate) fn describe(&self) -> String {
         let mut text = self.to_string();

@@ -6,7 +6,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, Span};
 
 /// One value of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct FileEntry {
     /// Name of the flag with the same meaning.
     pub(crate) name: String,
     /// Text of the value; items of a list are separated by commas.
@@ -16,9 +16,9 @@ pub(crate) struct Entry {
 }
 
 /// Reads a file with one mapping, which may contain nested mappings for groups of flags.
-pub(crate) fn read(text: &str) -> Result<Vec<Entry>, String> {
+pub(crate) fn read(text: &str) -> Result<Vec<FileEntry>, String> {
     let events = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-    let mut reading = Reading { events, entries: Vec::new(), anchors: BTreeMap::new() };
+    let mut reading = YamlReader { events, entries: Vec::new(), anchors: BTreeMap::new() };
     loop {
         match reading.next()? {
             (Event::StreamStart | Event::DocumentStart(_), _) => {}
@@ -31,14 +31,14 @@ pub(crate) fn read(text: &str) -> Result<Vec<Entry>, String> {
     }
 }
 
-struct Reading<'a> {
+struct YamlReader<'a> {
     events: Parser<'a, saphyr_parser::StrInput<'a>>,
-    entries: Vec<Entry>,
+    entries: Vec<FileEntry>,
     /// The values that aliases can refer to.
     anchors: BTreeMap<usize, String>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> YamlReader<'a> {
     fn next(&mut self) -> Result<(Event<'a>, usize), String> {
         let next = self.events.next().ok_or("the file ends too early")?;
         let (event, span): (_, Span) = next.map_err(|error| error.to_string())?;
@@ -54,7 +54,7 @@ impl<'a> Reading<'a> {
                 (_, line) => return Err(format!("line {line}: expected the name of a setting")),
             };
             let text = self.value(&name, depth)?.unwrap_or_default();
-            self.entries.push(Entry { name: flag_name(&name).to_owned(), text, line });
+            self.entries.push(FileEntry { name: flag_name(&name).to_owned(), text, line });
         }
     }
 

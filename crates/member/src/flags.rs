@@ -7,12 +7,12 @@ pub(crate) struct Flag {
     pub(crate) name: &'static str,
     /// Its default. `true` and `false` mark a switch, which needs no value.
     pub(crate) default: &'static str,
-    pub(crate) meaning: Meaning,
+    pub(crate) meaning: FlagEffect,
 }
 
 /// The effect of a flag.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Meaning {
+pub(crate) enum FlagEffect {
     /// It is supported; the text explains it.
     Heeded(&'static str),
     /// It is accepted for compatibility with etcd, but has no effect; the text says why.
@@ -29,15 +29,15 @@ pub(crate) struct Section {
 }
 
 const fn flag(name: &'static str, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, default, meaning: Meaning::Heeded(help) }
+    Flag { name, default, meaning: FlagEffect::Heeded(help) }
 }
 
 const fn without(name: &'static str, default: &'static str, reason: &'static str) -> Flag {
-    Flag { name, default, meaning: Meaning::Without(reason) }
+    Flag { name, default, meaning: FlagEffect::Without(reason) }
 }
 
 const fn fixed(name: &'static str, default: &'static str, reason: &'static str) -> Flag {
-    Flag { name, default, meaning: Meaning::Fixed(reason) }
+    Flag { name, default, meaning: FlagEffect::Fixed(reason) }
 }
 
 impl Flag {

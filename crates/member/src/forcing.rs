@@ -4,18 +4,18 @@ use quorate::repair::{ForcedCluster, Forcing, RepairError, force_new_cluster_onc
 use quorate::{Cluster, ClusterId, Config};
 use tracing::warn;
 
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 
 /// The request of the flag.
-pub(crate) struct Force {
+pub(crate) struct ForceRequest {
     config: Config,
     /// The old cluster; `None` if it must be one that was not forced itself.
     cluster: Option<ClusterId>,
 }
 
-impl Force {
+impl ForceRequest {
     /// Returns the request of the flag, if it is set. `config` is that of the member.
-    pub(crate) fn read(given: &Given, config: &Config) -> Result<Option<Self>, Unusable> {
+    pub(crate) fn read(given: &FlagValues, config: &Config) -> Result<Option<Self>, BadValue> {
         let cluster = match given.text(FLAG) {
             "false" => return Ok(None),
             "true" => None,

@@ -8,12 +8,12 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::file;
-use crate::flags::{self, Flag, Meaning};
+use crate::flags::{self, Flag, FlagEffect};
 
 /// Values by the names of their flags, all of which are known.
 #[derive(Debug, Default)]
-pub(crate) struct Given {
-    values: BTreeMap<&'static str, Value>,
+pub(crate) struct FlagValues {
+    values: BTreeMap<&'static str, FlagValue>,
     /// Whether the values come from a configuration file.
     pub(crate) is_from_file: bool,
     /// Warnings that are logged when the program starts.
@@ -21,32 +21,32 @@ pub(crate) struct Given {
 }
 
 #[derive(Clone, Debug)]
-struct Value {
+struct FlagValue {
     text: String,
     /// Where it was set, for messages.
-    place: String,
+    location: String,
 }
 
 /// The requested action.
 #[derive(Debug)]
-pub(crate) enum Request {
+pub(crate) enum Invocation {
     Help,
     Version,
-    Run(Given),
+    Run(FlagValues),
 }
 
 /// The error about an invalid value.
 #[derive(Clone, PartialEq, Eq, Error, Debug)]
 #[error("{0}")]
-pub(crate) struct Unusable(pub(crate) String);
+pub(crate) struct BadValue(pub(crate) String);
 
-impl Given {
+impl FlagValues {
     /// Reads all values. The command line overrides the environment; if there is a configuration
     /// file, only that counts, as with etcd.
     pub(crate) fn read(
         arguments: impl Iterator<Item = String>,
         environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Request, Unusable> {
+    ) -> Result<Invocation, BadValue> {
         let mut given = Self::default();
         let mut config_file = None;
         for (name, text) in environment {
@@ -63,8 +63,8 @@ impl Given {
         while let Some(argument) = arguments.next() {
             let (name, text) = split(&argument)?;
             match name {
-                "help" | "h" => return Ok(Request::Help),
-                "version" => return Ok(Request::Version),
+                "help" | "h" => return Ok(Invocation::Help),
+                "version" => return Ok(Invocation::Version),
                 _ => {}
             }
             let flag = flags::find(name);
@@ -72,7 +72,7 @@ impl Given {
                 Some(text) => text.to_owned(),
                 None if flag.is_some_and(Flag::is_switch) => "true".to_owned(),
                 None if flag.is_some() || name == "config-file" => {
-                    arguments.next().ok_or_else(|| Unusable(format!("--{name} needs a value")))?
+                    arguments.next().ok_or_else(|| BadValue(format!("--{name} needs a value")))?
                 }
                 None => return Err(unknown(name)),
             };
@@ -83,27 +83,27 @@ impl Given {
             }
         }
         match config_file.filter(|path| !path.is_empty()) {
-            Some(path) => Self::of_file(&PathBuf::from(path), &given).map(Request::Run),
-            None => Ok(Request::Run(given)),
+            Some(path) => Self::of_file(&PathBuf::from(path), &given).map(Invocation::Run),
+            None => Ok(Invocation::Run(given)),
         }
     }
 
     /// Reads the values of a configuration file. The other values in `beside` are ignored with a
     /// warning.
-    fn of_file(path: &std::path::Path, beside: &Self) -> Result<Self, Unusable> {
+    fn of_file(path: &std::path::Path, beside: &Self) -> Result<Self, BadValue> {
         let text = std::fs::read_to_string(path)
-            .map_err(|error| Unusable(format!("cannot read {}: {error}", path.display())))?;
+            .map_err(|error| BadValue(format!("cannot read {}: {error}", path.display())))?;
         let mut given = Self { is_from_file: true, ..Self::default() };
-        for Value { place, .. } in beside.values.values() {
-            let warning = format!("{place} is ignored, because there is a configuration file");
+        for FlagValue { location, .. } in beside.values.values() {
+            let warning = format!("{location} is ignored, because there is a configuration file");
             given.warnings.push(warning);
         }
         for entry in file::read(&text).map_err(|what| at(path, what))? {
-            let place = format!("{}:{} ({})", path.display(), entry.line, entry.name);
+            let location = format!("{}:{} ({})", path.display(), entry.line, entry.name);
             match flags::find(&entry.name) {
-                Some(flag) => given.set(flag, entry.text, place)?,
+                Some(flag) => given.set(flag, entry.text, location)?,
                 None if entry.text.is_empty() => {}
-                None => given.warnings.push(format!("{place} is unknown, and has no effect")),
+                None => given.warnings.push(format!("{location} is unknown, and has no effect")),
             }
         }
         Ok(given)
@@ -111,7 +111,7 @@ impl Given {
 
     /// Stores the value of a flag. An empty one counts as not given: templates of files and scripts
     /// often contain empty values.
-    fn set(&mut self, flag: &'static Flag, text: String, place: String) -> Result<(), Unusable> {
+    fn set(&mut self, flag: &'static Flag, text: String, location: String) -> Result<(), BadValue> {
         if text.is_empty() {
             return Ok(());
         }
@@ -121,16 +121,16 @@ impl Given {
         };
         let is_default = text == flag.default;
         match flag.meaning {
-            Meaning::Heeded(_) => {
-                self.values.insert(flag.name, Value { text, place });
+            FlagEffect::Heeded(_) => {
+                self.values.insert(flag.name, FlagValue { text, location });
             }
-            Meaning::Without(reason) if !is_default => {
-                self.warnings.push(format!("{place} has no effect: {reason}"));
+            FlagEffect::Without(reason) if !is_default => {
+                self.warnings.push(format!("{location} has no effect: {reason}"));
             }
-            Meaning::Fixed(reason) if !is_default => {
-                return Err(Unusable(format!("{place} cannot be {text:?}: {reason}")));
+            FlagEffect::Fixed(reason) if !is_default => {
+                return Err(BadValue(format!("{location} cannot be {text:?}: {reason}")));
             }
-            Meaning::Without(_) | Meaning::Fixed(_) => {}
+            FlagEffect::Without(_) | FlagEffect::Fixed(_) => {}
         }
         Ok(())
     }
@@ -152,9 +152,9 @@ impl Given {
     }
 
     /// Returns the texts of two flags that are needed together, or `None` if neither is given.
-    pub(crate) fn both(&self, one: &str, other: &str) -> Result<Option<(&str, &str)>, Unusable> {
+    pub(crate) fn both(&self, one: &str, other: &str) -> Result<Option<(&str, &str)>, BadValue> {
         if self.has(one) != self.has(other) {
-            return Err(Unusable(format!("--{one} and --{other} are needed together")));
+            return Err(BadValue(format!("--{one} and --{other} are needed together")));
         }
         Ok(self.some_text(one).zip(self.some_text(other)))
     }
@@ -167,7 +167,7 @@ impl Given {
     }
 
     /// Returns the value of a number or switch.
-    pub(crate) fn parse<T>(&self, name: &str) -> Result<T, Unusable>
+    pub(crate) fn parse<T>(&self, name: &str) -> Result<T, BadValue>
     where
         T: std::str::FromStr<Err: Display>,
     {
@@ -175,7 +175,7 @@ impl Given {
     }
 
     /// Returns a time such as `10m` or `1h30m`; a number without a unit counts `unit`.
-    pub(crate) fn time(&self, name: &str, unit: Duration) -> Result<Duration, Unusable> {
+    pub(crate) fn time(&self, name: &str, unit: Duration) -> Result<Duration, BadValue> {
         let text = self.text(name);
         if let Ok(count) = text.parse::<u32>() {
             return Ok(unit.saturating_mul(count));
@@ -184,7 +184,7 @@ impl Given {
     }
 
     /// Returns a duration. In a file, a number without a unit counts nanoseconds, as with etcd.
-    pub(crate) fn duration(&self, name: &str) -> Result<Duration, Unusable> {
+    pub(crate) fn duration(&self, name: &str) -> Result<Duration, BadValue> {
         match self.text(name).parse() {
             Ok(nanos) if self.is_from_file => Ok(Duration::from_nanos(nanos)),
             _ => self.time(name, Duration::from_secs(1)),
@@ -192,13 +192,13 @@ impl Given {
     }
 
     /// Returns a duration that was given and is not 0, which etcd takes for its default.
-    pub(crate) fn some_duration(&self, name: &str) -> Result<Option<Duration>, Unusable> {
+    pub(crate) fn some_duration(&self, name: &str) -> Result<Option<Duration>, BadValue> {
         Ok(Some(self.duration(name)?).filter(|time| self.has(name) && !time.is_zero()))
     }
 
     /// Returns a limit, where 0 stands for the default. etcd allows any number, and people write
     /// huge ones for "no limit", so a number above `max` is reduced with a warning.
-    pub(crate) fn limit(&self, name: &str, max: u32) -> Result<u32, Unusable> {
+    pub(crate) fn limit(&self, name: &str, max: u32) -> Result<u32, BadValue> {
         match u32::try_from(self.parse::<u64>(name)?) {
             Ok(0) => Self::default().parse(name),
             Ok(limit) if limit <= max => Ok(limit),
@@ -210,9 +210,10 @@ impl Given {
     }
 
     /// Returns the error for an invalid value of a flag.
-    pub(crate) fn wrong(&self, name: &str, why: impl Display) -> Unusable {
-        let place = self.values.get(name).map_or_else(|| format!("--{name}"), |v| v.place.clone());
-        Unusable(format!("{place} cannot be {:?}: {why}", self.text(name)))
+    pub(crate) fn wrong(&self, name: &str, why: impl Display) -> BadValue {
+        let location =
+            self.values.get(name).map_or_else(|| format!("--{name}"), |v| v.location.clone());
+        BadValue(format!("{location} cannot be {:?}: {why}", self.text(name)))
     }
 }
 
@@ -226,32 +227,32 @@ pub(crate) fn switch(text: &str) -> Option<bool> {
 }
 
 /// Splits `--name=value` or `--name` into name and value; one dash is enough.
-fn split(argument: &str) -> Result<(&str, Option<&str>), Unusable> {
+fn split(argument: &str) -> Result<(&str, Option<&str>), BadValue> {
     let rest = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
     let Some(rest) = rest.filter(|rest| !rest.is_empty()) else {
-        return Err(Unusable(format!("unexpected {argument:?}: flags begin with --")));
+        return Err(BadValue(format!("unexpected {argument:?}: flags begin with --")));
     };
     Ok(rest.split_once('=').map_or((rest, None), |(name, value)| (name, Some(value))))
 }
 
-fn unknown(name: &str) -> Unusable {
-    Unusable(format!("unknown flag --{name}"))
+fn unknown(name: &str) -> BadValue {
+    BadValue(format!("unknown flag --{name}"))
 }
 
-fn at(path: &std::path::Path, what: impl Display) -> Unusable {
-    Unusable(format!("{}: {what}", path.display()))
+fn at(path: &std::path::Path, what: impl Display) -> BadValue {
+    BadValue(format!("{}: {what}", path.display()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Given, String> {
+    fn read(arguments: &[&str], environment: &[(&str, &str)]) -> Result<FlagValues, String> {
         let arguments = ["member"].iter().chain(arguments).map(|text| (*text).to_owned());
         let environment =
             environment.iter().map(|(name, text)| (name.to_string(), text.to_string()));
-        match Given::read(arguments, environment).map_err(|error| error.to_string())? {
-            Request::Run(given) => Ok(given),
+        match FlagValues::read(arguments, environment).map_err(|error| error.to_string())? {
+            Invocation::Run(given) => Ok(given),
             other => Err(format!("{other:?}")),
         }
     }
@@ -335,7 +336,7 @@ mod tests {
             "unknown: {name: x, list: [{a: b}]}",
         ];
         std::fs::write(&file, lines.join("\r\n")).expect("it can be written");
-        let given = Given::of_file(file.path(), &Given::default()).expect("it is good");
+        let given = FlagValues::of_file(file.path(), &FlagValues::default()).expect("it is good");
         assert_eq!(given.duration("grpc-keepalive-timeout"), Ok(Duration::from_secs(20)));
         for (name, expected) in [
             ("peer-cert-file", "a.pem"),

@@ -1,7 +1,7 @@
 //! The output of `--help`.
 
 use crate::failure::EXIT_STATUS;
-use crate::flags::{Flag, Meaning, SECTIONS};
+use crate::flags::{Flag, FlagEffect, SECTIONS};
 
 const BEGINNING: &str = "\
 One member of a Quorate cluster.
@@ -23,8 +23,10 @@ pub(crate) fn text() -> String {
         text += &format!("\n{}:\n", section.title);
         for flag in section.flags {
             match flag.meaning {
-                Meaning::Heeded(help) => text += &describe(flag, help),
-                Meaning::Without(reason) | Meaning::Fixed(reason) => without.push((flag, reason)),
+                FlagEffect::Heeded(help) => text += &describe(flag, help),
+                FlagEffect::Without(reason) | FlagEffect::Fixed(reason) => {
+                    without.push((flag, reason))
+                }
             }
         }
     }

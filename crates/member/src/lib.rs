@@ -28,17 +28,17 @@ use std::process::ExitCode;
 
 use quorate::{COMMANDS_VERSION, STATE_FORMAT};
 
-use failure::Failure;
-use given::{Given, Request};
+use failure::ExitError;
+use given::{FlagValues, Invocation};
 
 /// Runs the program with a command line, whose first argument is ignored.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    let output = match Given::read(arguments.map(text), variables) {
-        Ok(Request::Help) => help::text(),
-        Ok(Request::Version) => format!("member {}\n", version()),
-        Ok(Request::Run(given)) => {
+    let output = match FlagValues::read(arguments.map(text), variables) {
+        Ok(Invocation::Help) => help::text(),
+        Ok(Invocation::Version) => format!("member {}\n", version()),
+        Ok(Invocation::Run(given)) => {
             return run::run(&given).map_or_else(|f| fail(&f), |()| ExitCode::SUCCESS);
         }
         Err(unusable) => return fail(&unusable.into()),
@@ -59,7 +59,7 @@ pub fn version() -> String {
     format!("{release}\ncluster version: {COMMANDS_VERSION}\nstate format: {STATE_FORMAT}")
 }
 
-fn fail(failure: &Failure) -> ExitCode {
+fn fail(failure: &ExitError) -> ExitCode {
     let _ = writeln!(io::stderr(), "member: {} (see --help)", failure.describe());
     failure.exit_code()
 }

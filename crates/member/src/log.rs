@@ -8,10 +8,10 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Layer, Registry};
 
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 
 /// Begins to write events of `tracing`.
-pub(crate) fn begin(given: &Given) -> Result<(), Unusable> {
+pub(crate) fn begin(given: &FlagValues) -> Result<(), BadValue> {
     let level = match &given.text("log-level").to_lowercase()[..] {
         "debug" => Level::DEBUG,
         "info" => Level::INFO,
@@ -41,9 +41,9 @@ pub(crate) fn begin(given: &Given) -> Result<(), Unusable> {
 
 /// Returns a layer that writes lines to a standard stream or a file.
 fn text_layer(
-    given: &Given,
+    given: &FlagValues,
     output: &str,
-) -> Result<Box<dyn Layer<Registry> + Send + Sync>, Unusable> {
+) -> Result<Box<dyn Layer<Registry> + Send + Sync>, BadValue> {
     let (writer, has_colors) = match output {
         "default" | "stderr" => (BoxMakeWriter::new(io::stderr), io::stderr().is_terminal()),
         "stdout" => (BoxMakeWriter::new(io::stdout), io::stdout().is_terminal()),

@@ -10,33 +10,33 @@ use quorate::{Node, descriptors};
 use sd_notify::NotifyState;
 use tracing::{info, warn};
 
-use crate::clients::Clients;
-use crate::failure::Failure;
-use crate::given::Given;
+use crate::clients::ClientFlags;
+use crate::failure::ExitError;
+use crate::given::FlagValues;
 use crate::settings::Settings;
 use crate::{forcing, log, signals};
 
 /// An event that ends a running member.
-pub(crate) enum Event {
+pub(crate) enum StopEvent {
     Signal(i32),
     Stopped(StopCause),
 }
 
 /// Runs the member until a signal arrives or it stops by itself.
-pub(crate) fn run(given: &Given) -> Result<(), Failure> {
+pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
     log::begin(given)?;
     // Like programs in Go: clients and stores need more open files than the usual limit permits.
     if let Err(error) = descriptors::raise_limit() {
         warn!(%error, "cannot raise the limit of open files");
     }
     let settings = Settings::read(given)?;
-    let clients = Clients::read(given, &settings)?;
+    let clients = ClientFlags::read(given, &settings)?;
     given.warnings.iter().for_each(|warning| warn!("{warning}"));
     let (sender, events) = mpsc::channel();
     // Installed before the member opens, so that no signal is lost during that time.
     let discovery = settings.discovery.clone();
     let interrupt = move || discovery.iter().for_each(Discovery::cancel);
-    signals::tell(sender.clone(), interrupt).map_err(system("cannot wait for signals"))?;
+    signals::notify(sender.clone(), interrupt).map_err(system("cannot wait for signals"))?;
     if let Some(force) = &settings.force
         && let Some(plan) = force.plan()?
     {
@@ -57,10 +57,10 @@ pub(crate) fn run(given: &Given) -> Result<(), Failure> {
     watch(&node, sender).map_err(system("cannot start a thread"))?;
     let event = events.recv().expect("the threads that send live as long as the member");
     // This notifies the service manager of the process, if there is one.
-    let _told = sd_notify::notify(&[NotifyState::Stopping]);
+    let _result = sd_notify::notify(&[NotifyState::Stopping]);
     match event {
-        Event::Stopped(cause) => Err(Failure::Stopped(cause)),
-        Event::Signal(signal) => {
+        StopEvent::Stopped(cause) => Err(ExitError::Stopped(cause)),
+        StopEvent::Signal(signal) => {
             gateway.close();
             info!(signal, "closing the member; another signal ends it at once");
             if let Err(error) = node.close().wait() {
@@ -72,12 +72,12 @@ pub(crate) fn run(given: &Given) -> Result<(), Failure> {
 }
 
 /// Waits for the end of the member, and notifies the service manager when it is ready.
-fn watch(node: &Node, sender: Sender<Event>) -> io::Result<()> {
+fn watch(node: &Node, sender: Sender<StopEvent>) -> io::Result<()> {
     let stopped = node.on_stop();
     thread::Builder::new().name("stop".to_owned()).spawn(move || {
         if let Ok(cause) = stopped.wait() {
             // The receiver is gone once a signal has arrived.
-            let _sent = sender.send(Event::Stopped(cause));
+            let _sent = sender.send(StopEvent::Stopped(cause));
         }
     })?;
     let ready = node.on_ready();
@@ -85,13 +85,13 @@ fn watch(node: &Node, sender: Sender<Event>) -> io::Result<()> {
         // On an error the member has stopped, which the other thread reports.
         if ready.wait().is_ok() {
             info!("the member is ready");
-            let _told = sd_notify::notify(&[NotifyState::Ready]);
+            let _result = sd_notify::notify(&[NotifyState::Ready]);
         }
     })?;
     Ok(())
 }
 
-fn system(what: &str) -> impl FnOnce(io::Error) -> Failure {
+fn system(what: &str) -> impl FnOnce(io::Error) -> ExitError {
     let what = what.to_owned();
-    |source| Failure::System { what, source }
+    |source| ExitError::System { what, source }
 }

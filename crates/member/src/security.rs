@@ -6,11 +6,11 @@ use quorate::Security;
 use quorate::transport::tcp::{Pem, Tls, TlsConfig};
 use tracing::warn;
 
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 
 /// Returns the security between members. Their URLs must match it; the initial ones only if the
 /// data folder is new.
-pub(crate) fn between_members(given: &Given, is_new: bool) -> Result<Security, Unusable> {
+pub(crate) fn between_members(given: &FlagValues, is_new: bool) -> Result<Security, BadValue> {
     let has_certificate = given.has("peer-cert-file") || given.has("peer-key-file");
     let makes_certificates = given.parse("peer-auto-tls")?;
     let security = match (has_certificate, makes_certificates) {
@@ -43,13 +43,13 @@ pub(crate) fn between_members(given: &Given, is_new: bool) -> Result<Security, U
 }
 
 /// Warns about flags that restrict access, but have no effect without `certificate`.
-pub(crate) fn warn_of_useless(given: &Given, certificate: &str, flags: &[&str]) {
+pub(crate) fn warn_of_useless(given: &FlagValues, certificate: &str, flags: &[&str]) {
     for flag in flags.iter().filter(|flag| given.has(flag)) {
         warn!("--{flag} is ignored, and does not restrict access: {certificate} is missing");
     }
 }
 
-fn shared_secret(given: &Given) -> Result<Security, Unusable> {
+fn shared_secret(given: &FlagValues) -> Result<Security, BadValue> {
     let token = "initial-cluster-token";
     if given.text(token).len() < SECRET_SIZE_MIN {
         let why = "with --peer-auto-tls it is the secret of the cluster: at least 16 random bytes";
@@ -64,10 +64,10 @@ fn shared_secret(given: &Given) -> Result<Security, Unusable> {
     Ok(Security::shared_secret(given.text(token)))
 }
 
-fn certificates(given: &Given) -> Result<Security, Unusable> {
+fn certificates(given: &FlagValues) -> Result<Security, BadValue> {
     let file = |flag| match given.some_text(flag) {
         Some(path) => Ok(Pem::File(PathBuf::from(path))),
-        None => Err(Unusable(format!("--{flag} is missing: it authenticates the members"))),
+        None => Err(BadValue(format!("--{flag} is missing: it authenticates the members"))),
     };
     let names = [given.list("peer-cert-allowed-cn"), given.list("peer-cert-allowed-hostname")];
     let mut tls = Tls::new(TlsConfig {

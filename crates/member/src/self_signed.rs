@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use crate::urls::host_and_port;
 
 /// A self-signed certificate in the data folder, at the place where etcd keeps it.
-pub(crate) struct SelfSigned {
+pub(crate) struct SelfSignedCert {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
     folder: PathBuf,
     hosts: Vec<String>,
 }
 
-impl SelfSigned {
+impl SelfSignedCert {
     /// Describes a certificate for the hosts of `urls`.
     pub(crate) fn new(data: &Path, urls: &[String]) -> Self {
         let folder = data.join("fixtures/client");

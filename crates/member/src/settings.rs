@@ -8,10 +8,10 @@ use quorate::settings::{AutoCompaction, Limits};
 use quorate::{ByteSize, Config, Node, OpenError};
 use tracing::warn;
 
-use crate::beginning::{Addresses, Beginning, Way};
+use crate::beginning::{EntryMethod, FlagAddresses, StartMode};
 use crate::discovery::members_in_dns;
-use crate::forcing::Force;
-use crate::given::{Given, Unusable, switch};
+use crate::forcing::ForceRequest;
+use crate::given::{BadValue, FlagValues, switch};
 use crate::security;
 use crate::urls::{advertised_to_clients, host_and_port, listened_at, urls};
 
@@ -21,17 +21,17 @@ pub(crate) struct Settings {
     /// The advertised URLs for clients.
     pub(crate) client_urls: Vec<String>,
     /// The new cluster to force, if requested.
-    pub(crate) force: Option<Force>,
+    pub(crate) force: Option<ForceRequest>,
     config: Config,
     /// Members of the cluster to join, any of which can accept the join request. Empty if this
     /// member bootstraps a cluster.
-    doors: Vec<String>,
+    join_via: Vec<String>,
     /// The discovery of the other members, if requested.
     pub(crate) discovery: Option<Discovery>,
 }
 
 impl Settings {
-    pub(crate) fn read(given: &Given) -> Result<Self, Unusable> {
+    pub(crate) fn read(given: &FlagValues) -> Result<Self, BadValue> {
         let name = given.text("name");
         let folder = given
             .some_text("data-dir")
@@ -47,15 +47,15 @@ impl Settings {
         let listen: Vec<&str> = listen.iter().filter_map(|url| host_and_port(url).ok()).collect();
         let config =
             config.client_urls(client_urls.clone()).over_tcp(security).listen(listen.join(","));
-        let force = Force::read(given, &config)?;
-        let doors = Vec::new();
-        let mut settings = Self { folder, client_urls, force, config, doors, discovery: None };
+        let force = ForceRequest::read(given, &config)?;
+        let join_via = Vec::new();
+        let mut settings = Self { folder, client_urls, force, config, join_via, discovery: None };
         // An existing folder belongs to a cluster; the flags can only add present addresses of
         // members.
         if !is_new {
-            settings.find_members(Addresses::read(given));
+            settings.find_members(FlagAddresses::read(given));
         } else {
-            settings.begin(given, Beginning::read(given)?)?;
+            settings.begin(given, StartMode::read(given)?)?;
         }
         Ok(settings)
     }
@@ -63,8 +63,8 @@ impl Settings {
     /// Bootstraps a cluster, joins one, or continues with the existing data.
     pub(crate) fn open(&self) -> Result<Node, OpenError> {
         let mut refused = None;
-        for door in &self.doors {
-            match Node::open(self.config.clone().join(door)) {
+        for address in &self.join_via {
+            match Node::open(self.config.clone().join(address)) {
                 Err(error @ OpenError::NotTakenIn { .. }) => {
                     warn!(error = &error as &dyn std::error::Error, "cannot join");
                     refused = Some(error);
@@ -77,8 +77,8 @@ impl Settings {
 
     /// Makes the member use the addresses of the flags. Flags from its first start may be outdated
     /// and must not prevent later ones, so invalid values only cause a warning.
-    fn find_members(&mut self, addresses: Addresses) {
-        let Addresses { own, members } = addresses;
+    fn find_members(&mut self, addresses: FlagAddresses) {
+        let FlagAddresses { own, members } = addresses;
         if let Some(own) = own {
             self.heed("--initial-advertise-peer-urls", |config| config.at(own));
         }
@@ -95,15 +95,15 @@ impl Settings {
         }
     }
 
-    fn begin(&mut self, given: &Given, beginning: Beginning) -> Result<(), Unusable> {
+    fn begin(&mut self, given: &FlagValues, beginning: StartMode) -> Result<(), BadValue> {
         let config = self.config.clone().at(beginning.address);
         self.config = match beginning.way {
-            Way::Found(cluster) => checked(config.cluster(cluster))?,
-            Way::Join(doors) => {
-                self.doors = doors;
+            EntryMethod::Found(cluster) => checked(config.cluster(cluster))?,
+            EntryMethod::Join(join_via) => {
+                self.join_via = join_via;
                 config
             }
-            Way::Discover(discovery) => {
+            EntryMethod::Discover(discovery) => {
                 if given.has("discovery-srv")
                     && let Ok(cluster) = members_in_dns(given, &discovery)
                 {
@@ -118,15 +118,15 @@ impl Settings {
 }
 
 /// Refuses to bootstrap a cluster whose other members already run in another one.
-fn checked(config: Config) -> Result<Config, Unusable> {
+fn checked(config: Config) -> Result<Config, BadValue> {
     // Other errors of the configuration are reported when the member is opened.
     match config.validate().map(|()| config.check_bootstrap()) {
-        Ok(Err(error)) => Err(Unusable(format!("{error} with --initial-cluster-state existing"))),
+        Ok(Err(error)) => Err(BadValue(format!("{error} with --initial-cluster-state existing"))),
         _ => Ok(config),
     }
 }
 
-fn with_times(given: &Given, mut config: Config) -> Result<Config, Unusable> {
+fn with_times(given: &FlagValues, mut config: Config) -> Result<Config, BadValue> {
     let compacts = crate::given::switch(given.text("compact-when-full"));
     let compacts = compacts.ok_or_else(|| given.wrong("compact-when-full", "not true or false"))?;
     config = config.compact_when_full(compacts);
@@ -154,7 +154,7 @@ fn with_times(given: &Given, mut config: Config) -> Result<Config, Unusable> {
 }
 
 /// Returns the shorter interval of etcd's two comparisons of the members' data, which are one here.
-fn hash_check_interval(given: &Given) -> Result<Option<Duration>, Unusable> {
+fn hash_check_interval(given: &FlagValues) -> Result<Option<Duration>, BadValue> {
     let mut is_frequent = given.parse("experimental-compact-hash-check-enabled")?;
     for gate in given.list("feature-gates") {
         match gate.split_once('=').and_then(|(name, text)| Some((name.trim(), switch(text)?))) {
@@ -171,7 +171,7 @@ fn hash_check_interval(given: &Given) -> Result<Option<Duration>, Unusable> {
     Ok(shortest.map(|interval| interval.max(Duration::from_secs(1))))
 }
 
-fn auto_compaction(given: &Given) -> Result<AutoCompaction, Unusable> {
+fn auto_compaction(given: &FlagValues) -> Result<AutoCompaction, BadValue> {
     let retention = "auto-compaction-retention";
     match given.text("auto-compaction-mode") {
         _ if given.duration(retention).is_ok_and(|time| time.is_zero()) => Ok(AutoCompaction::Off),
@@ -188,7 +188,7 @@ fn auto_compaction(given: &Given) -> Result<AutoCompaction, Unusable> {
     }
 }
 
-fn with_limits(given: &Given, config: Config) -> Result<Config, Unusable> {
+fn with_limits(given: &FlagValues, config: Config) -> Result<Config, BadValue> {
     let limits = Limits {
         request_bytes_max: given.limit("max-request-bytes", 32 << 20)?,
         txn_ops_max: given.limit("max-txn-ops", 65_536)?,
@@ -204,10 +204,10 @@ fn with_limits(given: &Given, config: Config) -> Result<Config, Unusable> {
 
 /// Refuses a folder with data of etcd. Its files would not be damaged, but the member would start
 /// without their data.
-fn refuse_data_of_etcd(folder: &Path) -> Result<(), Unusable> {
+fn refuse_data_of_etcd(folder: &Path) -> Result<(), BadValue> {
     if folder.join("member/snap/db").exists() {
         let folder = folder.display();
-        return Err(Unusable(format!(
+        return Err(BadValue(format!(
             "{folder} contains the data of an etcd server, which cannot be used"
         )));
     }

@@ -8,23 +8,26 @@ use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level;
 
-use crate::run::Event;
+use crate::run::StopEvent;
 
 /// Sends the first signal as an event. The next one has its default effect. `interrupt` is called
 /// at the first one, to end waits while the member opens.
-pub(crate) fn tell(events: Sender<Event>, interrupt: impl Fn() + Send + 'static) -> io::Result<()> {
+pub(crate) fn notify(
+    events: Sender<StopEvent>,
+    interrupt: impl Fn() + Send + 'static,
+) -> io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGQUIT, SIGTERM])?;
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
-        let mut told = false;
+        let mut reported = false;
         for signal in signals.forever() {
-            if told {
+            if reported {
                 // This only returns for signals that do not end a process.
                 let _ended = low_level::emulate_default_handler(signal);
             }
             // The receiver is gone once the member has stopped by itself.
-            let _sent = events.send(Event::Signal(signal));
+            let _sent = events.send(StopEvent::Signal(signal));
             interrupt();
-            told = true;
+            reported = true;
         }
     })?;
     Ok(())

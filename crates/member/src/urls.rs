@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use socket2::{Domain, Socket, Type};
 use tracing::warn;
 
-use crate::given::{Given, Unusable};
+use crate::given::{BadValue, FlagValues};
 
 /// Returns the URLs of a flag.
-pub(crate) fn urls(given: &Given, name: &str) -> Result<Vec<String>, Unusable> {
+pub(crate) fn urls(given: &FlagValues, name: &str) -> Result<Vec<String>, BadValue> {
     let urls = given.list(name);
     for url in &urls {
         host_and_port(url).map_err(|why| given.wrong(name, why))?;
@@ -17,7 +17,7 @@ pub(crate) fn urls(given: &Given, name: &str) -> Result<Vec<String>, Unusable> {
 }
 
 /// Returns the URLs of a flag for clients, which may be those of unix sockets.
-pub(crate) fn client_urls(given: &Given, name: &str) -> Result<Vec<String>, Unusable> {
+pub(crate) fn client_urls(given: &FlagValues, name: &str) -> Result<Vec<String>, BadValue> {
     let urls = given.list(name);
     for url in urls.iter().filter(|it| !it.starts_with("unix://") && !it.starts_with("unixs://")) {
         host_and_port(url).map_err(|why| given.wrong(name, why))?;
@@ -27,14 +27,14 @@ pub(crate) fn client_urls(given: &Given, name: &str) -> Result<Vec<String>, Unus
 
 /// Returns the URLs that the cluster reports to clients. Without a flag for them, they follow from
 /// those that the member listens at.
-pub(crate) fn advertised_to_clients(given: &Given) -> Result<Vec<String>, Unusable> {
+pub(crate) fn advertised_to_clients(given: &FlagValues) -> Result<Vec<String>, BadValue> {
     if given.has("advertise-client-urls") || !given.has("listen-client-urls") {
         return client_urls(given, "advertise-client-urls");
     }
     let mut urls = client_urls(given, "listen-client-urls")?;
     for url in &mut urls {
         if let Some(address) = socket_address(url).filter(|it| it.ip().is_unspecified()) {
-            let host = own_host(given).ok_or_else(|| Unusable(NOT_ADVERTISED.to_owned()))?;
+            let host = own_host(given).ok_or_else(|| BadValue(NOT_ADVERTISED.to_owned()))?;
             let scheme = url.split(':').next().unwrap_or_default();
             *url = format!("{scheme}://{host}:{}", address.port());
         }
@@ -68,7 +68,7 @@ pub(crate) fn listened_at(url: &str, all: &[String]) -> Vec<String> {
 }
 
 /// Returns the name by which other machines know this one.
-fn own_host(given: &Given) -> Option<String> {
+fn own_host(given: &FlagValues) -> Option<String> {
     let peer_urls = given.list("initial-advertise-peer-urls");
     if let Some(url) = peer_urls.iter().find(|url| !is_local(url)) {
         return Some(host_and_port(url).ok()?.rsplit_once(':')?.0.to_owned());
@@ -112,12 +112,12 @@ const NOT_ADVERTISED: &str =
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::given::Request;
+    use crate::given::Invocation;
 
     fn advertised(listen: &str, peer: &str) -> String {
         let words = ["", "--listen-client-urls", listen, "--initial-advertise-peer-urls", peer];
-        let read = Given::read(words.into_iter().map(str::to_owned), std::iter::empty());
-        let Ok(Request::Run(given)) = read else { panic!("{read:?}") };
+        let read = FlagValues::read(words.into_iter().map(str::to_owned), std::iter::empty());
+        let Ok(Invocation::Run(given)) = read else { panic!("{read:?}") };
         advertised_to_clients(&given).map_or_else(|error| error.0, |urls| urls.join(","))
     }
 

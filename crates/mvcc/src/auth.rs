@@ -29,7 +29,7 @@ pub struct AuthState {
 pub struct Realm {
     head: RealmHead,
     users: ByName<User>,
-    roles: ByName<Role>,
+    roles: ByName<IndexedRole>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -64,7 +64,7 @@ pub struct User {
 
 /// The permissions of a role, and the same in a form that is quick to search.
 #[derive(Debug)]
-struct Role {
+struct IndexedRole {
     record: RoleRecord,
     readable: KeySet,
     writable: KeySet,
@@ -144,7 +144,7 @@ impl User {
     }
 }
 
-impl Role {
+impl IndexedRole {
     fn new(api: Api, record: RoleRecord) -> Self {
         let readable = KeySet::new(api, &record.permissions, Access::Read);
         let writable = KeySet::new(api, &record.permissions, Access::Write);

@@ -2,6 +2,8 @@
 
 #![expect(deprecated, reason = "this module defines the deprecated items")]
 
+pub(crate) mod names;
+
 use quorate_kv_api::{Command, CommandResponse, KvError};
 pub use quorate_kv_api::{NativeQuery, NativeResponse};
 use quorate_types::{CommandId, CommittedEntry, Instant, Term};

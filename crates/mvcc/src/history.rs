@@ -1,4 +1,4 @@
-//! The past of keys: their changes, the differences between revisions, and the time and the user
+//! The history of keys: their changes, the differences between revisions, and the time and the user
 //! of each revision.
 
 pub(crate) mod changes;

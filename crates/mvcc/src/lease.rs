@@ -14,5 +14,5 @@ pub use lessor::Lessor;
 pub(crate) use record::{
     Lease, attached_key, attachment, attachments, decode_lease, lease_key, user_key,
 };
-pub(crate) use set::Leases;
+pub(crate) use set::LeaseSet;
 pub use timing::LessorTiming;

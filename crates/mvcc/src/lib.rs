@@ -68,7 +68,7 @@
 //! # The v2 store
 //!
 //! The directories and files of etcd's v2 API have their own tables and their own index: see
-//! [`Reader::tree`].
+//! [`Reader::v2`].
 //!
 //! # Permissions
 //!
@@ -101,6 +101,8 @@ pub use apply::audit::{AuditOutcome, AuditRecord, Journal};
 pub use auth::needs::Operation;
 pub use auth::{AuthState, Realm, User};
 pub use budget::ReadLimits;
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::names::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
 #[expect(deprecated, reason = "their released paths")]
 pub use compat::{NativeQuery, NativeResponse, Outcome, Ranging, Sweeper};
 pub use error::{RequestError, StoreError};
@@ -113,18 +115,18 @@ pub use members::membership::{Members, RemovedMember};
 #[doc(hidden)]
 pub use quorate_kv_api::delivery::DeliveryState;
 pub use quorate_kv_api::{
-    DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery, StoreHash, TreeNews, WatchBatch,
+    DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery, StoreHash, V2Update, WatchBatch,
     WatchPosition, WatchQuery,
 };
 pub use read::Reader;
 #[doc(hidden)]
-pub use read::census::Census;
+pub use read::census::UsageScan;
 pub use read::leases::LeaseReading;
 pub use read::metrics::StoreMetrics;
 pub use read::query::QueryView;
 pub use read::renewals::RenewalLookahead;
-pub use read::v2_events::TreeSubscription;
-pub use read::v2_nodes::TreeReading;
+pub use read::v2_events::V2Subscription;
+pub use read::v2_nodes::V2Reading;
 pub use snapshot::new_cluster::NewCluster;
 pub use snapshot::{SnapshotReader, StagedSnapshot};
 #[doc(hidden)]
@@ -133,7 +135,7 @@ pub use store::Store;
 pub use store::garbage::GarbageCollector;
 pub use transfer::{Exporter, Loader};
 pub use usage::LimitedPrefixes;
-pub use v2::{TreeCounts, TreeHistory};
+pub use v2::{V2Counts, V2History};
 pub use watch::{Milestone, Subscription, Watching};
 
 /// The newest format of the tables that this version reads and writes. Not for applications.

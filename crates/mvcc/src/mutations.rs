@@ -23,7 +23,7 @@ seed! { in check:
 }
 
 // auth/key_set.rs
-seed! { in range: mutant!(M207, End::Never, End::Before(range_end.clone())) }
+seed! { in range: mutant!(M207, RangeEnd::Never, RangeEnd::Before(range_end.clone())) }
 
 // auth/needs.rs
 seed! { in of_txn: mutant!(M200, of_txn(nested, check)?, ()) }
@@ -160,7 +160,7 @@ seed! { in write_run:
 }
 seed! { in apply_run:
     mutant!(M02, { self.engine().write(&mutations::head_alone(&head))? });
-    self.shared.lessor().tell(&leases, self.leases.count());
+    self.shared.lessor().notify(&leases, self.leases.count());
 }
 seed! { in apply_run: mutant!(M211, self.shared.wake_watches(), ()) }
 seed! { in install:
@@ -196,16 +196,16 @@ seed! { in drain: headers.set(key, mutant!(M79, header, header.or(headers.get(ke
 seed! { in keep_value: mutant!(M216, old.is_single_copy, false) }
 
 // v2/board.rs
-seed! { in replace: mutant!(M143, self.lessor.replace(tree.timers.leases()), ()) }
+seed! { in replace: mutant!(M143, self.lessor.replace(v2.timers.leases()), ()) }
 
 // v2/change.rs
 seed! { in remove: mutant!(M138, self.timers.remove_all(&below(&key)), ()) }
 
 // read/v2_events.rs
-seed! { in tree_news: mutant!(M144, wait.index < head.oldest, false) }
-seed! { in tree_news:
+seed! { in v2_update: mutant!(M144, wait.index < head.oldest, false) }
+seed! { in v2_update:
     mutant!(M145, wait.wants(&event), {
-        wait.wants(&TreeEvent { is_refresh: false, ..event.clone() })
+        wait.wants(&V2Event { is_refresh: false, ..event.clone() })
     })
 }
 seed! { in queries: let span = match (mutant!(M141, wait.recursive, false), key.is_empty()) }
@@ -225,7 +225,8 @@ seed! { in set: mutant!(M137, self.ids.remove(node), None) }
 
 // watch/announcer.rs
 seed! { in reset:
-    mutant!(M06, mutant!(M15, from.max(told + 1), from.max(told + 1).min(head.revision + 1)),
+    mutant!(M06,
+        mutant!(M15, from.max(announced + 1), from.max(announced + 1).min(head.revision + 1)),
         head.compact_revision.max(1))
 }
 seed! { in register: mutant!(M36, from.revision <= state.revision, false) }
@@ -234,12 +235,12 @@ seed! { in register: mutant!(M36, from.revision <= state.revision, false) }
 seed! { in watch_now:
     mutant!(M05, {
         let revision = self.shared().announcer().outlook(query.from, 0).revision;
-        return Ok(Collector::new(query, self.limits).finish(query.from, revision));
+        return Ok(BatchBuilder::new(query, self.limits).finish(query.from, revision));
     });
     let mut query = query.clone();
 }
 seed! { in watch_part:
-    Ok(Collector::new(query, self.limits).finish(mutant!(M14, from,
+    Ok(BatchBuilder::new(query, self.limits).finish(mutant!(M14, from,
         WatchPosition::at(revision + 1)), revision))
 }
 seed! { in read_history:

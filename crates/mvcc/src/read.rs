@@ -27,7 +27,7 @@ use crate::keys::hash::Hashing;
 use crate::keys::range::RangeReading;
 use crate::keys::read_only_txn::TxnReading;
 use crate::keys::record::decode_live;
-use crate::keys::response::{self, Found, Room};
+use crate::keys::response::{self, FoundKeys, ResponseRoom};
 use crate::keys::source::ViewSource;
 use crate::members::comparison::HashMark;
 use crate::members::membership::Members;
@@ -71,10 +71,10 @@ impl Reader {
     }
 
     /// Returns the latest incarnation from which a command was applied, for the member set with
-    /// [`Store::answering_only`](crate::Store::answering_only); 0 if there is none. A member with
+    /// [`Store::responding_only`](crate::Store::responding_only); 0 if there is none. A member with
     /// an earlier incarnation than this was opened without its data or with an old copy.
-    pub fn life(&self) -> u64 {
-        self.shared.life.load(Ordering::SeqCst)
+    pub fn incarnation(&self) -> u64 {
+        self.shared.incarnation.load(Ordering::SeqCst)
     }
 
     /// Returns the raised alarms, sorted by member and kind.
@@ -161,7 +161,7 @@ impl Reader {
         request: &RangeRequest,
         is_part: bool,
     ) -> Result<RangeReading, RequestError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         RangeReading::new(source, &head, request, is_part)
     }
 
@@ -191,7 +191,7 @@ impl Reader {
     ///
     /// As [`Self::txn`].
     pub fn reading(&self, request: &TxnRequest) -> Result<TxnReading, RequestError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         TxnReading::new(source, head, request)
     }
 
@@ -222,7 +222,7 @@ impl Reader {
     ///
     /// As [`Self::hash`].
     pub fn hashing(&self, revision: i64) -> Result<Hashing, RequestError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         Hashing::new(source, &head, revision)
     }
 
@@ -259,7 +259,7 @@ impl Reader {
         SnapshotReader::new(self.shared.tables.view()?, self.limits.snapshot_block_size)
     }
 
-    pub(crate) fn picture(&self) -> Result<(ViewSource, Head), StoreError> {
+    pub(crate) fn consistent_view(&self) -> Result<(ViewSource, Head), StoreError> {
         self.check_intact()?;
         let view = self.shared.tables.view()?;
         let head = Head::read(|key| view.get(META, key))?;
@@ -286,7 +286,7 @@ impl Reader {
             return Ok(None);
         }
         let mut revision = self.revision();
-        let mut found = Found::new(request, Room::new(true));
+        let mut found = FoundKeys::new(request, ResponseRoom::new(true));
         match self.shared.engine().get(LIVE, &request.key)? {
             Some(record) => {
                 let header = decode_live(&request.key, &record)?;

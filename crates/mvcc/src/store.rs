@@ -21,15 +21,15 @@ use crate::apply::execute::Execution;
 use crate::apply::large_run::PART_SIZE;
 use crate::budget::ReadLimits;
 use crate::keys::metadata_cache::{HEADERS_SIZE, MetadataCache};
-use crate::keys::response::Room;
-use crate::lease::{Leases, Lessor};
-use crate::members::sessions::Sessions;
+use crate::keys::response::ResponseRoom;
+use crate::lease::{LeaseSet, Lessor};
+use crate::members::sessions::SessionTable;
 use crate::read::Reader;
 use crate::read::shared::SharedState;
 use crate::snapshot::new_cluster::NewCluster;
-use crate::tables::meta::{self, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY, UNFINISHED_KEY};
+use crate::tables::meta::{self, COLLECTED_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, UNFINISHED_KEY};
 use crate::usage::accounts::count_imported;
-use crate::v2::{Tree, TreeBoard, TreeHistory};
+use crate::v2::{V2History, V2Shared, V2Writer};
 use crate::{
     GarbageCollector, LEASES, META, SESSIONS, SnapshotReader, StagedSnapshot, StoreError, TABLES,
 };
@@ -49,10 +49,10 @@ pub struct Store {
     shared: Arc<SharedState>,
     head: Head,
     membership: Bytes,
-    sessions: Sessions,
-    leases: Leases,
+    sessions: SessionTable,
+    leases: LeaseSet,
     cluster: ClusterState,
-    tree: Tree,
+    v2: V2Writer,
     /// Caches the headers of recently used keys. It is cleared when a snapshot replaces the content
     /// of the engine.
     headers: MetadataCache,
@@ -61,7 +61,7 @@ pub struct Store {
     /// The limits passed to new readers.
     read_limits: ReadLimits,
     /// The only member with callers that wait for responses here; `None` for all members.
-    answers_to: Option<MemberId>,
+    responds_to: Option<MemberId>,
     journal: Journal,
     /// The first failure. The content of the tables is unknown after it.
     failure: Option<Arc<StoreError>>,
@@ -84,11 +84,11 @@ impl Store {
             engine.write(&batch)?;
         }
         upgrade(&*engine)?;
-        let mut derived = Derived::load(&*engine.view()?)?;
-        derived.tree.take_back(&*engine)?;
+        let mut derived = DerivedState::load(&*engine.view()?)?;
+        derived.v2.take_back(&*engine)?;
         let lessor = Lessor::new(derived.leases.iter());
-        let board = TreeBoard::new(&derived.tree);
-        let shared = SharedState::new(engine, &derived.head, derived.swept, lessor, board);
+        let board = V2Shared::new(&derived.v2);
+        let shared = SharedState::new(engine, &derived.head, derived.collected, lessor, board);
         derived.cluster.publish(&shared);
         shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&shared, &derived.head, &mut derived.leases)?;
@@ -99,11 +99,11 @@ impl Store {
             sessions: derived.sessions,
             leases: derived.leases,
             cluster: derived.cluster,
-            tree: derived.tree,
+            v2: derived.v2,
             headers: MetadataCache::new(HEADERS_SIZE),
             part_size: PART_SIZE,
             read_limits: ReadLimits::default(),
-            answers_to: None,
+            responds_to: None,
             journal: Journal::default(),
             failure: None,
         })
@@ -146,8 +146,8 @@ impl Store {
 
     /// Limits the event history of the v2 store, from its next change on.
     #[must_use]
-    pub fn with_tree_history(mut self, history: TreeHistory) -> Self {
-        self.tree.set_history(history);
+    pub fn with_v2_history(mut self, history: V2History) -> Self {
+        self.v2.set_history(history);
         self
     }
 
@@ -162,15 +162,15 @@ impl Store {
     /// Omits keys and values in the responses to commands of other members, because their callers
     /// do not wait on this member. By default all responses are complete.
     #[must_use]
-    pub fn answering_only(mut self, member: MemberId) -> Self {
-        self.answers_to = Some(member);
-        self.publish_life();
+    pub fn responding_only(mut self, member: MemberId) -> Self {
+        self.responds_to = Some(member);
+        self.publish_incarnation();
         self
     }
 
-    fn publish_life(&self) {
-        if let Some(member) = self.answers_to {
-            self.shared.publish_life(self.sessions.life(member));
+    fn publish_incarnation(&self) {
+        if let Some(member) = self.responds_to {
+            self.shared.publish_incarnation(self.sessions.incarnation(member));
         }
     }
 
@@ -224,12 +224,12 @@ impl Store {
 
     /// Returns a handle to the expiry times of v2 nodes.
     pub fn node_lessor(&self) -> Lessor {
-        self.shared.tree().lessor.clone()
+        self.shared.v2().lessor.clone()
     }
 
     /// Returns a handle that removes the garbage of compactions, which can be used in another
     /// thread.
-    pub fn sweeper(&self) -> GarbageCollector {
+    pub fn garbage_collector(&self) -> GarbageCollector {
         GarbageCollector::new(self.shared.clone())
     }
 
@@ -289,9 +289,9 @@ impl Store {
             for command in &entry.commands {
                 if self.sessions.admit(command.id, command.floor) {
                     let is_wanted =
-                        self.answers_to.is_none_or(|member| member == command.id.origin);
-                    let room = Room::new(is_wanted);
-                    let rest = (&mut self.cluster, &mut self.tree);
+                        self.responds_to.is_none_or(|member| member == command.id.origin);
+                    let room = ResponseRoom::new(is_wanted);
+                    let rest = (&mut self.cluster, &mut self.v2);
                     let result = Execution::new(&mut changeset, &mut head, rest, command.id, room)
                         .apply(&command.payload, &mut self.journal)?;
                     outcomes.push(CommandOutcome { id: command.id, result });
@@ -302,7 +302,7 @@ impl Store {
         if head.applied == self.head.applied {
             return Ok(());
         }
-        self.cluster.comparison.check_outvoted(self.answers_to)?;
+        self.cluster.comparison.check_outvoted(self.responds_to)?;
         head.check_after(&self.head);
         let mut batch = WriteBatch::new();
         // These rows come first. After the changes, they would make the batch grow and be copied.
@@ -315,25 +315,25 @@ impl Store {
         }
         let leases = self.leases.write_touched(&mut batch);
         self.sessions.write_touched(&mut batch);
-        let tree = self.tree.write_changed(&mut batch);
+        let v2 = self.v2.write_changed(&mut batch);
         if let Some(membership) = membership {
             batch.put(META, MEMBERSHIP_KEY, Bytes::copy_from_slice(membership));
             self.membership = membership.clone();
         }
         batch.put(META, HEAD_KEY, head.encode());
         self.write_run(&head, batch)?;
-        self.shared.lessor().tell(&leases, self.leases.count());
+        self.shared.lessor().notify(&leases, self.leases.count());
         if has_cluster_changed {
             self.cluster.publish(&self.shared);
         }
-        if parted.is_some() || tree.as_ref().is_some_and(|tree| tree.is_parted) {
+        if parted.is_some() || v2.as_ref().is_some_and(|v2| v2.is_parted) {
             self.shared.tables.reveal();
         }
-        self.publish_life();
+        self.publish_incarnation();
         self.shared.publish(&head);
         self.shared.announcer().publish(&head, parted, moments);
-        if let Some(changes) = tree {
-            self.shared.tree().publish(changes, self.tree.timers.count());
+        if let Some(changes) = v2 {
+            self.shared.v2().publish(changes, self.v2.timers.count());
         }
         if std::mem::take(&mut self.cluster.auth.takes_rights) {
             self.shared.wake_watches();
@@ -382,8 +382,8 @@ impl Store {
             self.check_running()?;
         }
         let restore = staged.into_restore()?;
-        let mut sweeping = shared.sweeping().lock();
-        sweeping.end();
+        let mut gc = shared.gc().lock();
+        gc.end();
         self.shared.begin(i64::MAX);
         self.shared.key_counts.clear(i64::MAX);
         // A damaged state has no readers, and its engine may refuse a view.
@@ -394,14 +394,14 @@ impl Store {
         self.shared.tables.mark_as_filled();
         upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
         let view = self.engine().view().map_err(|failure| self.stop(failure.into()))?;
-        let mut derived = Derived::load(&*view).map_err(|failure| self.stop(failure))?;
+        let mut derived = DerivedState::load(&*view).map_err(|failure| self.stop(failure))?;
         self.shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&self.shared, &derived.head, &mut derived.leases)
             .map_err(|failure| self.stop(failure))?;
-        sweeping.restart();
+        gc.restart();
         derived.cluster.publish(&self.shared);
-        derived.tree.set_history(self.tree.history());
-        self.tree = derived.tree;
+        derived.v2.set_history(self.v2.history());
+        self.v2 = derived.v2;
         self.cluster = derived.cluster;
         self.head = derived.head;
         self.membership = derived.membership;
@@ -409,15 +409,15 @@ impl Store {
         self.shared.lessor().replace(derived.leases.iter());
         self.leases = derived.leases;
         self.headers.clear();
-        self.publish_life();
+        self.publish_incarnation();
         self.shared.begin(self.head.revision);
         self.shared.key_counts.clear(self.head.revision);
         self.shared.publish(&self.head);
         self.failure = None;
         self.shared.damage.clear();
         self.shared.announcer().reset(&self.head);
-        self.shared.tree().replace(&self.tree);
-        self.shared.announce_swept(derived.swept);
+        self.shared.v2().replace(&self.v2);
+        self.shared.announce_collected(derived.collected);
         Ok(())
     }
 
@@ -444,38 +444,38 @@ impl Store {
 /// Wakes all waiting callers, because the store will not change any more.
 impl Drop for Store {
     fn drop(&mut self) {
-        self.shared.sweeping().lock().end();
+        self.shared.gc().lock().end();
         self.shared.close();
     }
 }
 
 /// The in-memory state derived from the tables.
-struct Derived {
+struct DerivedState {
     head: Head,
     membership: Bytes,
-    sessions: Sessions,
-    leases: Leases,
+    sessions: SessionTable,
+    leases: LeaseSet,
     cluster: ClusterState,
-    tree: Tree,
-    swept: i64,
+    v2: V2Writer,
+    collected: i64,
 }
 
-impl Derived {
+impl DerivedState {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M09))]
     fn load(view: &dyn View) -> Result<Self, StoreError> {
         let head = Head::read(|key| view.get(META, key))?;
         let membership = view.get(META, MEMBERSHIP_KEY)?.unwrap_or_default();
         let rows = view.scan(SESSIONS, &KeyRange::all(), Direction::Forward);
-        let sessions = Sessions::load(rows)?;
+        let sessions = SessionTable::load(rows)?;
         let rows = view.scan(LEASES, &KeyRange::all(), Direction::Forward);
         Ok(Self {
             head,
             membership,
             sessions,
-            leases: Leases::load(rows)?,
+            leases: LeaseSet::load(rows)?,
             cluster: ClusterState::load(view)?,
-            tree: Tree::load(view)?,
-            swept: meta::read_swept(view.get(META, SWEPT_KEY)?, &head)?,
+            v2: V2Writer::load(view)?,
+            collected: meta::read_collected(view.get(META, COLLECTED_KEY)?, &head)?,
         })
     }
 }
@@ -484,7 +484,7 @@ impl Derived {
 fn take_back_parts(
     shared: &SharedState,
     head: &Head,
-    leases: &mut Leases,
+    leases: &mut LeaseSet,
 ) -> Result<(), StoreError> {
     let mut headers = MetadataCache::new(ByteSize::new(0));
     let mut changeset = Changeset::new(shared, &mut headers, leases, PART_SIZE.bytes());

@@ -11,7 +11,7 @@ use quorate_storage::Table;
 use crate::auth::rows::V2_PREFIX;
 use crate::members::membership::MEMBERS_KEY;
 use crate::snapshot::meta_records::is_native_record;
-use crate::v2::TREE_KEY;
+use crate::v2::V2_KEY;
 use crate::{META, NODE_EVENTS, NODE_TTLS, NODES};
 
 /// Returns whether a row is transferred as it is: it belongs to the v2 store or its users, to the
@@ -20,7 +20,7 @@ fn is_plain_row(table: Table, key: &[u8]) -> bool {
     match table {
         NODES | NODE_EVENTS | NODE_TTLS => true,
         META if is_native_record(key) => true,
-        META => key == TREE_KEY || key == MEMBERS_KEY || key.starts_with(V2_PREFIX.as_bytes()),
+        META => key == V2_KEY || key == MEMBERS_KEY || key.starts_with(V2_PREFIX.as_bytes()),
         _ => false,
     }
 }

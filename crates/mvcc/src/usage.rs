@@ -10,7 +10,7 @@ use quorate_kv_api::PrefixLimits;
 pub struct LimitedPrefixes {
     /// Sorted by prefix.
     entries: Vec<(Bytes, PrefixLimits)>,
-    /// For each entry, the place of the longest other prefix that it starts with.
+    /// For each entry, the index of the longest other prefix that it starts with.
     parents: Vec<Option<usize>>,
     /// The number of first bytes that all prefixes except the empty one share.
     shared: usize,
@@ -22,8 +22,8 @@ impl LimitedPrefixes {
     /// Creates the index of entries that are sorted by prefix.
     fn new(entries: Vec<(Bytes, PrefixLimits)>) -> Self {
         let mut parents: Vec<Option<usize>> = Vec::with_capacity(entries.len());
-        for (place, (prefix, _)) in entries.iter().enumerate() {
-            let mut parent = place.checked_sub(1);
+        for (index, (prefix, _)) in entries.iter().enumerate() {
+            let mut parent = index.checked_sub(1);
             while let Some(other) = parent.filter(|it| !prefix.starts_with(&entries[*it].0)) {
                 parent = parents[other];
             }
@@ -48,26 +48,26 @@ impl LimitedPrefixes {
         self.entries.len()
     }
 
-    /// Returns the place of exactly this prefix, or the one at which it belongs.
+    /// Returns the index of exactly this prefix, or the one at which it belongs.
     ///
     /// # Errors
     ///
     /// The prefix has no limits.
-    pub fn place(&self, prefix: &[u8]) -> Result<usize, usize> {
+    pub fn index_of(&self, prefix: &[u8]) -> Result<usize, usize> {
         self.entries.binary_search_by(|(other, _)| other[..].cmp(prefix))
     }
 
-    /// Returns the prefix at a place with its limits. Places count from 0, in the order of the
+    /// Returns the prefix at an index with its limits. Indexes count from 0, in the order of the
     /// prefixes.
     ///
     /// # Panics
     ///
-    /// If there is no such place.
-    pub fn at(&self, place: usize) -> &(Bytes, PrefixLimits) {
-        &self.entries[place]
+    /// If there is no such index.
+    pub fn at(&self, index: usize) -> &(Bytes, PrefixLimits) {
+        &self.entries[index]
     }
 
-    /// Returns the places of the prefixes of a key, the longest first.
+    /// Returns the indexes of the prefixes of a key, the longest first.
     pub fn covering(&self, key: &[u8]) -> impl Iterator<Item = usize> {
         // Every prefix of a key is also a prefix of the last entry up to the key. If the key lacks
         // the shared bytes, the search may end anywhere: only the empty prefix can cover it then,
@@ -80,8 +80,8 @@ impl LimitedPrefixes {
         };
         let within = self.entries[first..first + equal].partition_point(|it| &it.0[..] <= key);
         let last = (first + within).checked_sub(1);
-        let chain = std::iter::successors(last, |place| self.parents[*place]);
-        chain.skip_while(move |place| !key.starts_with(&self.entries[*place].0))
+        let chain = std::iter::successors(last, |index| self.parents[*index]);
+        chain.skip_while(move |index| !key.starts_with(&self.entries[*index].0))
     }
 }
 

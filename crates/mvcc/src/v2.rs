@@ -16,9 +16,9 @@ pub(crate) mod rows;
 mod timers;
 pub(crate) mod writer;
 
-pub(crate) use board::TreeBoard;
-pub use board::TreeCounts;
-pub use head::TreeHistory;
-pub(crate) use head::{TREE_KEY, TreeHead};
-pub(crate) use timers::Timer;
-pub(crate) use writer::Tree;
+pub use board::V2Counts;
+pub(crate) use board::V2Shared;
+pub use head::V2History;
+pub(crate) use head::{V2_KEY, V2Head};
+pub(crate) use timers::NodeTimer;
+pub(crate) use writer::V2Writer;

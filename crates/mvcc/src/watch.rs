@@ -17,9 +17,9 @@ pub(crate) mod waiters;
 
 use quorate_kv_api::WatchBatch;
 
-pub(crate) use announcer::{Announcer, Registration};
+pub(crate) use announcer::{Announcer, WaitOutcome};
 pub(crate) use collect::key_before;
-pub(crate) use recent::Moment;
+pub(crate) use recent::EventSet;
 pub use subscription::Subscription;
 pub(crate) use waiters::Waiter;
 

@@ -14,23 +14,23 @@ use crate::{Certificate, names};
 
 /// The side of a connection for which a certificate is presented.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Usage {
+pub(crate) enum CertUsage {
     Server,
     Client,
 }
 
 /// One verification.
-pub(crate) struct Search<'a> {
+pub(crate) struct ChainSearch<'a> {
     pub(crate) authorities: &'a [CertificateDer<'a>],
     /// The subject of each authority.
     pub(crate) subjects: &'a [DistinguishedName],
     pub(crate) intermediates: &'a [Certificate<'a>],
     pub(crate) algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
-    pub(crate) usage: Usage,
+    pub(crate) usage: CertUsage,
     pub(crate) now: UnixTime,
 }
 
-impl Search<'_> {
+impl ChainSearch<'_> {
     /// Accepts a certificate that is trusted, or has a valid chain up to a trusted one.
     pub(crate) fn verify(&self, certificate: &Certificate<'_>) -> Result<(), CertificateError> {
         self.check(certificate)?;
@@ -104,11 +104,11 @@ impl Search<'_> {
     /// Checks the issuers of a chain whose signatures lead to a trusted certificate. So an unknown
     /// peer cannot have long lists of names compared.
     fn check_issuers(&self, chain: &[&Certificate<'_>]) -> Result<(), CertificateError> {
-        for (place, issuer) in chain.iter().enumerate().skip(1) {
+        for (index, issuer) in chain.iter().enumerate().skip(1) {
             self.check(issuer)?;
             let constraints = issuer.fields.name_constraints();
             let constraints = constraints.map_err(|_| CertificateError::BadEncoding)?;
-            let names: Vec<_> = chain[..place].iter().flat_map(|it| it.names()).collect();
+            let names: Vec<_> = chain[..index].iter().flat_map(|it| it.names()).collect();
             if constraints.is_some_and(|it| !names::are_allowed(&names, it.value)) {
                 // `rustls` has no error for name constraints, which are a critical extension.
                 return Err(CertificateError::UnhandledCriticalExtension);
@@ -149,8 +149,8 @@ impl Search<'_> {
         match extension.parsed_extension() {
             ParsedExtension::ExtendedKeyUsage(usages) => {
                 let is_named = match self.usage {
-                    Usage::Server => usages.server_auth,
-                    Usage::Client => usages.client_auth,
+                    CertUsage::Server => usages.server_auth,
+                    CertUsage::Client => usages.client_auth,
                 };
                 (is_named || usages.any).then_some(true).ok_or(CertificateError::InvalidPurpose)
             }

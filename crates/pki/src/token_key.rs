@@ -11,9 +11,9 @@ use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
 use x509_parser::signature_value::EcdsaSigValue;
 
 /// A key for one algorithm. A token cannot select another one.
-pub struct TokenKey(Kind);
+pub struct TokenKey(KeyKind);
 
-enum Kind {
+enum KeyKind {
     Shared(hmac::Key),
     Pair { public: UnparsedPublicKey<Vec<u8>>, signer: Option<Box<dyn Signer>> },
 }
@@ -32,7 +32,7 @@ impl TokenKey {
         if let Some(algorithm) = shared_algorithm(method) {
             let secret =
                 private.filter(|it| !it.is_empty()).ok_or(wrong("the secret is missing"))?;
-            return Ok(Self(Kind::Shared(hmac::Key::new(algorithm, secret))));
+            return Ok(Self(KeyKind::Shared(hmac::Key::new(algorithm, secret))));
         }
         let (scheme, algorithm) = pair_algorithm(method).ok_or(wrong(UNKNOWN_METHOD))?;
         let public = public.map(|pem| read_public(pem).ok_or(wrong("the public key is not PEM")));
@@ -51,14 +51,14 @@ impl TokenKey {
             signer = Some(chosen.ok_or(wrong("the private key does not suit the method"))?);
         }
         let public = UnparsedPublicKey::new(algorithm, public.ok_or(wrong("a key is missing"))?);
-        Ok(Self(Kind::Pair { public, signer }))
+        Ok(Self(KeyKind::Pair { public, signer }))
     }
 
     /// Returns the signature of a message; `None` without a private key.
     pub fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
         let signer = match &self.0 {
-            Kind::Shared(key) => return Some(hmac::sign(key, message).as_ref().to_vec()),
-            Kind::Pair { signer, .. } => signer.as_ref()?,
+            KeyKind::Shared(key) => return Some(hmac::sign(key, message).as_ref().to_vec()),
+            KeyKind::Pair { signer, .. } => signer.as_ref()?,
         };
         let signed = signer.sign(message).ok()?;
         let size = match signer.scheme() {
@@ -75,8 +75,8 @@ impl TokenKey {
     /// Returns whether `signature` belongs to `message`. Secrets are compared in constant time.
     pub fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
         match &self.0 {
-            Kind::Shared(key) => hmac::verify(key, message, signature).is_ok(),
-            Kind::Pair { public, .. } => public.verify(message, signature).is_ok(),
+            KeyKind::Shared(key) => hmac::verify(key, message, signature).is_ok(),
+            KeyKind::Pair { public, .. } => public.verify(message, signature).is_ok(),
         }
     }
 }

@@ -14,7 +14,7 @@ use tracing::warn;
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Name};
 
 use crate::certificate::{Certificate, SUPPORTED_KEYS};
-use crate::chain::{Search, Usage, has_signed};
+use crate::chain::{CertUsage, ChainSearch, has_signed};
 
 /// Trusted authorities and revoked certificates. It verifies servers and clients, and logs each
 /// refusal with the certificate, the cause and the remedy, at most once a second.
@@ -86,7 +86,7 @@ impl Trust {
         &self,
         der: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: Usage,
+        usage: CertUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
         let certificate = Certificate::parse(der)?;
@@ -96,7 +96,7 @@ impl Trust {
             let intermediates = &intermediates?;
             let Self { authorities, subjects, .. } = self;
             let algorithms = self.algorithms.all;
-            Search { authorities, subjects, intermediates, algorithms, usage, now }
+            ChainSearch { authorities, subjects, intermediates, algorithms, usage, now }
                 .verify(&certificate)?;
             let mut presented = std::iter::once(&certificate).chain(intermediates);
             presented.try_for_each(|it| self.check_not_revoked(it))
@@ -188,7 +188,7 @@ impl ServerCertVerifier for Trust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(certificate, intermediates, Usage::Server, now)?;
+        self.verify(certificate, intermediates, CertUsage::Server, now)?;
         let certificate = Certificate::parse(certificate)?;
         if self.checks_server_names && !certificate.names_host(&name.to_str()) {
             let expected = name.to_owned();
@@ -232,7 +232,7 @@ impl ClientCertVerifier for Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(certificate, intermediates, Usage::Client, now)?;
+        self.verify(certificate, intermediates, CertUsage::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -41,7 +41,7 @@ pub(crate) fn for_tcp(text: &str) -> String {
 pub(crate) const ENCRYPTED: &str = "https://";
 
 /// Returns whether two texts name the same addresses, after resolving host names if necessary.
-pub(crate) fn are_same_places(one: &str, other: &str) -> bool {
+pub(crate) fn are_same_addresses(one: &str, other: &str) -> bool {
     let one = for_tcp(one);
     let other = for_tcp(other);
     if joined([one.as_str()]) == joined([other.as_str()]) {
@@ -54,8 +54,8 @@ pub(crate) fn are_same_places(one: &str, other: &str) -> bool {
     };
     let one = resolve(&one);
     let other = resolve(&other);
-    let are_among = |places: &[BTreeSet<SocketAddr>], others: &[BTreeSet<SocketAddr>]| {
-        places.iter().all(|place| others.iter().any(|other| !place.is_disjoint(other)))
+    let are_among = |indexes: &[BTreeSet<SocketAddr>], others: &[BTreeSet<SocketAddr>]| {
+        indexes.iter().all(|index| others.iter().any(|other| !index.is_disjoint(other)))
     };
     one.len() == other.len() && are_among(&one, &other) && are_among(&other, &one)
 }

@@ -13,7 +13,7 @@ pub(crate) mod txn;
 
 pub(crate) mod watch;
 
-pub(crate) mod past;
+pub(crate) mod history;
 
 pub(crate) mod cached;
 
@@ -22,7 +22,7 @@ pub(crate) mod lease;
 #[cfg(feature = "serde")]
 pub mod typed;
 
-pub mod tree;
+pub mod v2;
 
 pub mod recipes;
 
@@ -32,7 +32,7 @@ pub(crate) mod prefix_limits;
 
 pub(crate) mod known;
 
-pub(crate) mod history;
+pub(crate) mod compaction;
 
 pub(crate) mod alarm;
 
@@ -53,14 +53,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::KvError;
-use quorate_kv_api::TREE_VERSION;
+use quorate_kv_api::V2_VERSION;
 use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
 use quorate_types::Instant;
 use quorate_types::Task;
 
 use crate::client::backend::{Backend, ResponsePromise, Runtime, TaskKind};
 use crate::client::pending::Pending;
-use crate::client::staleness::Confirmed;
+use crate::client::staleness::LastQuorumRead;
 use crate::error::Error;
 use crate::status::Status;
 
@@ -107,7 +107,7 @@ pub struct Client {
     backend: Arc<dyn Backend>,
     runtime: Arc<dyn Runtime>,
     timeout: Duration,
-    confirmed: Arc<Confirmed>,
+    confirmed: Arc<LastQuorumRead>,
 }
 
 impl std::fmt::Debug for Client {
@@ -153,8 +153,8 @@ impl Client {
     /// ```
     /// use std::time::Duration;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let patient = node.with_timeout(Duration::from_secs(60));
-    /// patient.put("k", "v").wait()?;
+    /// let waiting = node.with_timeout(Duration::from_secs(60));
+    /// waiting.put("k", "v").wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
@@ -245,7 +245,7 @@ impl Client {
         if let Err(refused) = command.validate(self.backend.limits()) {
             return Pending::ready(Err(refused.into()));
         }
-        let pending = match R::SINCE >= TREE_VERSION {
+        let pending = match R::SINCE >= V2_VERSION {
             true => self.once_supported(command),
             false => self.backend.submit(command, self.timeout),
         };
@@ -265,14 +265,14 @@ impl Client {
         let client = self.clone();
         Pending::steps(self.runtime(), async move {
             let until = client.now() + client.timeout().min(KNOWN_WITHIN);
-            let mut answer = first.await;
-            while let Err(Error::Refused(KvError::NotKnownToAll)) = &answer
+            let mut response = first.await;
+            while let Err(Error::Refused(KvError::NotKnownToAll)) = &response
                 && client.now() < until
             {
                 client.after(RETRY_INTERVAL).await?;
-                answer = send(&client).await;
+                response = send(&client).await;
             }
-            answer
+            response
         })
     }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 #[cfg(feature = "discovery")]
 use quorate_discovery::Discovery;
 use quorate_kv_api::Limits;
-use quorate_mvcc::TreeHistory;
+use quorate_mvcc::V2History;
 use quorate_raft_node::core::Tuning;
 use quorate_transport::hub::Hub;
 use quorate_transport::tcp::{Security, TcpTuning};
@@ -27,7 +27,7 @@ use quorate_types::{ByteSize, ClusterId, MemberId};
 
 use crate::config::cluster::Cluster;
 use crate::config::engine::Engine;
-use crate::config::first_start::Join;
+use crate::config::first_start::JoinSettings;
 use crate::config::maintenance::AutoCompaction;
 use crate::config::maintenance::KeptHistory;
 use crate::config::memory::MemoryData;
@@ -52,7 +52,7 @@ pub struct Config {
     pub(crate) cluster: Option<Cluster>,
     /// Additional addresses of members.
     pub(crate) members_at: Option<Cluster>,
-    pub(crate) join: Option<Join>,
+    pub(crate) join: Option<JoinSettings>,
     #[cfg(feature = "discovery")]
     pub(crate) discovery: Option<Discovery>,
     pub(crate) address: Option<String>,
@@ -84,7 +84,7 @@ pub struct Config {
     pub(crate) lease_checkpoint_interval: Duration,
     pub(crate) hash_check_interval: Option<Duration>,
     pub(crate) scrub_interval: Option<Duration>,
-    pub(crate) tree_history: TreeHistory,
+    pub(crate) v2_history: V2History,
     pub(crate) tcp: TcpTuning,
 }
 
@@ -209,7 +209,7 @@ impl Config {
             lease_checkpoint_interval: Duration::from_secs(300),
             hash_check_interval: Some(Duration::from_secs(86_400)),
             scrub_interval: Some(Duration::from_secs(7 * 86_400)),
-            tree_history: TreeHistory::default(),
+            v2_history: V2History::default(),
             tcp: TcpTuning::default(),
         }
     }
@@ -297,7 +297,7 @@ impl Config {
     /// ```
     #[must_use]
     pub fn join(mut self, via: impl Into<String>) -> Self {
-        self.join = Some(Join::via(via.into()));
+        self.join = Some(JoinSettings::via(via.into()));
         self
     }
 
@@ -310,7 +310,7 @@ impl Config {
     /// ```
     #[must_use]
     pub fn rejoin(mut self, via: impl Into<String>) -> Self {
-        self.join = Some(Join { takes_over: true, ..Join::via(via.into()) });
+        self.join = Some(JoinSettings { takes_over: true, ..JoinSettings::via(via.into()) });
         self
     }
 

@@ -43,7 +43,7 @@ pub(crate) struct OpenData {
     pub(crate) data_id: DataId,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Box<dyn LogStore>,
-    pub(crate) place: HeldData,
+    pub(crate) folder: HeldData,
     /// `None` for data in memory.
     pub(crate) disk: Option<Arc<dyn quorate_storage::space::Disk>>,
     /// The space quota of a member that is configured without one.
@@ -60,7 +60,7 @@ pub(crate) enum HeldData {
     Folder {
         path: PathBuf,
         #[cfg(feature = "durable")]
-        _handover: Option<ownership::Handover>,
+        _handover: Option<ownership::OwnerGuard>,
         _lock: File,
     },
     /// Memory that is in use.
@@ -184,13 +184,13 @@ impl OpenData {
             #[cfg(not(feature = "durable"))]
             Data::Folder(path) => Err(no_folders(path)),
             Data::Memory(data) => {
-                let place = hold(data)?;
-                check_seal(*data.seal.lock(), &place.path())?;
+                let folder = hold(data)?;
+                check_seal(*data.seal.lock(), &folder.path())?;
                 let known = data.identity.lock().clone();
-                let identity = known.map_or_else(|| config.new_identity(&place), Ok)?;
+                let identity = known.map_or_else(|| config.new_identity(&folder), Ok)?;
                 config.check_identity(&identity, &memory_path())?;
                 *data.identity.lock() = Some(identity.clone());
-                Ok(open_memory(data, place, identity))
+                Ok(open_memory(data, folder, identity))
             }
         }
     }
@@ -199,7 +199,7 @@ impl OpenData {
     pub(crate) fn open_store(&self) -> Result<Store, OpenError> {
         Store::open(self.engine.clone()).map_err(|error| match error {
             StoreError::NewerFormat { found, supported } => {
-                OpenError::NewerFormat { path: self.place.path(), found, supported }
+                OpenError::NewerFormat { path: self.folder.path(), found, supported }
             }
             StoreError::Storage(cause) => OpenError::Storage(cause),
             other => OpenError::Store(other),
@@ -230,12 +230,12 @@ impl OpenData {
             #[cfg(not(feature = "durable"))]
             Data::Folder(path) => Err(no_folders(path)),
             Data::Memory(data) => {
-                let place = hold(data)?;
+                let folder = hold(data)?;
                 let seal = *data.seal.lock();
-                check_seal_for_repair(seal, &place.path())?;
+                check_seal_for_repair(seal, &folder.path())?;
                 let identity = data.identity.lock().clone();
-                let identity = identity.ok_or_else(|| OpenError::NoData { path: place.path() })?;
-                Ok(open_memory(data, place, identity))
+                let identity = identity.ok_or_else(|| OpenError::NoData { path: folder.path() })?;
+                Ok(open_memory(data, folder, identity))
             }
         }
     }
@@ -249,14 +249,14 @@ impl OpenData {
             #[cfg(not(feature = "durable"))]
             Data::Folder(path) => Err(no_folders(path)),
             Data::Memory(data) => {
-                let place = hold(data)?;
+                let folder = hold(data)?;
                 let is_begun = *data.seal.lock() == Some(Seal::Restore);
                 if data.identity.lock().is_some() && !is_begun {
-                    return Err(OpenError::DataExists { path: place.path() });
+                    return Err(OpenError::DataExists { path: folder.path() });
                 }
-                place.seal(Some(Seal::Restore))?;
-                place.give_to(identity.clone(), data.data_id)?;
-                Ok(open_memory(data, place, identity))
+                folder.seal(Some(Seal::Restore))?;
+                folder.give_to(identity.clone(), data.data_id)?;
+                Ok(open_memory(data, folder, identity))
             }
         }
     }
@@ -269,12 +269,12 @@ impl OpenData {
             #[cfg(not(feature = "durable"))]
             Data::Folder(path) => Err(no_folders(path)),
             Data::Memory(data) => {
-                let place = hold(data)?;
+                let folder = hold(data)?;
                 let Some(identity) = data.identity.lock().clone() else { return Ok(None) };
                 if *data.seal.lock() != Some(Seal::Restore) {
-                    return Err(OpenError::DataExists { path: place.path() });
+                    return Err(OpenError::DataExists { path: folder.path() });
                 }
-                Ok(Some(open_memory(data, place, identity)))
+                Ok(Some(open_memory(data, folder, identity)))
             }
         }
     }
@@ -307,7 +307,7 @@ fn hold(data: &MemoryData) -> Result<HeldData, OpenError> {
     Ok(HeldData::Memory(data.clone()))
 }
 
-fn open_memory(data: &MemoryData, place: HeldData, identity: Identity) -> OpenData {
+fn open_memory(data: &MemoryData, folder: HeldData, identity: Identity) -> OpenData {
     data.engine.reopen();
     data.log.reopen();
     let engine = Arc::new(data.engine.clone());
@@ -315,7 +315,7 @@ fn open_memory(data: &MemoryData, place: HeldData, identity: Identity) -> OpenDa
     let quota_default = None;
     let data_id = data.data_id;
     let repairs = Vec::new();
-    OpenData { identity, data_id, engine, log, place, disk: None, quota_default, repairs }
+    OpenData { identity, data_id, engine, log, folder, disk: None, quota_default, repairs }
 }
 
 fn memory_path() -> PathBuf {

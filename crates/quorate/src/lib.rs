@@ -99,7 +99,7 @@ pub use client::txn::{Txn, nested};
 #[cfg(feature = "serde")]
 pub use client::typed;
 pub use client::watch::{Watch, Watcher};
-pub use client::{Client, recipes, tree};
+pub use client::{Client, recipes, v2};
 #[doc(hidden)]
 pub use compat::seam;
 pub use config::Config;
@@ -121,6 +121,8 @@ pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 pub use tools::{backup, migration, repair};
 
 // For the programs of this workspace; applications must not use them.
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::names::tree;
 #[doc(hidden)]
 pub use {quorate_kv_api::COMMANDS_VERSION, quorate_mvcc::STATE_FORMAT};
 
@@ -170,13 +172,13 @@ pub mod auth {
     pub use crate::member::monitoring::audit::{Audit, Missed};
 }
 
-/// The past of keys.
+/// The history of keys.
 ///
 /// Start with [`Client::history`], [`Client::diff`] and [`Client::restore`].
 pub mod history {
     pub use quorate_kv_api::{Change, ChangeKind, Difference, Restored};
 
-    pub use crate::client::past::{At, History, Keys, Paged};
+    pub use crate::client::history::{At, History, Keys, Paged};
 }
 
 /// Limits and usage by prefix.
@@ -189,9 +191,11 @@ pub mod limits {
 /// Types of individual [`Config`] settings.
 pub mod settings {
     pub use quorate_kv_api::Limits;
-    pub use quorate_mvcc::TreeHistory;
+    pub use quorate_mvcc::V2History;
     pub use quorate_transport::tcp::TcpTuning;
 
+    #[expect(deprecated, reason = "the released paths")]
+    pub use crate::compat::names::TreeHistory;
     pub use crate::config::Data;
     pub use crate::config::engine::Engine;
     pub use crate::config::maintenance::AutoCompaction;
@@ -207,7 +211,7 @@ pub mod security {
 
 /// Status, metrics, leadership and problems of a member and its cluster.
 pub mod monitoring {
-    pub use quorate_mvcc::{StoreHash, StoreMetrics, TreeCounts};
+    pub use quorate_mvcc::{StoreHash, StoreMetrics, V2Counts};
     pub use quorate_raft_node::core::{
         Counters, HealthReport, MemberReport, MemberResources, Role,
     };
@@ -220,6 +224,8 @@ pub mod monitoring {
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
     pub use crate::client::known::Known;
+    #[expect(deprecated, reason = "the released paths")]
+    pub use crate::compat::names::{Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
     pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
@@ -230,12 +236,4 @@ pub mod monitoring {
     /// The former name of [`ChangeStream`].
     #[deprecated(since = "0.1.1", note = "use `ChangeStream`")]
     pub type Notices<T> = ChangeStream<T>;
-
-    /// The former name of [`HealthReport`].
-    #[deprecated(since = "0.1.1", note = "use `HealthReport`")]
-    pub type Survey = HealthReport;
-
-    /// The former name of [`MemberReport`].
-    #[deprecated(since = "0.1.1", note = "use `MemberReport`")]
-    pub type Surveyed = MemberReport;
 }

@@ -47,16 +47,16 @@ use crate::member::audit_log::AuditLog;
 use crate::member::foreign_tasks::ForeignTasks;
 use crate::member::monitoring::problems::Problem;
 use crate::member::open_store::OpenStore;
-use crate::member::repairs::Repairs;
+use crate::member::repairs::RepairLog;
 use crate::member::space_quota::SpaceQuota;
-use crate::member::tokens::Tokens;
+use crate::member::tokens::TokenStore;
 use crate::status::{Consensus, Progress, Status};
 
 /// The result of a command, as consensus returns it.
-pub(crate) type Answer = Result<CommandResponse, KvError>;
+pub(crate) type CommandResult = Result<CommandResponse, KvError>;
 
 /// A proposed command.
-type Proposed = Completion<Result<Answer, ProposeError>>;
+type PendingCommand = Completion<Result<CommandResult, ProposeError>>;
 
 /// The state that all handles to one member share.
 pub(crate) struct Member {
@@ -68,20 +68,20 @@ pub(crate) struct Member {
     /// Whether the cluster has recorded these URLs since the member was opened.
     pub(crate) is_published: AtomicBool,
     pub(crate) election_timeout: Duration,
-    pub(crate) driver: Driver<Answer>,
+    pub(crate) driver: Driver<CommandResult>,
     /// The transport, if it is TCP. The driver starts and stops it.
     pub(crate) tcp: Option<Arc<TcpTransport>>,
     /// The configured addresses of members, in addition to those in the store.
     pub(crate) given: Arc<GivenAddresses>,
     pub(crate) store: OpenStore,
-    pub(crate) repairs: Repairs,
+    pub(crate) repairs: RepairLog,
     pub(crate) audit: Arc<AuditLog>,
-    pub(crate) tokens: Arc<Tokens>,
+    pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,
     pub(crate) space_quota: SpaceQuota,
     /// When the size of the state was last measured for the quota, and the result.
     pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
-    pub(crate) room: Arc<room::Room>,
+    pub(crate) room: Arc<room::DiskSpace>,
     pub(crate) timers: Arc<Timers>,
     /// What the background maintenance waits on between its steps.
     pub(crate) housekeeping: Arc<Timers>,
@@ -96,7 +96,7 @@ pub(crate) struct Member {
     /// The voters that do not respond, if dead members are replaced.
     pub(crate) members_down: Mutex<Vec<Problem>>,
     /// Identifies this incarnation among all incarnations of the member.
-    pub(crate) birth: u64,
+    pub(crate) boot_id: u64,
     /// The number of unique names given in this incarnation.
     pub(crate) uniques: AtomicU64,
 }
@@ -138,7 +138,7 @@ impl Member {
     }
 
     /// Proposes a command, to be replicated and applied.
-    pub(crate) fn propose(&self, command: &Command, timeout: Duration) -> Proposed {
+    pub(crate) fn propose(&self, command: &Command, timeout: Duration) -> PendingCommand {
         self.driver.propose(command.name(), command.to_payload(), timeout)
     }
 
@@ -187,8 +187,8 @@ impl Member {
     pub(crate) fn is_without_quorum(&self) -> bool {
         // A member that lost its leader has waited for an election timeout before it noticed.
         let elections = if self.driver.has_been_led() { 1 } else { 2 };
-        let patience = self.election_timeout * elections;
-        self.driver.leaderless_for().is_some_and(|leaderless| leaderless >= patience)
+        let timeout = self.election_timeout * elections;
+        self.driver.leaderless_for().is_some_and(|leaderless| leaderless >= timeout)
     }
 
     /// Returns the current status of the member.
@@ -216,15 +216,15 @@ impl Member {
             applied: consensus.applied.index,
             commit: consensus.commit,
         });
-        let sweeping = self.reader().ok().and_then(|reader| {
-            let swept = reader.swept();
+        let gc = self.reader().ok().and_then(|reader| {
+            let collected = reader.collected();
             let target = reader.compact_revision();
-            (swept < target).then_some(Progress::Sweeping { swept, target })
+            (collected < target).then_some(Progress::Sweeping { swept: collected, target })
         });
         let snapshots = self.driver.snapshots().into_iter().map(Progress::Snapshot);
         let hashing = *self.hashing.lock();
         let hashing = hashing.map(|(hashed, target)| Progress::Hashing { hashed, target });
-        catching_up.into_iter().chain(snapshots).chain(sweeping).chain(hashing).collect()
+        catching_up.into_iter().chain(snapshots).chain(gc).chain(hashing).collect()
     }
 }
 

@@ -23,13 +23,13 @@ seed! { in accept: mutant!(M106, key_after(&last.key), last.key.clone()) }
 seed! { in read_within: mutant!(M221, age < staleness_max, age < Duration::MAX) }
 
 // client/recipes/double_barrier.rs
-seed! { in come: mutant!(M111, barrier.no_round_but(seen.round), place.held()) }
-seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), place.held()) }
+seed! { in come: mutant!(M111, barrier.no_round_but(seen.round), entry.held()) }
+seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), entry.held()) }
 
 // client/recipes/election.rs
 seed! { in take:
-    mutant!(M100, { self.untold.clear() });
-    self.untold.push_back((response.header, event.kv));
+    mutant!(M100, { self.undelivered.clear() });
+    self.undelivered.push_back((response.header, event.kv));
 }
 
 // client/recipes/items.rs
@@ -41,8 +41,8 @@ seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
 // client/recipes/ownership.rs
 seed! { in is_lost: mutant!(M261, self.is_gone(found), false) }
 
-// client/recipes/place.rs
-seed! { in take_only: mutant!(M260, place.queued.is_tied(prefix.as_bytes()).await?, false) }
+// client/recipes/queue_entry.rs
+seed! { in take_only: mutant!(M260, entry.queued.is_tied(prefix.as_bytes()).await?, false) }
 seed! { in served: mutant!(M107, self.give_up().await?, drop(self)) }
 
 // client/recipes/queue_key.rs
@@ -57,8 +57,8 @@ seed! { in take_back: if let Some(making) = mutant!(M118, making, None) }
 
 // client/recipes/rw_lock.rs
 seed! { in in_the_way:
-    Access::Read => mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name)),
-    Access::Write => mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name)),
+    LockMode::Read => mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name)),
+    LockMode::Write => mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name)),
 }
 
 // client/recipes/semaphore.rs

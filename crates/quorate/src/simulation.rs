@@ -19,5 +19,5 @@ pub use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 #[doc(hidden)]
 pub use crate::member::renewals::RENEWAL_CODEC;
 #[doc(hidden)]
-pub use crate::member::room::{Room, RoomReports};
+pub use crate::member::room::{DiskSpace, RoomReports};
 pub use crate::member::space_quota::SpaceQuota;

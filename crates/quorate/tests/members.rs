@@ -14,7 +14,7 @@ struct Three {
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Longer than any step takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Three {
     fn new() -> Self {
@@ -63,8 +63,8 @@ fn three_members_agree_and_survive_the_leader() {
         assert_eq!(node.range(Range::all().count_only()).wait().expect("read").count, 300);
     }
     let begun = Instant::now();
-    let mut places = (0..3).cycle().take_while(|_| begun.elapsed() < PATIENCE);
-    let leader = places.find(|i| leads(nodes[*i].as_ref().expect("open")));
+    let mut slots = (0..3).cycle().take_while(|_| begun.elapsed() < TIMEOUT);
+    let leader = slots.find(|i| leads(nodes[*i].as_ref().expect("open")));
     let leader = leader.expect("there is a leader");
     nodes[leader].take().expect("open").kill();
     let other = nodes[(leader + 1) % 3].as_ref().expect("open");
@@ -94,7 +94,7 @@ fn lease_reads_see_every_write_and_need_no_quorum() {
     };
     let mut written = 0;
     let begun = Instant::now();
-    while written < 60 || (by_clock() == 0 && begun.elapsed() < PATIENCE) {
+    while written < 60 || (by_clock() == 0 && begun.elapsed() < TIMEOUT) {
         let writer = &nodes[written % 3];
         writer.put("k", format!("{written}")).wait().expect("written");
         for node in &nodes {
@@ -126,9 +126,9 @@ fn requests_time_out_without_a_quorum() {
 fn member_without_its_data_stops() {
     let mut three = Three::new();
     let rest: Vec<Node> = (0..2).map(|i| three.open(i)).collect();
-    for life in 0..3 {
+    for incarnation in 0..3 {
         let node = three.open(2);
-        node.put("k", format!("{life}")).wait().expect("written");
+        node.put("k", format!("{incarnation}")).wait().expect("written");
         node.close().wait().expect("closes");
     }
     for node in rest {

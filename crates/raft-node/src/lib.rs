@@ -7,6 +7,7 @@
 //!   else.
 
 mod bootstrap;
+mod compat;
 pub mod core;
 pub mod driver;
 mod log_group;
@@ -19,6 +20,8 @@ mod recovery;
 mod wire;
 
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::{Roster, RosterMember};
 pub use log_group::LogGroup;
 pub use machine::{
     DamageHandler, EarlyCodec, EarlyParts, Flusher, Lookahead, MachineError, RepairOrder,
@@ -28,11 +31,3 @@ pub use membership::Membership;
 pub use membership::target::{Origin, RemovedPeer, TargetMember, TargetMembership};
 pub use rate_limit::RateLimit;
 pub use recovery::{RecoveryError, begin, committed_entry, recover, recover_machine};
-
-/// The former name of [`TargetMembership`].
-#[deprecated(since = "0.1.1", note = "use `TargetMembership`")]
-pub type Roster = TargetMembership;
-
-/// The former name of [`TargetMember`].
-#[deprecated(since = "0.1.1", note = "use `TargetMember`")]
-pub type RosterMember = TargetMember;

@@ -98,7 +98,7 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
-    /// Returns the parts that answer commands before their member has applied them. By default
+    /// Returns the parts that serve commands before their member has applied them. By default
     /// there are none.
     #[doc(hidden)]
     fn early_responses(&self) -> Option<EarlyParts<Self::Response>> {
@@ -106,7 +106,7 @@ pub trait StateMachine: Send + 'static {
     }
 }
 
-/// The parts that answer commands early. Applications must not use it.
+/// The parts that serve commands early. Applications must not use it.
 #[doc(hidden)]
 pub type EarlyParts<R> = (Box<dyn Lookahead>, EarlyCodec<R>);
 
@@ -118,12 +118,12 @@ pub trait Lookahead: Send {
     fn responses(&mut self, entries: &[CommittedEntry], now: Instant) -> Vec<(CommandId, Bytes)>;
 }
 
-/// The commands that may be answered early, and the form in which their responses travel.
+/// The commands that may be served early, and the form in which their responses travel.
 /// Applications must not use it.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct EarlyCodec<R> {
-    /// Returns whether the command with this payload may be answered early. It must be urgent.
+    /// Returns whether the command with this payload may be served early. It must be urgent.
     pub is_eligible: fn(&[u8]) -> bool,
     /// Encodes the response to such a command; `None` for any other.
     pub encode: fn(&R) -> Option<Bytes>,

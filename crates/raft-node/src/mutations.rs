@@ -37,7 +37,9 @@ seed! { in on_flushed: let through = self.purgeable(mutant!(M58, position, self.
 seed! { in add: mutant!(M95, !self.known.insert(id), false) }
 
 // core/health/report.rs
-seed! { in report_health: mutant!(M151, self.tell_silent_peers(now), self.tell_unless_leader(now)) }
+seed! { in report_health:
+    mutant!(M151, self.notify_silent_peers(now), self.notify_unless_leader(now))
+}
 
 // core/reads/lease.rs
 seed! { in new: let promised_until = now + mutant!(M112, owed, Duration::ZERO); }
@@ -48,7 +50,9 @@ seed! { in may_read_by_clock:
 seed! { in promised_against: mutant!(M92, now < self.promises.promised_until, false) }
 
 // core/membership/lost_majority.rs
-seed! { in tell_end_of_log: mutant!(M163, self.send(follower, PeerBody::Dismissal(notice)), ()) }
+seed! { in report_end_of_log:
+    mutant!(M163, self.send(follower, PeerBody::RemovalNotice(notice)), ())
+}
 
 // core/messages.rs
 seed! { in on_body:
@@ -70,7 +74,7 @@ seed! { in open:
 seed! { in notice_leadership: mutant!(M72, self.reads.restart(), ()) }
 
 // core/snapshots/open.rs
-seed! { in hear: mutant!(M119, part.name != Some(picture.name), false) }
+seed! { in hear: mutant!(M119, part.name != Some(snapshot.name), false) }
 
 // core/opening.rs
 seed! { in first_hard_state: mutant!(M127, hard_state.commit.max(proven), hard_state.commit) }
@@ -97,10 +101,10 @@ seed! { in room: mutant!(M192, self.window.min(most), most) }
 // core/membership/peers.rs
 seed! { in update: self.is_new = mutant!(M149, false, self.is_new); }
 seed! { in hear: mutant!(M129, refusal.is_some(), false) }
-seed! { in hear: mutant!(M134, changed < known && !self.was_told(from, now), false) }
-seed! { in refusal: mutant!(M135, roster.was_removed(from), false) }
-seed! { in refusal: mutant!(M146, roster.origin(from), roster.get(from)?.origin) }
-seed! { in refusal: (!mutant!(M37, is_same, true)).then_some(DismissalReason::DataLost) }
+seed! { in hear: mutant!(M134, changed < known && !self.was_notified(from, now), false) }
+seed! { in refusal: mutant!(M135, target.was_removed(from), false) }
+seed! { in refusal: mutant!(M146, target.origin(from), target.get(from)?.origin) }
+seed! { in refusal: (!mutant!(M37, is_same, true)).then_some(RemovalReason::DataLost) }
 
 // core/proposals.rs
 seed! { in add: mutant!(M193, (self.is_urgent)(&payload), false) }
@@ -127,7 +131,7 @@ seed! { in expire:
 seed! { in expire: let error = if mutant!(M56, ever_sent, false) }
 
 // core/membership/quorum_check.rs
-seed! { in quorum_answers: mutant!(M128, target.has_majority(is_alive), true) }
+seed! { in quorum_responds: mutant!(M128, target.has_majority(is_alive), true) }
 
 // core/reads.rs
 seed! { in start_round: let context = mutant!(M17a, self.next_context, 1); }
@@ -224,7 +228,7 @@ seed! { in pump_reads:
     mutant!(M152, { self.forget_ended_transfer() });
     if self.may_read_by_clock(now)
 }
-seed! { in pump_reads: if self.reads.wants_round() && mutant!(M19a, answers, true) }
+seed! { in pump_reads: if self.reads.wants_round() && mutant!(M19a, responses, true) }
 seed! { in pump_reads:
     mutant!(M17b, { return self.forward_reads(now) });
     let before = now - self.tuning.heartbeat_interval;
@@ -250,7 +254,7 @@ seed! { in on_snapshot_staged:
     if !free
 }
 seed! { in on_snapshot_staged: mutant!(M148, self.reconfiguration.clear(), ()) }
-seed! { in end_answered_elsewhere: for id in mutant!(M122, applied, Vec::new()) }
+seed! { in end_applied_elsewhere: for id in mutant!(M122, applied, Vec::new()) }
 
 // core/log/tail.rs
 seed! { in append: mutant!(M76, drop(self.terms.split_off(&first)), ()) }

@@ -14,8 +14,8 @@ use quorate_types::{
 };
 use raft::eraftpb;
 
-pub(crate) use self::contact_request::{Arrival, Introduction, Seniority};
-use self::scan::Fields;
+pub(crate) use self::contact_request::{ContactMessage, MoveClaim, Seniority};
+use self::scan::FieldScanner;
 use crate::core::DiskRoom;
 
 /// Every message between two members on the message channel.
@@ -36,9 +36,9 @@ pub(crate) struct Sender {
     pub(crate) data: u64,
     /// Its incarnation on that folder.
     #[prost(uint64, tag = "2")]
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     #[prost(fixed64, tag = "3")]
-    pub(crate) birth: u64,
+    pub(crate) boot_id: u64,
     /// The newest command version that it supports.
     #[prost(uint32, tag = "4")]
     pub(crate) version: u32,
@@ -67,16 +67,16 @@ pub(crate) enum PeerBody {
     /// The current members, for a receiver that has not applied the newest membership change.
     #[prost(message, tag = "6")]
     Contacts(Contacts),
-    /// Tells the receiver that it must stop taking part.
+    /// Notifies the receiver that it must stop taking part.
     #[prost(message, tag = "7")]
-    Dismissal(Dismissal),
+    RemovalNotice(RemovalNotice),
     /// The part of the receiver's snapshot that the sender already has; also says that it can
     /// resume from there.
     #[prost(message, tag = "8")]
     ViewPart(ViewPart),
     /// Asks which part of the sender's snapshot the receiver has.
     #[prost(message, tag = "9")]
-    PictureQuestion(ViewName),
+    ViewQuestion(ViewName),
     /// The leader's health report about the members.
     #[prost(message, tag = "10")]
     HealthReport(WireHealthReport),
@@ -154,7 +154,7 @@ pub(crate) struct WireSnapshot {
     /// cannot resume snapshots.
     #[prost(message, optional, tag = "4")]
     pub(crate) after: Option<ViewPart>,
-    /// Whether it answers a [`SnapshotRequest`]. The sender need not be the leader then.
+    /// Whether it responds to a [`SnapshotRequest`]. The sender need not be the leader then.
     #[prost(bool, tag = "5")]
     pub(crate) is_requested: bool,
 }
@@ -273,10 +273,10 @@ pub(crate) struct Contact {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct Dismissal {
+pub(crate) struct RemovalNotice {
     /// The boot id of the receiver that is meant; later incarnations ignore the message.
     #[prost(fixed64, tag = "1")]
-    pub(crate) birth: u64,
+    pub(crate) boot_id: u64,
     /// 1 if the receiver was removed, 2 if its data were lost or are an older copy, 3 if it has
     /// committed more than its leader's log holds, 4 if it is a copy, 5 if its cluster is a second
     /// one.
@@ -287,9 +287,9 @@ pub(crate) struct Dismissal {
     pub(crate) last: u64,
 }
 
-impl Dismissal {
-    pub(crate) fn new(birth: u64, reason: u32) -> Self {
-        Self { birth, reason, last: 0 }
+impl RemovalNotice {
+    pub(crate) fn new(boot_id: u64, reason: u32) -> Self {
+        Self { boot_id, reason, last: 0 }
     }
 }
 
@@ -312,7 +312,7 @@ pub(crate) struct WireHealthReport {
     /// The times of day of the leader and of the members that have responded.
     #[prost(message, repeated, tag = "5")]
     pub(crate) clocks: Vec<WireClock>,
-    /// The members that have answered without their data.
+    /// The members that have responded without their data.
     #[prost(fixed64, repeated, tag = "6")]
     pub(crate) lost: Vec<u64>,
 }
@@ -424,7 +424,7 @@ pub(crate) fn visit_commands(
     data: &Bytes,
     mut visit: impl FnMut(LoggedCommand),
 ) -> Result<(), String> {
-    for field in Fields::of(data) {
+    for field in FieldScanner::of(data) {
         let (number, content) = field?;
         if number == COMMANDS_FIELD {
             let command =
@@ -438,8 +438,8 @@ pub(crate) fn visit_commands(
 /// Rejects a message with so many parts that they would take far more memory than the message.
 fn check_part_count(message: &[u8]) -> Result<(), String> {
     let mut count = 0;
-    for kind in Fields::of(message) {
-        for part in Fields::of(kind?.1) {
+    for kind in FieldScanner::of(message) {
+        for part in FieldScanner::of(kind?.1) {
             part?;
             count += 1;
             if count > PARTS_MAX {

@@ -24,7 +24,7 @@ use cluster::{Cluster, LONG};
 use quorate_raft_node::core::{CoreError, ProposeError, Role};
 
 #[test]
-fn commands_from_any_member_are_applied_everywhere_and_answered_at_their_origin() {
+fn commands_from_any_member_are_applied_everywhere_and_complete_at_their_origin() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.elect();
     for member in 0..3 {
@@ -32,7 +32,7 @@ fn commands_from_any_member_are_applied_everywhere_and_answered_at_their_origin(
     }
     cluster.settle();
     for member in 0..3 {
-        assert_eq!(cluster.answers(member), [Ok(format!("from {member}"))]);
+        assert_eq!(cluster.responses(member), [Ok(format!("from {member}"))]);
         assert_eq!(cluster.applied(member), cluster.applied(leader));
         assert_eq!(cluster.applied(member).len(), 3);
     }
@@ -48,10 +48,10 @@ fn a_follower_acknowledges_nothing_before_its_disk_has_it() {
     cluster.hold_disk(slow);
     cluster.propose(leader, "held");
     cluster.settle();
-    assert!(cluster.answers(leader).is_empty(), "committed with one durable copy");
+    assert!(cluster.responses(leader).is_empty(), "committed with one durable copy");
     cluster.release_disk(slow);
     cluster.settle();
-    assert_eq!(cluster.answers(leader), [Ok("held".to_owned())]);
+    assert_eq!(cluster.responses(leader), [Ok("held".to_owned())]);
 }
 
 #[test]
@@ -61,10 +61,10 @@ fn a_single_member_acknowledges_nothing_before_its_disk_has_it() {
     cluster.hold_disk(0);
     cluster.propose(0, "held");
     cluster.settle();
-    assert!(cluster.answers(0).is_empty(), "committed without a durable copy");
+    assert!(cluster.responses(0).is_empty(), "committed without a durable copy");
     cluster.release_disk(0);
     cluster.settle();
-    assert_eq!(cluster.answers(0), [Ok("held".to_owned())]);
+    assert_eq!(cluster.responses(0), [Ok("held".to_owned())]);
 }
 
 /// The read queue of `raft` 0.7.0 confirms newer reads with old heartbeat responses when a
@@ -82,10 +82,10 @@ fn a_repeated_read_request_does_not_confirm_newer_reads_of_a_deposed_leader() {
     assert_eq!(request.len(), 1);
     request.iter().for_each(|message| cluster.deliver(follower, old, message));
     let heartbeats = [follower, other].map(|to| (to, cluster.take_messages(old, to)));
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (to, messages) in heartbeats {
         messages.iter().for_each(|message| cluster.deliver(old, to, message));
-        answers.extend(cluster.take_messages(to, old).into_iter().map(|message| (to, message)));
+        responses.extend(cluster.take_messages(to, old).into_iter().map(|message| (to, message)));
     }
     // The leader is cut off before it receives them, and its clock stands still, so it does not
     // notice. Another leader accepts a write.
@@ -94,12 +94,12 @@ fn a_repeated_read_request_does_not_confirm_newer_reads_of_a_deposed_leader() {
     let new = cluster.elect_among(&[follower, other]);
     cluster.propose(new, "newer");
     cluster.settle();
-    assert_eq!(cluster.answers(new), [Ok("newer".to_owned())]);
+    assert_eq!(cluster.responses(new), [Ok("newer".to_owned())]);
     assert_eq!(cluster.role(old), Role::Leader, "the old leader does not know");
     // A newer read on the old leader, then the old request again, then the old responses.
     cluster.read(old, "must wait");
     request.iter().for_each(|message| cluster.deliver(follower, old, message));
-    answers.iter().for_each(|(from, message)| cluster.deliver(*from, old, message));
+    responses.iter().for_each(|(from, message)| cluster.deliver(*from, old, message));
     assert!(cluster.readable(old).is_empty(), "a stale read was permitted");
 }
 
@@ -144,7 +144,7 @@ fn a_lost_forwarded_command_is_sent_again_and_applied_once() {
     let lost = cluster.take_messages(follower, leader);
     assert_eq!(lost.len(), 1);
     cluster.run_for(LONG);
-    assert_eq!(cluster.answers(follower), [Ok("twice".to_owned())]);
+    assert_eq!(cluster.responses(follower), [Ok("twice".to_owned())]);
     // The first copy arrives after all.
     lost.iter().for_each(|message| cluster.deliver(follower, leader, message));
     cluster.settle();
@@ -158,7 +158,7 @@ fn without_a_leader_a_command_times_out_and_has_no_effect() {
     cluster.cut(0);
     cluster.propose(0, "nobody");
     cluster.run_for(LONG * 4);
-    assert_eq!(cluster.answers(0), [Err(ProposeError::TimedOut)]);
+    assert_eq!(cluster.responses(0), [Err(ProposeError::TimedOut)]);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_new_leader_proposes_no_expired_commands() {
     cluster.run_for(LONG * 4);
     cluster.heal();
     let leader = cluster.elect();
-    assert_eq!(cluster.answers(leader), [Err(ProposeError::TimedOut)]);
+    assert_eq!(cluster.responses(leader), [Err(ProposeError::TimedOut)]);
     assert!(cluster.applied(leader).is_empty());
 }
 
@@ -390,5 +390,5 @@ fn invalid_messages_are_rejected_and_counted() {
     assert_eq!(cluster.probe(leader).counters.messages_refused, 4);
     cluster.propose(leader, "goes on");
     cluster.settle();
-    assert_eq!(cluster.answers(leader), [Ok("goes on".to_owned())]);
+    assert_eq!(cluster.responses(leader), [Ok("goes on".to_owned())]);
 }

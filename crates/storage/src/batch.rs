@@ -55,14 +55,14 @@ impl WriteOp<'_> {
 /// Copies keys and values into one buffer, so that a change costs no allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {
-    changes: Vec<(Table, Change)>,
+    changes: Vec<(Table, BatchEntry)>,
     /// Keys and values in the order of the changes.
     bytes: Vec<u8>,
 }
 
 /// A change without its bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Change {
+enum BatchEntry {
     Put { key_len: usize, value_len: usize },
     Delete { key_len: usize },
     DeleteRange(KeyRange),
@@ -86,19 +86,19 @@ impl WriteBatch {
         let value = value.as_ref();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
-        self.changes.push((table, Change::Put { key_len: key.len(), value_len: value.len() }));
+        self.changes.push((table, BatchEntry::Put { key_len: key.len(), value_len: value.len() }));
     }
 
     /// Removes `key`.
     pub fn delete(&mut self, table: Table, key: impl AsRef<[u8]>) {
         let key = key.as_ref();
         self.bytes.extend_from_slice(key);
-        self.changes.push((table, Change::Delete { key_len: key.len() }));
+        self.changes.push((table, BatchEntry::Delete { key_len: key.len() }));
     }
 
     /// Removes all keys of `range`.
     pub fn delete_range(&mut self, table: Table, range: KeyRange) {
-        self.changes.push((table, Change::DeleteRange(range)));
+        self.changes.push((table, BatchEntry::DeleteRange(range)));
     }
 
     /// Returns the changes in order.
@@ -112,11 +112,11 @@ impl WriteBatch {
         self.changes.iter().map(move |(table, change)| {
             let table = *table;
             match change {
-                Change::Put { key_len, value_len } => {
+                BatchEntry::Put { key_len, value_len } => {
                     WriteOp::Put { table, key: take(*key_len), value: take(*value_len) }
                 }
-                Change::Delete { key_len } => WriteOp::Delete { table, key: take(*key_len) },
-                Change::DeleteRange(range) => WriteOp::DeleteRange { table, range },
+                BatchEntry::Delete { key_len } => WriteOp::Delete { table, key: take(*key_len) },
+                BatchEntry::DeleteRange(range) => WriteOp::DeleteRange { table, range },
             }
         })
     }

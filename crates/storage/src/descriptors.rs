@@ -20,7 +20,7 @@ use crate::space::{Disk, is_full};
 
 /// Whether a store waits for file descriptors and for room. Clones share the state.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct WaitPolicy {
     is_open: Arc<AtomicBool>,
     /// Without it, a full disk is a failure.
     disk: Arc<OnceLock<Arc<dyn Disk>>>,
@@ -29,11 +29,11 @@ pub(crate) struct Patience {
 /// File descriptors that are reserved for a library that cannot wait: dropping this frees them for
 /// it.
 #[derive(Default, Debug)]
-pub(crate) struct Spares {
+pub(crate) struct SpareFiles {
     _files: Vec<File>,
 }
 
-impl Patience {
+impl WaitPolicy {
     /// Enables the waiting, since the store is open now.
     pub(crate) fn begin(&self) {
         self.is_open.store(true, Ordering::Relaxed);
@@ -82,7 +82,7 @@ impl Patience {
 
     /// Repeats `attempt` while it fails for lack of file descriptors. Such a failure must have
     /// changed nothing.
-    pub(crate) fn repeat<T, E: Refusal>(
+    pub(crate) fn repeat<T, E: ResourceError>(
         &self,
         mut attempt: impl FnMut() -> Result<T, E>,
     ) -> Result<T, E> {
@@ -102,21 +102,21 @@ impl Patience {
 
     /// Waits until `count` file descriptors are free, and holds them. Returns none while the store
     /// is being opened.
-    pub(crate) fn spares(&self, folder: &Path, count: usize) -> io::Result<Spares> {
+    pub(crate) fn spares(&self, folder: &Path, count: usize) -> io::Result<SpareFiles> {
         if !self.is_open.load(Ordering::Relaxed) {
-            return Ok(Spares::default());
+            return Ok(SpareFiles::default());
         }
         let take = || (0..count).map(|_| File::open(folder)).collect::<io::Result<Vec<_>>>();
-        Ok(Spares { _files: self.repeat(take)? })
+        Ok(SpareFiles { _files: self.repeat(take)? })
     }
 }
 
 /// An error that may mean that the process or the system has no free file descriptors.
-pub(crate) trait Refusal {
+pub(crate) trait ResourceError {
     fn is_lack(&self) -> bool;
 }
 
-impl Refusal for io::Error {
+impl ResourceError for io::Error {
     fn is_lack(&self) -> bool {
         let lacks = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
         match self.raw_os_error() {
@@ -127,7 +127,7 @@ impl Refusal for io::Error {
     }
 }
 
-impl Refusal for StorageError {
+impl ResourceError for StorageError {
     fn is_lack(&self) -> bool {
         matches!(self, Self::Io { cause, .. } if cause.is_lack())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::space::SpaceNeeds;
-use crate::{Repair, Scrubbed, StorageError, WriteBatch, WriteOp};
+use crate::{Repair, ScrubStep, StorageError, WriteBatch, WriteOp};
 
 /// One ordered table of an engine, by name. Names are ASCII letters, digits and `_`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -239,8 +239,8 @@ pub trait Engine: Send + Sync {
     /// [`StorageError::Corrupt`] for damage that the engine cannot repair; [`StorageError::Io`].
     /// Neither stops the engine.
     #[doc(hidden)]
-    fn scrub(&self, _from: &[u8], _size_max: u64) -> Result<Scrubbed, StorageError> {
-        Ok(Scrubbed::default())
+    fn scrub(&self, _from: &[u8], _size_max: u64) -> Result<ScrubStep, StorageError> {
+        Ok(ScrubStep::default())
     }
 
     /// Returns the repairs since the last call. The next flush completes them. Not for

@@ -9,13 +9,13 @@ use crate::StorageError;
 
 /// The first failure of a store, if any. Shared by all threads that use the store.
 #[derive(Debug, Default)]
-pub(crate) struct Latch {
+pub(crate) struct FailureLatch {
     /// Whether `cause` is set; avoids the lock in the common case.
     stopped: AtomicBool,
     cause: Mutex<Option<Arc<StorageError>>>,
 }
 
-impl Latch {
+impl FailureLatch {
     /// Returns an error if the store has stopped.
     pub(crate) fn check(&self) -> Result<(), StorageError> {
         match self.cause() {

@@ -18,6 +18,7 @@
 mod batch;
 #[cfg(feature = "durable")]
 mod bit_flip;
+mod btree;
 pub mod buffer;
 #[cfg(feature = "durable")]
 pub mod checkpoint;
@@ -48,7 +49,6 @@ mod sealed;
 pub mod space;
 #[cfg(feature = "durable")]
 mod threads;
-mod tree;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
@@ -58,4 +58,4 @@ pub use repair::{Remedy, Repair};
 #[cfg(feature = "durable")]
 pub use reserve::Reserve;
 #[doc(hidden)]
-pub use scrub::Scrubbed;
+pub use scrub::ScrubStep;

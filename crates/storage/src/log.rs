@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::{LogIndex, LogPosition, Term};
 
-use crate::{Repair, Scrubbed, StorageError};
+use crate::{Repair, ScrubStep, StorageError};
 
 /// What a log entry carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,8 +151,8 @@ pub trait LogReader: Send + Sync {
     ///
     /// [`StorageError::Io`], which does not stop the log.
     #[doc(hidden)]
-    fn scrub(&self, _from: &[u8]) -> Result<Scrubbed, StorageError> {
-        Ok(Scrubbed::default())
+    fn scrub(&self, _from: &[u8]) -> Result<ScrubStep, StorageError> {
+        Ok(ScrubStep::default())
     }
 
     /// Returns the damage that was found since the last call. The caller must carry out

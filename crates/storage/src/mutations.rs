@@ -29,7 +29,7 @@ seed! { in sync:
             return Ok(());
         }
     });
-    self.check(Operation::Sync)?;
+    self.check(FaultPoint::Sync)?;
 }
 seed! { in append:
     added! {
@@ -42,7 +42,7 @@ seed! { in append:
             });
         }
     }
-    self.note(Undo { hard_state, start, entries });
+    self.note(UndoRecord { hard_state, start, entries });
 }
 
 // raft_engine_log/disk.rs

@@ -6,7 +6,7 @@ pub(crate) mod reading;
 /// The result of one step of scrubbing. Applications must not use it.
 #[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Scrubbed {
+pub struct ScrubStep {
     /// The number of bytes that were verified.
     pub size: u64,
     /// Where the next step begins, also after the store was reopened; `None` after the last step.

@@ -39,12 +39,12 @@ pub trait Checker: Send + Sync {
 
 /// Returns all checks of this module: [`revisions`], [`values`] and [`linearizable`].
 pub fn all() -> impl Checker {
-    All(vec![Box::new(revisions()), Box::new(values()), Box::new(linearizable())])
+    AllChecks(vec![Box::new(revisions()), Box::new(values()), Box::new(linearizable())])
 }
 
-struct All(Vec<Box<dyn Checker>>);
+struct AllChecks(Vec<Box<dyn Checker>>);
 
-impl Checker for All {
+impl Checker for AllChecks {
     fn name(&self) -> &'static str {
         "all"
     }
@@ -60,22 +60,22 @@ impl Checker for All {
 /// Returns a check that time and revisions agree: a call that begins after a response must not
 /// return an older revision than that response, and a change must return a newer one.
 pub fn revisions() -> impl Checker {
-    Revisions
+    RevisionCheck
 }
 
-struct Revisions;
+struct RevisionCheck;
 
-impl Checker for Revisions {
+impl Checker for RevisionCheck {
     fn name(&self) -> &'static str {
         "revisions"
     }
 
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         let mut moments: Vec<(Instant, bool, usize)> = Vec::new();
-        for (place, call) in history.calls.iter().enumerate() {
-            moments.push((call.called, false, place));
+        for (position, call) in history.calls.iter().enumerate() {
+            moments.push((call.called, false, position));
             if let Some((at, _)) = &call.ended {
-                moments.push((*at, true, place));
+                moments.push((*at, true, position));
             }
         }
         // Calls at the same time as responses come first: they overlap, so their order is not
@@ -83,22 +83,22 @@ impl Checker for Revisions {
         moments.sort_unstable();
         let mut newest = 0;
         let mut at_call = vec![0; history.calls.len()];
-        for (_, ends, place) in moments {
+        for (_, ends, position) in moments {
             if !ends {
-                at_call[place] = newest;
+                at_call[position] = newest;
                 continue;
             }
-            let call = &history.calls[place];
-            let Some((revision, changed)) = told(call) else { continue };
+            let call = &history.calls[position];
+            let Some((revision, changed)) = reported(call) else { continue };
             let fine = match changed {
-                Some(true) => revision > at_call[place],
-                Some(false) => revision >= at_call[place],
+                Some(true) => revision > at_call[position],
+                Some(false) => revision >= at_call[position],
                 None => true,
             };
             if !fine {
                 return Err(format!(
                     "revision {} had been returned by another call before this one: {call:?}",
-                    at_call[place]
+                    at_call[position]
                 ));
             }
             newest = newest.max(revision);
@@ -110,7 +110,7 @@ impl Checker for Revisions {
 /// Returns the revision in the response to a call, and how it relates to the newest revision known
 /// when the call began: `Some(true)` if the call made it, `Some(false)` if it must not be older,
 /// `None` for a local read, which may be stale.
-fn told(call: &CallRecord) -> Option<(i64, Option<bool>)> {
+fn reported(call: &CallRecord) -> Option<(i64, Option<bool>)> {
     let response = call.ended.as_ref()?.1.as_ref().ok()?;
     let changed = match (&call.request, response) {
         (Request::Range(read), _) if read.range.serializable => None,
@@ -136,12 +136,12 @@ fn writes(txn: &TxnResponse) -> bool {
 
 /// Returns a check that a key has only one value at one revision, in all reads of all members.
 pub fn values() -> impl Checker {
-    Values
+    ValueCheck
 }
 
-struct Values;
+struct ValueCheck;
 
-impl Checker for Values {
+impl Checker for ValueCheck {
     fn name(&self) -> &'static str {
         "values"
     }

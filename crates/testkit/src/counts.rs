@@ -61,7 +61,7 @@ pub enum FaultKind {
     Usurpation,
     /// A member was ordered to lead when its leader did not expect that any more.
     LateOrder,
-    /// A leader that was cut off received answers that were still on their way.
+    /// A leader that was cut off received responses that were still on their way.
     LateAnswers,
     /// A member received late.
     SlowReceiver,
@@ -366,70 +366,72 @@ impl Default for FaultCounts {
 
 /// A counter other than a fault: its name, whether runs are added up or the largest value is kept,
 /// and its field.
-type Field = (&'static str, Merge, fn(&mut Counts) -> &mut u64);
+type CounterField = (&'static str, MergeRule, fn(&mut Counts) -> &mut u64);
 
 #[derive(Clone, Copy)]
-enum Merge {
+enum MergeRule {
     Sum,
     Max,
 }
 
-const FIELDS: [Field; 55] = [
-    ("operations", Merge::Sum, |counts| &mut counts.operations),
-    ("operations done", Merge::Sum, |counts| &mut counts.operations_done),
-    ("operations failed", Merge::Sum, |counts| &mut counts.operations_failed),
-    ("operations unknown", Merge::Sum, |counts| &mut counts.operations_unknown),
-    ("messages", Merge::Sum, |counts| &mut counts.messages),
-    ("starts", Merge::Sum, |counts| &mut counts.starts),
-    ("crashes", Merge::Sum, |counts| &mut counts.crashes),
-    ("elections", Merge::Sum, |counts| &mut counts.elections),
-    ("flushes", Merge::Sum, |counts| &mut counts.flushes),
-    ("fetches", Merge::Sum, |counts| &mut counts.fetches),
-    ("snapshots sent", Merge::Sum, |counts| &mut counts.snapshots_sent),
-    ("snapshots installed", Merge::Sum, |counts| &mut counts.snapshots_installed),
-    ("resumed snapshots installed", Merge::Sum, |counts| &mut counts.snapshots_resumed),
-    ("states discarded for room", Merge::Sum, |counts| &mut counts.states_discarded),
-    ("paced snapshot blocks", Merge::Sum, |counts| &mut counts.snapshot_blocks_paced),
-    ("answers lost in snapshots", Merge::Sum, |counts| &mut counts.answers_lost),
-    ("progress repaired", Merge::Sum, |counts| &mut counts.progress_repaired),
-    ("messages refused", Merge::Sum, |counts| &mut counts.messages_refused),
-    ("lease reads", Merge::Sum, |counts| &mut counts.reads_by_clock),
-    ("appends postponed", Merge::Sum, |counts| &mut counts.appends_postponed),
-    ("stalled leaderships", Merge::Sum, |counts| &mut counts.stalled_leaderships),
-    ("fetches postponed", Merge::Sum, |counts| &mut counts.fetches_postponed),
-    ("read requests dropped", Merge::Sum, |counts| &mut counts.read_requests_dropped),
-    ("logs read in parts", Merge::Sum, |counts| &mut counts.logs_read_in_parts),
-    ("full snapshot blocks", Merge::Sum, |counts| &mut counts.snapshot_blocks_full),
-    ("reads in steps", Merge::Sum, |counts| &mut counts.reads_in_steps),
-    ("hashes in steps", Merge::Sum, |counts| &mut counts.hashes_in_steps),
-    ("writes refused for lack of space", Merge::Sum, |counts| &mut counts.refused_for_space),
-    ("states compared", Merge::Sum, |counts| &mut counts.states_compared),
-    ("watch batches", Merge::Sum, |counts| &mut counts.watch_batches),
-    ("watch events", Merge::Sum, |counts| &mut counts.watch_events),
-    ("full watch batches", Merge::Sum, |counts| &mut counts.watch_batches_full),
-    ("large watch batches", Merge::Sum, |counts| &mut counts.watch_batches_large),
-    ("watch scans cut short", Merge::Sum, |counts| &mut counts.watch_looks_cut),
-    ("watch progress", Merge::Sum, |counts| &mut counts.watch_progress),
-    ("watch resumes", Merge::Sum, |counts| &mut counts.watch_resumes),
-    ("member changes done", Merge::Sum, |counts| &mut counts.member_changes_done),
-    ("member changes refused", Merge::Sum, |counts| &mut counts.member_changes_refused),
-    ("joint memberships", Merge::Sum, |counts| &mut counts.joint_memberships),
-    ("joint memberships left", Merge::Sum, |counts| &mut counts.joint_memberships_left),
-    ("leaders without a vote", Merge::Sum, |counts| &mut counts.leaders_leaving),
-    ("elections between memberships", Merge::Sum, |counts| &mut counts.elections_between),
-    ("members notified of their removal", Merge::Sum, |counts| &mut counts.members_dismissed),
-    ("replacements of dead members", Merge::Sum, |counts| &mut counts.dead_members_replaced),
-    ("lost disks refused", Merge::Sum, |counts| &mut counts.lost_disks_refused),
-    ("snapshots past membership changes", Merge::Sum, |counts| &mut counts.snapshots_over_changes),
-    ("addresses learned from peers", Merge::Sum, |counts| &mut counts.contacts_used),
-    ("moves of all members", Merge::Sum, |counts| &mut counts.moves_of_all),
-    ("moves published", Merge::Sum, |counts| &mut counts.moves_published),
-    ("join requests served", Merge::Sum, |counts| &mut counts.introductions_answered),
-    ("locks held", Merge::Sum, |counts| &mut counts.locks_held),
-    ("locks lost", Merge::Sum, |counts| &mut counts.locks_lost),
-    ("ms to elect, at most", Merge::Max, |counts| &mut counts.elect_ms_max),
-    ("ms to serve, at most", Merge::Max, |counts| &mut counts.serve_ms_max),
-    ("ms to converge, at most", Merge::Max, |counts| &mut counts.converge_ms_max),
+const FIELDS: [CounterField; 55] = [
+    ("operations", MergeRule::Sum, |counts| &mut counts.operations),
+    ("operations done", MergeRule::Sum, |counts| &mut counts.operations_done),
+    ("operations failed", MergeRule::Sum, |counts| &mut counts.operations_failed),
+    ("operations unknown", MergeRule::Sum, |counts| &mut counts.operations_unknown),
+    ("messages", MergeRule::Sum, |counts| &mut counts.messages),
+    ("starts", MergeRule::Sum, |counts| &mut counts.starts),
+    ("crashes", MergeRule::Sum, |counts| &mut counts.crashes),
+    ("elections", MergeRule::Sum, |counts| &mut counts.elections),
+    ("flushes", MergeRule::Sum, |counts| &mut counts.flushes),
+    ("fetches", MergeRule::Sum, |counts| &mut counts.fetches),
+    ("snapshots sent", MergeRule::Sum, |counts| &mut counts.snapshots_sent),
+    ("snapshots installed", MergeRule::Sum, |counts| &mut counts.snapshots_installed),
+    ("resumed snapshots installed", MergeRule::Sum, |counts| &mut counts.snapshots_resumed),
+    ("states discarded for room", MergeRule::Sum, |counts| &mut counts.states_discarded),
+    ("paced snapshot blocks", MergeRule::Sum, |counts| &mut counts.snapshot_blocks_paced),
+    ("answers lost in snapshots", MergeRule::Sum, |counts| &mut counts.answers_lost),
+    ("progress repaired", MergeRule::Sum, |counts| &mut counts.progress_repaired),
+    ("messages refused", MergeRule::Sum, |counts| &mut counts.messages_refused),
+    ("lease reads", MergeRule::Sum, |counts| &mut counts.reads_by_clock),
+    ("appends postponed", MergeRule::Sum, |counts| &mut counts.appends_postponed),
+    ("stalled leaderships", MergeRule::Sum, |counts| &mut counts.stalled_leaderships),
+    ("fetches postponed", MergeRule::Sum, |counts| &mut counts.fetches_postponed),
+    ("read requests dropped", MergeRule::Sum, |counts| &mut counts.read_requests_dropped),
+    ("logs read in parts", MergeRule::Sum, |counts| &mut counts.logs_read_in_parts),
+    ("full snapshot blocks", MergeRule::Sum, |counts| &mut counts.snapshot_blocks_full),
+    ("reads in steps", MergeRule::Sum, |counts| &mut counts.reads_in_steps),
+    ("hashes in steps", MergeRule::Sum, |counts| &mut counts.hashes_in_steps),
+    ("writes refused for lack of space", MergeRule::Sum, |counts| &mut counts.refused_for_space),
+    ("states compared", MergeRule::Sum, |counts| &mut counts.states_compared),
+    ("watch batches", MergeRule::Sum, |counts| &mut counts.watch_batches),
+    ("watch events", MergeRule::Sum, |counts| &mut counts.watch_events),
+    ("full watch batches", MergeRule::Sum, |counts| &mut counts.watch_batches_full),
+    ("large watch batches", MergeRule::Sum, |counts| &mut counts.watch_batches_large),
+    ("watch scans cut short", MergeRule::Sum, |counts| &mut counts.watch_looks_cut),
+    ("watch progress", MergeRule::Sum, |counts| &mut counts.watch_progress),
+    ("watch resumes", MergeRule::Sum, |counts| &mut counts.watch_resumes),
+    ("member changes done", MergeRule::Sum, |counts| &mut counts.member_changes_done),
+    ("member changes refused", MergeRule::Sum, |counts| &mut counts.member_changes_refused),
+    ("joint memberships", MergeRule::Sum, |counts| &mut counts.joint_memberships),
+    ("joint memberships left", MergeRule::Sum, |counts| &mut counts.joint_memberships_left),
+    ("leaders without a vote", MergeRule::Sum, |counts| &mut counts.leaders_leaving),
+    ("elections between memberships", MergeRule::Sum, |counts| &mut counts.elections_between),
+    ("members notified of their removal", MergeRule::Sum, |counts| &mut counts.members_dismissed),
+    ("replacements of dead members", MergeRule::Sum, |counts| &mut counts.dead_members_replaced),
+    ("lost disks refused", MergeRule::Sum, |counts| &mut counts.lost_disks_refused),
+    ("snapshots past membership changes", MergeRule::Sum, |counts| {
+        &mut counts.snapshots_over_changes
+    }),
+    ("addresses learned from peers", MergeRule::Sum, |counts| &mut counts.contacts_used),
+    ("moves of all members", MergeRule::Sum, |counts| &mut counts.moves_of_all),
+    ("moves published", MergeRule::Sum, |counts| &mut counts.moves_published),
+    ("join requests served", MergeRule::Sum, |counts| &mut counts.introductions_answered),
+    ("locks held", MergeRule::Sum, |counts| &mut counts.locks_held),
+    ("locks lost", MergeRule::Sum, |counts| &mut counts.locks_lost),
+    ("ms to elect, at most", MergeRule::Max, |counts| &mut counts.elect_ms_max),
+    ("ms to serve, at most", MergeRule::Max, |counts| &mut counts.serve_ms_max),
+    ("ms to converge, at most", MergeRule::Max, |counts| &mut counts.converge_ms_max),
 ];
 
 impl Counts {
@@ -450,8 +452,8 @@ impl Counts {
             let sum = field(self);
             let value = *field(&mut other);
             *sum = match merge {
-                Merge::Sum => *sum + value,
-                Merge::Max => (*sum).max(value),
+                MergeRule::Sum => *sum + value,
+                MergeRule::Max => (*sum).max(value),
             };
         }
         for (sum, value) in self.faults.0.iter_mut().zip(other.faults.0) {
@@ -486,8 +488,8 @@ mod tests {
 
     #[test]
     fn names_are_in_the_order_of_the_fault_kinds() {
-        for (place, kind) in FaultKind::all().enumerate() {
-            assert_eq!(kind as usize, place, "{kind:?}");
+        for (position, kind) in FaultKind::all().enumerate() {
+            assert_eq!(kind as usize, position, "{kind:?}");
         }
         let mut names: Vec<&str> = Counts::default().fields().iter().map(|field| field.0).collect();
         let count = names.len();

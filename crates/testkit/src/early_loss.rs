@@ -17,46 +17,46 @@ use quorate_kv_api::protocol::Command;
 use quorate_raft_node::core::{CoreError, Input};
 use quorate_types::{Instant, MemberId};
 
-use self::member::{Done, Member, Response};
+use self::member::{LossMember, LossResponse, StepOutput};
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::violation::Violation;
 
 /// Runs the first moments of the cluster of a seed.
 pub(crate) fn run(seed: u64) -> Result<(), Violation> {
-    let mut cluster = Cluster::new(seed);
-    for place in 0..MEMBERS {
+    let mut cluster = LossCluster::new(seed);
+    for slot in 0..MEMBERS {
         // One member may start late.
-        let late = if place == 0 && cluster.noise.chance(MILLION / 3) { LATE_MAX } else { MOMENT };
-        cluster.begin(place, late);
-        cluster.later(MOMENT, Event::Call(place));
+        let late = if slot == 0 && cluster.noise.chance(MILLION / 3) { LATE_MAX } else { MOMENT };
+        cluster.begin(slot, late);
+        cluster.later(MOMENT, LossEvent::Call(slot));
     }
-    while cluster.acknowledged.is_empty() && cluster.now < Instant::ZERO + PATIENCE {
+    while cluster.acknowledged.is_empty() && cluster.now < Instant::ZERO + TIMEOUT {
         cluster.step()?;
     }
     cluster.run_for(Duration::ZERO, LATE_MAX)?;
     cluster.lose_power();
-    let lost = 1 + cluster.noise.place(2);
-    let kept = cluster.noise.place(MEMBERS);
-    for place in (0..MEMBERS).filter(|place| *place != kept).take(lost) {
-        cluster.members[place].lose_disk();
+    let lost = 1 + cluster.noise.index(2);
+    let kept = cluster.noise.index(MEMBERS);
+    for slot in (0..MEMBERS).filter(|slot| *slot != kept).take(lost) {
+        cluster.members[slot].lose_disk();
     }
     // Some members may not have begun yet.
     let without_data = cluster.members.iter().filter(|member| member.is_blank()).count();
     cluster.acknowledged.clear();
-    for place in 0..MEMBERS {
-        cluster.begin(place, LATE_MAX);
+    for slot in 0..MEMBERS {
+        cluster.begin(slot, LATE_MAX);
     }
-    cluster.run_for(PATIENCE, PATIENCE)?;
+    cluster.run_for(TIMEOUT, TIMEOUT)?;
     cluster.calls_until = cluster.now;
-    cluster.run_for(PATIENCE, PATIENCE)?;
+    cluster.run_for(TIMEOUT, TIMEOUT)?;
     cluster.check(without_data)
 }
 
-struct Cluster {
+struct LossCluster {
     now: Instant,
-    members: Vec<Member>,
+    members: Vec<LossMember>,
     /// Scheduled events, by their times and unique numbers.
-    queue: BTreeMap<(Instant, u64), Event>,
+    queue: BTreeMap<(Instant, u64), LossEvent>,
     events: u64,
     /// Arrival time of the last message on each link.
     ways: BTreeMap<(usize, usize), Instant>,
@@ -68,21 +68,21 @@ struct Cluster {
     acknowledged: BTreeSet<String>,
 }
 
-enum Event {
-    Open { place: usize },
+enum LossEvent {
+    Open { slot: usize },
     Message { from: usize, to: usize, message: Bytes },
-    Wake { place: usize, life: u64 },
-    Keep { place: usize, life: u64 },
+    Wake { slot: usize, incarnation: u64 },
+    Keep { slot: usize, incarnation: u64 },
     Call(usize),
 }
 
-impl Cluster {
+impl LossCluster {
     fn new(seed: u64) -> Self {
         let mut noise = Stream::new(seed, Purpose::EarlyLoss, 0, 0);
         let registers = noise.chance(MILLION / 2);
         Self {
             now: Instant::ZERO,
-            members: (0..MEMBERS).map(|place| Member::new(place, registers)).collect(),
+            members: (0..MEMBERS).map(|slot| LossMember::new(slot, registers)).collect(),
             queue: BTreeMap::new(),
             events: 0,
             ways: BTreeMap::new(),
@@ -93,19 +93,19 @@ impl Cluster {
         }
     }
 
-    fn at(&mut self, at: Instant, event: Event) {
+    fn at(&mut self, at: Instant, event: LossEvent) {
         self.events += 1;
         self.queue.insert((at, self.events), event);
     }
 
     /// Schedules an event at a random time within `most`.
-    fn later(&mut self, most: Duration, event: Event) {
+    fn later(&mut self, most: Duration, event: LossEvent) {
         let after = self.noise.duration(Duration::ZERO, most);
         self.at(self.now + after, event);
     }
 
-    fn begin(&mut self, place: usize, within: Duration) {
-        self.later(within, Event::Open { place });
+    fn begin(&mut self, slot: usize, within: Duration) {
+        self.later(within, LossEvent::Open { slot });
     }
 
     fn run_for(&mut self, least: Duration, most: Duration) -> Result<(), Violation> {
@@ -122,93 +122,97 @@ impl Cluster {
         };
         self.now = at;
         match event {
-            Event::Open { place } => {
+            LossEvent::Open { slot } => {
                 let seed = self.noise.draw();
-                self.members[place].open(seed, self.now)?;
-                let life = self.members[place].life;
-                self.at(self.now, Event::Keep { place, life });
-                self.wake(place)
+                self.members[slot].open(seed, self.now)?;
+                let incarnation = self.members[slot].incarnation;
+                self.at(self.now, LossEvent::Keep { slot, incarnation });
+                self.wake(slot)
             }
-            Event::Message { from, to, message } => {
+            LossEvent::Message { from, to, message } => {
                 let from = id_of(from);
                 self.input(to, Input::Message { from, message })
             }
-            Event::Wake { place, life } if self.members[place].life == life => {
-                if self.members[place].wakes_at == at {
-                    self.members[place].wakes_at = Instant::MAX;
-                    return self.wake(place);
+            LossEvent::Wake { slot, incarnation }
+                if self.members[slot].incarnation == incarnation =>
+            {
+                if self.members[slot].wakes_at == at {
+                    self.members[slot].wakes_at = Instant::MAX;
+                    return self.wake(slot);
                 }
                 Ok(())
             }
-            Event::Keep { place, life } if self.members[place].life == life => {
-                for command in self.members[place].keep_house(self.now)? {
-                    self.propose(place, None, command)?;
+            LossEvent::Keep { slot, incarnation }
+                if self.members[slot].incarnation == incarnation =>
+            {
+                for command in self.members[slot].keep_house(self.now)? {
+                    self.propose(slot, None, command)?;
                 }
-                self.at(self.now + HOUSEKEEPING, Event::Keep { place, life });
+                self.at(self.now + HOUSEKEEPING, LossEvent::Keep { slot, incarnation });
                 Ok(())
             }
-            Event::Wake { .. } | Event::Keep { .. } => Ok(()),
-            Event::Call(place) => self.call(place),
+            LossEvent::Wake { .. } | LossEvent::Keep { .. } => Ok(()),
+            LossEvent::Call(slot) => self.call(slot),
         }
     }
 
-    fn call(&mut self, place: usize) -> Result<(), Violation> {
-        self.later(CALLS_WITHIN, Event::Call(place));
+    fn call(&mut self, slot: usize) -> Result<(), Violation> {
+        self.later(CALLS_WITHIN, LossEvent::Call(slot));
         if self.now >= self.calls_until {
             return Ok(());
         }
         self.calls += 1;
-        let deadline = self.now + PATIENCE;
+        let deadline = self.now + TIMEOUT;
         if self.calls.is_multiple_of(2) {
-            return self.input(place, Input::Read { ticket: None, deadline, by_clock: false });
+            return self.input(slot, Input::Read { ticket: None, deadline, by_clock: false });
         }
         let key = format!("{:06}", self.calls);
         let command = Command::from(PutRequest::new(key.clone(), "v"));
-        self.propose(place, Some(key), command)
+        self.propose(slot, Some(key), command)
     }
 
     fn propose(
         &mut self,
-        place: usize,
+        slot: usize,
         ticket: Option<String>,
         command: Command,
     ) -> Result<(), Violation> {
         let payload = command.to_payload();
-        let deadline = self.now + PATIENCE;
-        self.input(place, Input::Propose { ticket, payload, deadline })
+        let deadline = self.now + TIMEOUT;
+        self.input(slot, Input::Propose { ticket, payload, deadline })
     }
 
     fn input(
         &mut self,
-        place: usize,
-        input: Input<Option<String>, Response>,
+        slot: usize,
+        input: Input<Option<String>, LossResponse>,
     ) -> Result<(), Violation> {
-        let handled = self.members[place].handle(input, self.now);
-        self.unless_stopped(place, handled)?;
-        self.wake(place)
+        let handled = self.members[slot].handle(input, self.now);
+        self.unless_stopped(slot, handled)?;
+        self.wake(slot)
     }
 
     /// Executes the output of a member until there is none left.
-    fn wake(&mut self, place: usize) -> Result<(), Violation> {
-        let worked = self.members[place].work(self.now);
+    fn wake(&mut self, slot: usize) -> Result<(), Violation> {
+        let worked = self.members[slot].work(self.now);
         let done = match worked {
             Ok(done) => done?,
-            Err(error) => return self.unless_stopped(place, Err(error)),
+            Err(error) => return self.unless_stopped(slot, Err(error)),
         };
-        let Done { messages, answered, reads, deadline } = done;
+        let StepOutput { messages, acknowledged, reads, deadline } = done;
         for (to, message) in messages {
-            self.send(place, to, message);
+            self.send(slot, to, message);
         }
-        self.acknowledged.extend(answered);
+        self.acknowledged.extend(acknowledged);
         if reads > 0 {
-            self.check_read(place)?;
+            self.check_read(slot)?;
         }
         let deadline = deadline.unwrap_or(Instant::MAX).max(self.now + TICK);
-        let member = &mut self.members[place];
+        let member = &mut self.members[slot];
         if deadline < member.wakes_at {
             member.wakes_at = deadline;
-            let life = member.life;
-            self.at(deadline, Event::Wake { place, life });
+            let incarnation = member.incarnation;
+            self.at(deadline, LossEvent::Wake { slot, incarnation });
         }
         Ok(())
     }
@@ -216,45 +220,45 @@ impl Cluster {
     /// Checks that a member only stops because data was lost.
     fn unless_stopped(
         &mut self,
-        place: usize,
+        slot: usize,
         result: Result<(), CoreError>,
     ) -> Result<(), Violation> {
         let Err(error) = result else { return Ok(()) };
         let is_due = self.members.iter().any(|member| member.has_lost_disk);
-        Violation::unless(is_due, "core-error", || format!("member {}: {error}", place + 1))?;
-        self.members[place].stop();
+        Violation::unless(is_due, "core-error", || format!("member {}: {error}", slot + 1))?;
+        self.members[slot].stop();
         Ok(())
     }
 
     fn send(&mut self, from: usize, to: MemberId, message: Bytes) {
-        let to = place_of(to);
+        let to = slot_of(to);
         let delay = self.noise.long_tail(Duration::from_micros(50), Duration::from_millis(20));
         let way = self.ways.entry((from, to)).or_default();
         *way = (*way + TICK / 1_000).max(self.now + delay);
         let at = *way;
-        self.at(at, Event::Message { from, to, message });
+        self.at(at, LossEvent::Message { from, to, message });
     }
 
     /// Turns off all members at once. Messages in flight are lost, too.
     fn lose_power(&mut self) {
-        self.members.iter_mut().for_each(Member::lose_power);
-        self.queue.retain(|_, event| matches!(event, Event::Call(_)));
+        self.members.iter_mut().for_each(LossMember::lose_power);
+        self.queue.retain(|_, event| matches!(event, LossEvent::Call(_)));
     }
 
     /// Checks that a member that serves a read knows no higher commit index than the end of its
     /// leader's log. (If another history is longer, and was written in the same terms, no member
     /// can detect it.)
-    fn check_read(&self, place: usize) -> Result<(), Violation> {
-        let member = &self.members[place];
-        let Some(leader) = member.leader().filter(|leader| *leader != id_of(place)) else {
+    fn check_read(&self, slot: usize) -> Result<(), Violation> {
+        let member = &self.members[slot];
+        let Some(leader) = member.leader().filter(|leader| *leader != id_of(slot)) else {
             return Ok(());
         };
         let committed = member.committed;
-        let last = self.members[place_of(leader)].last();
+        let last = self.members[slot_of(leader)].last();
         Violation::unless(last.is_none_or(|last| committed <= last), "read-of-cluster", || {
-            let place = place + 1;
+            let slot = slot + 1;
             format!(
-                "member {place} reads what it has committed up to {committed}, its leader {last:?}"
+                "member {slot} reads what it has committed up to {committed}, its leader {last:?}"
             )
         })
     }
@@ -273,11 +277,11 @@ impl Cluster {
     }
 }
 
-fn id_of(place: usize) -> MemberId {
-    MemberId::new(place as u64 + 1)
+fn id_of(slot: usize) -> MemberId {
+    MemberId::new(slot as u64 + 1)
 }
 
-fn place_of(id: MemberId) -> usize {
+fn slot_of(id: MemberId) -> usize {
     usize::try_from(id.get() - 1).unwrap_or(usize::MAX)
 }
 
@@ -293,7 +297,7 @@ const MOMENT: Duration = Duration::from_millis(50);
 const LATE_MAX: Duration = Duration::from_millis(1_500);
 
 /// Time limit that is longer than any election.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest time between two calls of the client of a member.
 const CALLS_WITHIN: Duration = Duration::from_millis(60);

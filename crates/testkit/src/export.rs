@@ -25,18 +25,18 @@ use crate::record::{History, HistoryEvent, Kind};
 pub fn history(run: &RunHistory) -> History {
     let processes = processes(run);
     let mut events: Vec<(u64, bool, usize)> = Vec::new();
-    for (place, call) in run.calls.iter().enumerate() {
-        events.push((call.called.as_nanos(), false, place));
+    for (position, call) in run.calls.iter().enumerate() {
+        events.push((call.called.as_nanos(), false, position));
         if let Some((at, _)) = &call.ended {
-            events.push((at.as_nanos(), true, place));
+            events.push((at.as_nanos(), true, position));
         }
     }
     // Calls at the same time as responses come first: they overlap.
     events.sort_unstable();
     let mut history = History::new();
-    for (time, ends, place) in events {
-        let call = &run.calls[place];
-        let process = processes[place];
+    for (time, ends, position) in events {
+        let call = &run.calls[position];
+        let process = processes[position];
         let mut event = if ends { end_of(call, process) } else { begin_of(call, process) };
         event.time = time;
         history.push(event);
@@ -87,7 +87,7 @@ fn end_of(call: &CallRecord, process: u64) -> HistoryEvent {
         return HistoryEvent::new(process, Kind::Info, function, asked);
     };
     let (value, error) = match result {
-        Ok(response) => (answered(function, asked, response), None),
+        Ok(response) => (completion(function, asked, response), None),
         Err(error) => (asked, Some(error.to_string())),
     };
     let event = HistoryEvent::new(process, kind_of(result), function, value);
@@ -134,7 +134,7 @@ fn is_plain_get(range: &RangeRequest) -> bool {
     *range == RangeRequest::key(range.key.clone())
 }
 
-fn answered(function: &str, asked: Value, response: &Response) -> Value {
+fn completion(function: &str, asked: Value, response: &Response) -> Value {
     match response {
         Response::Command(CommandResponse::Put(_)) => asked,
         Response::Command(CommandResponse::DeleteRange(_)) if function == "delete" => asked,

@@ -23,6 +23,7 @@
 mod actors;
 pub mod check;
 mod cluster_size;
+mod compat;
 mod counts;
 pub mod coverage;
 mod early_loss;

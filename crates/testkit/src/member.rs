@@ -19,12 +19,12 @@ use quorate_storage::{LogBatch, LogEntry, LogStore};
 use quorate_types::{Instant, LogIndex, LogPosition, MemberId};
 
 use crate::member::enrollment::{Addresses, Enrollment};
-use crate::member::machine::{Machine, new_engine};
+use crate::member::machine::{SimMachine, new_engine};
 use crate::oracle::consensus::LastSeen;
-use crate::oracle::flush::Flushes;
-use crate::oracle::logged::Logged;
+use crate::oracle::flush::FlushOracle;
+use crate::oracle::logged::LeaderLog;
 use crate::plan::{ClockRate, DiskOperation, Step};
-use crate::response::{Answer, Seen};
+use crate::response::{ClientView, LogReply};
 use crate::rng::MILLION;
 use crate::world::MaintenanceThread;
 use crate::world::queue::Event;
@@ -33,16 +33,16 @@ use crate::world::queue::Event;
 pub(crate) type Ticket = usize;
 
 /// A member through all its incarnations.
-pub(crate) struct Member {
+pub(crate) struct SimMember {
     pub(crate) id: MemberId,
     pub(crate) clock: ClockRate,
     /// The disk: it survives crashes, except for unsynced data.
     pub(crate) log: MemoryLog,
     pub(crate) engine: MemoryEngine,
     /// Counts the incarnations.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) last: LastSeen,
-    pub(crate) running: Option<Running>,
+    pub(crate) running: Option<SimProcess>,
     /// Time when it last stopped.
     pub(crate) ended_at: Instant,
     pub(crate) paused_until: Instant,
@@ -71,16 +71,16 @@ pub(crate) struct Member {
     /// Whether it has emptied its engine since it last installed a snapshot or was opened.
     pub(crate) is_discarded: bool,
     /// Number of times that each thread began to work; selects the noise.
-    pub(crate) noise: Noise,
+    pub(crate) noise: NoiseCounters,
     /// The newest revisions that clients of this member have observed.
-    pub(crate) seen: Seen,
+    pub(crate) seen: ClientView,
     /// Its part in the cluster.
     pub(crate) enrollment: Enrollment,
 }
 
 /// Counters of a member's streams of noise.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Noise {
+pub(crate) struct NoiseCounters {
     pub(crate) wakes: u64,
     pub(crate) logs: u64,
     pub(crate) applies: u64,
@@ -92,16 +92,16 @@ pub(crate) struct Noise {
 }
 
 /// The threads of one incarnation of a member.
-pub(crate) struct Running {
-    pub(crate) core: Core<Ticket, Answer>,
-    pub(crate) machine: Machine,
+pub(crate) struct SimProcess {
+    pub(crate) core: Core<Ticket, LogReply>,
+    pub(crate) machine: SimMachine,
     pub(crate) chores: MaintenanceThread,
     /// Peers that it can reach, with their addresses.
     pub(crate) peers: Addresses,
     pub(crate) flusher: Arc<dyn Flusher>,
     pub(crate) stager: Arc<dyn Stager>,
     pub(crate) lookahead: Option<Box<dyn Lookahead>>,
-    pub(crate) inbox: Vec<Input<Ticket, Answer>>,
+    pub(crate) inbox: Vec<Input<Ticket, LogReply>>,
     pub(crate) wake_scheduled: bool,
     /// Next time when the core wants to be polled, in true time.
     pub(crate) deadline: Instant,
@@ -109,33 +109,33 @@ pub(crate) struct Running {
     pub(crate) timer: Instant,
     pub(crate) log_queue: VecDeque<LogTask>,
     /// Data that the log thread is writing.
-    pub(crate) writing: Option<Writing>,
+    pub(crate) writing: Option<WriteGroup>,
     /// Written but unsynced data, for the mirror of what is persisted.
     pub(crate) unsynced: Vec<LogBatch>,
     pub(crate) apply_queue: VecDeque<ApplyTask>,
     /// The next report of the apply thread.
-    pub(crate) apply_report: Option<Input<Ticket, Answer>>,
+    pub(crate) apply_report: Option<Input<Ticket, LogReply>>,
     /// Snapshots for peers, except those that are being sent.
-    pub(crate) opened: BTreeMap<MemberId, Opened>,
+    pub(crate) opened: BTreeMap<MemberId, SimSnapshot>,
     /// Snapshots received from peers, whole or in part.
-    pub(crate) received: BTreeMap<u64, Received>,
+    pub(crate) received: BTreeMap<u64, StreamData>,
     pub(crate) received_count: u64,
     /// Snapshots from peers that the core has not decided about, with their senders.
     pub(crate) offers: BTreeMap<u64, usize>,
     /// Parts received from broken streams, by sender, until the member notices.
-    pub(crate) lost: BTreeMap<usize, Option<Received>>,
+    pub(crate) lost: BTreeMap<usize, Option<StreamData>>,
     /// Limits the rate of outgoing snapshots, if configured.
     pub(crate) rate_limit: Option<RateLimit>,
-    pub(crate) flushes: Flushes,
-    pub(crate) logged: Logged,
+    pub(crate) flushes: FlushOracle,
+    pub(crate) logged: LeaderLog,
     /// Whether the core holds back its appends, because a snapshot replaces the state.
     pub(crate) replacing: bool,
-    pub(crate) repair: Repair,
+    pub(crate) repair: SimRepair,
 }
 
 /// The repair of a member's state, as its threads see it.
 #[derive(Default)]
-pub(crate) struct Repair {
+pub(crate) struct SimRepair {
     /// Whether the apply thread has reported that the state waits for its repair.
     pub(crate) is_damage_known: bool,
     /// The number of inputs in the inbox that precede this report, until the core has it.
@@ -152,25 +152,25 @@ pub(crate) struct Repair {
     pub(crate) failed_snapshots: u32,
 }
 
-impl Repair {
+impl SimRepair {
     pub(crate) fn new(is_damage_known: bool) -> Self {
         Self { is_damage_known, ..Self::default() }
     }
 }
 
 /// A snapshot of a member's state that is open for a peer.
-pub(crate) struct Opened {
+pub(crate) struct SimSnapshot {
     /// Unique id of the snapshot in the run.
-    pub(crate) picture: u64,
+    pub(crate) view_id: u64,
     pub(crate) source: Box<dyn SnapshotSource>,
     /// Time since which the core has known that no part of it is in flight, by the member's clock.
     pub(crate) since: Option<Instant>,
 }
 
 /// Data received from a stream.
-pub(crate) struct Received {
+pub(crate) struct StreamData {
     /// Id of the snapshot that it belongs to.
-    pub(crate) picture: u64,
+    pub(crate) view_id: u64,
     pub(crate) staged: Box<dyn Staged>,
     pub(crate) is_whole: bool,
     /// Whether a block has not fitted on the disk.
@@ -188,7 +188,7 @@ pub(crate) enum LogTask {
 }
 
 /// Writes that share a sync, and the purge after them.
-pub(crate) struct Writing {
+pub(crate) struct WriteGroup {
     pub(crate) group: Option<LogGroup>,
     pub(crate) purge: Option<LogPosition>,
 }
@@ -202,14 +202,14 @@ pub(crate) enum ApplyTask {
     Repair(RepairOrder),
 }
 
-impl Member {
+impl SimMember {
     pub(crate) fn new(id: MemberId, clock: ClockRate) -> Self {
         Self {
             id,
             clock,
             log: MemoryLog::new(),
             engine: new_engine(),
-            life: 0,
+            incarnation: 0,
             last: LastSeen::default(),
             running: None,
             ended_at: Instant::ZERO,
@@ -226,8 +226,8 @@ impl Member {
             lacks_state: false,
             has_lost_state: false,
             is_discarded: false,
-            noise: Noise::default(),
-            seen: Seen::default(),
+            noise: NoiseCounters::default(),
+            seen: ClientView::default(),
             enrollment: Enrollment::vacant(usize::try_from(id.get() - 1).unwrap_or(usize::MAX)),
         }
     }
@@ -283,15 +283,15 @@ impl Member {
 
     /// Takes a planned failure of this operation, if there is one.
     pub(crate) fn take_failure(&mut self, operation: DiskOperation) -> Option<Duration> {
-        let place = self.disk_failures.iter().position(|(ordered, _)| *ordered == operation)?;
-        Some(self.disk_failures.remove(place).1)
+        let slot = self.disk_failures.iter().position(|(ordered, _)| *ordered == operation)?;
+        Some(self.disk_failures.remove(slot).1)
     }
 
     /// Reads the log for a state that is being opened. The state waits for a snapshot if a fault
     /// has removed it, and the log cannot rebuild it.
     pub(crate) fn recover(
         &mut self,
-        machine: &Machine,
+        machine: &SimMachine,
         tuning: &Tuning,
     ) -> Result<Recovered, String> {
         let is_behind = machine.kv.applied().index < self.log.state().start.index;
@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn clock_times_are_converted_both_ways() {
         let clock = ClockRate { origin: Instant::from_nanos(77), nanos_per_milli: 1_500_000 };
-        let member = Member::new(MemberId::new(1), clock);
+        let member = SimMember::new(MemberId::new(1), clock);
         assert_eq!(member.local_time(Instant::from_nanos(1_000)).as_nanos(), 1_577);
         for nanos in [0, 1, 999, 123_456_789] {
             let local = Instant::from_nanos(77 + nanos);
@@ -331,7 +331,7 @@ mod tests {
     #[test]
     fn a_clock_that_stood_still_is_behind() {
         let clock = ClockRate { origin: Instant::ZERO, nanos_per_milli: 2 * MILLION };
-        let mut member = Member::new(MemberId::new(1), clock);
+        let mut member = SimMember::new(MemberId::new(1), clock);
         let at = Instant::from_nanos;
         member.frozen_since = Some(at(100));
         assert_eq!(member.local_time(at(150)), at(200));

@@ -18,7 +18,7 @@ mod table;
 
 pub use quorate_types::mutants::{Mutant, Selection};
 
-pub use measure::{Finding, Measured, measure};
+pub use measure::{BugSearch, Finding, measure};
 pub use scenario::Scenario;
 pub use table::{EXCLUDED, TABLE};
 
@@ -69,14 +69,14 @@ pub struct Row {
     /// Where it was seen; empty if it is our own idea.
     pub source: &'static str,
     /// File that contains it, within `crates`.
-    pub place: &'static str,
+    pub file: &'static str,
     /// Scenario that finds it.
     pub scenario: Scenario,
 }
 
 /// A bug that no run can reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Excluded {
+pub struct ExcludedBug {
     /// The bug.
     pub mutant: Mutant,
     /// Why no run reaches it.
@@ -97,8 +97,8 @@ pub fn row(mutant: Mutant) -> &'static Row {
 }
 
 /// Records which member runs the code from now on, by its position; `None` stands for no member.
-pub(crate) fn run_as(place: Option<usize>) {
-    quorate_types::mutants::run_as(place.map_or(0, |place| place as u64 + 1));
+pub(crate) fn run_as(slot: Option<usize>) {
+    quorate_types::mutants::run_as(slot.map_or(0, |slot| slot as u64 + 1));
 }
 
 #[cfg(test)]

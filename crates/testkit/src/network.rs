@@ -46,14 +46,14 @@ struct Link {
 
 /// The fate of a message.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fate {
+pub(crate) struct MessageFate {
     /// Arrival times of the message and of its copy.
     pub(crate) arrivals: [Option<Instant>; 2],
     /// Whether the sender is notified that it was lost.
     pub(crate) noticed: bool,
 }
 
-impl Fate {
+impl MessageFate {
     fn lost(noticed: bool) -> Self {
         Self { arrivals: [None, None], noticed }
     }
@@ -77,7 +77,7 @@ impl Links {
         bytes: &Bytes,
         now: Instant,
         counts: &mut Counts,
-    ) -> Fate {
+    ) -> MessageFate {
         let entity = (from * self.members + to) as u64;
         let network = &plan.network;
         let link = self.link(from, to);
@@ -86,15 +86,15 @@ impl Links {
         if link.holds > 0 {
             counts.note(FaultKind::MessageHeld);
             link.held.push(bytes.clone());
-            return Fate::default();
+            return MessageFate::default();
         }
         if link.cuts > 0 {
             counts.note(FaultKind::MessageCut);
-            return Fate::lost(noise.chance(network.noticed_ppm));
+            return MessageFate::lost(noise.chance(network.noticed_ppm));
         }
         if link.healed {
             let delay = noise.duration(network.delay_min, network.delay_min * 4);
-            return Fate { arrivals: [Some(now + delay), None], noticed: false };
+            return MessageFate { arrivals: [Some(now + delay), None], noticed: false };
         }
         link.keep_recent(now, bytes);
         link.disturb(network, noise, bytes, now, counts)
@@ -144,10 +144,10 @@ impl Links {
 
     /// Returns copies of messages that a restarted member sent or should have received in earlier
     /// incarnations: sender, receiver and message.
-    pub(crate) fn take_stale(&mut self, place: usize) -> Vec<(usize, usize, Bytes)> {
+    pub(crate) fn take_stale(&mut self, slot: usize) -> Vec<(usize, usize, Bytes)> {
         let mut taken = Vec::new();
         for other in 0..self.members {
-            for (from, to) in [(place, other), (other, place)] {
+            for (from, to) in [(slot, other), (other, slot)] {
                 let stale = std::mem::take(&mut self.link(from, to).stale);
                 taken.extend(stale.into_iter().map(|bytes| (from, to, bytes)));
             }
@@ -175,7 +175,7 @@ impl Link {
         bytes: &Bytes,
         now: Instant,
         counts: &mut Counts,
-    ) -> Fate {
+    ) -> MessageFate {
         let lost = noise.chance(network.lost_ppm);
         let slow = noise.chance(network.slow_ppm);
         let delay = delay(network, slow, &mut noise);
@@ -189,19 +189,19 @@ impl Link {
         let down = noise.duration(Duration::ZERO, RECONNECT_MAX);
         if lost {
             counts.note(FaultKind::MessageLost);
-            return Fate::lost(false);
+            return MessageFate::lost(false);
         }
         if damaged {
             counts.note(FaultKind::FrameDamaged);
             self.closed = self.closed.max(now + down);
-            return Fate::lost(true);
+            return MessageFate::lost(true);
         }
         if now < self.closed {
-            return Fate::lost(false);
+            return MessageFate::lost(false);
         }
         let Some(queued) = self.queue(network, bytes.len(), now) else {
             counts.note(FaultKind::QueueOverflow);
-            return Fate::lost(false);
+            return MessageFate::lost(false);
         };
         if queued > Duration::ZERO {
             counts.note(FaultKind::MessageQueued);
@@ -229,7 +229,7 @@ impl Link {
         if misreported {
             counts.note(FaultKind::Misreport);
         }
-        Fate { arrivals: [Some(arrival), doubled.then_some(copy)], noticed: misreported }
+        MessageFate { arrivals: [Some(arrival), doubled.then_some(copy)], noticed: misreported }
     }
 
     /// Returns how long a message waits for those before it; `None` if it is dropped because the
@@ -301,7 +301,7 @@ mod tests {
         plan
     }
 
-    fn routes(links: &mut Links, plan: &Plan, count: usize) -> (Vec<Fate>, Counts) {
+    fn routes(links: &mut Links, plan: &Plan, count: usize) -> (Vec<MessageFate>, Counts) {
         let bytes = Bytes::from_static(b"message");
         let mut counts = Counts::default();
         let mut route = |_| links.route(plan, (0, 1), &bytes, Instant::ZERO, &mut counts);
@@ -331,7 +331,7 @@ mod tests {
         let (whole, _) = routes(&mut Links::new(3), &whole, 200);
         let (part, _) = routes(&mut Links::new(3), &part, 200);
         let both = whole.iter().zip(&part).filter(|(whole, _)| whole.arrivals[0].is_some());
-        let copies = |fate: &Fate| fate.arrivals[1].is_some();
+        let copies = |fate: &MessageFate| fate.arrivals[1].is_some();
         assert!(both.clone().all(|(whole, part)| copies(whole) == copies(part)));
         assert!(both.count() < 200);
     }
@@ -343,7 +343,10 @@ mod tests {
         links.cut(0, 1, CutMode::Hold);
         links.cut(0, 1, CutMode::Shuffle);
         let (fates, counts) = routes(&mut links, &plan, 1);
-        assert_eq!((fates, counts.fault(FaultKind::MessageHeld)), (vec![Fate::default()], 1));
+        assert_eq!(
+            (fates, counts.fault(FaultKind::MessageHeld)),
+            (vec![MessageFate::default()], 1)
+        );
         assert!(links.is_cut(0, 1) && !links.is_cut(1, 0));
         assert!(links.mend(0, 1, CutMode::Hold).is_empty());
         assert_eq!(links.mend(0, 1, CutMode::Shuffle), [Bytes::from_static(b"message")]);

@@ -20,7 +20,7 @@ mod operations;
 mod profile;
 mod request;
 pub(crate) mod scarcity;
-pub(crate) mod trees;
+pub(crate) mod v2;
 mod validate;
 mod watches;
 
@@ -38,11 +38,13 @@ pub use self::json::PlanError;
 pub use self::limits::Limits;
 pub use self::watches::{PlannedWatch, WatchStart};
 
+#[expect(deprecated, reason = "the released paths")]
+pub use crate::compat::{TreeChange, TreeGet, TreeNext};
 pub use request::{
     Alarm, Compact, Compare, Delete, Given, Lease, LeaseGrant, LeaseTimeToLive, Op, Put, Range,
     Request, Revision, Span, Txn, Value,
 };
-pub use trees::{TreeChange, TreeGet, TreeNext};
+pub use v2::{V2Change, V2Get, V2Next};
 
 /// The complete description of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -240,7 +242,7 @@ impl Plan {
     }
 
     /// Returns the largest number of members, including those that join later.
-    pub(crate) fn places(&self) -> usize {
+    pub(crate) fn slots(&self) -> usize {
         self.members + self.newcomers
     }
 

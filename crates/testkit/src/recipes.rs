@@ -111,7 +111,7 @@ impl Nemesis for LongPauses {
         let count = stream.below(4);
         let pause = |_| {
             let at = Instant::ZERO + stream.duration(Duration::ZERO, shape.duration);
-            let target = Target::Member(stream.place(shape.nodes));
+            let target = Target::Member(stream.index(shape.nodes));
             let lasting = stream.duration(secs(3), secs(7));
             TimedFault { at, fault: Fault::Pause { target, lasting, frozen: false } }
         };

@@ -53,8 +53,8 @@ impl Failure {
     /// Returns a report for people: one line that says what went wrong, then the found and the
     /// expected values, then the checker and the time.
     pub fn report(&self) -> String {
-        let Violation { checker, detail, place, .. } = &self.violation;
-        let place = place.map_or(String::new(), |place| format!(" at {place}"));
+        let Violation { checker, detail, place: location, .. } = &self.violation;
+        let location = location.map_or(String::new(), |location| format!(" at {location}"));
         let seconds = (self.at - Instant::ZERO).as_secs_f64();
         let found = match self.violation.promise() {
             Some(_) => format!("{detail}\n"),
@@ -62,7 +62,7 @@ impl Failure {
             None => detail.split_once('\n').map_or(String::new(), |(_, rest)| format!("{rest}\n")),
         };
         format!(
-            "{}\n{found}Found by `{checker}`{place}, {seconds:.3} s after the start of seed {}.",
+            "{}\n{found}Found by `{checker}`{location}, {seconds:.3} s after the start of seed {}.",
             self.violation.headline(),
             self.seed
         )

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
     AlarmResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveResponse, MembersResponse,
-    OpResponse, RangeResponse, ResponseOp, TreeResponse, TxnResponse,
+    OpResponse, RangeResponse, ResponseOp, TxnResponse, V2Response,
 };
-use quorate_mvcc::{StoreHash, TreeNews, WatchBatch};
+use quorate_mvcc::{StoreHash, V2Update, WatchBatch};
 use quorate_types::{CommandId, LogIndex};
 
 /// The response of the state machine to a command: the command's id, its position in the log, and
 /// the whole result.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct LogReply {
     pub(crate) id: CommandId,
     pub(crate) index: LogIndex,
     pub(crate) result: Result<CommandResponse, KvError>,
@@ -24,7 +24,7 @@ pub(crate) struct Answer {
 
 /// The result of a read.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum ReadData {
     Range(RangeResponse),
     Txn(TxnResponse),
     Hash(StoreHash),
@@ -33,9 +33,9 @@ pub(crate) enum Found {
     Alarms(AlarmResponse),
     Members(MembersResponse),
     Watch(WatchBatch),
-    Swept,
-    Tree(TreeResponse),
-    TreeNews(TreeNews),
+    Collected,
+    V2(V2Response),
+    V2Update(V2Update),
 }
 
 /// Returns the store revision in the result of a command.
@@ -54,7 +54,7 @@ pub(crate) fn revision_of_refusal(cause: &KvError) -> Option<i64> {
     }
 }
 
-impl Found {
+impl ReadData {
     /// Returns the store revision in the response. Only ranges and transactions contain it; a hash
     /// only contains the revision that it covers.
     pub(crate) fn head(&self) -> Option<i64> {
@@ -66,30 +66,30 @@ impl Found {
             Self::Alarms(alarms) => Some(alarms.header.revision),
             Self::Members(members) => Some(members.header.revision),
             Self::Watch(batch) => Some(batch.revision),
-            Self::Tree(found) => Some(found.header.revision),
-            Self::Hash(_) | Self::Swept | Self::TreeNews(_) => None,
+            Self::V2(found) => Some(found.header.revision),
+            Self::Hash(_) | Self::Collected | Self::V2Update(_) => None,
         }
     }
 }
 
 /// The revisions that clients of one member have observed; later requests refer to them.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct ClientView {
     revision: i64,
     /// The newest index of the v2 store.
-    tree_index: u64,
+    v2_index: u64,
     mod_revisions: BTreeMap<Bytes, i64>,
 }
 
-impl Seen {
+impl ClientView {
     /// Returns the newest revision of the store; 0 before the first.
     pub(crate) fn revision(&self) -> i64 {
         self.revision
     }
 
     /// Returns the newest index of the v2 store; 0 before the first.
-    pub(crate) fn tree_index(&self) -> i64 {
-        self.tree_index as i64
+    pub(crate) fn v2_index(&self) -> i64 {
+        self.v2_index as i64
     }
 
     /// Returns the newest mod revision of a key; 0 if none was observed.
@@ -98,23 +98,23 @@ impl Seen {
     }
 
     /// Records the response to a command.
-    pub(crate) fn learn_answer(&mut self, answer: &Answer) {
-        self.learn_revision(revision_of(&answer.result));
-        match &answer.result {
+    pub(crate) fn learn_reply(&mut self, reply: &LogReply) {
+        self.learn_revision(revision_of(&reply.result));
+        match &reply.result {
             Ok(CommandResponse::Txn(txn)) => self.learn_responses(&txn.responses),
-            Ok(CommandResponse::Tree(changed)) => self.learn_tree_index(changed.index),
+            Ok(CommandResponse::V2(changed)) => self.learn_v2_index(changed.index),
             _ => {}
         }
     }
 
     /// Records the response to a read.
-    pub(crate) fn learn_found(&mut self, found: &Found) {
+    pub(crate) fn learn_found(&mut self, found: &ReadData) {
         self.learn_revision(found.head());
         match found {
-            Found::Range(range) => self.learn_range(range),
-            Found::Txn(txn) => self.learn_responses(&txn.responses),
-            Found::Tree(found) => self.learn_tree_index(found.index),
-            Found::TreeNews(news) => self.learn_tree_index(news.index),
+            ReadData::Range(range) => self.learn_range(range),
+            ReadData::Txn(txn) => self.learn_responses(&txn.responses),
+            ReadData::V2(found) => self.learn_v2_index(found.index),
+            ReadData::V2Update(news) => self.learn_v2_index(news.index),
             _ => {}
         }
     }
@@ -123,8 +123,8 @@ impl Seen {
         self.revision = self.revision.max(revision.unwrap_or(0));
     }
 
-    fn learn_tree_index(&mut self, index: u64) {
-        self.tree_index = self.tree_index.max(index);
+    fn learn_v2_index(&mut self, index: u64) {
+        self.v2_index = self.v2_index.max(index);
     }
 
     fn learn_responses(&mut self, responses: &[ResponseOp]) {

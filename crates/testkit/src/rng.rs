@@ -112,7 +112,7 @@ impl Stream {
     }
 
     /// Returns a position in a list of `count`, which must not be empty.
-    pub fn place(&mut self, count: usize) -> usize {
+    pub fn index(&mut self, count: usize) -> usize {
         assert!(count > 0, "no position in an empty list");
         usize::try_from(self.below(count as u64)).expect("smaller than a usize")
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 
-use crate::actors::cast::Cast;
+use crate::actors::cast::ActorSet;
 use crate::actors::record::RunHistory;
 use crate::actors::script::{Script, panic_text};
 use crate::check::Checker;
@@ -14,7 +14,7 @@ use crate::early_loss;
 use crate::plan::{Faults, Plan};
 use crate::report::{Failure, Report};
 use crate::sabotage::Sabotage;
-use crate::timeline::Recorder;
+use crate::timeline::TimelineWriter;
 use crate::violation::Violation;
 use crate::world::World;
 
@@ -84,7 +84,7 @@ pub(crate) fn run_script(
     // This comes before the actors' threads start, because they inherit it.
     #[cfg(feature = "mutants")]
     let _selected = options.mutant.map(quorate_types::mutants::select);
-    let cast = match Cast::start(script, plan.members, plan.seed) {
+    let cast = match ActorSet::start(script, plan.members, plan.seed) {
         Ok(cast) => cast,
         Err(error) => {
             let violation = Violation::new("threads", error.to_string());
@@ -109,7 +109,11 @@ pub(crate) fn run_script(
     (checked, history)
 }
 
-fn run_world(plan: &Plan, options: &Options, cast: Option<Cast>) -> Result<Report, Box<Failure>> {
+fn run_world(
+    plan: &Plan,
+    options: &Options,
+    cast: Option<ActorSet>,
+) -> Result<Report, Box<Failure>> {
     if let Err(error) = plan.validate() {
         let violation = Violation::new("plan", error.to_string());
         let seed = plan.origin();
@@ -121,7 +125,7 @@ fn run_world(plan: &Plan, options: &Options, cast: Option<Cast>) -> Result<Repor
     if let Some(cast) = cast {
         world = world.with_cast(cast);
     }
-    world.recorder = Recorder::new(options.timeline, plan.origin(), plan.places());
+    world.recorder = TimelineWriter::new(options.timeline, plan.origin(), plan.slots());
     let run = || world.run().and_then(|()| plan.loses_disks().map_or(Ok(()), early_loss::run));
     let violation = match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(())) => None,

@@ -58,8 +58,8 @@ pub struct Shrunk {
 pub type Runner<'a> = dyn Fn(&Plan) -> Result<Report, Box<Failure>> + 'a;
 
 /// Searches for the smallest plan that breaks the same promise as `plan`: the same checker must
-/// find it; for a panic the text must be equal except for numbers, for a check of a test the place
-/// in the code must be the same.
+/// find it; for a panic the text must be equal except for numbers, for a check of a test the
+/// location in the code must be the same.
 ///
 /// `failure` is the result of `runner` for `plan`. The result depends on nothing but the plan, the
 /// runner and the budget.
@@ -75,7 +75,7 @@ pub type Runner<'a> = dyn Fn(&Plan) -> Result<Report, Box<Failure>> + 'a;
 /// assert!(shrunk.plan.faults.len() <= plan.faults.len());
 /// ```
 pub fn shrink(plan: &Plan, failure: Box<Failure>, runner: &Runner<'_>, budget: Budget) -> Shrunk {
-    let mut search = Search {
+    let mut search = ShrinkSearch {
         runner,
         budget,
         begun: Instant::now(),
@@ -101,14 +101,14 @@ pub fn shrink(plan: &Plan, failure: Box<Failure>, runner: &Runner<'_>, budget: B
         search.calm_fields();
         search.simpler_values();
         if search.steps == steps || search.is_over() {
-            let Search { plan, failure, runs, steps, .. } = search;
+            let ShrinkSearch { plan, failure, runs, steps, .. } = search;
             return Shrunk { plan, failure, runs, steps };
         }
     }
 }
 
 /// A search in progress.
-struct Search<'a> {
+struct ShrinkSearch<'a> {
     runner: &'a Runner<'a>,
     budget: Budget,
     begun: Instant,
@@ -123,7 +123,7 @@ struct Search<'a> {
     tried: BTreeSet<u64>,
 }
 
-impl Search<'_> {
+impl ShrinkSearch<'_> {
     fn is_over(&self) -> bool {
         let Budget { idle_runs_max, runs_max, time_max } = self.budget;
         let idle = self.runs - self.runs_at_step;
@@ -177,7 +177,7 @@ fn is_same(known: &Failure, found: &Failure) -> bool {
         // All panics have the same checker, so their texts must be compared, too.
         return without_digits(&known.detail) == without_digits(&found.detail);
     }
-    // The same holds for checkers of tests, unless the place in the code identifies the check.
+    // The same holds for checkers of tests, unless the location in the code identifies the check.
     known.promise().is_some() || known.place.is_some() || is_alike(&known.detail, &found.detail)
 }
 

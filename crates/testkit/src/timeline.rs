@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::calls::{describe_call, describe_record, describe_result};
 pub(crate) use self::difference::difference;
-pub(crate) use self::recorder::Recorder;
+pub(crate) use self::recorder::TimelineWriter;
 
 /// The events of a run. All times are nanoseconds of virtual time since its beginning.
 ///

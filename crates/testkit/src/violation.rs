@@ -14,7 +14,7 @@ pub struct Violation {
     pub detail: String,
     /// The calls of clients that it is about, by their positions in the history; often none.
     pub calls: Vec<usize>,
-    /// Place in the code of a test, if a check of a test found it.
+    /// Location in the code of a test, if a check of a test found it.
     pub place: Option<&'static Location<'static>>,
 }
 
@@ -29,9 +29,9 @@ impl Violation {
         self
     }
 
-    /// Returns the violation with this place in the code of a test.
-    pub(crate) fn found_at(self, place: Option<&'static Location<'static>>) -> Self {
-        Self { place, ..self }
+    /// Returns the violation with this location in the code of a test.
+    pub(crate) fn found_at(self, location: Option<&'static Location<'static>>) -> Self {
+        Self { place: location, ..self }
     }
 
     /// Returns a description of the broken promise for users of a cluster; `None` if a check of a

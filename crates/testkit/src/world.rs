@@ -7,10 +7,10 @@ mod audit;
 mod bulk;
 mod clients;
 mod consensus;
+mod contact_requests;
 mod faults;
 mod finish;
 mod holders;
-mod introductions;
 mod lookahead;
 mod lost_disks;
 mod maintenance;
@@ -30,8 +30,8 @@ mod steady;
 mod steps;
 mod storage;
 mod tight_disks;
-mod tree_waits;
 mod usurpation;
+mod v2_waits;
 mod watchers;
 
 use std::cmp::Ordering;
@@ -43,36 +43,36 @@ use bytes::Bytes;
 use quorate_raft_node::core::Input;
 use quorate_types::{Instant, MemberId};
 
-use crate::actors::cast::Cast;
-use crate::actors::stage::Stage;
+use crate::actors::cast::ActorSet;
+use crate::actors::stage::ActorHub;
 use crate::counts::{Counts, FaultKind};
-use crate::member::{Member, Running, Ticket};
+use crate::member::{SimMember, SimProcess, Ticket};
 #[cfg(feature = "mutants")]
 use crate::mutants::run_as;
 use crate::network::Links;
 use crate::oracle::applied::AppliedLog;
-use crate::oracle::consensus::{Consensus, Holdings, hash_bytes};
+use crate::oracle::consensus::{RaftDisk, RaftOracle, hash_bytes};
 use crate::oracle::history::Record;
-use crate::oracle::invariants::{ReadFloors, Revisions};
+use crate::oracle::invariants::{ReadFloors, RevisionLog};
 use crate::plan::conditions::Conditions;
 use crate::plan::{ClockRate, Plan, Step, Work};
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::sabotage::Sabotage;
-use crate::timeline::Recorder;
+use crate::timeline::TimelineWriter;
 use crate::trace::Trace;
 use crate::violation::Violation;
-use crate::world::queue::{Event, Queue};
+use crate::world::queue::{Event, EventQueue};
 
-use self::actors::{Caller, Players};
+use self::actors::{ActorStates, WaitingCaller};
 use self::administration::Administration;
 use self::bulk::Transfer;
-use self::faults::{Lasting, kind_of_step};
+use self::faults::{FaultEffect, kind_of_step};
 use self::finish::Recovery;
 use self::maintenance::LeaseTimes;
 pub(crate) use self::maintenance::MaintenanceThread;
-use self::memberships::place_of;
-use self::parked::Parked;
-use self::watchers::Watchers;
+use self::memberships::slot_of;
+use self::parked::ParkedWork;
+use self::watchers::SimWatchers;
 
 /// A run in progress.
 pub(crate) struct World<'a> {
@@ -81,72 +81,72 @@ pub(crate) struct World<'a> {
     /// Durations of work: as planned, and short once everything is healed.
     work: Work,
     now: Instant,
-    queue: Queue,
-    members: Vec<Member>,
+    queue: EventQueue,
+    members: Vec<SimMember>,
     /// What each member stores.
-    holdings: Vec<Holdings>,
+    holdings: Vec<RaftDisk>,
     links: Links,
     transfers: BTreeMap<u64, Transfer>,
     transfers_begun: u64,
-    pictures_opened: u64,
-    consensus: Consensus,
+    views_opened: u64,
+    consensus: RaftOracle,
     applied: AppliedLog,
-    revisions: Revisions,
+    revisions: RevisionLog,
     read_floors: ReadFloors,
     history: Vec<Record>,
     /// Effects of the present faults that must be undone at their ends.
-    lasting: BTreeMap<usize, Lasting>,
+    lasting: BTreeMap<usize, FaultEffect>,
     /// Time until which clients write nothing.
     quiet_until: Instant,
     /// A member that loses power as soon as the present event is processed.
     crash_now: Option<(usize, Duration, FaultKind)>,
     recovery: Option<Recovery>,
-    players: Option<Players>,
+    players: Option<ActorStates>,
     /// Connection between the simulator and the actors.
-    stage: Option<Arc<Stage>>,
+    stage: Option<Arc<ActorHub>>,
     /// The waiting caller of each call.
-    callers: BTreeMap<Ticket, Caller>,
+    callers: BTreeMap<Ticket, WaitingCaller>,
     /// The open calls of callers other than the application.
-    restricted: BTreeMap<Ticket, permissions::Restricted>,
-    holders: holders::Holders,
+    restricted: BTreeMap<Ticket, permissions::RestrictedCall>,
+    holders: holders::HolderTable,
     stalls: stalls::Stalls,
-    steady: Option<steady::Steady>,
+    steady: Option<steady::SteadyRun>,
     administration: Administration,
     /// The last membership change that the world has processed.
     members_changed: u64,
     /// Counts join requests and their responses.
-    introductions: u64,
-    parked: Parked,
-    watchers: Watchers,
+    contact_requests: u64,
+    parked: ParkedWork,
+    watchers: SimWatchers,
     lease_times: LeaseTimes,
     /// The last call of the recovery that frees space.
     making_room: Option<Ticket>,
     finished: bool,
     pub(crate) counts: Counts,
     pub(crate) trace: Trace,
-    pub(crate) recorder: Recorder,
+    pub(crate) recorder: TimelineWriter,
 }
 
 impl<'a> World<'a> {
     /// Creates a cluster that has not begun.
     pub(crate) fn new(plan: &'a Plan, sabotage: Option<Sabotage>, lines_max: usize) -> Self {
-        let member = |(id, clock): (u64, &ClockRate)| Member::new(MemberId::new(id), *clock);
-        let places = plan.places();
+        let member = |(id, clock): (u64, &ClockRate)| SimMember::new(MemberId::new(id), *clock);
+        let positions = plan.slots();
         Self {
             plan,
             sabotage,
             work: plan.work.clone(),
             now: Instant::ZERO,
-            queue: Queue::new(plan.seed),
-            members: (1..).zip(plan.clocks.iter().cycle().take(places)).map(member).collect(),
-            holdings: vec![Holdings::default(); places],
-            links: Links::new(places),
+            queue: EventQueue::new(plan.seed),
+            members: (1..).zip(plan.clocks.iter().cycle().take(positions)).map(member).collect(),
+            holdings: vec![RaftDisk::default(); positions],
+            links: Links::new(positions),
             transfers: BTreeMap::new(),
             transfers_begun: 0,
-            pictures_opened: 0,
-            consensus: Consensus::of_founders(plan.members),
+            views_opened: 0,
+            consensus: RaftOracle::bootstrapped(plan.members),
             applied: AppliedLog::new(),
-            revisions: Revisions::default(),
+            revisions: RevisionLog::default(),
             read_floors: ReadFloors::default(),
             history: Vec::with_capacity(plan.operations.len()),
             lasting: BTreeMap::new(),
@@ -154,30 +154,30 @@ impl<'a> World<'a> {
             crash_now: None,
             recovery: None,
             players: None,
-            stage: (plan.newcomers > 0).then(|| Arc::new(Stage::new(0))),
+            stage: (plan.newcomers > 0).then(|| Arc::new(ActorHub::new(0))),
             callers: BTreeMap::new(),
             restricted: BTreeMap::new(),
-            holders: holders::Holders::default(),
+            holders: holders::HolderTable::default(),
             stalls: stalls::Stalls::default(),
-            steady: Conditions::of(plan).map(steady::Steady::new),
+            steady: Conditions::of(plan).map(steady::SteadyRun::new),
             administration: Administration::default(),
             members_changed: 0,
-            introductions: 0,
-            parked: Parked::default(),
-            watchers: Watchers::new(plan),
+            contact_requests: 0,
+            parked: ParkedWork::default(),
+            watchers: SimWatchers::new(plan),
             lease_times: LeaseTimes::default(),
             making_room: None,
             finished: false,
             counts: Counts::default(),
             trace: Trace::new(lines_max),
-            recorder: Recorder::default(),
+            recorder: TimelineWriter::default(),
         }
     }
 
     /// Returns the same cluster with actors on it.
-    pub(crate) fn with_cast(mut self, cast: Cast) -> Self {
+    pub(crate) fn with_cast(mut self, cast: ActorSet) -> Self {
         self.stage = Some(cast.stage.clone());
-        self.players = Some(Players::new(cast));
+        self.players = Some(ActorStates::new(cast));
         self
     }
 
@@ -205,17 +205,17 @@ impl<'a> World<'a> {
     /// Opens all members for the first time.
     pub(crate) fn open_all(&mut self) -> Result<(), Violation> {
         self.count_constants();
-        (0..self.plan.members).try_for_each(|place| self.start(place))
+        (0..self.plan.members).try_for_each(|slot| self.start(slot))
     }
 
     /// Processes the next event; returns `false` if there is none.
     pub(crate) fn step(&mut self) -> Result<bool, Violation> {
         let Some((at, event)) = self.queue.pop() else { return Ok(false) };
         self.now = at;
-        if let Some((place, _)) = event.member()
-            && self.members[place].defers(&event, at)
+        if let Some((slot, _)) = event.member()
+            && self.members[slot].defers(&event, at)
         {
-            self.members[place].deferred.push(event);
+            self.members[slot].deferred.push(event);
             return Ok(true);
         }
         self.note(&event);
@@ -226,8 +226,8 @@ impl<'a> World<'a> {
 
     /// Processes the immediate consequences of an event.
     fn after_event(&mut self) {
-        if let Some((place, down, kind)) = self.crash_now.take() {
-            self.crash(place, down, kind);
+        if let Some((slot, down, kind)) = self.crash_now.take() {
+            self.crash(slot, down, kind);
         }
         self.wake_parked();
         self.wake_actors();
@@ -243,11 +243,11 @@ impl<'a> World<'a> {
     /// Does the same without an end of the faults.
     pub(crate) fn begin_plan(&mut self) {
         let since = self.now - Instant::ZERO;
-        for (place, fault) in self.plan.faults.iter().enumerate() {
-            self.queue.push(fault.at + since, Event::Fault(place));
+        for (slot, fault) in self.plan.faults.iter().enumerate() {
+            self.queue.push(fault.at + since, Event::Fault(slot));
         }
-        for (place, operation) in self.plan.operations.iter().enumerate() {
-            self.queue.push(operation.at + since, Event::Operation(place));
+        for (slot, operation) in self.plan.operations.iter().enumerate() {
+            self.queue.push(operation.at + since, Event::Operation(slot));
         }
         self.plan_crashes_of_all();
         self.begin_watchers();
@@ -268,7 +268,7 @@ impl<'a> World<'a> {
     }
 
     fn note(&mut self, event: &Event) {
-        let member = event.member().map_or(u64::MAX >> 32, |(place, _)| place as u64);
+        let member = event.member().map_or(u64::MAX >> 32, |(slot, _)| slot as u64);
         self.trace.event(self.now, event.kind(), member);
         if let Event::Message { from, bytes, .. } = event {
             self.trace.fold(hash_bytes(*from as u64, bytes));
@@ -280,17 +280,17 @@ impl<'a> World<'a> {
     }
 
     fn dispatch(&mut self, event: Event) -> Result<(), Violation> {
-        if self.is_of_earlier_life(&event) {
+        if self.is_of_earlier_incarnation(&event) {
             return Ok(());
         }
         #[cfg(feature = "mutants")]
-        run_as(event.member().map(|(place, _)| place));
+        run_as(event.member().map(|(slot, _)| slot));
         match event {
-            Event::Operation(place) => self.operation(place),
-            Event::Fault(place) => self.fault(place),
+            Event::Operation(slot) => self.operation(slot),
+            Event::Fault(slot) => self.fault(slot),
             Event::FaultStep { fault, step } => self.fault_step(fault, step),
-            Event::Resume(place) => {
-                self.resume(place);
+            Event::Resume(slot) => {
+                self.resume(slot);
                 Ok(())
             }
             Event::LoopCrash { member, down, .. } => {
@@ -301,16 +301,16 @@ impl<'a> World<'a> {
                 self.deliver(from, to, bytes);
                 Ok(())
             }
-            Event::Introduced { from, life, to, receiver, request } => {
-                self.introduced((from, life), to, receiver, request);
+            Event::Contact { from, incarnation, to, slot, request } => {
+                self.on_contact((from, incarnation), to, slot, request);
                 Ok(())
             }
-            Event::Answered { member, to, answer, .. } => {
-                self.tell(member, Input::Answered { to, answer });
+            Event::Response { member, to, reply, .. } => {
+                self.notify(member, Input::Answered { to, answer: reply });
                 Ok(())
             }
             Event::Unreachable { member, peer } => {
-                self.tell(member, Input::Unreachable { peer: self.members[peer].id });
+                self.notify(member, Input::Unreachable { peer: self.members[peer].id });
                 Ok(())
             }
             Event::Wake { member, .. } => self.wake(member),
@@ -337,7 +337,7 @@ impl<'a> World<'a> {
                 self.notice_broken(from, member);
                 Ok(())
             }
-            Event::Restart { member, life } => self.restart(member, life),
+            Event::Restart { member, incarnation } => self.restart(member, incarnation),
             Event::Heal => self.heal_when_due(),
             Event::Progress => self.progress(),
             Event::Parked { member, ticket, .. } => self.try_parked(member, ticket),
@@ -350,22 +350,22 @@ impl<'a> World<'a> {
         }
     }
 
-    fn is_of_earlier_life(&self, event: &Event) -> bool {
-        let Some((place, Some(life))) = event.member() else { return false };
-        self.members[place].life != life || self.members[place].running.is_none()
+    fn is_of_earlier_incarnation(&self, event: &Event) -> bool {
+        let Some((slot, Some(incarnation))) = event.member() else { return false };
+        self.members[slot].incarnation != incarnation || self.members[slot].running.is_none()
     }
 
     /// Starts a member, unless it runs already or must stay down.
-    fn restart(&mut self, member: usize, life: u64) -> Result<(), Violation> {
+    fn restart(&mut self, member: usize, incarnation: u64) -> Result<(), Violation> {
         let now = &self.members[member];
-        let is_due = now.life == life && now.running.is_none();
+        let is_due = now.incarnation == incarnation && now.running.is_none();
         if is_due && !self.stays_down(member) { self.start(member) } else { Ok(()) }
     }
 
     // Sending and receiving.
 
     fn send(&mut self, from: usize, to: MemberId, bytes: Bytes) {
-        let to = place_of(to.get());
+        let to = slot_of(to.get());
         self.counts.messages += 1;
         if !self.reaches(from, to) {
             return;
@@ -393,34 +393,34 @@ impl<'a> World<'a> {
             return;
         }
         let sender = self.members[from].id;
-        self.tell(to, Input::Message { from: sender, message: bytes });
+        self.notify(to, Input::Message { from: sender, message: bytes });
     }
 
     /// Adds an input to the inbox of a member's consensus thread, if the member runs.
-    fn tell(&mut self, place: usize, input: Input<Ticket, crate::response::Answer>) {
-        let Some(running) = &mut self.members[place].running else { return };
+    fn notify(&mut self, slot: usize, input: Input<Ticket, crate::response::LogReply>) {
+        let Some(running) = &mut self.members[slot].running else { return };
         if let Input::Read { ticket, .. } = &input {
             self.read_floors.called(*ticket, self.consensus.commit());
         }
         running.inbox.push(input);
-        self.wake_soon(place);
+        self.wake_soon(slot);
     }
 
-    fn wake_soon(&mut self, place: usize) {
-        let Some(running) = &mut self.members[place].running else { return };
+    fn wake_soon(&mut self, slot: usize) {
+        let Some(running) = &mut self.members[slot].running else { return };
         if !running.wake_scheduled {
             running.wake_scheduled = true;
-            self.schedule_wake(place);
+            self.schedule_wake(slot);
         }
     }
 
-    fn schedule_wake(&mut self, place: usize) {
-        let member = &mut self.members[place];
+    fn schedule_wake(&mut self, slot: usize) {
+        let member = &mut self.members[slot];
         member.noise.wakes += 1;
         let counter = member.noise.wakes;
-        let mut noise = Stream::new(self.plan.seed, Purpose::Wake, place as u64, counter);
+        let mut noise = Stream::new(self.plan.seed, Purpose::Wake, slot as u64, counter);
         let delay = member.slowed(noise.duration(Duration::ZERO, self.work.wake_max));
-        let event = Event::Wake { member: place, life: member.life };
+        let event = Event::Wake { member: slot, incarnation: member.incarnation };
         self.queue.push(self.now + delay, event);
     }
 
@@ -428,26 +428,26 @@ impl<'a> World<'a> {
 
     /// Returns whether the member is to crash at this step; it then does so after the present
     /// event.
-    fn reached(&mut self, place: usize, step: Step) -> bool {
-        let member = &mut self.members[place];
+    fn reached(&mut self, slot: usize, step: Step) -> bool {
+        let member = &mut self.members[slot];
         let Some(order) = member.crash_at.iter().position(|(at, _)| *at == step) else {
             return false;
         };
         let (_, down) = member.crash_at.remove(order);
-        self.crash_now = Some((place, down, kind_of_step(step)));
+        self.crash_now = Some((slot, down, kind_of_step(step)));
         true
     }
 
     pub(crate) fn leader(&self) -> Option<usize> {
-        let leading = |place: &usize| {
-            let member = &self.members[*place];
+        let leading = |slot: &usize| {
+            let member = &self.members[*slot];
             member.running.is_some() && member.last.leads
         };
-        (0..self.members.len()).filter(leading).max_by_key(|place| self.members[*place].last.term)
+        (0..self.members.len()).filter(leading).max_by_key(|slot| self.members[*slot].last.term)
     }
 
-    fn running(&mut self, place: usize) -> Option<&mut Running> {
-        self.members[place].running.as_mut()
+    fn running(&mut self, slot: usize) -> Option<&mut SimProcess> {
+        self.members[slot].running.as_mut()
     }
 }
 

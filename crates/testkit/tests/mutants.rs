@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_testkit::mutants::{Class, Measured, Mutant, Row, Selection, TABLE, measure, row};
+use quorate_testkit::mutants::{BugSearch, Class, Mutant, Row, Selection, TABLE, measure, row};
 use quorate_testkit::{Options, run_seed};
 use quorate_types::mutant;
 use quorate_types::mutants::select;
@@ -28,7 +28,7 @@ fn every_bug_of_the_first_class_is_found_within_its_budget() {
     assert!(missed.is_empty(), "mutant, runs, runs that reached it: {missed:?}");
 }
 
-fn find(mutant: Mutant, options: &Options) -> Measured {
+fn find(mutant: Mutant, options: &Options) -> BugSearch {
     measure(row(mutant), 1, 0, options)
 }
 

@@ -20,12 +20,12 @@ pub(crate) fn verdict_of(
 }
 
 /// Counts the bytes of a stream against its announced size. Sender and receiver both do so.
-pub(crate) struct Allowance {
+pub(crate) struct SizeGuard {
     announced: u64,
     left: u64,
 }
 
-impl Allowance {
+impl SizeGuard {
     pub(crate) fn new(announced: u64) -> Self {
         Self { announced, left: announced }
     }

@@ -93,7 +93,7 @@ pub enum TransportError {
         /// The error of the operating system or the hub.
         cause: Arc<io::Error>,
     },
-    /// The request was sent, and the other member closed the connection before it answered.
+    /// The request was sent, and the other member closed the connection before it responded.
     #[error("lost the connection to {address} before its answer: {cause}")]
     AnswerLost {
         /// The address, as given.

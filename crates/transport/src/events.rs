@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use tracing::level_filters::LevelFilter;
 use tracing::{Dispatch, Level, dispatcher, warn};
 
-struct Queue {
+struct LogQueue {
     events: VecDeque<(Dispatch, Box<dyn FnOnce() + Send>)>,
     /// The number of events that found no room since the last report.
     left_out: u64,
@@ -19,8 +19,8 @@ struct Queue {
 }
 
 /// One for the process, as there is one subscriber.
-static QUEUE: Mutex<Queue> =
-    Mutex::new(Queue { events: VecDeque::new(), left_out: 0, has_thread: false });
+static QUEUE: Mutex<LogQueue> =
+    Mutex::new(LogQueue { events: VecDeque::new(), left_out: 0, has_thread: false });
 static EMPTIED: Condvar = Condvar::new();
 
 /// Calls `emit` later, in order, unless no subscriber wants `level` or too many events wait.

@@ -6,7 +6,7 @@
 //! known peers only, and the memory that one peer can make it hold is bounded.
 //!
 //! A member that wants to join has no ids yet. It may send one request to a member at a known
-//! address, and gets one answer: [`tcp::introduce`], [`hub::Hub::introduce`],
+//! address, and gets one response: [`tcp::contact`], [`hub::Hub::contact`],
 //! [`Inbox::introduced`]. Members that do not know each other yet find each other in the same way,
 //! see [`Transport::introduce`].
 //!
@@ -17,6 +17,7 @@
 #![warn(missing_debug_implementations)]
 
 mod bulk;
+mod compat;
 pub mod conformance;
 mod counter;
 mod error;
@@ -26,16 +27,18 @@ pub mod hub;
 mod limits;
 mod mailbox;
 mod notices;
-mod seam;
 mod stop;
 mod strangers;
 pub mod tcp;
 mod threads;
+mod traits;
 mod turns;
 
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::{INTRODUCTION_COUNT_MAX, INTRODUCTION_SIZE_MAX, INTRODUCTION_TIMEOUT};
 pub use error::{TlsFault, TransportError};
 pub use limits::{
-    BULK_CHUNK_SIZE_MAX, BULK_SIZE_MAX, INTRODUCTION_COUNT_MAX, INTRODUCTION_SIZE_MAX,
-    INTRODUCTION_TIMEOUT, MESSAGE_SIZE_MAX, QUEUE_COUNT_MAX, QUEUE_SIZE_MAX, UNREACHABLE_INTERVAL,
+    BULK_CHUNK_SIZE_MAX, BULK_SIZE_MAX, CONTACT_COUNT_MAX, CONTACT_SIZE_MAX, CONTACT_TIMEOUT,
+    MESSAGE_SIZE_MAX, QUEUE_COUNT_MAX, QUEUE_SIZE_MAX, UNREACHABLE_INTERVAL,
 };
-pub use seam::{BulkSink, BulkSource, Inbox, PeerAddress, Transport};
+pub use traits::{BulkSink, BulkSource, Inbox, PeerAddress, Transport};

@@ -25,17 +25,17 @@ pub const BULK_SIZE_MAX: ByteSize = ByteSize::gib(1_024);
 /// negligible, small enough to buffer a few for every stream.
 pub const BULK_CHUNK_SIZE_MAX: usize = 256 * 1024;
 
-/// The longest request of an unknown peer, and the longest answer: room for a name, an address and
-/// a list of members, but too small to exhaust memory.
-pub const INTRODUCTION_SIZE_MAX: ByteSize = ByteSize::kib(64);
+/// The longest request of an unknown peer, and the longest response: room for a name, an address
+/// and a list of members, but too small to exhaust memory.
+pub const CONTACT_SIZE_MAX: ByteSize = ByteSize::kib(64);
 
 /// The most requests of unknown peers that one member handles at the same time. Each costs a thread
 /// for as long as its cluster takes to agree, and few members join at once.
-pub const INTRODUCTION_COUNT_MAX: usize = 8;
+pub const CONTACT_COUNT_MAX: usize = 8;
 
-/// How long a member waits for the answer to [`Transport::introduce`](crate::Transport::introduce).
-/// A member that is up answers at once.
-pub const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a member waits for the response to
+/// [`Transport::introduce`](crate::Transport::introduce). A member that is up responds at once.
+pub const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The shortest time between two `unreachable` calls for one peer. A sender reacts by probing the
 /// peer, which takes about one heartbeat; more frequent calls would bring nothing.

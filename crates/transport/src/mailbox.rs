@@ -8,22 +8,22 @@ use parking_lot::{Condvar, Mutex};
 use quorate_types::MemberId;
 
 /// One queued message, with the member at the other end.
-pub(crate) struct Letter {
+pub(crate) struct Envelope {
     pub(crate) peer: MemberId,
     pub(crate) message: Bytes,
 }
 
 /// What one call of [`Mailbox::drain`] took out.
 #[derive(Default)]
-pub(crate) struct Batch {
+pub(crate) struct MailBatch {
     /// At most one for each peer.
-    pub(crate) queues: Vec<Queue>,
+    pub(crate) queues: Vec<PeerQueue>,
     /// Peers that lose messages; each at most once.
     pub(crate) lost: Vec<MemberId>,
 }
 
 /// The messages of one peer, oldest first.
-pub(crate) struct Queue {
+pub(crate) struct PeerQueue {
     pub(crate) peer: MemberId,
     pub(crate) messages: VecDeque<Bytes>,
     /// The sum of the messages' lengths in bytes; maintained only while they are in the mailbox.
@@ -32,7 +32,7 @@ pub(crate) struct Queue {
 
 /// The result of pushing a letter.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) enum Pushed {
+pub(crate) enum PushResult {
     /// The letter was queued, and nothing was lost.
     Queued,
     /// The letter was queued, and this many older ones of the same peer were dropped for it.
@@ -43,7 +43,7 @@ pub(crate) enum Pushed {
 
 /// Why [`Mailbox::wait`] returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Wake {
+pub(crate) enum WakeReason {
     Filled,
     TimedOut,
     Closed,
@@ -62,7 +62,7 @@ pub(crate) struct Mailbox {
 
 #[derive(Default)]
 struct MailboxState {
-    batch: Batch,
+    batch: MailBatch,
     /// True while the reader sleeps. A thread that clears this must wake the reader. Saves a system
     /// call for every push while the reader is awake.
     sleeping: bool,
@@ -76,10 +76,10 @@ impl Mailbox {
     }
 
     /// Appends a letter. A single letter always fits, however long.
-    pub(crate) fn push(&self, Letter { peer, message }: Letter) -> Pushed {
+    pub(crate) fn push(&self, Envelope { peer, message }: Envelope) -> PushResult {
         let mut state = self.state.lock();
         if state.closed {
-            return Pushed::Closed;
+            return PushResult::Closed;
         }
         let queue = state.batch.queue(peer);
         let size = size(&message);
@@ -97,7 +97,7 @@ impl Mailbox {
         if wake {
             self.changed.notify_one();
         }
-        if displaced == 0 { Pushed::Queued } else { Pushed::Displaced(displaced) }
+        if displaced == 0 { PushResult::Queued } else { PushResult::Displaced(displaced) }
     }
 
     /// Records that messages to `peer` are being lost.
@@ -121,14 +121,14 @@ impl Mailbox {
     }
 
     /// Sleeps until the mailbox has content or is closed, or `deadline` has passed.
-    pub(crate) fn wait(&self, deadline: Option<Instant>) -> Wake {
+    pub(crate) fn wait(&self, deadline: Option<Instant>) -> WakeReason {
         let mut state = self.state.lock();
         loop {
             if state.closed {
-                return Wake::Closed;
+                return WakeReason::Closed;
             }
             if std::mem::take(&mut state.is_woken) || !state.batch.is_empty() {
-                return Wake::Filled;
+                return WakeReason::Filled;
             }
             state.sleeping = true;
             let late = match deadline {
@@ -140,26 +140,26 @@ impl Mailbox {
             };
             state.sleeping = false;
             if late && !state.closed && state.batch.is_empty() {
-                return Wake::TimedOut;
+                return WakeReason::TimedOut;
             }
         }
     }
 
     /// Sleeps until the mailbox is closed or `deadline` has passed, whatever the mailbox contains.
-    pub(crate) fn wait_closed(&self, deadline: Instant) -> Wake {
+    pub(crate) fn wait_closed(&self, deadline: Instant) -> WakeReason {
         let mut state = self.state.lock();
         loop {
             if state.closed {
-                return Wake::Closed;
+                return WakeReason::Closed;
             }
             if self.changed.wait_until(&mut state, deadline).timed_out() {
-                return Wake::TimedOut;
+                return WakeReason::TimedOut;
             }
         }
     }
 
     /// Swaps the content with `batch`, which must be empty; the memory of `batch` is reused.
-    pub(crate) fn drain(&self, batch: &mut Batch) {
+    pub(crate) fn drain(&self, batch: &mut MailBatch) {
         debug_assert!(batch.is_empty(), "the batch is used up");
         batch.queues.iter_mut().for_each(|queue| queue.size = 0);
         std::mem::swap(&mut self.state.lock().batch, batch);
@@ -168,8 +168,8 @@ impl Mailbox {
     /// Drops the queued letters of `peer`. Returns their number.
     pub(crate) fn forget(&self, peer: MemberId) -> u64 {
         let mut state = self.state.lock();
-        let place = state.batch.queues.iter().position(|queue| queue.peer == peer);
-        let forgotten = place.map(|place| state.batch.queues.swap_remove(place));
+        let index = state.batch.queues.iter().position(|queue| queue.peer == peer);
+        let forgotten = index.map(|index| state.batch.queues.swap_remove(index));
         drop(state);
         forgotten.map_or(0, |queue| count(queue.messages.len()))
     }
@@ -195,7 +195,7 @@ impl Mailbox {
     }
 }
 
-impl Batch {
+impl MailBatch {
     /// Returns the number of messages.
     pub(crate) fn count(&self) -> u64 {
         self.queues.iter().map(|queue| count(queue.messages.len())).sum()
@@ -206,17 +206,17 @@ impl Batch {
     }
 
     /// Returns the queue of `peer`, created if missing. A linear search is enough for a few peers.
-    fn queue(&mut self, peer: MemberId) -> &mut Queue {
+    fn queue(&mut self, peer: MemberId) -> &mut PeerQueue {
         let known = self.queues.iter().position(|queue| queue.peer == peer);
-        let place = known.unwrap_or_else(|| {
-            self.queues.push(Queue { peer, messages: VecDeque::new(), size: 0 });
+        let index = known.unwrap_or_else(|| {
+            self.queues.push(PeerQueue { peer, messages: VecDeque::new(), size: 0 });
             self.queues.len() - 1
         });
-        &mut self.queues[place]
+        &mut self.queues[index]
     }
 }
 
-impl Queue {
+impl PeerQueue {
     fn drop_oldest(&mut self) -> bool {
         let oldest = self.messages.pop_front();
         self.size -= oldest.as_ref().map_or(0, size);
@@ -238,16 +238,16 @@ fn count(messages: usize) -> u64 {
 mod tests {
     use super::*;
 
-    fn letter(text: &'static str) -> Letter {
+    fn letter(text: &'static str) -> Envelope {
         letter_of(1, text)
     }
 
-    fn letter_of(peer: u64, text: &'static str) -> Letter {
-        Letter { peer: MemberId::new(peer), message: Bytes::from_static(text.as_bytes()) }
+    fn letter_of(peer: u64, text: &'static str) -> Envelope {
+        Envelope { peer: MemberId::new(peer), message: Bytes::from_static(text.as_bytes()) }
     }
 
     fn contents(mailbox: &Mailbox) -> String {
-        let mut batch = Batch::default();
+        let mut batch = MailBatch::default();
         mailbox.drain(&mut batch);
         let messages = batch.queues.iter().flat_map(|queue| &queue.messages);
         let texts = messages.map(|message| String::from_utf8_lossy(message).into_owned());
@@ -274,11 +274,11 @@ mod tests {
     #[test]
     fn one_peer_does_not_displace_another() {
         let mailbox = Mailbox::new(2, 4);
-        assert_eq!(mailbox.push(letter_of(1, "quiet")), Pushed::Queued);
+        assert_eq!(mailbox.push(letter_of(1, "quiet")), PushResult::Queued);
         for text in ["a", "b", "c"] {
             mailbox.push(letter_of(2, text));
         }
-        assert_eq!(mailbox.push(letter_of(2, "long")), Pushed::Displaced(2));
+        assert_eq!(mailbox.push(letter_of(2, "long")), PushResult::Displaced(2));
         assert_eq!(contents(&mailbox), "quiet long");
         mailbox.push(letter_of(2, "next"));
         assert_eq!(contents(&mailbox), "next", "the room was given back");
@@ -301,19 +301,19 @@ mod tests {
         mailbox.push(letter("a"));
         assert_eq!(mailbox.close(), 1);
         assert!(mailbox.is_closed());
-        assert!(matches!(mailbox.push(letter("b")), Pushed::Closed));
-        assert_eq!(mailbox.wait(None), Wake::Closed);
+        assert!(matches!(mailbox.push(letter("b")), PushResult::Closed));
+        assert_eq!(mailbox.wait(None), WakeReason::Closed);
         assert_eq!(contents(&mailbox), "");
     }
 
     #[test]
     fn a_wait_ends_at_its_deadline() {
         let mailbox = Mailbox::new(2, 100);
-        assert_eq!(mailbox.wait(Some(Instant::now())), Wake::TimedOut);
+        assert_eq!(mailbox.wait(Some(Instant::now())), WakeReason::TimedOut);
         mailbox.note_lost(MemberId::new(4));
         mailbox.note_lost(MemberId::new(4));
-        assert_eq!(mailbox.wait(Some(Instant::now())), Wake::Filled);
-        let mut batch = Batch::default();
+        assert_eq!(mailbox.wait(Some(Instant::now())), WakeReason::Filled);
+        let mut batch = MailBatch::default();
         mailbox.drain(&mut batch);
         assert_eq!(batch.lost, [MemberId::new(4)]);
     }

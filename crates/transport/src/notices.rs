@@ -11,24 +11,24 @@ use crate::UNREACHABLE_INTERVAL;
 /// When the loss of messages to each peer was last reported.
 #[derive(Default)]
 pub(crate) struct NoticeLimit {
-    told: Mutex<BTreeMap<MemberId, Instant>>,
+    reported: Mutex<BTreeMap<MemberId, Instant>>,
 }
 
 impl NoticeLimit {
     /// Returns whether the loss of a message to `peer` should be reported now. If so, records it as
     /// reported.
     pub(crate) fn admits(&self, peer: MemberId, now: Instant) -> bool {
-        let mut told = self.told.lock();
-        let recent = told.get(&peer).is_some_and(|last| now - *last < UNREACHABLE_INTERVAL);
+        let mut reported = self.reported.lock();
+        let recent = reported.get(&peer).is_some_and(|last| now - *last < UNREACHABLE_INTERVAL);
         if !recent {
-            told.insert(peer, now);
+            reported.insert(peer, now);
         }
         !recent
     }
 
     /// Removes `peer`, so that this map does not grow with every member that ever existed.
     pub(crate) fn forget(&self, peer: MemberId) {
-        self.told.lock().remove(&peer);
+        self.reported.lock().remove(&peer);
     }
 }
 

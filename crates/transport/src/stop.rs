@@ -7,23 +7,23 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError, Select, Sender, TryRe
 use parking_lot::Mutex;
 
 /// A signal that is sent once and received by all waiting threads.
-pub(crate) struct Stop {
+pub(crate) struct StopFlag {
     /// Dropped to send the signal: that disconnects the receivers.
     sender: Mutex<Option<Sender<()>>>,
     receiver: Receiver<()>,
 }
 
-impl Stop {
+impl StopFlag {
     pub(crate) fn new() -> Self {
         let (sender, receiver) = channel::bounded(0);
         Self { sender: Mutex::new(Some(sender)), receiver }
     }
 
-    pub(crate) fn tell(&self) {
+    pub(crate) fn set(&self) {
         drop(self.sender.lock().take());
     }
 
-    pub(crate) fn is_told(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.receiver.try_recv() == Err(TryRecvError::Disconnected)
     }
 
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn waiting_ends_for_each_reason() {
-        let stop = Stop::new();
+        let stop = StopFlag::new();
         let kind =
             |receiver, deadline| stop.receive::<u8>(receiver, deadline).map_err(|e| e.kind());
         let (sender, receiver) = channel::bounded(1);
@@ -73,9 +73,9 @@ mod tests {
         sender.send(7).expect("there is room");
         assert_eq!(kind(&receiver, None), Ok(7));
         let (_silent, silence) = channel::bounded(1);
-        stop.tell();
+        stop.set();
         assert_eq!(kind(&silence, None), Err(io::ErrorKind::ConnectionAborted));
-        let other = Stop::new();
+        let other = StopFlag::new();
         drop(sender);
         let failed = other.receive(&receiver, None).map_err(|error| error.kind());
         assert_eq!(failed, Err(io::ErrorKind::Other));

@@ -1,5 +1,5 @@
 //! Requests of unknown peers, as all transports handle them. A member that wants to join a cluster
-//! has no ids yet and knows one address. It may send one request, and gets one answer.
+//! has no ids yet and knows one address. It may send one request, and gets one response.
 
 use std::io;
 use std::sync::Arc;
@@ -9,49 +9,49 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use crate::mailbox::size;
-use crate::{INTRODUCTION_COUNT_MAX, INTRODUCTION_SIZE_MAX, Inbox, TransportError};
+use crate::{CONTACT_COUNT_MAX, CONTACT_SIZE_MAX, Inbox, TransportError};
 
 /// Limits how many requests of unknown peers one member handles at the same time.
 #[derive(Default)]
-pub(crate) struct Strangers {
+pub(crate) struct ContactLimit {
     taken: AtomicUsize,
 }
 
 /// A slot for one request, released when dropped.
-pub(crate) struct Audience {
-    strangers: Arc<Strangers>,
+pub(crate) struct ContactPermit {
+    strangers: Arc<ContactLimit>,
 }
 
-impl Strangers {
+impl ContactLimit {
     /// Takes a slot, if one is free.
-    pub(crate) fn enter(self: &Arc<Self>) -> Option<Audience> {
-        let one_more = |taken| (taken < INTRODUCTION_COUNT_MAX).then_some(taken + 1);
+    pub(crate) fn enter(self: &Arc<Self>) -> Option<ContactPermit> {
+        let one_more = |taken| (taken < CONTACT_COUNT_MAX).then_some(taken + 1);
         self.taken.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more).ok()?;
-        Some(Audience { strangers: Arc::clone(self) })
+        Some(ContactPermit { strangers: Arc::clone(self) })
     }
 }
 
-impl Drop for Audience {
+impl Drop for ContactPermit {
     fn drop(&mut self) {
         self.strangers.taken.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-/// Returns the answer of `inbox` to `request`; `Err` is the reason of a refusal.
+/// Returns the response of `inbox` to `request`; `Err` is the reason of a refusal.
 pub(crate) fn consider(inbox: &dyn Inbox, request: Bytes) -> Result<Bytes, String> {
-    let answer = inbox.introduced(request)?;
-    if size(&answer) > INTRODUCTION_SIZE_MAX.bytes() {
+    let response = inbox.introduced(request)?;
+    if size(&response) > CONTACT_SIZE_MAX.bytes() {
         return Err(format!(
-            "the answer has {} B, expected at most {INTRODUCTION_SIZE_MAX}",
-            answer.len()
+            "the answer has {} B, expected at most {CONTACT_SIZE_MAX}",
+            response.len()
         ));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Refuses a request that is too long for every receiver.
 pub(crate) fn check_request(request: &Bytes) -> Result<(), TransportError> {
-    if size(request) <= INTRODUCTION_SIZE_MAX.bytes() {
+    if size(request) <= CONTACT_SIZE_MAX.bytes() {
         return Ok(());
     }
     let found = format!("{} B", request.len());
@@ -73,8 +73,8 @@ pub(crate) fn not_asked(address: &str, error: io::Error) -> TransportError {
     TransportError::AddressUnreachable { address, cause: Arc::new(error) }
 }
 
-/// Returns the error for a request that was sent and not answered.
-pub(crate) fn not_answered(address: &str, error: io::Error) -> TransportError {
+/// Returns the error for a request that was sent and got no response.
+pub(crate) fn no_response(address: &str, error: io::Error) -> TransportError {
     let address = address.to_owned();
     if error.kind() == io::ErrorKind::TimedOut {
         return TransportError::TimedOut { address };
@@ -87,7 +87,7 @@ pub(crate) fn not_answered(address: &str, error: io::Error) -> TransportError {
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 const _: () = assert!(
-    INTRODUCTION_SIZE_MAX.bytes() == 64 * 1_024,
+    CONTACT_SIZE_MAX.bytes() == 64 * 1_024,
     "the message of `check_request` names the limit"
 );
 
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn slots_are_limited_and_released() {
-        let strangers = Arc::new(Strangers::default());
+        let strangers = Arc::new(ContactLimit::default());
         let mut audiences: Vec<_> = (0..8).map(|_| strangers.enter()).collect();
         assert!(audiences.iter().all(Option::is_some) && strangers.enter().is_none());
         audiences.pop();

@@ -8,18 +8,18 @@ use parking_lot::Mutex;
 /// Threads that end together. Finished ones are removed when the next one starts.
 #[derive(Default)]
 pub(crate) struct ThreadGroup {
-    inner: Mutex<Inner>,
+    inner: Mutex<ThreadTable>,
     /// Held while joining, so that a second caller of `join` waits for the end, too.
     joining: Mutex<()>,
 }
 
 #[derive(Default)]
-struct Inner {
-    members: Vec<Member>,
+struct ThreadTable {
+    members: Vec<ThreadEntry>,
     closed: bool,
 }
 
-struct Member {
+struct ThreadEntry {
     id: ThreadId,
     /// Taken by the caller that joins this thread.
     handle: Option<JoinHandle<()>>,
@@ -45,7 +45,7 @@ impl ThreadGroup {
             ));
         }
         let handle = thread::Builder::new().name(name).spawn(body)?;
-        inner.members.push(Member { id: handle.thread().id(), handle: Some(handle) });
+        inner.members.push(ThreadEntry { id: handle.thread().id(), handle: Some(handle) });
         Ok(())
     }
 

@@ -35,7 +35,7 @@ impl CommandId {
     /// A member begins an incarnation each time it opens its log, which costs a sync: even at a
     /// thousand times a second this many take seven weeks. So this limit never rejects a correct
     /// member, and a single command cannot use up the numbers of all later incarnations.
-    pub const LIVES_SKIPPED_MAX: u64 = 1 << 32;
+    pub const INCARNATIONS_SKIPPED_MAX: u64 = 1 << 32;
 
     /// The most commands of one incarnation that can have been abandoned in a row without being
     /// applied: at a million a second this many take twelve days.
@@ -61,13 +61,13 @@ impl CommandId {
     /// finished. An id of an earlier incarnation is always valid: it may just be late.
     pub fn can_follow(&self, incarnation: u64, floor: u64) -> bool {
         let finished = if self.incarnation == incarnation { floor } else { 0 };
-        self.incarnation.saturating_sub(incarnation) <= Self::LIVES_SKIPPED_MAX
+        self.incarnation.saturating_sub(incarnation) <= Self::INCARNATIONS_SKIPPED_MAX
             && self.sequence.saturating_sub(finished) <= Self::SEQUENCES_SKIPPED_MAX
     }
 }
 
 // Ids stay valid even if the first commands of a member were all abandoned.
-const _: () = assert!(2 * CommandId::FIRST_INCARNATION_MAX <= CommandId::LIVES_SKIPPED_MAX);
+const _: () = assert!(2 * CommandId::FIRST_INCARNATION_MAX <= CommandId::INCARNATIONS_SKIPPED_MAX);
 const _: () = assert!(2 * CommandId::FIRST_SEQUENCE_MAX <= CommandId::SEQUENCES_SKIPPED_MAX);
 
 #[cfg(test)]
@@ -97,8 +97,8 @@ mod tests {
         assert!(
             id(3, 9).can_follow(3, 9) && id(4, 1).can_follow(3, 900) && id(1, 1).can_follow(3, 1)
         );
-        assert!(id(3 + CommandId::LIVES_SKIPPED_MAX, 1).can_follow(3, 1));
-        assert!(!id(4 + CommandId::LIVES_SKIPPED_MAX, 1).can_follow(3, 1));
+        assert!(id(3 + CommandId::INCARNATIONS_SKIPPED_MAX, 1).can_follow(3, 1));
+        assert!(!id(4 + CommandId::INCARNATIONS_SKIPPED_MAX, 1).can_follow(3, 1));
         assert!(id(3, 9 + CommandId::SEQUENCES_SKIPPED_MAX).can_follow(3, 9));
         assert!(!id(3, 10 + CommandId::SEQUENCES_SKIPPED_MAX).can_follow(3, 9));
         assert!(!id(4, 1 + CommandId::SEQUENCES_SKIPPED_MAX).can_follow(3, 9));

@@ -4,6 +4,7 @@
 //! [`Instant`].
 
 mod command;
+mod compat;
 mod ids;
 mod log;
 mod mutant;

@@ -43,17 +43,17 @@ impl Selection {
 /// An active selection. Dropping it restores the thread's previous selection.
 #[derive(Debug)]
 #[must_use = "the selection ends when this is dropped"]
-pub struct Selected {
-    active: Arc<Active>,
-    before: Option<Arc<Active>>,
+pub struct SelectionGuard {
+    active: Arc<ActiveBug>,
+    before: Option<Arc<ActiveBug>>,
 }
 
 /// A selection to be passed to another thread.
 #[derive(Clone, Debug)]
-pub struct Inherited(Arc<Active>);
+pub struct SelectionCopy(Arc<ActiveBug>);
 
 #[derive(Debug)]
-struct Active {
+struct ActiveBug {
     selection: Selection,
     /// The id of the member that runs now; 0 if unknown.
     member: AtomicU64,
@@ -62,18 +62,18 @@ struct Active {
 }
 
 thread_local! {
-    static ACTIVE: RefCell<Option<Arc<Active>>> = const { RefCell::new(None) };
+    static ACTIVE: RefCell<Option<Arc<ActiveBug>>> = const { RefCell::new(None) };
 }
 
 /// Selects a bug for this thread.
-pub fn select(selection: Selection) -> Selected {
+pub fn select(selection: Selection) -> SelectionGuard {
     let zero = || AtomicU64::new(0);
-    enter(Arc::new(Active { selection, member: zero(), passed: zero(), hits: zero() }))
+    enter(Arc::new(ActiveBug { selection, member: zero(), passed: zero(), hits: zero() }))
 }
 
 /// Returns the selection of this thread, to be shared with another thread.
-pub fn inherit() -> Option<Inherited> {
-    ACTIVE.with_borrow(Clone::clone).map(Inherited)
+pub fn inherit() -> Option<SelectionCopy> {
+    ACTIVE.with_borrow(Clone::clone).map(SelectionCopy)
 }
 
 /// Sets the id of the member that this thread runs from now on.
@@ -97,32 +97,32 @@ pub fn take(mutant: Mutant) -> bool {
     ACTIVE.with_borrow(|active| active.as_ref().is_some_and(|active| active.take(mutant)))
 }
 
-fn enter(active: Arc<Active>) -> Selected {
+fn enter(active: Arc<ActiveBug>) -> SelectionGuard {
     let before = ACTIVE.replace(Some(active.clone()));
-    Selected { active, before }
+    SelectionGuard { active, before }
 }
 
-impl Selected {
+impl SelectionGuard {
     /// Returns how often the bug was active.
     pub fn hits(&self) -> u64 {
         self.active.hits.load(Ordering::Relaxed)
     }
 }
 
-impl Drop for Selected {
+impl Drop for SelectionGuard {
     fn drop(&mut self) {
         ACTIVE.set(self.before.take());
     }
 }
 
-impl Inherited {
+impl SelectionCopy {
     /// Selects the same bug for this thread; hits are counted together.
-    pub fn enter(self) -> Selected {
+    pub fn enter(self) -> SelectionGuard {
         enter(self.0)
     }
 }
 
-impl Active {
+impl ActiveBug {
     fn take(&self, mutant: Mutant) -> bool {
         let Selection { mutant: selected, member, after_hits } = self.selection;
         let elsewhere = |only| only != self.member.load(Ordering::Relaxed);

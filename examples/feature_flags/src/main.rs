@@ -30,19 +30,19 @@ struct Flag {
 }
 
 type Flags = Typed<Flag>;
-type Answer<T> = Result<T, (StatusCode, String)>;
+type HttpResponse<T> = Result<T, (StatusCode, String)>;
 
 fn main() -> Result<(), Box<dyn Error>> {
     if let Some((_, config)) = processes::instance() {
         let address = std::env::args().nth(4).ok_or("an address for HTTP")?;
         return tokio::runtime::Runtime::new()?.block_on(serve(config, &address));
     }
-    let doors = free_addresses()?;
-    let mut instances = Instances::start(|place| doors[place].clone())?;
-    for _ in &doors {
+    let addresses = free_addresses()?;
+    let mut instances = Instances::start(|index| addresses[index].clone())?;
+    for _ in &addresses {
         instances.next()?;
     }
-    requests::try_all(&doors, || instances.kill("a"))
+    requests::try_all(&addresses, || instances.kill("a"))
 }
 
 /// Runs an instance until it is killed.
@@ -59,12 +59,12 @@ async fn serve(config: Config, address: &str) -> Result<(), Box<dyn Error>> {
     Ok(axum::serve(listener, service).await?)
 }
 
-async fn list(State(flags): State<Flags>) -> Answer<Json<Vec<(String, Flag)>>> {
+async fn list(State(flags): State<Flags>) -> HttpResponse<Json<Vec<(String, Flag)>>> {
     let all = flags.list().await.map_err(failed)?;
     Ok(Json(all.into_iter().map(|entry| (entry.name, entry.value)).collect()))
 }
 
-async fn read(State(flags): State<Flags>, Path(name): Path<String>) -> Answer<Json<Flag>> {
+async fn read(State(flags): State<Flags>, Path(name): Path<String>) -> HttpResponse<Json<Flag>> {
     let found = flags.get(&name).await.map_err(failed)?;
     found.map(|entry| Json(entry.value)).ok_or((StatusCode::NOT_FOUND, name))
 }
@@ -73,12 +73,12 @@ async fn set(
     State(flags): State<Flags>,
     Path(name): Path<String>,
     Json(flag): Json<Flag>,
-) -> Answer<StatusCode> {
+) -> HttpResponse<StatusCode> {
     flags.put(&name, &flag).await.map_err(failed)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn remove(State(flags): State<Flags>, Path(name): Path<String>) -> Answer<StatusCode> {
+async fn remove(State(flags): State<Flags>, Path(name): Path<String>) -> HttpResponse<StatusCode> {
     let was_there = flags.delete(&name).await.map_err(failed)?;
     Ok(if was_there { StatusCode::NO_CONTENT } else { StatusCode::NOT_FOUND })
 }
@@ -87,7 +87,7 @@ async fn remove(State(flags): State<Flags>, Path(name): Path<String>) -> Answer<
 async fn is_on(
     State(flags): State<Flags>,
     Path((name, user)): Path<(String, u64)>,
-) -> Answer<Json<bool>> {
+) -> HttpResponse<Json<bool>> {
     let found = flags.get(&name).await.map_err(failed)?;
     Ok(Json(found.is_some_and(|entry| user % 100 < u64::from(entry.value.percent))))
 }
@@ -95,7 +95,7 @@ async fn is_on(
 /// Streams all changes from now on, also to browsers (`new EventSource("/changes")`).
 async fn changes(
     State(flags): State<Flags>,
-) -> Answer<Sse<impl Stream<Item = Result<Event, Infallible>>>> {
+) -> HttpResponse<Sse<impl Stream<Item = Result<Event, Infallible>>>> {
     let changes = flags.watch().await.map_err(failed)?.stream();
     Ok(Sse::new(changes.map(|change| {
         Ok(match change {

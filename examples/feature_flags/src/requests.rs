@@ -6,10 +6,10 @@ use std::net::TcpStream;
 
 /// Sets flags at one instance and reads them at the others, before and after one has died.
 pub(crate) fn try_all(
-    doors: &[String; 3],
+    addresses: &[String; 3],
     kill_first: impl FnOnce() -> Result<(), Box<dyn Error>>,
 ) -> Result<(), Box<dyn Error>> {
-    let [a, b, c] = doors;
+    let [a, b, c] = addresses;
     expect(a, "PUT", "/flags/new-search", r#"{"percent":25}"#, "204")?;
     expect(b, "GET", "/flags/new-search", "", r#"{"percent":25}"#)?;
     expect(c, "GET", "/flags/new-search/for/1007", "", "true")?;
@@ -38,13 +38,13 @@ fn expect(
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let told = answer.rsplit("\r\n").find(|line| !line.is_empty()).unwrap_or_default();
-    println!("   {} {told}", answer.lines().next().unwrap_or_default());
-    if answer.contains(expected) {
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let reported = response.rsplit("\r\n").find(|line| !line.is_empty()).unwrap_or_default();
+    println!("   {} {reported}", response.lines().next().unwrap_or_default());
+    if response.contains(expected) {
         Ok(())
     } else {
-        Err(format!("expected {expected}: {answer}").into())
+        Err(format!("expected {expected}: {response}").into())
     }
 }

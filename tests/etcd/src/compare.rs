@@ -12,8 +12,8 @@ use quorate_kv_api::{
 
 use crate::etcd::Version;
 use crate::generate::is_short_lived;
-use crate::operation::{Answer, Operation};
-use crate::watch::Watched;
+use crate::operation::{OpResult, Operation};
+use crate::watch::WatchLog;
 
 /// Result of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +51,12 @@ pub struct Context {
 }
 
 /// Compares the responses of Quorate and of an etcd to one operation.
-pub fn compare(context: Context, operation: &Operation, ours: &Answer, theirs: &Answer) -> Verdict {
+pub fn compare(
+    context: Context,
+    operation: &Operation,
+    ours: &OpResult,
+    theirs: &OpResult,
+) -> Verdict {
     let ours = normalise(operation, ours);
     let mut theirs = normalise(operation, theirs);
     level_times(&ours, &mut theirs);
@@ -64,7 +69,7 @@ pub fn compare(context: Context, operation: &Operation, ours: &Answer, theirs: &
 
 /// Returns whether our error is for an operation that may crash etcd; if it did, that is
 /// [`Rule::CrashOfEtcd`].
-pub fn may_crash_etcd(operation: &Operation, ours: &Answer) -> bool {
+pub fn may_crash_etcd(operation: &Operation, ours: &OpResult) -> bool {
     matches!(operation, Operation::Txn(_)) && *ours == refusal(&KvError::KeyNotFound)
 }
 
@@ -73,8 +78,8 @@ impl Rule {
         self,
         context: Context,
         operation: &Operation,
-        ours: &Answer,
-        theirs: &Answer,
+        ours: &OpResult,
+        theirs: &OpResult,
     ) -> bool {
         let Context { version, compact_revision } = context;
         match (self, operation) {
@@ -99,72 +104,72 @@ impl Rule {
     }
 }
 
-fn without_tombstones_at(compact_revision: i64, answer: &Answer) -> Answer {
-    let Answer::Watched(Watched::Events(events)) = answer else {
-        return answer.clone();
+fn without_tombstones_at(compact_revision: i64, response: &OpResult) -> OpResult {
+    let OpResult::Watched(WatchLog::Events(events)) = response else {
+        return response.clone();
     };
     let mut events = events.clone();
     events.retain(|event| !event.is_delete() || event.revision() != compact_revision);
-    Answer::Watched(Watched::Events(events))
+    OpResult::Watched(WatchLog::Events(events))
 }
 
 /// Returns the response of a watch that could not begin because of this error.
-pub fn canceled(cause: &KvError) -> Answer {
-    Answer::Watched(Watched::Canceled { reason: cause.etcd_message().to_owned() })
+pub fn canceled(cause: &KvError) -> OpResult {
+    OpResult::Watched(WatchLog::Canceled { reason: cause.etcd_message().to_owned() })
 }
 
 /// Returns the gRPC response for an error.
-pub fn refusal(cause: &KvError) -> Answer {
-    Answer::Refused { code: cause.grpc_code(), message: cause.etcd_message().to_owned() }
+pub fn refusal(cause: &KvError) -> OpResult {
+    OpResult::Refused { code: cause.grpc_code(), message: cause.etcd_message().to_owned() }
 }
 
 /// Removes everything that two stores can never have in common.
-fn normalise(operation: &Operation, answer: &Answer) -> Answer {
-    let mut answer = answer.clone();
-    match &mut answer {
-        Answer::Put(response) => without_identity(&mut response.header),
-        Answer::DeleteRange(response) => without_identity(&mut response.header),
-        Answer::Range(response) => {
+fn normalise(operation: &Operation, reply: &OpResult) -> OpResult {
+    let mut reply = reply.clone();
+    match &mut reply {
+        OpResult::Put(response) => without_identity(&mut response.header),
+        OpResult::DeleteRange(response) => without_identity(&mut response.header),
+        OpResult::Range(response) => {
             without_identity(&mut response.header);
             if let Operation::Range(request) = operation {
                 order_ties(request, response);
             }
         }
-        Answer::Txn(response) => {
+        OpResult::Txn(response) => {
             without_identity(&mut response.header);
             if let Operation::Txn(request) = operation {
                 order_ties_of_branch(request, response.succeeded, &mut response.responses);
             }
         }
-        Answer::HashKv(response) => {
+        OpResult::HashKv(response) => {
             // The client returns a hash without a header, and etcd before 3.6 does not return the
             // revision that the hash covers.
             (response.header, response.hash_revision) = (ResponseHeader::default(), 0);
         }
-        Answer::Compact(response) => without_identity(&mut response.header),
-        Answer::LeaseGrant(response) => without_identity(&mut response.header),
-        Answer::LeaseRevoke(response) => without_identity(&mut response.header),
-        Answer::LeaseKeepAlive(response) => without_identity(&mut response.header),
-        Answer::LeaseTimeToLive(response) => {
+        OpResult::Compact(response) => without_identity(&mut response.header),
+        OpResult::LeaseGrant(response) => without_identity(&mut response.header),
+        OpResult::LeaseRevoke(response) => without_identity(&mut response.header),
+        OpResult::LeaseKeepAlive(response) => without_identity(&mut response.header),
+        OpResult::LeaseTimeToLive(response) => {
             without_identity(&mut response.header);
             // etcd returns the keys in the random order of a Go map.
             response.keys.sort();
         }
-        Answer::Leases(response) => {
+        OpResult::Leases(response) => {
             without_identity(&mut response.header);
             // Short-lived ones may have expired on one side only. The others are ordered by
             // remaining time, which differs between two clocks.
             response.leases.retain(|lease| !is_short_lived(lease.id));
             response.leases.sort_by_key(|lease| lease.id);
         }
-        Answer::Refused { .. } | Answer::Watched(_) => {}
+        OpResult::Refused { .. } | OpResult::Watched(_) => {}
     }
-    answer
+    reply
 }
 
 /// Removes small differences of remaining times, because the stores are called one after the other.
-fn level_times(ours: &Answer, theirs: &mut Answer) {
-    if let (Answer::LeaseTimeToLive(ours), Answer::LeaseTimeToLive(theirs)) = (ours, theirs)
+fn level_times(ours: &OpResult, theirs: &mut OpResult) {
+    if let (OpResult::LeaseTimeToLive(ours), OpResult::LeaseTimeToLive(theirs)) = (ours, theirs)
         && ours.ttl.min(theirs.ttl) >= 0
         && ours.ttl.abs_diff(theirs.ttl) <= SECONDS_BETWEEN
     {
@@ -254,7 +259,13 @@ mod tests {
     const OLD: Version = Version(3, 5, 1);
     const NEW: Version = Version(3, 6, 6);
 
-    fn check(version: Version, operation: &Operation, ours: Answer, theirs: Answer, to: Verdict) {
+    fn check(
+        version: Version,
+        operation: &Operation,
+        ours: OpResult,
+        theirs: OpResult,
+        to: Verdict,
+    ) {
         let context = Context { version, compact_revision: 5 };
         assert_eq!(compare(context, operation, &ours, &theirs), to, "{ours:?} {theirs:?}");
     }
@@ -267,8 +278,8 @@ mod tests {
         KeyValue { key: key.into(), version, ..KeyValue::default() }
     }
 
-    fn versions(kvs: Vec<KeyValue>, more: bool) -> Answer {
-        Answer::Range(RangeResponse { kvs, more, ..RangeResponse::default() })
+    fn versions(kvs: Vec<KeyValue>, more: bool) -> OpResult {
+        OpResult::Range(RangeResponse { kvs, more, ..RangeResponse::default() })
     }
 
     fn by_version() -> Operation {
@@ -281,16 +292,16 @@ mod tests {
     #[test]
     fn ids_may_differ_but_revisions_must_be_equal() {
         let request = CompactionRequest { revision: 2, physical: true };
-        let answer =
-            |revision, id| Answer::Compact(CompactionResponse { header: header(revision, id) });
+        let response =
+            |revision, id| OpResult::Compact(CompactionResponse { header: header(revision, id) });
         let operation = Operation::Compact(request);
-        check(OLD, &operation, answer(4, 1), answer(4, 2), Verdict::Equal);
-        check(OLD, &operation, answer(4, 1), answer(5, 1), Verdict::Different);
+        check(OLD, &operation, response(4, 1), response(4, 2), Verdict::Equal);
+        check(OLD, &operation, response(4, 1), response(5, 1), Verdict::Different);
     }
 
     #[test]
     fn texts_and_codes_of_errors_are_compared() {
-        let refused = |code, message: &str| Answer::Refused { code, message: message.to_owned() };
+        let refused = |code, message: &str| OpResult::Refused { code, message: message.to_owned() };
         let operation = Operation::Range(RangeRequest::key(""));
         check(OLD, &operation, refused(3, "a"), refused(3, "a"), Verdict::Equal);
         check(OLD, &operation, refused(3, "a"), refused(3, "b"), Verdict::Different);
@@ -326,7 +337,7 @@ mod tests {
         check(OLD, &operation, found.clone(), refused.clone(), Verdict::Different);
         check(OLD, &by_version(), refused, found, Verdict::Different);
 
-        let hash = |hash| Answer::HashKv(HashKvResponse { hash, ..HashKvResponse::default() });
+        let hash = |hash| OpResult::HashKv(HashKvResponse { hash, ..HashKvResponse::default() });
         let at = |revision| Operation::HashKv(HashKvRequest { revision });
         let accepted = Verdict::Accepted(Rule::HashAtCompactRevision);
         check(OLD, &at(5), hash(1), refusal(&COMPACTED), accepted);
@@ -342,7 +353,7 @@ mod tests {
             kv: KeyValue { mod_revision: revision, ..kv("a", 0) },
             prev_kv: None,
         };
-        let saw = |events: &[Event]| Answer::Watched(Watched::Events(events.to_vec()));
+        let saw = |events: &[Event]| OpResult::Watched(WatchLog::Events(events.to_vec()));
         let operation = Operation::WatchEnd { number: 0, revision: 9 };
         let deleted = event(EventType::Delete, 5);
         let put = event(EventType::Put, 9);
@@ -360,13 +371,13 @@ mod tests {
     #[test]
     fn remaining_seconds_may_differ_but_not_the_existence_of_a_lease() {
         let operation = Operation::LeaseTimeToLive(LeaseTimeToLiveRequest { id: 1, keys: true });
-        let answer = |ttl, keys: &[&'static str]| {
+        let response = |ttl, keys: &[&'static str]| {
             let keys = keys.iter().map(|key| (*key).into()).collect();
-            Answer::LeaseTimeToLive(LeaseTimeToLiveResponse { ttl, keys, ..Default::default() })
+            OpResult::LeaseTimeToLive(LeaseTimeToLiveResponse { ttl, keys, ..Default::default() })
         };
-        check(OLD, &operation, answer(9, &["a", "b"]), answer(8, &["b", "a"]), Verdict::Equal);
-        check(OLD, &operation, answer(99, &[]), answer(80, &[]), Verdict::Different);
-        check(OLD, &operation, answer(0, &[]), answer(-1, &[]), Verdict::Different);
-        check(OLD, &operation, answer(9, &["a"]), answer(9, &["b"]), Verdict::Different);
+        check(OLD, &operation, response(9, &["a", "b"]), response(8, &["b", "a"]), Verdict::Equal);
+        check(OLD, &operation, response(99, &[]), response(80, &[]), Verdict::Different);
+        check(OLD, &operation, response(0, &[]), response(-1, &[]), Verdict::Different);
+        check(OLD, &operation, response(9, &["a"]), response(9, &["b"]), Verdict::Different);
     }
 }

@@ -33,7 +33,7 @@ impl std::fmt::Display for Version {
 
 impl Version {
     /// Returns whether a watch from a negative revision is rejected. Older versions accept it, send
-    /// no events, and make other watches of the past lose events.
+    /// no events, and make other watches of the history lose events.
     pub fn refuses_negative_watches(self) -> bool {
         self >= Self(3, 6, 6) || (Self(3, 5, 24)..Self(3, 6, 0)).contains(&self)
     }
@@ -144,7 +144,7 @@ impl Etcd {
         let mut failure = String::new();
         for _ in 0..STARTS_MAX {
             let mut etcd = Self::spawn(binary, flags)?;
-            match etcd.wait_until_it_answers() {
+            match etcd.wait_until_it_responds() {
                 Ok(()) => return Ok(etcd),
                 // Another process may have taken a port between the check and the start of etcd.
                 Err(cause) => failure = format!("{cause}\n{}", etcd.log_end()),
@@ -184,7 +184,7 @@ impl Etcd {
         Ok(Self { child, folder, client_url, tls_url })
     }
 
-    fn wait_until_it_answers(&mut self) -> Result<(), String> {
+    fn wait_until_it_responds(&mut self) -> Result<(), String> {
         let mut wire = Wire::new(&self.client_url)?;
         let end = Instant::now() + START_TIMEOUT;
         loop {

@@ -90,7 +90,10 @@ impl Exchange {
         self.in_time(async { Ok(self.client.request(request).await?) })
     }
 
-    fn in_time<T>(&self, work: impl Future<Output = Result<T, Broken>>) -> Result<T, String> {
+    fn in_time<T>(
+        &self,
+        work: impl Future<Output = Result<T, ExchangeError>>,
+    ) -> Result<T, String> {
         self.runtime.block_on(async {
             match tokio::time::timeout(CALL_TIMEOUT, work).await {
                 Ok(result) => result.map_err(|error| error.to_string()),
@@ -100,6 +103,6 @@ impl Exchange {
     }
 }
 
-type Broken = Box<dyn std::error::Error>;
+type ExchangeError = Box<dyn std::error::Error>;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,12 +4,12 @@ use quorate::{Config, MemoryData, Node};
 use quorate_gateway::{AuthSettings, Builder, ClientLimits, Gateway};
 
 /// A cluster of one member, in memory, behind a gateway on loopback.
-pub struct Served {
+pub struct TestServer {
     gateway: Gateway,
     node: Node,
 }
 
-impl Served {
+impl TestServer {
     /// Opens an empty member.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ use quorate_kv_api::{CompactionRequest, HashKvRequest};
 pub use draw::Draw;
 pub(crate) use lease::is_short_lived;
 
-use crate::operation::{Answer, Kind, Operation};
+use crate::operation::{Kind, OpResult, Operation};
 
 /// Kinds of operations with their shares of a run.
 pub type Shares = &'static [(Kind, u64)];
@@ -85,23 +85,23 @@ impl Outlook {
     }
 
     /// Updates the state from a response.
-    pub fn learn(&mut self, operation: &Operation, answer: &Answer) {
-        if let Some(revision) = answer.revision() {
+    pub fn learn(&mut self, operation: &Operation, response: &OpResult) {
+        if let Some(revision) = response.revision() {
             self.revision = revision;
         }
-        match (operation, answer) {
-            (Operation::Compact(request), Answer::Compact(_)) => {
+        match (operation, response) {
+            (Operation::Compact(request), OpResult::Compact(_)) => {
                 self.compact_revision = request.revision;
             }
-            (_, Answer::LeaseGrant(grant)) if !is_short_lived(grant.id) => {
+            (_, OpResult::LeaseGrant(grant)) if !is_short_lived(grant.id) => {
                 self.leases.push(grant.id);
             }
-            (Operation::LeaseRevoke(request), Answer::LeaseRevoke(_)) => {
+            (Operation::LeaseRevoke(request), OpResult::LeaseRevoke(_)) => {
                 self.leases.retain(|lease| *lease != request.id);
             }
-            (Operation::WatchStart { number, request }, answer) => {
+            (Operation::WatchStart { number, request }, response) => {
                 self.watch_next += 1;
-                if !watch::is_refused(answer) {
+                if !watch::is_refused(response) {
                     self.watches.push(watch::open(*number, request, self.revision));
                 }
             }
@@ -114,11 +114,11 @@ impl Outlook {
 }
 
 /// Returns the next operations: mostly one; the end of a watch first needs an event to end with.
-pub fn operations(draw: &mut Draw, shares: Shares, outlook: &Outlook) -> Vec<Planned> {
+pub fn operations(draw: &mut Draw, shares: Shares, outlook: &Outlook) -> Vec<PlannedOp> {
     match draw.weighted(shares) {
         Kind::Put if draw.once_in(LARGE_ONCE_IN) => {
             let (put, delete) = write::large(draw);
-            [Operation::Put(put), Operation::DeleteRange(delete)].map(Planned::Operation).into()
+            [Operation::Put(put), Operation::DeleteRange(delete)].map(PlannedOp::Operation).into()
         }
         Kind::Put => now(Operation::Put(write::put(draw, outlook))),
         Kind::DeleteRange => now(Operation::DeleteRange(write::delete_range(draw))),
@@ -130,12 +130,12 @@ pub fn operations(draw: &mut Draw, shares: Shares, outlook: &Outlook) -> Vec<Pla
         }
         Kind::Compact => {
             // No watch may be open: which events a slow watch still receives depends on timing.
-            let mut planned: Vec<Planned> = outlook.watches.iter().flat_map(watch::end).collect();
+            let mut planned: Vec<PlannedOp> = outlook.watches.iter().flat_map(watch::end).collect();
             // Physical, because etcd may return compacted revisions until they are removed.
             let newest = draw.chance(30);
             let revision = if newest { outlook.revision } else { draw.revision(outlook) };
             let request = CompactionRequest { revision, physical: true };
-            planned.push(Planned::Operation(Operation::Compact(request)));
+            planned.push(PlannedOp::Operation(Operation::Compact(request)));
             planned
         }
         Kind::LeaseGrant => now(Operation::LeaseGrant(lease::grant(draw, outlook))),
@@ -156,18 +156,18 @@ pub fn operations(draw: &mut Draw, shares: Shares, outlook: &Outlook) -> Vec<Pla
 
 /// Ends everything that is still open; then adds operations for work that etcd does not finish in
 /// time for earlier ones.
-pub fn last_operations(shares: Shares, outlook: &Outlook) -> Vec<Planned> {
-    let mut planned: Vec<Planned> = outlook.watches.iter().flat_map(watch::end).collect();
+pub fn last_operations(shares: Shares, outlook: &Outlook) -> Vec<PlannedOp> {
+    let mut planned: Vec<PlannedOp> = outlook.watches.iter().flat_map(watch::end).collect();
     if shares.iter().any(|(kind, _)| *kind == Kind::Compact) {
         let request = CompactionRequest { revision: outlook.revision, physical: false };
-        planned.push(Planned::Operation(Operation::Compact(request)));
+        planned.push(PlannedOp::Operation(Operation::Compact(request)));
     }
     planned
 }
 
 /// An operation that may depend on earlier responses.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Planned {
+pub enum PlannedOp {
     /// A fixed operation.
     Operation(Operation),
     /// Creates events until the watch has received one.
@@ -176,8 +176,8 @@ pub enum Planned {
     WatchEnd(u64),
 }
 
-fn now(operation: Operation) -> Vec<Planned> {
-    vec![Planned::Operation(operation)]
+fn now(operation: Operation) -> Vec<PlannedOp> {
+    vec![PlannedOp::Operation(operation)]
 }
 
 /// Rare, because each one costs as much as a thousand others.

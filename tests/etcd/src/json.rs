@@ -18,8 +18,8 @@ use serde_json::Value;
 
 use self::form::Form;
 use crate::exchange::{Exchange, Lines};
-use crate::operation::{Answer, Answers, Operation};
-use crate::watch::{WatchCreateRequest, WatchRequest, WatchResponse, Watched, over};
+use crate::operation::{OpResult, Operation, Responder};
+use crate::watch::{WatchCreateRequest, WatchLog, WatchRequest, WatchResponse, over};
 
 /// A client that only uses HTTP. Every call has a timeout.
 pub struct Json {
@@ -87,7 +87,7 @@ impl Json {
         self.next(&form, &mut lines)
     }
 
-    fn watch_start(&mut self, number: u64, request: &WatchCreateRequest) -> Outcome<Answer> {
+    fn watch_start(&mut self, number: u64, request: &WatchCreateRequest) -> Outcome<OpResult> {
         let form = Form::of(WATCH);
         let request = WatchRequest { create_request: Some(request.clone()), ..Default::default() };
         let mut lines = self.begin("watch", &form, &request)?;
@@ -96,56 +96,56 @@ impl Json {
             return Err(format!("a watch begins with {first:?}").into());
         }
         if first.canceled {
-            return Ok(Answer::Watched(over(&first)));
+            return Ok(OpResult::Watched(over(&first)));
         }
         self.watches.insert(number, lines);
-        Ok(Answer::Watched(Watched::Began))
+        Ok(OpResult::Watched(WatchLog::Began))
     }
 
-    fn watch_end(&mut self, number: u64, revision: i64) -> Outcome<Answer> {
+    fn watch_end(&mut self, number: u64, revision: i64) -> Outcome<OpResult> {
         let form = Form::of(WATCH);
         let mut lines = self.watches.remove(&number).ok_or_else(|| "no such watch".to_owned())?;
         let mut events: Vec<Event> = Vec::new();
         while events.last().is_none_or(|event| event.revision() < revision) {
             let response: WatchResponse = self.next(&form, &mut lines)?;
             if response.canceled {
-                return Ok(Answer::Watched(over(&response)));
+                return Ok(OpResult::Watched(over(&response)));
             }
             events.extend(response.events);
         }
-        Ok(Answer::Watched(Watched::Events(events)))
+        Ok(OpResult::Watched(WatchLog::Events(events)))
     }
 
-    fn carry_out(&mut self, operation: &Operation) -> Outcome<Answer> {
+    fn carry_out(&mut self, operation: &Operation) -> Outcome<OpResult> {
         match operation {
-            Operation::Put(request) => self.call("kv/put", "KV/Put", request).map(Answer::Put),
+            Operation::Put(request) => self.call("kv/put", "KV/Put", request).map(OpResult::Put),
             Operation::DeleteRange(request) => {
-                self.call("kv/deleterange", "KV/DeleteRange", request).map(Answer::DeleteRange)
+                self.call("kv/deleterange", "KV/DeleteRange", request).map(OpResult::DeleteRange)
             }
             Operation::Range(request) => {
-                self.call("kv/range", "KV/Range", request).map(Answer::Range)
+                self.call("kv/range", "KV/Range", request).map(OpResult::Range)
             }
-            Operation::Txn(request) => self.call("kv/txn", "KV/Txn", request).map(Answer::Txn),
+            Operation::Txn(request) => self.call("kv/txn", "KV/Txn", request).map(OpResult::Txn),
             Operation::HashKv(request) => {
-                self.call("maintenance/hashkv", "Maintenance/HashKV", request).map(Answer::HashKv)
+                self.call("maintenance/hashkv", "Maintenance/HashKV", request).map(OpResult::HashKv)
             }
             Operation::Compact(request) => {
-                self.call("kv/compaction", "KV/Compact", request).map(Answer::Compact)
+                self.call("kv/compaction", "KV/Compact", request).map(OpResult::Compact)
             }
             Operation::LeaseGrant(request) => {
-                self.call("lease/grant", "Lease/LeaseGrant", request).map(Answer::LeaseGrant)
+                self.call("lease/grant", "Lease/LeaseGrant", request).map(OpResult::LeaseGrant)
             }
             Operation::LeaseRevoke(request) => {
-                self.call("lease/revoke", "Lease/LeaseRevoke", request).map(Answer::LeaseRevoke)
+                self.call("lease/revoke", "Lease/LeaseRevoke", request).map(OpResult::LeaseRevoke)
             }
             Operation::LeaseKeepAlive(request) => {
-                self.keep_alive(request).map(Answer::LeaseKeepAlive)
+                self.keep_alive(request).map(OpResult::LeaseKeepAlive)
             }
             Operation::LeaseTimeToLive(request) => self
                 .call("lease/timetolive", "Lease/LeaseTimeToLive", request)
-                .map(Answer::LeaseTimeToLive),
+                .map(OpResult::LeaseTimeToLive),
             Operation::Leases => {
-                self.call("lease/leases", "Lease/LeaseLeases", &()).map(Answer::Leases)
+                self.call("lease/leases", "Lease/LeaseLeases", &()).map(OpResult::Leases)
             }
             Operation::WatchStart { number, request } => self.watch_start(*number, request),
             Operation::WatchEnd { number, revision } => self.watch_end(*number, *revision),
@@ -153,11 +153,11 @@ impl Json {
     }
 }
 
-impl Answers for Json {
-    fn answer(&mut self, operation: &Operation) -> Result<Answer, String> {
+impl Responder for Json {
+    fn respond(&mut self, operation: &Operation) -> Result<OpResult, String> {
         match self.carry_out(operation) {
-            Ok(answer) => Ok(answer),
-            Err(Failure::Refused(code, message)) => Ok(Answer::Refused { code, message }),
+            Ok(response) => Ok(response),
+            Err(Failure::Refused(code, message)) => Ok(OpResult::Refused { code, message }),
             Err(Failure::Broken(cause)) => Err(format!("by JSON: {cause}")),
         }
     }

@@ -7,7 +7,7 @@
 //!   JSON on an etcd that [`etcd`] runs on loopback, or on a member behind a [`gateway`].
 //! - [`compare`] defines which responses count as equal. Every permitted difference has a name and
 //!   a reason there, and nowhere else.
-//! - [`tree`] does the same for etcd's v2 API, and [`users`] for users and roles of both APIs.
+//! - [`v2`] does the same for etcd's v2 API, and [`users`] for users and roles of both APIs.
 //! - [`run`] combines these modules; `tests/differential.rs` runs it against every etcd found.
 //!
 //! `docs/compatibility.md` describes the results, and how to run it.
@@ -23,7 +23,7 @@ pub mod operation;
 mod ports;
 pub mod quorate;
 pub mod run;
-pub mod tree;
 pub mod users;
+pub mod v2;
 pub mod watch;
 pub mod wire;

@@ -8,7 +8,7 @@ use quorate_kv_api::{
     RangeResponse, TxnRequest, TxnResponse,
 };
 
-use crate::watch::{WatchCreateRequest, Watched};
+use crate::watch::{WatchCreateRequest, WatchLog};
 
 /// The kinds of [`Operation`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -105,7 +105,7 @@ impl Operation {
 
 /// The response of a store.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Answer {
+pub enum OpResult {
     /// A gRPC error.
     Refused {
         /// The status code.
@@ -136,10 +136,10 @@ pub enum Answer {
     /// Response with the list of leases.
     Leases(LeaseLeasesResponse),
     /// Events of a watch or, at its start, whether it could begin.
-    Watched(Watched),
+    Watched(WatchLog),
 }
 
-impl Answer {
+impl OpResult {
     /// Returns the store revision in the response, if there is one.
     pub fn revision(&self) -> Option<i64> {
         let header = match self {
@@ -159,17 +159,17 @@ impl Answer {
         matches!(
             self,
             Self::Refused { .. }
-                | Self::Watched(Watched::Compacted { .. } | Watched::Canceled { .. })
+                | Self::Watched(WatchLog::Compacted { .. } | WatchLog::Canceled { .. })
         )
     }
 }
 
 /// A store that executes operations.
-pub trait Answers {
+pub trait Responder {
     /// Executes one operation.
     ///
     /// # Errors
     ///
     /// Returns a description if the store did not respond, or not like a working store.
-    fn answer(&mut self, operation: &Operation) -> Result<Answer, String>;
+    fn respond(&mut self, operation: &Operation) -> Result<OpResult, String>;
 }

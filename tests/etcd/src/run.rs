@@ -7,10 +7,10 @@ use quorate_kv_api::{DeleteRangeRequest, PutRequest};
 
 use crate::compare::{Context, Rule, Verdict, compare, may_crash_etcd};
 use crate::etcd::{Binary, Etcd, Version};
-use crate::gateway::Served;
-use crate::generate::{Draw, OpenWatch, Outlook, Planned, Shares, last_operations, operations};
+use crate::gateway::TestServer;
+use crate::generate::{Draw, OpenWatch, Outlook, PlannedOp, Shares, last_operations, operations};
 use crate::json::Json;
-use crate::operation::{Answer, Answers, Kind, Operation};
+use crate::operation::{Kind, OpResult, Operation, Responder};
 use crate::quorate::Quorate;
 use crate::wire::Wire;
 
@@ -82,7 +82,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    fn connect(self, url: &str) -> Result<Box<dyn Answers>, String> {
+    fn connect(self, url: &str) -> Result<Box<dyn Responder>, String> {
         Ok(match self {
             Self::Grpc => Box::new(Wire::new(url)?),
             Self::Json => Box::new(Json::new(url)?),
@@ -128,7 +128,7 @@ fn run_round(
         Subject::Quorate => Box::new(Quorate::open()?),
         Subject::Gateway(asked) => {
             protocol = asked;
-            served = Served::open()?;
+            served = TestServer::open()?;
             protocol.connect(served.url())?
         }
         Subject::Etcd(binary) => {
@@ -164,8 +164,8 @@ struct Round<'a> {
     version: Version,
     draw: Draw,
     shares: Shares,
-    ours: Box<dyn Answers>,
-    theirs: Box<dyn Answers>,
+    ours: Box<dyn Responder>,
+    theirs: Box<dyn Responder>,
     /// The server behind `theirs`.
     etcd: &'a Etcd,
     /// Whether that server has crashed.
@@ -188,14 +188,14 @@ impl Round<'_> {
         Ok(())
     }
 
-    fn follow(&mut self, planned: Planned, summary: &mut Summary) -> Result<(), String> {
+    fn follow(&mut self, planned: PlannedOp, summary: &mut Summary) -> Result<(), String> {
         if self.is_over {
             return Ok(());
         }
         match planned {
-            Planned::Operation(operation) => self.both(operation, summary),
-            Planned::Fence(watch) => self.fence(&watch, summary),
-            Planned::WatchEnd(number) => {
+            PlannedOp::Operation(operation) => self.both(operation, summary),
+            PlannedOp::Fence(watch) => self.fence(&watch, summary),
+            PlannedOp::WatchEnd(number) => {
                 let revision = self.outlook.revision;
                 self.both(Operation::WatchEnd { number, revision }, summary)
             }
@@ -218,8 +218,8 @@ impl Round<'_> {
 
     fn both(&mut self, operation: Operation, summary: &mut Summary) -> Result<(), String> {
         self.number += 1;
-        let ours = self.ours.answer(&operation);
-        let theirs = self.theirs.answer(&operation);
+        let ours = self.ours.respond(&operation);
+        let theirs = self.theirs.respond(&operation);
         let (ours, theirs) = match (ours, theirs) {
             (Ok(ours), Ok(theirs)) => (ours, theirs),
             (ours, Err(_)) if self.is_known_crash(&operation, &ours) => {
@@ -253,18 +253,18 @@ impl Round<'_> {
     }
 
     /// If our store is an etcd, too, both have crashed.
-    fn is_known_crash(&self, operation: &Operation, ours: &Result<Answer, String>) -> bool {
+    fn is_known_crash(&self, operation: &Operation, ours: &Result<OpResult, String>) -> bool {
         ours.as_ref().map_or(true, |ours| may_crash_etcd(operation, ours))
             && self.etcd.has_failed_in_a_transaction()
     }
 
-    fn remember(&mut self, operation: &Operation, answer: &Answer) {
+    fn remember(&mut self, operation: &Operation, response: &OpResult) {
         if self.recent.len() == RECENT {
             self.recent.pop_front();
         }
         let operation = shortened(operation);
-        let answer = shortened(answer);
-        self.recent.push_back(format!("{}: {operation}\n  -> {answer}", self.number));
+        let response = shortened(response);
+        self.recent.push_back(format!("{}: {operation}\n  -> {response}", self.number));
     }
 
     fn report(

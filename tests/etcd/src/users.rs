@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::etcd::{Binary, Etcd, Version};
 use crate::exchange::Exchange;
-use crate::gateway::Served;
+use crate::gateway::TestServer;
 use crate::generate::Draw;
 
 /// Runs random requests on both servers, and returns the refusals that occurred.
@@ -24,7 +24,7 @@ pub fn compare(peer: &Binary, operations: u64, seed: u64) -> Result<BTreeSet<Str
     let has_v2 = peer.version < Version(3, 5, 0);
     let flags = ["--bcrypt-cost=4", "--enable-v2"];
     let etcd = Etcd::start_with(peer, &flags[..1 + usize::from(has_v2)])?;
-    let served = Served::open_as(Config::in_memory(&MemoryData::new()))?;
+    let served = TestServer::open_as(Config::in_memory(&MemoryData::new()))?;
     let mut both = Both { urls: [etcd.url(), served.url()], refusals: BTreeSet::new() };
     let mut draw = Draw::new(seed);
     v3::compare(&mut both, &mut draw, operations, peer.version)?;
@@ -43,7 +43,7 @@ struct Both<'a> {
 
 /// A request, with its `Authorization` header for each server.
 #[derive(Debug)]
-struct Asked {
+struct AuthCall {
     method: Method,
     uri: String,
     body: Value,
@@ -52,17 +52,21 @@ struct Asked {
 
 impl Both<'_> {
     /// Returns both bodies if `plain` makes the responses equal.
-    fn ask(&mut self, asked: &Asked, plain: fn(u16, Value) -> Value) -> Result<[Value; 2], String> {
-        let answers = [self.ask_one(0, asked)?, self.ask_one(1, asked)?];
-        let [theirs, ours] = answers.clone().map(|(status, body)| plain(status, body));
+    fn ask(
+        &mut self,
+        asked: &AuthCall,
+        plain: fn(u16, Value) -> Value,
+    ) -> Result<[Value; 2], String> {
+        let responses = [self.ask_one(0, asked)?, self.ask_one(1, asked)?];
+        let [theirs, ours] = responses.clone().map(|(status, body)| plain(status, body));
         if theirs != ours {
             return Err(format!("{asked:?}\netcd: {theirs}\nhere: {ours}"));
         }
-        self.refusals.extend(answers[0].1["message"].as_str().map(str::to_owned));
-        Ok(answers.map(|(_, body)| body))
+        self.refusals.extend(responses[0].1["message"].as_str().map(str::to_owned));
+        Ok(responses.map(|(_, body)| body))
     }
 
-    fn ask_one(&self, side: usize, asked: &Asked) -> Result<(u16, Value), String> {
+    fn ask_one(&self, side: usize, asked: &AuthCall) -> Result<(u16, Value), String> {
         let mut request = Request::builder().method(&asked.method).uri(&asked.uri);
         if let Some(values) = &asked.authorization {
             request = request.header("authorization", &values[side]);

@@ -89,7 +89,7 @@ pub struct WatchResponse {
 /// The parts of a watch that are compared. The distribution of events over responses depends on
 /// timing, so it is not included.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Watched {
+pub enum WatchLog {
     /// It began.
     Began,
     /// It has ended, or could not begin, because revisions before this one were requested.
@@ -107,9 +107,9 @@ pub enum Watched {
 }
 
 /// Returns the end of a watch from its last response.
-pub fn over(response: &WatchResponse) -> Watched {
+pub fn over(response: &WatchResponse) -> WatchLog {
     match response.compact_revision {
-        0 => Watched::Canceled { reason: response.cancel_reason.clone() },
-        compact_revision => Watched::Compacted { compact_revision },
+        0 => WatchLog::Canceled { reason: response.cancel_reason.clone() },
+        compact_revision => WatchLog::Compacted { compact_revision },
     }
 }

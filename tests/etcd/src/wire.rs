@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, IntoRequest, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::operation::{Answer, Answers, Operation};
+use crate::operation::{OpResult, Operation, Responder};
 use crate::watch::WatchCreateRequest;
 use watches::{Watches, create};
 
@@ -67,7 +67,7 @@ impl Wire {
         Response: Message + Default + Send + Sync + 'static,
     {
         let client = Grpc::new(self.calls.clone());
-        let mut client = client.max_decoding_message_size(ANSWER_BYTES_MAX);
+        let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
         let path = path(method);
         self.in_time(async move {
             ready(&mut client).await?;
@@ -89,7 +89,7 @@ impl Wire {
         Response: Message + Default + Send + Sync + 'static,
     {
         let client = Grpc::new(channel);
-        let mut client = client.max_decoding_message_size(ANSWER_BYTES_MAX);
+        let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
         let path = path(method);
         self.in_time(async move {
             ready(&mut client).await?;
@@ -104,7 +104,7 @@ impl Wire {
         self.runtime.block_on(async {
             match tokio::time::timeout(CALL_TIMEOUT, work).await {
                 Ok(result) => result,
-                Err(_) => Err(Status::cancelled(NO_ANSWER)),
+                Err(_) => Err(Status::cancelled(NO_RESPONSE)),
             }
         })
     }
@@ -114,8 +114,8 @@ impl Wire {
         request: quorate_kv_api::LeaseKeepAliveRequest,
     ) -> Result<LeaseKeepAliveResponse, Status> {
         let requests = tokio_stream::once(request);
-        let mut answers = self.stream(self.calls.clone(), "Lease/LeaseKeepAlive", requests)?;
-        self.next(&mut answers)
+        let mut responses = self.stream(self.calls.clone(), "Lease/LeaseKeepAlive", requests)?;
+        self.next(&mut responses)
     }
 
     fn next<Response>(&self, stream: &mut Streaming<Response>) -> Result<Response, Status> {
@@ -123,7 +123,11 @@ impl Wire {
         message.ok_or_else(|| Status::cancelled("the stream ended"))
     }
 
-    fn watch_start(&mut self, number: u64, request: &WatchCreateRequest) -> Result<Answer, Status> {
+    fn watch_start(
+        &mut self,
+        number: u64,
+        request: &WatchCreateRequest,
+    ) -> Result<OpResult, Status> {
         let request = create(request);
         let mut watches = match self.watches.take() {
             None => Watches::open(self, request)?,
@@ -134,55 +138,55 @@ impl Wire {
         };
         let begun = watches.begun(self, number);
         self.watches = Some(watches);
-        begun.map(Answer::Watched)
+        begun.map(OpResult::Watched)
     }
 
-    fn watch_end(&mut self, number: u64, revision: i64) -> Result<Answer, Status> {
+    fn watch_end(&mut self, number: u64, revision: i64) -> Result<OpResult, Status> {
         let watches = self.watches.take();
         let mut watches = watches.ok_or_else(|| Status::internal("no watch ever began"))?;
         let seen = watches.end(self, number, revision);
         self.watches = Some(watches);
-        seen.map(Answer::Watched)
+        seen.map(OpResult::Watched)
     }
 
-    fn carry_out(&mut self, operation: &Operation) -> Result<Answer, Status> {
+    fn carry_out(&mut self, operation: &Operation) -> Result<OpResult, Status> {
         match operation.clone() {
-            Operation::Put(request) => self.call("KV/Put", request).map(Answer::Put),
+            Operation::Put(request) => self.call("KV/Put", request).map(OpResult::Put),
             Operation::DeleteRange(request) => {
-                self.call("KV/DeleteRange", request).map(Answer::DeleteRange)
+                self.call("KV/DeleteRange", request).map(OpResult::DeleteRange)
             }
-            Operation::Range(request) => self.call("KV/Range", request).map(Answer::Range),
-            Operation::Txn(request) => self.call("KV/Txn", request).map(Answer::Txn),
+            Operation::Range(request) => self.call("KV/Range", request).map(OpResult::Range),
+            Operation::Txn(request) => self.call("KV/Txn", request).map(OpResult::Txn),
             Operation::HashKv(request) => {
-                self.call("Maintenance/HashKV", request).map(Answer::HashKv)
+                self.call("Maintenance/HashKV", request).map(OpResult::HashKv)
             }
-            Operation::Compact(request) => self.call("KV/Compact", request).map(Answer::Compact),
+            Operation::Compact(request) => self.call("KV/Compact", request).map(OpResult::Compact),
             Operation::LeaseGrant(request) => {
-                self.call("Lease/LeaseGrant", request).map(Answer::LeaseGrant)
+                self.call("Lease/LeaseGrant", request).map(OpResult::LeaseGrant)
             }
             Operation::LeaseRevoke(request) => {
-                self.call("Lease/LeaseRevoke", request).map(Answer::LeaseRevoke)
+                self.call("Lease/LeaseRevoke", request).map(OpResult::LeaseRevoke)
             }
             Operation::LeaseKeepAlive(request) => {
-                self.keep_alive(request).map(Answer::LeaseKeepAlive)
+                self.keep_alive(request).map(OpResult::LeaseKeepAlive)
             }
             Operation::LeaseTimeToLive(request) => {
-                self.call("Lease/LeaseTimeToLive", request).map(Answer::LeaseTimeToLive)
+                self.call("Lease/LeaseTimeToLive", request).map(OpResult::LeaseTimeToLive)
             }
             // The request has no fields.
-            Operation::Leases => self.call("Lease/LeaseLeases", ()).map(Answer::Leases),
+            Operation::Leases => self.call("Lease/LeaseLeases", ()).map(OpResult::Leases),
             Operation::WatchStart { number, request } => self.watch_start(number, &request),
             Operation::WatchEnd { number, revision } => self.watch_end(number, revision),
         }
     }
 }
 
-impl Answers for Wire {
-    fn answer(&mut self, operation: &Operation) -> Result<Answer, String> {
+impl Responder for Wire {
+    fn respond(&mut self, operation: &Operation) -> Result<OpResult, String> {
         match self.carry_out(operation) {
-            Ok(answer) => Ok(answer),
+            Ok(response) => Ok(response),
             Err(status) if is_broken(&status) => Err(format!("by gRPC: {status}")),
-            Err(status) => Ok(Answer::Refused {
+            Err(status) => Ok(OpResult::Refused {
                 code: status.code().into(),
                 message: status.message().to_owned(),
             }),
@@ -210,7 +214,7 @@ async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {
 /// Codes that a working etcd returns for none of the operations sent here.
 const BROKEN: [Code; 5] =
     [Code::Cancelled, Code::Unavailable, Code::Internal, Code::DeadlineExceeded, Code::Aborted];
-const NO_ANSWER: &str = "no answer in time";
+const NO_RESPONSE: &str = "no answer in time";
 /// A few of the largest values, because old revisions can be read or watched.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use std::time::Instant;
 use quorate_etcd_tests::etcd::{Binary, HOW_TO_GET, Version, binaries};
 use quorate_etcd_tests::generate::{ALL, IN_JSON, Shares};
 use quorate_etcd_tests::run::{Protocol, Settings, Subject, run};
-use quorate_etcd_tests::{tree, users};
+use quorate_etcd_tests::{users, v2};
 
 /// Default of `QUORATE_DIFFERENTIAL_OPERATIONS`, for each etcd.
 const OPERATIONS: u64 = 5_000;
@@ -57,7 +57,7 @@ fn the_v2_api_responds_like_that_of_etcd() {
     let Settings { operations, seed } = settings(OPERATIONS);
     for peer in peers(1).iter().filter(|peer| peer.version < Version(3, 5, 0)) {
         let begun = Instant::now();
-        tree::compare(peer, operations, seed).unwrap_or_else(|cause| panic!("{cause}"));
+        v2::compare(peer, operations, seed).unwrap_or_else(|cause| panic!("{cause}"));
         let seconds = begun.elapsed().as_secs();
         say(&format!("the tree and etcd {} in {seconds} s: {operations} equal", peer.version));
     }

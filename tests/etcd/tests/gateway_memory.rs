@@ -25,9 +25,9 @@ fn post(address: &str, path: &str, content_type: &str, body: &[u8]) -> (String, 
     let head = format!("POST {path} HTTP/1.1\r\nHost: any\r\nConnection: close");
     let head = format!("{head}\r\nContent-Type: {content_type}\r\nContent-Length: {}", body.len());
     stream.write_all(&[head.as_bytes(), b"\r\n\r\n", body].concat()).expect("it reads");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("it answers");
-    (String::from_utf8_lossy(&answer).into_owned(), peak().saturating_sub(before))
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).expect("it answers");
+    (String::from_utf8_lossy(&response).into_owned(), peak().saturating_sub(before))
 }
 
 #[test]
@@ -42,15 +42,18 @@ fn too_many_operations_are_rejected_before_they_need_memory() {
     let message = [0x12, 0].repeat(count);
     let size = u32::try_from(message.len()).expect("it is short").to_be_bytes();
     let frame = [&[0], &size[..], &message].concat();
-    let (answer, grown) = post(address, "/etcdserverpb.KV/Txn", "application/grpc", &frame);
+    let (response, grown) = post(address, "/etcdserverpb.KV/Txn", "application/grpc", &frame);
     println!("{count} operations in a message: {grown} KiB");
-    assert!(answer.contains("too%20many%20operations") || answer.contains(refused), "{answer}");
+    assert!(
+        response.contains("too%20many%20operations") || response.contains(refused),
+        "{response}"
+    );
     assert!(grown < GROWN_MAX, "{grown} KiB for {} bytes", frame.len());
 
     let json = format!(r#"{{"success":[{}{{}}]}}"#, r#"{"request_put":{}},"#.repeat(190_000));
-    let (answer, grown) = post(address, "/v3/kv/txn", "application/json", json.as_bytes());
+    let (response, grown) = post(address, "/v3/kv/txn", "application/json", json.as_bytes());
     println!("190,000 operations in JSON: {grown} KiB");
-    assert!(answer.contains(refused), "{answer}");
+    assert!(response.contains(refused), "{response}");
     assert!(grown < GROWN_MAX, "{grown} KiB for {} bytes", json.len());
 }
 

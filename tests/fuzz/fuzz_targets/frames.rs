@@ -9,8 +9,8 @@ use libfuzzer_sys::fuzz_target;
 mod wire;
 
 use wire::{
-    ANSWER_SIZE, Answer, BulkEnd, BulkHead, FRAME_HEADER_SIZE, HELLO_SIZE, Hello,
-    IntroductionAnswer,
+    REPLY_SIZE, HelloReply, BulkEnd, BulkHead, FRAME_HEADER_SIZE, HELLO_SIZE, Hello,
+    ContactResponse,
 };
 
 /// Small, so that inputs on both sides of the limit are found.
@@ -21,13 +21,13 @@ fuzz_target!(|input: &[u8]| {
         let bytes = sealed(*bytes);
         if let Ok(hello) = Hello::decode(&bytes) {
             assert_eq!(hello.encode(), sealed(without_reserved(bytes)));
-            assert_ne!(bytes, wire::introduction_hello(), "a stranger is no peer");
+            assert_ne!(bytes, wire::contact_hello(), "a stranger is no peer");
         }
     }
-    if let Some(bytes) = input.first_chunk::<ANSWER_SIZE>() {
+    if let Some(bytes) = input.first_chunk::<REPLY_SIZE>() {
         let bytes = sealed(*bytes);
-        if let Ok(answer) = Answer::decode(&bytes) {
-            assert_eq!(answer.encode(), sealed(without_reserved(bytes)));
+        if let Ok(response) = HelloReply::decode(&bytes) {
+            assert_eq!(response.encode(), sealed(without_reserved(bytes)));
         }
     }
     if let Some((header, rest)) = input.split_first_chunk::<FRAME_HEADER_SIZE>() {
@@ -44,11 +44,11 @@ fuzz_target!(|input: &[u8]| {
         assert!(again.len() as u64 <= wire::VERDICT_SIZE_MAX);
         assert_eq!(verdict.is_ok(), again == [0]);
     }
-    if let Ok(answer) = IntroductionAnswer::decode(Bytes::copy_from_slice(input)) {
-        let again = answer.encode();
+    if let Ok(response) = ContactResponse::decode(Bytes::copy_from_slice(input)) {
+        let again = response.encode();
         assert_eq!(again[0], input[0]);
         // The reason of a refusal may have been cleaned or shortened.
-        assert!(again == input || matches!(answer, IntroductionAnswer::Refused(_)));
+        assert!(again == input || matches!(response, ContactResponse::Refused(_)));
     }
 });
 

@@ -40,16 +40,16 @@ fuzz_target!(|input: &[u8]| {
         let after = cluster.probe(0);
         assert!(after.term >= before.term && after.term.get() < 1 << 32, "{after:?}");
         assert!(after.commit >= before.commit && after.commit <= after.log_last, "{after:?}");
-        let answers = &cluster.sent()[sent..];
+        let responses = &cluster.sent()[sent..];
         if !members.contains(&from) {
-            assert!(answers.is_empty() && after.log_last == before.log_last, "{after:?}");
+            assert!(responses.is_empty() && after.log_last == before.log_last, "{after:?}");
         }
-        for sent in answers {
-            if let PeerBody::Raft(answer) = PeerBody::from_member(&sent.message)
-                && answer.kind == APPEND_RESPONSE
-                && answer.reject == 0
+        for sent in responses {
+            if let PeerBody::Raft(response) = PeerBody::from_member(&sent.message)
+                && response.kind == APPEND_RESPONSE
+                && response.reject == 0
             {
-                assert!(answer.index <= sent.log_last.get(), "{answer:?}");
+                assert!(response.index <= sent.log_last.get(), "{response:?}");
             }
         }
     }

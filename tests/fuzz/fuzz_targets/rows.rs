@@ -24,8 +24,8 @@ fuzz_target!(|input: &[u8]| {
     engine.write(&batch).expect("memory does not fail");
     if let Ok(store) = Store::open(Arc::new(engine)) {
         read(&store.reader());
-        let sweeper = store.sweeper();
-        while matches!(sweeper.step(10), Ok(true)) {}
+        let collector = store.garbage_collector();
+        while matches!(collector.step(10), Ok(true)) {}
         read(&store.reader());
     }
 });

@@ -66,24 +66,24 @@ fn frames() -> Vec<Vec<u8>> {
     let from = MemberId::new(1);
     let to = MemberId::new(2);
     let hello = wire::Hello { cluster, from, to, kind: wire::StreamKind::Message };
-    let code = wire::AnswerCode::Welcome;
+    let code = wire::ReplyCode::Welcome;
     let version = wire::WIRE_VERSION;
-    let answer = wire::Answer { code, version };
-    let given = wire::IntroductionAnswer::Given(Bytes::from_static(b"answer"));
+    let response = wire::HelloReply { code, version };
+    let given = wire::ContactResponse::Given(Bytes::from_static(b"answer"));
     let frame = |kind, payload: &[u8]| [&wire::frame_header(kind, payload), payload].concat();
     vec![
         hello.encode().to_vec(),
-        answer.encode().to_vec(),
+        response.encode().to_vec(),
         frame(wire::FrameKind::Message, b"message"),
         frame(wire::FrameKind::KeepAlive, b""),
         frame(wire::FrameKind::BulkHead, &wire::BulkHead::encode(1 << 20, b"head")),
         frame(wire::FrameKind::BulkEnd, &wire::BulkEnd::default().encode()),
         wire::encode_verdict(&Err("no".to_owned())),
-        wire::introduction_hello().to_vec(),
-        frame(wire::FrameKind::Introduction, b"request"),
-        frame(wire::FrameKind::IntroductionAnswer, &given.encode()),
+        wire::contact_hello().to_vec(),
+        frame(wire::FrameKind::ContactRequest, b"request"),
+        frame(wire::FrameKind::ContactResponse, &given.encode()),
         given.encode(),
-        wire::IntroductionAnswer::Busy.encode(),
+        wire::ContactResponse::Busy.encode(),
     ]
 }
 
@@ -157,8 +157,8 @@ fn commands() -> Vec<Vec<u8>> {
 fn rows() -> Vec<Vec<u8>> {
     let rows = dump(&engine());
     let row = |(table, key, value): &(&str, Bytes, Bytes)| {
-        let place = TABLES.iter().position(|known| known.0 == *table).unwrap_or(0) as u8;
-        join([&[place][..], key, value])
+        let index = TABLES.iter().position(|known| known.0 == *table).unwrap_or(0) as u8;
+        join([&[index][..], key, value])
     };
     rows.iter().map(row).collect()
 }

@@ -61,7 +61,7 @@ pub fn forbidden_calls(project: &Project) -> Vec<Violation> {
 }
 
 /// A piece of code that is forbidden in some folders.
-struct Forbidden {
+struct ForbiddenCode {
     code: &'static str,
     folders: &'static [&'static str],
     in_tests: bool,
@@ -87,9 +87,9 @@ struct Imports {
 }
 
 impl Imports {
-    fn add(&mut self, tree: &UseTree, prefix: &[Token]) {
+    fn add(&mut self, node: &UseTree, prefix: &[Token]) {
         let mut path = prefix.to_vec();
-        match tree {
+        match node {
             UseTree::Path(part) => {
                 push_part(&mut path, &part.ident);
                 for _ in 0..2 {
@@ -189,20 +189,25 @@ const LIBRARY: &[&str] = &["crates/"];
 const RETURN_IT: &str = "a library does not print; return or record it";
 const FINISH_IT: &str = "unfinished code is not committed";
 
-const FORBIDDEN: [Forbidden; 8] = [
-    Forbidden { code: "todo!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
-    Forbidden { code: "unimplemented!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
-    Forbidden {
+const FORBIDDEN: [ForbiddenCode; 8] = [
+    ForbiddenCode { code: "todo!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
+    ForbiddenCode {
+        code: "unimplemented!",
+        folders: EVERYWHERE,
+        in_tests: true,
+        instead: FINISH_IT,
+    },
+    ForbiddenCode {
         code: ".unwrap()",
         folders: EVERYWHERE,
         in_tests: false,
         instead: "return an error, or `expect` with the reason why it holds",
     },
-    Forbidden { code: "println!", folders: LIBRARY, in_tests: true, instead: RETURN_IT },
-    Forbidden { code: "print!", folders: LIBRARY, in_tests: true, instead: RETURN_IT },
-    Forbidden { code: "dbg!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
-    Forbidden { code: "eprintln!", folders: LIBRARY, in_tests: false, instead: RETURN_IT },
-    Forbidden { code: "eprint!", folders: LIBRARY, in_tests: false, instead: RETURN_IT },
+    ForbiddenCode { code: "println!", folders: LIBRARY, in_tests: true, instead: RETURN_IT },
+    ForbiddenCode { code: "print!", folders: LIBRARY, in_tests: true, instead: RETURN_IT },
+    ForbiddenCode { code: "dbg!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
+    ForbiddenCode { code: "eprintln!", folders: LIBRARY, in_tests: false, instead: RETURN_IT },
+    ForbiddenCode { code: "eprint!", folders: LIBRARY, in_tests: false, instead: RETURN_IT },
 ];
 
 const FORBIDDEN_ATTRIBUTES: [(&str, &str); 2] = [

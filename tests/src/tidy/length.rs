@@ -85,13 +85,13 @@ impl Functions {
     fn add_from_tokens(&mut self, stream: TokenStream) {
         let mut open: Option<(usize, String)> = None;
         let mut previous_fn_line = None;
-        for tree in stream {
-            let line = tree.span().start().line;
-            if let (Some(first), TokenTree::Ident(name)) = (previous_fn_line, &tree) {
+        for token in stream {
+            let line = token.span().start().line;
+            if let (Some(first), TokenTree::Ident(name)) = (previous_fn_line, &token) {
                 open = Some((first, name.to_string()));
             }
             previous_fn_line = None;
-            match tree {
+            match token {
                 TokenTree::Ident(word) if word == "fn" => previous_fn_line = Some(line),
                 TokenTree::Punct(punct) if punct.as_char() == ';' => open = None,
                 TokenTree::Group(group) => {

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_listed_with_their_place() {
+    fn messages_are_listed_with_their_location() {
         let found = messages(&project("\n    \"cannot open {path}: \\\n     {cause}\"\n"));
         let expected = Message {
             path: "crates/a/src/error.rs".to_owned(),

@@ -13,11 +13,15 @@ pub fn mutants(project: &Project) -> Vec<Violation> {
     let mut violations: Vec<_> = sources().flat_map(in_production_code).collect();
     let Some(table) = sources().find(|file| file.path == TABLE) else { return violations };
     for (index, line) in table.text.lines().enumerate() {
-        let Some((name, place)) = row(line) else { continue };
-        let path = format!("crates/{place}");
+        let Some((name, location)) = row(line) else { continue };
+        let path = format!("crates/{location}");
         let stands = |text: &str| seeded_bugs(text).any(|bug| bug == name);
         if !sources().any(|file| file.path == path && stands(&file.text)) {
-            violations.push(Violation::new(TABLE, index + 1, format!("{name} is not in {place}")));
+            violations.push(Violation::new(
+                TABLE,
+                index + 1,
+                format!("{name} is not in {location}"),
+            ));
         }
     }
     violations
@@ -26,8 +30,8 @@ pub fn mutants(project: &Project) -> Vec<Violation> {
 /// Returns the name and the file of a bug from its line of the table.
 fn row(line: &str) -> Option<(&str, &str)> {
     let name = line.split_once("(Mutant::")?.1.split_once(',')?.0;
-    let place = line.split('"').find(|part| part.ends_with(".rs"))?;
-    Some((name, place))
+    let location = line.split('"').find(|part| part.ends_with(".rs"))?;
+    Some((name, location))
 }
 
 fn in_production_code(file: &SourceFile) -> Vec<Violation> {
@@ -69,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bug_that_moved_away_from_its_place_is_found() {
+    fn a_bug_that_moved_away_from_its_file_is_found() {
         let table = "\n    row(Mutant::M1, S, \"etcd\", \"a/src/b.rs\"),\n";
         let with = |text| lines(&[(TABLE, table), ("crates/a/src/b.rs", text)]);
         assert_eq!(with("seeded(M2,\n    M1)"), []);

@@ -65,29 +65,29 @@ fn modules_folder(path: &str) -> String {
 }
 
 fn scan(stream: TokenStream, folder: &str, found: &mut TestCode) {
-    let mut trees = stream.into_iter().peekable();
+    let mut tokens = stream.into_iter().peekable();
     let mut previous_was_hash = false;
-    while let Some(tree) = trees.next() {
-        match &tree {
+    while let Some(token) = tokens.next() {
+        match &token {
             TokenTree::Group(group) if previous_was_hash && marks_a_test(group) => {
                 let first = group.span_open().start().line;
-                let last = skip_item(&mut trees, folder, found).unwrap_or(first);
+                let last = skip_item(&mut tokens, folder, found).unwrap_or(first);
                 found.lines.push(first..=last);
             }
             TokenTree::Group(group) => scan(group.stream(), folder, found),
             _ => {}
         }
-        previous_was_hash = matches!(&tree, TokenTree::Punct(punct) if punct.as_char() == '#');
+        previous_was_hash = matches!(&token, TokenTree::Punct(punct) if punct.as_char() == '#');
     }
 }
 
 /// Skips the item after an attribute, up to its block or its semicolon. Returns its last line.
-fn skip_item(trees: &mut Peekable<IntoIter>, folder: &str, found: &mut TestCode) -> Option<usize> {
+fn skip_item(tokens: &mut Peekable<IntoIter>, folder: &str, found: &mut TestCode) -> Option<usize> {
     let mut last = None;
     let mut previous = [None, None];
-    for tree in trees.by_ref() {
-        last = Some(tree.span().end().line);
-        match &tree {
+    for token in tokens.by_ref() {
+        last = Some(token.span().end().line);
+        match &token {
             TokenTree::Group(group) if group.delimiter() == Delimiter::Brace => break,
             TokenTree::Punct(punct) if punct.as_char() == ';' => {
                 if let [Some(keyword), Some(name)] = &previous
@@ -99,7 +99,7 @@ fn skip_item(trees: &mut Peekable<IntoIter>, folder: &str, found: &mut TestCode)
             }
             _ => {}
         }
-        previous = [previous[1].take(), Some(tree.to_string())];
+        previous = [previous[1].take(), Some(token.to_string())];
     }
     last
 }

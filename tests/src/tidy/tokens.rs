@@ -43,9 +43,9 @@ pub(super) fn flatten(stream: TokenStream) -> Vec<Token> {
 }
 
 fn push_all(stream: TokenStream, tokens: &mut Vec<Token>) {
-    for tree in stream {
-        let line = tree.span().start().line;
-        match tree {
+    for token in stream {
+        let line = token.span().start().line;
+        match token {
             TokenTree::Group(group) => {
                 let (open, close) = brackets(group.delimiter());
                 push(tokens, open, line);

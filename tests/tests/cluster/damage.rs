@@ -137,8 +137,8 @@ fn until_repaired(node: &Node, other: &Client) {
 }
 
 /// Lets the other members write, while `damage` runs and until the member is repaired.
-fn under_load(group: &mut Group, place: usize, damage: impl FnOnce(&mut Group)) {
-    let others = [1, 2].map(|step| group.node((place + step) % 3).client());
+fn under_load(group: &mut Group, slot: usize, damage: impl FnOnce(&mut Group)) {
+    let others = [1, 2].map(|step| group.node((slot + step) % 3).client());
     for other in &others {
         // A member that is behind may get its write in a snapshot, and lose the response.
         other.get("load").wait().expect("the member catches up");
@@ -153,49 +153,49 @@ fn under_load(group: &mut Group, place: usize, damage: impl FnOnce(&mut Group)) 
         });
         let repair = std::panic::AssertUnwindSafe(|| {
             damage(group);
-            until_repaired(group.node(place), &others[0]);
+            until_repaired(group.node(slot), &others[0]);
         });
         let repaired = std::panic::catch_unwind(repair);
         ends.store(true, Ordering::Relaxed);
         repaired.expect("the member is repaired");
     });
-    assert_eq!(group.node(place).alarms().wait().expect("the member serves").alarms, []);
+    assert_eq!(group.node(slot).alarms().wait().expect("the member serves").alarms, []);
 }
 
 /// Closes a member, changes its folder, and opens it again.
-fn while_closed<T>(group: &mut Group, place: usize, change: impl FnOnce(&Path) -> T) -> T {
-    group.take(place).close().wait().expect("it closes");
-    let result = change(&group.path(place));
-    group.open(place);
+fn while_closed<T>(group: &mut Group, slot: usize, change: impl FnOnce(&Path) -> T) -> T {
+    group.take(slot).close().wait().expect("it closes");
+    let result = change(&group.path(slot));
+    group.open(slot);
     result
 }
 
 fn filled(tune: fn(Config) -> Config) -> Group {
     let group = Group::tuned(tune);
     fill(group.node(0));
-    (1..3).for_each(|place| until_purged(group.node(place)));
+    (1..3).for_each(|slot| until_purged(group.node(slot)));
     group
 }
 
 /// Damages each kind of file of each member in turn, while it is closed. A repair is reported for
 /// the `needed` kinds; the others are damaged together.
 fn check_closed(mut group: Group, needed: &[&str]) {
-    for place in 0..3 {
+    for slot in 0..3 {
         for kind in COMMON.iter().chain(needed) {
-            under_load(&mut group, place, |group| {
-                let file = while_closed(group, place, |data| {
+            under_load(&mut group, slot, |group| {
+                let file = while_closed(group, slot, |data| {
                     let file = files_by_kind(data).remove(*kind).expect(kind);
                     flip_bit(&file).map(|_| file).expect("it has content")
                 });
-                let node = group.node(place);
+                let node = group.node(slot);
                 wait_for(&format!("the repair of {kind}"), || {
                     node.after(Duration::from_millis(10)).wait().expect("the member runs");
                     is_reported(node, &file).then_some(())
                 });
             });
         }
-        under_load(&mut group, place, |group| {
-            while_closed(group, place, |data| {
+        under_load(&mut group, slot, |group| {
+            while_closed(group, slot, |data| {
                 let mut others = files_by_kind(data);
                 others.retain(|kind, _| !COMMON.iter().chain(needed).any(|it| it == kind));
                 others.values().for_each(|file| drop(flip_bit(file)));
@@ -206,21 +206,21 @@ fn check_closed(mut group: Group, needed: &[&str]) {
     under_load(&mut group, leader, |group| {
         while_closed(group, leader, |it| std::fs::remove_dir_all(it.join("state")).expect("there"));
     });
-    for place in 0..3 {
-        let is_left = || group.path(place).join("state-damaged").exists();
+    for slot in 0..3 {
+        let is_left = || group.path(slot).join("state-damaged").exists();
         wait_for("the removal of the damaged state", || (!is_left()).then_some(()));
     }
 }
 
 /// Does the same to running members. The kinds of one round are damaged together.
 fn check_running(mut group: Group, rounds: &[&[&str]]) {
-    for place in 0..3 {
+    for slot in 0..3 {
         for kinds in rounds {
-            under_load(&mut group, place, |group| {
-                damage_while_running(group.node(place), &group.path(place), kinds);
+            under_load(&mut group, slot, |group| {
+                damage_while_running(group.node(slot), &group.path(slot), kinds);
             });
         }
-        under_load(&mut group, place, |group| while_closed(group, place, |_| ()));
+        under_load(&mut group, slot, |group| while_closed(group, slot, |_| ()));
     }
     let leader = group.leader();
     under_load(&mut group, leader, |group| {
@@ -270,11 +270,11 @@ fn a_follower_gets_a_snapshot_if_it_needs_damaged_entries() {
     group.take(behind).close().wait().unwrap();
     let others = [1, 2].map(|step| (behind + step) % 3);
     put_keys(group.node(others[0]));
-    let damaged = others.map(|place| {
-        group.node(place).get("first").wait().unwrap();
-        let file = files_by_kind(&group.path(place)).remove("log/.raftlog").unwrap();
+    let damaged = others.map(|slot| {
+        group.node(slot).get("first").wait().unwrap();
+        let file = files_by_kind(&group.path(slot)).remove("log/.raftlog").unwrap();
         flip_bit(&file).unwrap();
-        (place, file)
+        (slot, file)
     });
     // A member has the last 32 MiB of its log in memory.
     for _ in 0..33 {
@@ -282,7 +282,7 @@ fn a_follower_gets_a_snapshot_if_it_needs_damaged_entries() {
     }
     group.open(behind);
     until_repaired(group.node(behind), group.node(others[0]));
-    let is_known = |(place, file): &(usize, PathBuf)| is_reported(group.node(*place), file);
+    let is_known = |(slot, file): &(usize, PathBuf)| is_reported(group.node(*slot), file);
     wait_for("a report", || damaged.iter().any(is_known).then_some(()));
 }
 

@@ -12,12 +12,12 @@ use tempfile::TempDir;
 use super::group::{NAMES, quicken, status, wait_for};
 
 /// A transport with a bug that can be triggered.
-struct Faulty {
+struct FaultyTransport {
     inner: Arc<dyn Transport>,
     broken: Arc<AtomicBool>,
 }
 
-impl Transport for Faulty {
+impl Transport for FaultyTransport {
     fn start(&self, inbox: Arc<dyn quorate::transport::Inbox>) -> Result<(), TransportError> {
         self.inner.start(inbox)
     }
@@ -63,7 +63,7 @@ fn a_panic_stops_one_member_and_notifies_its_callers() {
                 let description = Cluster::of_names("test", NAMES);
                 let peers = NAMES.iter().filter_map(|name| description.member_id(name));
                 let inner: Arc<dyn Transport> = hub.join(cluster, member, peers);
-                Arc::new(Faulty { inner, broken: broken.clone() })
+                Arc::new(FaultyTransport { inner, broken: broken.clone() })
             });
         }
         Node::open(config).expect("opens")

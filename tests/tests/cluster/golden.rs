@@ -26,7 +26,7 @@
 
 mod contents;
 mod folders;
-mod past;
+mod history;
 mod users;
 
 use std::fs;
@@ -58,7 +58,7 @@ fn describe(node: &Node, format: u32) -> Result<String, Error> {
         text += &users::users(node)?;
     }
     if format >= 8 {
-        text += &past::past(node)?;
+        text += &history::history(node)?;
     }
     Ok(text)
 }

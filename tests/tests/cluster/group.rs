@@ -88,8 +88,8 @@ pub(crate) fn quicken(config: Config) -> Config {
 pub(crate) fn wait_for<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
-        if let Some(answer) = ask() {
-            return answer;
+        if let Some(response) = ask() {
+            return response;
         }
         assert!(Instant::now() < deadline, "waited too long for {what}");
         std::thread::yield_now();

@@ -33,23 +33,23 @@ fn a_cluster_over_tcp_grows_and_outlives_its_first_member() {
         Node::open(config)
     };
     // Another program may take a free port first; then others are tried.
-    let (addresses, founder) = wait_for("a free port", || {
+    let (addresses, first) = wait_for("a free port", || {
         let addresses: [String; 3] = free_addresses();
-        let founder = open(&format!("a{}", &addresses[0][17..]), &addresses[0], None);
-        match founder {
-            Ok(founder) => Some((addresses, founder)),
+        let first = open(&format!("a{}", &addresses[0][17..]), &addresses[0], None);
+        match first {
+            Ok(first) => Some((addresses, first)),
             Err(OpenError::Transport(_)) => None,
             Err(error) => panic!("{error}"),
         }
     });
-    founder.put("from", "the founder").wait().expect("written");
-    until(&founder, |members| members.len() == 1);
+    first.put("from", "the founder").wait().expect("written");
+    until(&first, |members| members.len() == 1);
     let second = open("b", &addresses[1], Some(&addresses[0])).expect("it joins");
-    until(&founder, |members| voters(members) == 2);
+    until(&first, |members| voters(members) == 2);
     let third = open("c", &addresses[2], Some(&addresses[1])).expect("it joins through the second");
-    until(&founder, |members| voters(members) == 3);
-    second.remove_member(founder.member_id()).wait().expect("the founder may go");
-    drop(founder);
+    until(&first, |members| voters(members) == 3);
+    second.remove_member(first.member_id()).wait().expect("the founder may go");
+    drop(first);
     third.put("after", "the founder").wait().expect("written");
     // They find each other again, though both were opened with the address of the first member.
     second.close().wait().expect("closed");
@@ -72,16 +72,16 @@ fn an_older_copy_of_a_folder_is_refused() {
     let mut group = Group::new();
     let known = until(group.node(0), |all| all.iter().filter(|it| it.data_id != 0).count() == 3);
     let id = group.node(2).member_id().get();
-    let life = |members: &[Member]| {
-        members.iter().find(|member| member.id == id).map(|member| member.life)
+    let incarnation = |members: &[Member]| {
+        members.iter().find(|member| member.id == id).map(|member| member.incarnation())
     };
-    let first_life = life(&known);
+    let first_incarnation = incarnation(&known);
     let path = group.path(2);
     let kept = group.path(2).with_extension("copy");
     group.take(2).close().wait().expect("closed");
     copy(&path, &kept);
     group.open(2);
-    until(group.node(0), |members| life(members) > first_life);
+    until(group.node(0), |members| incarnation(members) > first_incarnation);
     group.node(0).put("later", "than the copy").wait().expect("written");
     drop(group.take(2));
     std::fs::remove_dir_all(&path).expect("removed");

@@ -12,13 +12,13 @@ use super::group::{NAMES, quicken, wait_for};
 use super::networks::free_addresses;
 
 /// Three members over TCP, with their addresses.
-struct Town {
+struct TcpCluster {
     folder: TempDir,
     addresses: [String; 3],
     nodes: Vec<Node>,
 }
 
-impl Town {
+impl TcpCluster {
     fn new() -> Self {
         let folder = TempDir::new().expect("a temporary folder");
         let mut town = Self { folder, addresses: free_addresses(), nodes: Vec::new() };
@@ -96,7 +96,7 @@ fn check_kept(node: &Node) {
 
 #[test]
 fn all_members_return_with_new_addresses() {
-    let mut town = Town::new();
+    let mut town = TcpCluster::new();
     town.close_all();
     let stranger = TcpListener::bind("127.0.0.1:0").expect("a free port");
     stranger.set_nonblocking(true).expect("it can be asked");
@@ -108,7 +108,7 @@ fn all_members_return_with_new_addresses() {
     town.close_all();
     let open = |name| Node::open(town.config(name)).expect("it listens where it did");
     town.nodes = NAMES.into_iter().map(open).collect();
-    let newcomer = wait_for("a free port", || {
+    let joiner = wait_for("a free port", || {
         let [address] = free_addresses();
         let config = town.config("d").at(address).join(&town.addresses[1]);
         match Node::open(config) {
@@ -117,15 +117,15 @@ fn all_members_return_with_new_addresses() {
             Err(error) => panic!("{error}"),
         }
     });
-    until(&newcomer, |members| members.iter().filter(|member| !member.is_learner).count() == 4);
-    check_kept(&newcomer);
+    until(&joiner, |members| members.iter().filter(|member| !member.is_learner).count() == 4);
+    check_kept(&joiner);
     assert!(stranger.accept().is_err(), "a member used an address that belongs to no member");
 }
 
 /// The same addresses in another order, as after a restart of containers.
 #[test]
 fn members_that_swapped_their_addresses_find_each_other() {
-    let mut town = Town::new();
+    let mut town = TcpCluster::new();
     town.close_all();
     town.addresses.rotate_left(1);
     town.nodes = wait_for("the ports to be free again", || town.open_all(|config| config));
@@ -135,20 +135,20 @@ fn members_that_swapped_their_addresses_find_each_other() {
 
 #[test]
 fn one_member_returns_with_a_new_address_while_the_others_stay() {
-    let mut town = Town::new();
-    for place in [2, 0] {
-        town.nodes.remove(place).close().wait().expect("closed");
+    let mut town = TcpCluster::new();
+    for slot in [2, 0] {
+        town.nodes.remove(slot).close().wait().expect("closed");
         let node = wait_for("a free port", || {
             let [address] = free_addresses();
-            match Node::open(town.config(NAMES[place]).at(&address)) {
+            match Node::open(town.config(NAMES[slot]).at(&address)) {
                 Ok(node) => Some((address, node)),
                 Err(OpenError::Transport(_)) => None,
                 Err(error) => panic!("{error}"),
             }
         });
-        town.addresses[place] = node.0;
-        town.nodes.insert(place, node.1);
-        check_kept(&town.nodes[place]);
+        town.addresses[slot] = node.0;
+        town.nodes.insert(slot, node.1);
+        check_kept(&town.nodes[slot]);
         town.until_reached_at(&town.addresses);
     }
 }
@@ -156,7 +156,7 @@ fn one_member_returns_with_a_new_address_while_the_others_stay() {
 /// Many operators leave the first description in a unit file for ever.
 #[test]
 fn an_outdated_description_changes_nothing() {
-    let mut town = Town::new();
+    let mut town = TcpCluster::new();
     let first = town.cluster();
     let [moved_to] = free_addresses();
     let moved = town.nodes[2].member_id();
@@ -165,7 +165,7 @@ fn an_outdated_description_changes_nothing() {
     town.nodes[0].change_members([change]).wait().expect("two of three agree");
     town.addresses[2] = moved_to;
     for _ in 0..2 {
-        let before = known(&town.nodes[0], moved).life;
+        let before = known(&town.nodes[0], moved).incarnation();
         let listen = town.addresses[2].strip_prefix("http://").expect("as given").to_owned();
         let config = town.config(NAMES[2]).cluster(first.clone()).listen(listen);
         let node = wait_for("the port to be free", || match Node::open(config.clone()) {
@@ -175,8 +175,9 @@ fn an_outdated_description_changes_nothing() {
         });
         check_kept(&node);
         // A published incarnation would come with a published address.
-        let is_told = |member: &Member| member.id == moved.get() && member.life > before;
-        until(&town.nodes[0], |members| members.iter().any(is_told));
+        let is_published =
+            |member: &Member| member.id == moved.get() && member.incarnation() > before;
+        until(&town.nodes[0], |members| members.iter().any(is_published));
         until_reached_at(&town.nodes[0], town.addresses.iter());
         node.close().wait().expect("closed");
     }
@@ -207,10 +208,10 @@ fn a_single_member_that_moved_accepts_joins_at_its_new_address() {
         })
     };
     let is_joined_at = |name: &str, address: &str| {
-        let (_, newcomer) = open(name, Some(address));
-        until(&newcomer, |members| members.iter().filter(|member| !member.is_learner).count() == 2);
-        newcomer.put(name.to_owned(), "came").wait().expect("both agree");
-        newcomer
+        let (_, joiner) = open(name, Some(address));
+        until(&joiner, |members| members.iter().filter(|member| !member.is_learner).count() == 2);
+        joiner.put(name.to_owned(), "came").wait().expect("both agree");
+        joiner
     };
     drop(Node::open(Config::new(folder.path().join("a")).named("a")).expect("it needs no network"));
     let (address, lone) = open("a", None);

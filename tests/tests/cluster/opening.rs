@@ -154,8 +154,8 @@ fn a_flipped_bit_in_the_log_or_the_identity_is_corrected_and_reported() {
     let file = files(&folder.path().join("log"), ".raftlog").pop().expect("a log file");
     let said = complaint(Config::new(folder.path()));
     assert_eq!(said, "read 400 keys");
-    for (file, place) in [(file, 20_000), (folder.path().join("IDENTITY"), 30)] {
-        flip(&file, place);
+    for (file, offset) in [(file, 20_000), (folder.path().join("IDENTITY"), 30)] {
+        flip(&file, offset);
         let node = Node::open(Config::new(folder.path())).expect("it is repaired");
         let name = file.display().to_string();
         let problems = node.problems();

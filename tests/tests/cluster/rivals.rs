@@ -21,26 +21,26 @@ impl Site {
         Self { folder: TempDir::new().expect("a temporary folder"), addresses: free_addresses() }
     }
 
-    fn config(&self, place: usize) -> Config {
-        let config = Config::new(self.folder.path().join(NAMES[place])).named(NAMES[place]);
-        quicken(config.at(&self.addresses[place]).over_tcp(Security::Insecure))
+    fn config(&self, slot: usize) -> Config {
+        let config = Config::new(self.folder.path().join(NAMES[slot])).named(NAMES[slot]);
+        quicken(config.at(&self.addresses[slot]).over_tcp(Security::Insecure))
     }
 
     /// Returns the configuration of a member with a list of the first `count` members.
-    fn listing(&self, place: usize, count: usize) -> Config {
+    fn listing(&self, slot: usize, count: usize) -> Config {
         let members = NAMES.iter().zip(&self.addresses).take(count);
         let list = members.fold(Cluster::new("site"), |all, (name, at)| all.member(*name, at));
-        self.config(place).cluster(list)
+        self.config(slot).cluster(list)
     }
 
-    fn open(&self, place: usize, count: usize) -> Node {
-        open(&self.listing(place, count))
+    fn open(&self, slot: usize, count: usize) -> Node {
+        open(&self.listing(slot, count))
     }
 
     /// Bootstraps three members, and returns their site and a copy of it at other addresses.
     fn with_copy() -> (Self, Self) {
         let site = Self::new();
-        let nodes = [0, 1, 2].map(|place| site.open(place, 3));
+        let nodes = [0, 1, 2].map(|slot| site.open(slot, 3));
         nodes.iter().for_each(write);
         drop(nodes);
         let copy = Self::new();
@@ -91,7 +91,7 @@ fn bootstrap_member_without_its_folder_is_stopped_by_those_that_joined_it() {
     for count in [2, 3] {
         let site = Site::new();
         let first = site.open(0, 1);
-        let join = |place| open(&site.config(place).join(&site.addresses[0]));
+        let join = |slot| open(&site.config(slot).join(&site.addresses[0]));
         let joined: Vec<Node> = (1..count).map(join).collect();
         for node in &joined {
             node.member_changes()
@@ -135,11 +135,11 @@ fn check_second_loss(site: &Site, other: &Node) {
 #[test]
 fn new_cluster_outlasts_the_last_member_of_an_abandoned_one() {
     let site = Site::new();
-    [0, 1, 2].map(|place| site.open(place, 3)).iter().for_each(write);
+    [0, 1, 2].map(|slot| site.open(slot, 3)).iter().for_each(write);
     for name in &NAMES[..2] {
         std::fs::remove_dir_all(site.folder.path().join(name)).expect("removed");
     }
-    let nodes = [0, 1].map(|place| site.open(place, 2));
+    let nodes = [0, 1].map(|slot| site.open(slot, 2));
     nodes.iter().for_each(write);
     let stale = site.open(2, 3);
     for node in nodes.iter().chain([&stale]) {
@@ -153,15 +153,15 @@ fn new_cluster_from_a_longer_list_stops() {
     let site = Site::new();
     let first = site.open(0, 1);
     write(&first);
-    for place in [1, 2] {
-        let second = site.open(place, 3);
+    for slot in [1, 2] {
+        let second = site.open(slot, 3);
         let cause = stop_cause(&second);
         assert!(
             matches!(cause, CoreError::SecondCluster { first: it } if it == first.cluster_id())
         );
         until_reported(&first, |it| matches!(it, Problem::OtherCluster { .. }));
         drop(second);
-        check_refused(site.listing(place, 3));
+        check_refused(site.listing(slot, 3));
     }
     write(&first);
 }
@@ -169,7 +169,7 @@ fn new_cluster_from_a_longer_list_stops() {
 #[test]
 fn new_cluster_from_a_shorter_list_stops() {
     let site = Site::new();
-    let nodes = [1, 2].map(|place| site.open(place, 3));
+    let nodes = [1, 2].map(|slot| site.open(slot, 3));
     nodes.iter().for_each(write);
     let second = site.open(0, 1);
     assert!(matches!(stop_cause(&second), CoreError::SecondCluster { .. }));
@@ -177,10 +177,10 @@ fn new_cluster_from_a_shorter_list_stops() {
 }
 
 #[test]
-fn two_clusters_with_a_past_report_each_other_and_go_on() {
+fn two_clusters_with_a_history_report_each_other_and_go_on() {
     let site = Site::new();
     write(&site.open(0, 1));
-    [1, 2].map(|place| site.open(place, 3)).iter().for_each(write);
+    [1, 2].map(|slot| site.open(slot, 3)).iter().for_each(write);
     let nodes = [site.open(0, 1), site.open(1, 3), site.open(2, 3)];
     let reports = |node: &Node| {
         node.problems().iter().any(|problem| matches!(problem, Problem::OtherCluster { .. }))
@@ -192,7 +192,7 @@ fn two_clusters_with_a_past_report_each_other_and_go_on() {
 #[test]
 fn copy_of_a_running_member_stops_and_can_be_detached() {
     let (site, copy) = Site::with_copy();
-    let originals = [0, 1, 2].map(|place| site.open(place, 3));
+    let originals = [0, 1, 2].map(|slot| site.open(slot, 3));
     originals.iter().for_each(write);
     let copied = copy.open(0, 3);
     assert!(matches!(stop_cause(&copied), CoreError::Copy { .. }));
@@ -227,11 +227,11 @@ fn copy_with_the_address_of_its_original_stops() {
 #[test]
 fn copies_do_not_replace_a_member_that_is_down() {
     let (site, copy) = Site::with_copy();
-    let others = [1, 2].map(|place| site.open(place, 3));
+    let others = [1, 2].map(|slot| site.open(slot, 3));
     others.iter().for_each(write);
     // The first folder is as new as its original. Only the other copies give it away.
-    for place in [1, 0] {
-        assert!(matches!(stop_cause(&copy.open(place, 3)), CoreError::Copy { .. }));
+    for slot in [1, 0] {
+        assert!(matches!(stop_cause(&copy.open(slot, 3)), CoreError::Copy { .. }));
     }
     write(&site.open(0, 3));
 }
@@ -239,15 +239,15 @@ fn copies_do_not_replace_a_member_that_is_down() {
 #[test]
 fn outdated_copy_does_not_replace_a_member_that_is_down() {
     let (site, copy) = Site::with_copy();
-    let [first, others @ ..] = [0, 1, 2].map(|place| site.open(place, 3));
+    let [first, others @ ..] = [0, 1, 2].map(|slot| site.open(slot, 3));
     (0..20).for_each(|_| write(&first));
     let id = first.member_id().get();
     for other in &others {
         write(other);
         wait_for("a health report", || {
             let health = other.health().wait().ok()?;
-            let survey = other.status().wait().ok()?.consensus.ok()?.survey?;
-            let is_new = survey.last >= first.status().wait().ok()?.consensus.ok()?.commit;
+            let report = other.status().wait().ok()?.consensus.ok()?.survey?;
+            let is_new = report.last >= first.status().wait().ok()?.consensus.ok()?.commit;
             health
                 .iter()
                 .any(|it| is_new && it.member.id == id && it.behind == Some(0))

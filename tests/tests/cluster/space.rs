@@ -37,9 +37,9 @@ fn check(engine: Engine) {
         assert!(matches!(full, Err(Error::Refused(KvError::NoSpace))), "{full:?}");
         let deleted = node.delete_prefix(format!("{round}/")).wait().expect("deleted");
         let revision = deleted.header.revision;
-        let patient = node.with_timeout(Duration::from_secs(60));
+        let client = node.with_timeout(Duration::from_secs(60));
         let compaction = CompactionRequest { revision, physical: true };
-        patient.compact_with(compaction).wait().expect("compacted");
+        client.compact_with(compaction).wait().expect("compacted");
         node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().expect("cleared");
         node.put("k", "there is room").wait().expect("there is room");
     }

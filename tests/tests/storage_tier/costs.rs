@@ -101,11 +101,11 @@ fn deleted_keys_are_stepped_over_once() {
         cost.skipped
     };
     let count = RangeRequest { count_only: true, ..prefix("gone/") };
-    for place in ["the write buffer", "RocksDB"] {
-        assert!(skipped(&subject, &prefix("gone/")) >= 10_000, "they are in {place}");
+    for location in ["the write buffer", "RocksDB"] {
+        assert!(skipped(&subject, &prefix("gone/")) >= 10_000, "they are in {location}");
         subject.put(std::iter::once("other".into()));
-        assert!(skipped(&subject, &prefix("gone/")) <= 10, "{place}");
-        assert!(skipped(&subject, &count) <= 10, "{place}");
+        assert!(skipped(&subject, &prefix("gone/")) <= 10, "{location}");
+        assert!(skipped(&subject, &count) <= 10, "{location}");
         subject.flush();
     }
 }
@@ -130,7 +130,7 @@ fn an_emptied_prefix_stays_cheap_after_a_restart_and_a_compaction() {
 }
 
 #[test]
-fn an_old_range_answers_as_it_did_when_its_revision_was_current() {
+fn an_old_range_returns_what_it_did_when_its_revision_was_current() {
     let all = prefix("p/");
     let sorted = |target: SortTarget, order: SortOrder| RangeRequest {
         sort_target: target as i32,

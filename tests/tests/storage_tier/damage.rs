@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use tempfile::TempDir;
 
-use super::stores::{Content, Held, LIVE, content_of, explain_content, open_engine};
+use super::stores::{Content, LIVE, StoreContent, content_of, explain_content, open_engine};
 use super::stream::{Member, Step};
 
 /// Returns the engine's calls of a member up to the flush before a restore.
 fn engine_steps(seed: u64) -> Vec<Step> {
-    let steps = Member::steps(seed, &Held::default(), 200);
+    let steps = Member::steps(seed, &StoreContent::default(), 200);
     let is_of_engine = |step: &Step| matches!(step, Step::Write(_) | Step::Flush);
     let steps = steps.into_iter().take_while(|step| !matches!(step, Step::Restore(_)));
     steps.filter(is_of_engine).collect()
@@ -19,7 +19,7 @@ fn engine_steps(seed: u64) -> Vec<Step> {
 
 /// Returns the content of a restore with more than a few pairs in each table.
 fn large_content() -> Content {
-    let steps = Member::steps(1, &Held::default(), 10_000);
+    let steps = Member::steps(1, &StoreContent::default(), 10_000);
     let mut contents = steps.into_iter().filter_map(|step| match step {
         Step::Restore(content) => Some(content),
         _ => None,

@@ -111,9 +111,9 @@ impl EnginePair {
         let direction =
             if self.random.below(2) == 0 { Direction::Forward } else { Direction::Backward };
         let limit = usize::try_from(self.random.below(60)).expect("a small number");
-        let place = self.random.below(self.views.len() as u64 + 1);
-        let place = usize::try_from(place).expect("a small number");
-        let views = self.views.get(place).cloned().unwrap_or_else(|| self.view_both());
+        let index = self.random.below(self.views.len() as u64 + 1);
+        let index = usize::try_from(index).expect("a small number");
+        let views = self.views.get(index).cloned().unwrap_or_else(|| self.view_both());
         let pairs = |view: &dyn View| -> Vec<(Bytes, Bytes)> {
             let scan = view.scan(table, &range, direction).take(limit);
             scan.collect::<Result<_, _>>().expect("readable")
@@ -135,9 +135,9 @@ impl EnginePair {
     }
 
     fn drop_view(&mut self) {
-        let place = self.random.below(self.views.len() as u64);
+        let index = self.random.below(self.views.len() as u64);
         if !self.views.is_empty() {
-            self.views.remove(usize::try_from(place).expect("a small number"));
+            self.views.remove(usize::try_from(index).expect("a small number"));
         }
     }
 
@@ -310,11 +310,11 @@ impl LogPair {
         let state = self.memory.state();
         let start = state.start.index.get();
         let last = state.last.get();
-        let place = |random: &mut SplitMix64| {
+        let index = |random: &mut SplitMix64| {
             LogIndex::new((start + random.below(last - start + 4)).saturating_sub(1))
         };
-        let first = place(&mut self.random);
-        let end = place(&mut self.random);
+        let first = index(&mut self.random);
+        let end = index(&mut self.random);
         let bytes_max = match self.random.below(4) {
             0 => self.random.below(100),
             1 => self.random.below(20_000),
@@ -328,7 +328,7 @@ impl LogPair {
                 assert!(found == expected, "{context}: {first}..{end} up to {bytes_max} bytes");
             }
             _ => {
-                let [found, expected] = [&found, &expected].map(|answer| format!("{answer:?}"));
+                let [found, expected] = [&found, &expected].map(|response| format!("{response:?}"));
                 assert_eq!(found, expected, "{context}: {first}..{end}");
             }
         }

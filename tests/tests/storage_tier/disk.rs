@@ -5,39 +5,39 @@
 //! records of this layer become a [`Recording`], from which every folder can be created that a
 //! power failure at any moment could leave ([`Outage`]).
 
+mod file_tree;
 mod image;
 mod recording;
 mod shim;
-mod tree;
 
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
+pub(crate) use self::file_tree::FileTree;
 pub(crate) use self::image::{Loss, Outage};
 pub(crate) use self::recording::{Change, Recording};
 pub(crate) use self::shim::{Failure, conditions};
-pub(crate) use self::tree::Tree;
 use super::process::Child;
 
 /// A folder on a recorded disk, and the changes of a child process.
-pub(crate) struct Watched {
-    place: TempDir,
+pub(crate) struct RecordedFolder {
+    parent: TempDir,
     pub(crate) recording: Recording,
 }
 
-impl Watched {
+impl RecordedFolder {
     /// Runs the test `name` of this program as a child until it ends, in a folder with the content
     /// `start`; the child gets the folder as `FOLDER` in its plan.
     pub(crate) fn run(
         name: &str,
         plan: &[(&str, String)],
-        start: &Tree,
+        start: &FileTree,
         failure: Option<&Failure>,
     ) -> Self {
-        let place = folder_in_memory();
-        let folder = folder_in(&place);
-        let journal = place.path().join("journal");
+        let parent = folder_in_memory();
+        let folder = folder_in(&parent);
+        let journal = parent.path().join("journal");
         std::fs::create_dir(&folder).expect("a new folder");
         start.write(&folder).expect("writable");
         let mut plan = plan.to_vec();
@@ -48,17 +48,17 @@ impl Watched {
             while child.line().is_some() {}
         };
         let recording = Recording::of(&folder, &journal, run).expect("readable");
-        Self { place, recording }
+        Self { parent, recording }
     }
 
     /// Returns the folder as the operating system sees it after the child.
     pub(crate) fn folder(&self) -> PathBuf {
-        folder_in(&self.place)
+        folder_in(&self.parent)
     }
 
     /// Checks that the recording is complete: all changes together lead to the present folder.
     pub(crate) fn check_recording(&self) {
-        let (found, _) = Tree::read(&self.folder()).expect("readable");
+        let (found, _) = FileTree::read(&self.folder()).expect("readable");
         let recorded = self.recording.end();
         let found = found.files();
         let recorded = recorded.files();
@@ -74,8 +74,8 @@ impl Watched {
     }
 }
 
-fn folder_in(place: &TempDir) -> PathBuf {
-    place.path().join("watched")
+fn folder_in(parent: &TempDir) -> PathBuf {
+    parent.path().join("watched")
 }
 
 /// Returns a temporary folder in memory, if the machine supports that: here nothing depends on what

@@ -10,11 +10,13 @@ use std::thread;
 
 use quorate_types::SplitMix64;
 
-use super::disk::{Change, Failure, Loss, Outage, Recording, Tree, Watched, folder_in_memory};
-use super::life::{self, Life};
+use super::disk::{
+    Change, Failure, FileTree, Loss, Outage, RecordedFolder, Recording, folder_in_memory,
+};
 use super::process::is_child;
-use super::solo::{self, Known};
-use super::stores::Held;
+use super::solo::{self, KnownState};
+use super::store_run::{self, StoreRun};
+use super::stores::StoreContent;
 
 /// Behaviour of a process after an injected failure.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -51,20 +53,20 @@ fn a_member_with_checkpoints_loses_nothing_acknowledged_after_a_failure() {
 
 fn check_stores(name: &str) {
     if is_child(name) {
-        return life::live();
+        return store_run::live();
     }
-    let first = Life::record(name, SEED, &Tree::empty(), &Held::default(), None);
+    let first = StoreRun::record(name, SEED, &FileTree::empty(), &StoreContent::default(), None);
     let start = first.disk.recording.end();
     let before = first.judge_folder().unwrap_or_else(|finding| panic!("{finding}")).held;
-    check_each_call(name, &[], |failure, is_founded, seed| {
-        let (start, before) = match is_founded {
+    check_each_call(name, &[], |failure, is_created, seed| {
+        let (start, before) = match is_created {
             true => (&start, &before),
-            false => (&Tree::empty(), &Held::default()),
+            false => (&FileTree::empty(), &StoreContent::default()),
         };
-        let life = Life::record(name, seed, start, before, Some(failure));
-        let outcome = outcome(&life.disk.recording)?;
-        life.judge_folder()?;
-        lose_power_at_the_end(&life.disk.recording, seed, |outage| life.judge(outage).map(drop))?;
+        let run = StoreRun::record(name, seed, start, before, Some(failure));
+        let outcome = outcome(&run.disk.recording)?;
+        run.judge_folder()?;
+        lose_power_at_the_end(&run.disk.recording, seed, |outage| run.judge(outage).map(drop))?;
         Ok(outcome)
     });
 }
@@ -73,17 +75,18 @@ fn check_member(name: &str) {
     if is_child(name) {
         return solo::live();
     }
-    let first = Watched::run(name, &solo::plan(Known::default()), &Tree::empty(), None);
+    let first =
+        RecordedFolder::run(name, &solo::plan(KnownState::default()), &FileTree::empty(), None);
     let start = first.recording.end();
-    let before = Known::default().note(first.recording.notes_of_all());
+    let before = KnownState::default().note(first.recording.notes_of_all());
     // Its log is too short for files to be removed.
     let missing = [("remove", "/log/"), ("rename", "/log/")];
-    check_each_call(name, &missing, |failure, is_founded, seed| {
-        let (start, before) = match is_founded {
+    check_each_call(name, &missing, |failure, is_created, seed| {
+        let (start, before) = match is_created {
             true => (&start, before),
-            false => (&Tree::empty(), Known::default()),
+            false => (&FileTree::empty(), KnownState::default()),
         };
-        let disk = Watched::run(name, &solo::plan(before), start, Some(failure));
+        let disk = RecordedFolder::run(name, &solo::plan(before), start, Some(failure));
         let outcome = outcome(&disk.recording)?;
         let known = before.note(disk.recording.notes_of_all());
         known.judge(&disk.folder())?;
@@ -112,11 +115,11 @@ fn check_each_call(
     let work = || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
-            let Some(((call, part), (is_founded, first, count, error))) = runs.get(number) else {
+            let Some(((call, part), (is_created, first, count, error))) = runs.get(number) else {
                 return;
             };
             let failure = Failure { call, part, first: *first, count: *count, error: *error };
-            match check(&failure, *is_founded, SEED + number as u64) {
+            match check(&failure, *is_created, SEED + number as u64) {
                 Ok(outcome) => {
                     let mut outcomes = outcomes.lock().expect("no worker panicked");
                     let by_kind: &mut BTreeMap<_, usize> =
@@ -124,7 +127,7 @@ fn check_each_call(
                     *by_kind.entry(outcome).or_default() += 1;
                 }
                 Err(finding) => {
-                    let finding = format!("{failure:?}, founded: {is_founded}: {finding}");
+                    let finding = format!("{failure:?}, founded: {is_created}: {finding}");
                     findings.lock().expect("no worker panicked").push(finding);
                 }
             }

@@ -13,8 +13,8 @@ use quorate_types::SplitMix64;
 use tempfile::TempDir;
 
 use super::process::{Child, Conditions, end_after, is_child, planned, say};
-use super::solo::{self, Known};
-use super::stores::{Held, is_for_checkpoints, open_any_engine, open_log};
+use super::solo::{self, KnownState};
+use super::stores::{StoreContent, is_for_checkpoints, open_any_engine, open_log};
 use super::stream::{Member, Step};
 use super::verdict::judge;
 
@@ -99,13 +99,13 @@ fn found(disk: &Path, free: u64) -> String {
 /// after some others.
 fn fill_before(disk: &Path, call: &str, seed: u64, free: u64) -> String {
     let folder = disk.join("stores");
-    let steps = Member::steps(seed, &Held::default(), CALLS_MAX);
-    let is_call = |place: &usize| steps[*place].name() == call;
-    let places: Vec<usize> = (0..CALLS_MAX / 2).filter(is_call).collect();
-    let full_at = places[places.len() / 2];
+    let steps = Member::steps(seed, &StoreContent::default(), CALLS_MAX);
+    let is_call = |index: &usize| steps[*index].name() == call;
+    let indexes: Vec<usize> = (0..CALLS_MAX / 2).filter(is_call).collect();
+    let full_at = indexes[indexes.len() / 2];
     let (done, error) = live_until_full(&folder, &steps, || Ballast::leaving(disk, free), full_at);
     let context = format!("seed {seed}, full before {call}, the {full_at}. call");
-    if let Err(finding) = judge(&folder, &Held::default(), &steps, done) {
+    if let Err(finding) = judge(&folder, &StoreContent::default(), &steps, done) {
         panic!("{context}: {finding}");
     }
     fs::remove_dir_all(folder).expect("removable");
@@ -122,13 +122,13 @@ fn live_until_full(
     let mut log = open_log(folder, None).expect("there is space");
     let engine = open_any_engine(folder).expect("there is space");
     let mut ballast = None;
-    for (place, step) in steps.iter().enumerate() {
-        if place == full_at {
+    for (index, step) in steps.iter().enumerate() {
+        if index == full_at {
             ballast = Some(fill());
         }
         if let Err(error) = step.run(&mut log, &*engine, &|| {}) {
             drop((log, engine, ballast));
-            return (place, Some(error));
+            return (index, Some(error));
         }
     }
     (steps.len(), None)
@@ -138,15 +138,15 @@ fn live_until_full(
 fn fill_below_member(disk: &Path, free: u64) -> String {
     let mut plan = vec![("PART", "member".to_owned()), ("FOLDER", disk.display().to_string())];
     // It writes until the disk is full, however fast it is.
-    plan.extend(solo::plan_until(Known::default(), u64::from(u32::MAX)));
+    plan.extend(solo::plan_until(KnownState::default(), u64::from(u32::MAX)));
     let name = if is_for_checkpoints() { NAME_FOR_CHECKPOINTS } else { NAME };
     let mut child = Child::start(name, &plan, &Conditions::default());
-    let mut known = Known::default();
+    let mut known = KnownState::default();
     let mut ballast = None;
     let mut error = None;
     while let Some(line) = child.line() {
         known = known.note([line.as_str()]);
-        if known.told == TOLD_BEFORE_FULL && ballast.is_none() {
+        if known.acknowledged == ACKS_BEFORE_FULL && ballast.is_none() {
             ballast = Some(Ballast::leaving(disk, free));
         }
         assert!(!line.starts_with("accepted"), "{line}");
@@ -205,4 +205,4 @@ const ROUNDS: usize = 4;
 const ALL_RUNS_MAX: Duration = Duration::from_secs(600);
 const CALLS_MAX: usize = 600;
 const FREE_KIB_MAX: u64 = 64;
-const TOLD_BEFORE_FULL: u64 = 50;
+const ACKS_BEFORE_FULL: u64 = 50;

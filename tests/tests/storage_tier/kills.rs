@@ -13,12 +13,12 @@ use quorate_storage::raft_engine_log::DiskHook;
 use quorate_types::SplitMix64;
 use tempfile::TempDir;
 
-use super::life::try_again;
 use super::points::{Point, Watch};
 use super::process::{Child, Conditions, end_after, is_child, planned, say, wait_for_the_end};
-use super::stores::{Held, open_engine, open_log};
+use super::store_run::try_again;
+use super::stores::{StoreContent, open_engine, open_log};
 use super::stream::{Member, Step};
-use super::verdict::{Found, Kept, judge};
+use super::verdict::{FolderContent, SurvivalCounts, judge};
 
 #[test]
 fn the_state_after_a_kill_is_permitted_by_the_memory_stores() {
@@ -48,8 +48,8 @@ struct Summary {
     kills: usize,
     calls: usize,
     by_point: BTreeMap<Point, usize>,
-    log: Kept,
-    engine: Kept,
+    log: SurvivalCounts,
+    engine: SurvivalCounts,
 }
 
 impl Summary {
@@ -69,9 +69,9 @@ impl Summary {
 fn kill_again_and_again(worker: u64, summary: &Mutex<Summary>) {
     let mut random = SplitMix64::new(SEED + worker);
     for folder_number in 0..FOLDERS {
-        let first = (worker * FOLDERS + folder_number) * LIVES;
+        let first = (worker * FOLDERS + folder_number) * RUNS;
         // Three of five runs end at a named point, the next one in turn.
-        let points = (first..first + LIVES).map(|turn| match turn % 5 {
+        let points = (first..first + RUNS).map(|turn| match turn % 5 {
             0 | 2 => Point::Random,
             _ => Point::NAMED[usize::try_from(turn).expect("small") % Point::NAMED.len()],
         });
@@ -86,7 +86,7 @@ fn kill_at_rare_points(summary: &Mutex<Summary>) {
     for point in Point::NAMED {
         let count = || summary.lock().expect("no worker panicked").by_point.get(&point).copied();
         let begun = Instant::now();
-        while count() < Some(POINT_KILLS_MIN) && begun.elapsed() < PATIENCE {
+        while count() < Some(POINT_KILLS_MIN) && begun.elapsed() < TIMEOUT {
             kill_in_new_folder([point; POINT_KILLS_MIN], &mut random, summary);
         }
     }
@@ -99,7 +99,7 @@ fn kill_in_new_folder(
     summary: &Mutex<Summary>,
 ) {
     let folder = TempDir::new().expect("a temporary folder");
-    let mut held = Held::default();
+    let mut held = StoreContent::default();
     for point in points {
         let plan = Plan {
             folder: folder.path().to_owned(),
@@ -204,7 +204,7 @@ impl Plan {
 
     /// Opens the folder and compares its content with what the in-memory stores permit after `done`
     /// calls.
-    pub(crate) fn check(&self, before: &Held, done: usize) -> Found {
+    pub(crate) fn check(&self, before: &StoreContent, done: usize) -> FolderContent {
         let context = format!("seed {}, {:?} for the {}. time", self.seed, self.point, self.times);
         let steps = Member::steps(self.seed, before, done + 1);
         judge(&self.folder, before, &steps, done)
@@ -227,7 +227,7 @@ fn live() {
     let seed = planned("SEED").parse().expect("a number");
     let times = planned("TIMES").parse().expect("a number");
     let watch = Arc::new(Watch::new(Point::named(&planned("POINT")), times));
-    end_after(CHILD_LIFE_MAX);
+    end_after(CHILD_TIME_MAX);
     say("");
     if let Err(error) = live_until_killed(&folder, seed, &watch) {
         say(&format!("failed {error:?}"));
@@ -244,7 +244,7 @@ fn live_until_killed(folder: &Path, seed: u64, watch: &Arc<Watch>) -> Result<(),
         wait_for_the_end();
     }
     watch.at(Point::Opened);
-    let mut member = Member::new(seed, &Held::of(&log, &engine)?);
+    let mut member = Member::new(seed, &StoreContent::of(&log, &engine)?);
     if watch.point() == Point::RestoreSwitch {
         watch_the_switch(folder, watch);
     }
@@ -298,13 +298,13 @@ const NAME: &str = "storage_tier::kills::the_state_after_a_kill_is_permitted_by_
 const SEED: u64 = 0x7157;
 const WORKERS: u64 = 2;
 const FOLDERS: u64 = 8;
-const LIVES: u64 = 13;
+const RUNS: u64 = 13;
 const KILLS_MIN: usize = 200;
 const POINT_KILLS_MIN: usize = 2;
 /// Time for further kills at a point that was reached too rarely.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// A child that does not reach its point within this number of calls ends there.
 const CALLS_MAX: usize = 600;
-const CHILD_LIFE_MAX: Duration = Duration::from_secs(60);
+const CHILD_TIME_MAX: Duration = Duration::from_secs(60);
 const CALLS_BEFORE_KILL_MAX: u64 = 120;
 const RANDOM_KILL_US_MAX: u64 = 4_000;

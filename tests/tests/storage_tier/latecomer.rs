@@ -10,7 +10,7 @@ use quorate::hub::Hub;
 use quorate::{ByteSize, Cluster, Config, Node, Range};
 use quorate_types::SplitMix64;
 
-use super::disk::{Change, Recording, Tree, Watched, folder_in_memory};
+use super::disk::{Change, FileTree, RecordedFolder, Recording, folder_in_memory};
 use super::moments::{self, Findings, Moment};
 use super::process::{end_after, is_child, planned, say};
 
@@ -21,10 +21,10 @@ fn a_member_that_loses_power_while_catching_up_recovers() {
     }
     let others = folder_in_memory();
     let plan = [("OTHERS", others.path().display().to_string())];
-    let disk = Watched::run(NAME, &plan, &Tree::empty(), None);
+    let disk = RecordedFolder::run(NAME, &plan, &FileTree::empty(), None);
     disk.check_recording();
     let recording = &disk.recording;
-    let (others, _) = Tree::read(others.path()).expect("readable");
+    let (others, _) = FileTree::read(others.path()).expect("readable");
     let mut random = SplitMix64::new(SEED);
     let moments = moments::draw(recording, &phases(recording), moments::count(IMAGES), &mut random);
     let mut findings = Findings::new();
@@ -89,7 +89,7 @@ fn judge(folder: &Path, is_opened: bool) -> Result<(), String> {
 /// Runs the child: two members write until the start of their logs is purged; then the third one
 /// joins.
 fn live() {
-    end_after(LIFE_MAX);
+    end_after(RUN_TIME_MAX);
     let folder = PathBuf::from(planned("FOLDER"));
     let others = PathBuf::from(planned("OTHERS"));
     let hub = Hub::new();
@@ -136,4 +136,4 @@ const SEED: u64 = 0x1a7e;
 const NUMBERS: u64 = 200;
 const VALUE_SIZE: usize = 2_000;
 const IMAGES: usize = 60;
-const LIFE_MAX: Duration = Duration::from_secs(60);
+const RUN_TIME_MAX: Duration = Duration::from_secs(60);

@@ -14,8 +14,8 @@ use super::disk::{Failure, conditions, folder_in_memory};
 use super::kills::Plan;
 use super::points::Point;
 use super::process::{Child, Conditions, end_after, is_child, planned, say};
-use super::solo::{self, Known};
-use super::stores::{Held, LIVE, content_of, open_engine};
+use super::solo::{self, KnownState};
+use super::stores::{LIVE, StoreContent, content_of, open_engine};
 
 /// A write is cut short at the limit, and the rest of it fails.
 #[test]
@@ -26,8 +26,8 @@ fn a_file_size_limit_stops_the_store_and_loses_nothing_acknowledged() {
     let mut of_none = 0;
     for _ in 0..FOLDERS {
         let folder = TempDir::new().expect("a temporary folder");
-        let mut held = Held::default();
-        for _ in 0..LIVES {
+        let mut held = StoreContent::default();
+        for _ in 0..RUNS {
             let plan = Plan {
                 folder: folder.path().to_owned(),
                 seed: random.draw(),
@@ -37,8 +37,8 @@ fn a_file_size_limit_stops_the_store_and_loses_nothing_acknowledged() {
             let limits = if random.below(2) == 0 { LOG_LIMITS } else { ENGINE_LIMITS };
             let size_max = limits.start + random.below(limits.end - limits.start);
             let (done, error) = fill(&plan, size_max);
-            let place = error.as_deref().map(|error| error.contains("/log/"));
-            match place {
+            let location = error.as_deref().map(|error| error.contains("/log/"));
+            match location {
                 Some(true) => of_log += 1,
                 Some(false) => of_engine += 1,
                 None => of_none += 1,
@@ -93,7 +93,7 @@ fn check_limits(name: &str) {
         return solo::live();
     }
     let folder = folder_in_memory();
-    let mut known = Known::default();
+    let mut known = KnownState::default();
     let mut ends = BTreeMap::new();
     let files = (8..80).step_by(6).map(|count| format!("ulimit -n {count}"));
     let memory = (1..16).map(|part| format!("ulimit -v {}", part * MEMORY_STEP_KIB));
@@ -114,8 +114,9 @@ fn check_limits(name: &str) {
         let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
         let accepted = lines.iter().find(|line| line.starts_with("accepted"));
         assert_eq!(accepted, None, "{limit}");
-        let is_told = |line: &&String| line.starts_with("not opened") || line.starts_with("failed");
-        let error = lines.iter().find(is_told);
+        let is_reported =
+            |line: &&String| line.starts_with("not opened") || line.starts_with("failed");
+        let error = lines.iter().find(is_reported);
         let end = match error {
             Some(error) => error.as_str(),
             None if lines.iter().any(|line| line == "end") => "worked",
@@ -143,8 +144,8 @@ fn a_member_survives_an_application_that_uses_all_descriptors() {
         let mut child = Child::start(CROWDED, &plan, &Conditions::limited("ulimit -n 256"));
         let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
         assert!(lines.iter().any(|line| line == "end"), "{engine}: {lines:#?}");
-        let patient = Config::new(folder.path()).request_timeout(Duration::from_secs(60));
-        let node = Node::open(patient).expect("opens");
+        let long_timeout = Config::new(folder.path()).request_timeout(Duration::from_secs(60));
+        let node = Node::open(long_timeout).expect("opens");
         let found = node.range(Range::all().count_only()).wait().expect("read");
         assert_eq!(found.count, CROWDED_PUTS);
     }
@@ -164,8 +165,8 @@ fn live_crowded() {
     let put = |number| node.put(format!("key/{number}"), vec![7; 1_000_000]);
     let mut puts: Vec<_> = (0..CROWDED_PUTS).map(put).collect();
     let last = puts.last_mut().expect("there are some");
-    let answered = last.wait_timeout(Duration::from_secs(2));
-    assert!(answered.is_none(), "nothing needed a file: {answered:?}");
+    let result = last.wait_timeout(Duration::from_secs(2));
+    assert!(result.is_none(), "nothing needed a file: {result:?}");
     drop(taken);
     puts.into_iter().for_each(|put| drop(put.wait().expect("written")));
     // Short lacks that meet flushes, ingestions and compactions at any step.
@@ -229,7 +230,7 @@ const MEMORY_STEP_KIB: u64 = 50_000;
 const EAGAIN: i32 = 11;
 const SEED: u64 = 0x5ace;
 const FOLDERS: u64 = 4;
-const LIVES: u64 = 4;
+const RUNS: u64 = 4;
 /// In blocks of 512 bytes: more than a new database needs, less than the size of the log's files.
 const LOG_LIMITS: ops::Range<u64> = 50..128;
 /// More than the size of the log's files, less than that of the engine's files.

@@ -43,7 +43,7 @@ const DAMAGES: [Damage; 11] = [
 
 /// All data that a member returns.
 #[derive(PartialEq, Debug)]
-struct Answers {
+struct Responses {
     revision: i64,
     hash: u32,
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -56,7 +56,7 @@ fn open(folder: &Path) -> Result<Node, OpenError> {
         config = config
             .heartbeat_interval(Duration::from_millis(10))
             .election_timeout(Duration::from_millis(100))
-            .request_timeout(PATIENCE);
+            .request_timeout(TIMEOUT);
         match Node::open(config) {
             // A child that another test is starting has copies of locks for a moment.
             Err(error) if error.is_retryable() => thread::yield_now(),
@@ -66,7 +66,7 @@ fn open(folder: &Path) -> Result<Node, OpenError> {
 }
 
 /// Opens the member and reads everything; returns the error with all causes if that fails.
-fn ask(folder: &Path) -> Result<Answers, String> {
+fn ask(folder: &Path) -> Result<Responses, String> {
     fn explain(error: &dyn std::error::Error) -> String {
         let cause = error.source().map(explain);
         error.to_string() + &cause.map(|cause| format!(": {cause}")).unwrap_or_default()
@@ -76,28 +76,28 @@ fn ask(folder: &Path) -> Result<Answers, String> {
     let revision = found.header.revision;
     let hash = node.hash(revision).wait().map_err(|error| explain(&error))?.hash;
     let pairs = found.kvs.into_iter().map(|kv| (kv.key.to_vec(), kv.value.to_vec()));
-    Ok(Answers { revision, hash, pairs: pairs.collect() })
+    Ok(Responses { revision, hash, pairs: pairs.collect() })
 }
 
 /// A member's folder after two runs, and after the first one.
 struct Sample {
     base: TempDir,
-    answers: Answers,
+    responses: Responses,
 }
 
 impl Sample {
     fn new() -> Self {
         let base = TempDir::new().expect("a temporary folder");
         let folder = base.path().join("newest");
-        for life in 0..2 {
+        for run in 0..2 {
             let node = open(&folder).expect("opens");
             for i in 0..PUTS {
-                let key = format!("key/{:03}", (i * 7 + life * 100) % 400);
-                node.put(key, format!("{life} {i}").repeat(20)).wait().expect("written");
+                let key = format!("key/{:03}", (i * 7 + run * 100) % 400);
+                node.put(key, format!("{run} {i}").repeat(20)).wait().expect("written");
             }
-            node.delete(format!("key/{life:03}")).wait().expect("deleted");
+            node.delete(format!("key/{run:03}")).wait().expect("deleted");
             node.close().wait().expect("closes");
-            if life == 0 {
+            if run == 0 {
                 copy(&folder, &base.path().join("older"));
             }
         }
@@ -106,9 +106,9 @@ impl Sample {
         let file = log.join("0000000000000001.raftlog");
         fs::copy(file, log.join("0000000000000001.raftlog.reserved")).expect("copied");
         copy(&folder, &base.path().join("asked"));
-        let answers = ask(&base.path().join("asked")).expect("answers");
-        assert!(answers.pairs.len() > PUTS, "{}", answers.pairs.len());
-        Self { base, answers }
+        let responses = ask(&base.path().join("asked")).expect("answers");
+        assert!(responses.pairs.len() > PUTS, "{}", responses.pairs.len());
+        Self { base, responses }
     }
 
     /// Opens a copy of the newest folder in which `file` is damaged. Returns `None` if there is
@@ -124,12 +124,12 @@ impl Sample {
             Some(content) => fs::write(&path, content).expect("writable"),
             None => fs::remove_file(&path).expect("removable"),
         }
-        let (sender, answer) = mpsc::channel();
+        let (sender, response) = mpsc::channel();
         let asked = folder.clone();
         let thread = thread::spawn(move || sender.send(ask(&asked)));
-        let result = match answer.recv_timeout(PATIENCE) {
-            Ok(Ok(answers)) if answers == self.answers => Ok(false),
-            Ok(Ok(answers)) => Err(format!("answers {} keys", answers.pairs.len())),
+        let result = match response.recv_timeout(TIMEOUT) {
+            Ok(Ok(responses)) if responses == self.responses => Ok(false),
+            Ok(Ok(responses)) => Err(format!("answers {} keys", responses.pairs.len())),
             Ok(Err(said)) if said.contains("panicked") => Err(said),
             Ok(Err(said)) if names(&said, &folder, &path, damage) => Ok(true),
             Ok(Err(said)) => Err(format!("does not name the file: {said}")),
@@ -155,12 +155,12 @@ fn names(said: &str, folder: &Path, path: &Path, damage: Damage) -> bool {
 /// Returns the content after the damage, or inside `None` if the file is missing.
 fn damaged(content: &[u8], damage: Damage, older: &Path) -> Option<Option<Vec<u8>>> {
     let mut damaged = content.to_vec();
-    let place = |part: usize| (content.len() * part / 16).min(content.len().saturating_sub(1));
+    let offset = |part: usize| (content.len() * part / 16).min(content.len().saturating_sub(1));
     match damage {
         Damage::Missing => return Some(None),
         Damage::Older => damaged = fs::read(older).ok()?,
-        Damage::Flipped(part) => *damaged.get_mut(place(part))? ^= 4,
-        Damage::Cut(part) => damaged.truncate(place(part)),
+        Damage::Flipped(part) => *damaged.get_mut(offset(part))? ^= 4,
+        Damage::Cut(part) => damaged.truncate(offset(part)),
         Damage::Clipped => damaged.truncate(content.len().saturating_sub(1)),
         Damage::Emptied => damaged.clear(),
     }
@@ -258,7 +258,9 @@ fn a_replaced_store_is_reported_or_has_no_effect() {
         }
         let found = ask(base.path());
         match (&found, expected) {
-            (Ok(answers), None) => assert!(*answers == sample.answers, "{store} {replacement:?}"),
+            (Ok(responses), None) => {
+                assert!(*responses == sample.responses, "{store} {replacement:?}")
+            }
             (Err(said), Some(expected)) => assert!(said.contains(expected), "{store}: {said}"),
             _ => panic!("{store} {replacement:?}: {:?}", found.map(|found| found.pairs.len())),
         }
@@ -294,4 +296,4 @@ const KINDS: [&str; 16] = [
 ];
 const PUTS: usize = 150;
 const WORKERS: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

@@ -15,7 +15,7 @@ use super::process::{Child, Conditions, end_after, is_child, planned, say, wait_
 
 /// Acknowledgements of the clients: for each, the last number and its revision.
 #[derive(Default)]
-struct Acknowledged {
+struct AckTable {
     numbers: BTreeMap<usize, u64>,
     revision: i64,
     puts: usize,
@@ -31,7 +31,7 @@ fn members_that_are_killed_keep_every_acknowledged_put() {
     }
     let folder = TempDir::new().expect("a temporary folder");
     let mut random = SplitMix64::new(SEED);
-    let mut acknowledged = Acknowledged::default();
+    let mut acknowledged = AckTable::default();
     let mut kills = 0;
     while kills < KILLS || !acknowledged.is_enough() {
         let plan = [("FOLDER", folder.path().display().to_string()), ("WRITES", "yes".to_owned())];
@@ -52,11 +52,11 @@ fn members_that_are_killed_keep_every_acknowledged_put() {
     }
     let plan = [("FOLDER", folder.path().display().to_string()), ("WRITES", "no".to_owned())];
     read_report(&mut Child::start(NAME, &plan, &Conditions::default()), &mut acknowledged);
-    let Acknowledged { puts, compactions, .. } = acknowledged;
+    let AckTable { puts, compactions, .. } = acknowledged;
     println!("{kills} kills of three members, {puts} acknowledged puts, {compactions} compactions");
 }
 
-impl Acknowledged {
+impl AckTable {
     /// Returns whether the clients have done enough for the kills to prove something.
     fn is_enough(&self) -> bool {
         self.puts > KILLS * 10 && self.compactions >= KILLS
@@ -80,7 +80,7 @@ impl Acknowledged {
 }
 
 /// Reads and checks what the child found after opening.
-fn read_report(child: &mut Child, acknowledged: &mut Acknowledged) {
+fn read_report(child: &mut Child, acknowledged: &mut AckTable) {
     let mut hashes = Vec::new();
     loop {
         let line = child.line().expect("the child reports before it ends");
@@ -126,7 +126,7 @@ fn read_report(child: &mut Child, acknowledged: &mut Acknowledged) {
 
 /// Runs the child: opens the members, reports their content, and writes until it is killed.
 fn live() {
-    end_after(CHILD_LIFE_MAX);
+    end_after(CHILD_TIME_MAX);
     let folder = PathBuf::from(planned("FOLDER"));
     let hub = Hub::new();
     let nodes = NAMES.map(|name| Node::open(config(&folder, name, &hub)).expect("opens"));
@@ -227,4 +227,4 @@ const KILL_US_MAX: u64 = 3_000;
 const VALUE_SIZE: usize = 400;
 const CHURN_KEYS: u64 = 20;
 const CHURN_PUTS: u64 = 4;
-const CHILD_LIFE_MAX: Duration = Duration::from_secs(90);
+const CHILD_TIME_MAX: Duration = Duration::from_secs(90);

@@ -32,8 +32,8 @@ pub(crate) fn draw(
         }
     }
     let turns = by_phase.iter().cycle().take(count).enumerate();
-    let moments = turns.map(|(turn, (phase, places))| {
-        let after = places[random.below(places.len() as u64) as usize];
+    let moments = turns.map(|(turn, (phase, indexes))| {
+        let after = indexes[random.below(indexes.len() as u64) as usize];
         let loss = Loss::ALL[(turn / by_phase.len()) % Loss::ALL.len()];
         Moment { phase, outage: Outage { after, loss, seed: random.draw() } }
     });

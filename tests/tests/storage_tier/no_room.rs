@@ -69,13 +69,13 @@ fn count(node: &Node) -> i64 {
 }
 
 fn config(folder: &Path, engine: Engine) -> Config {
-    Config::new(folder.join("data")).engine(engine).request_timeout(PATIENCE)
+    Config::new(folder.join("data")).engine(engine).request_timeout(TIMEOUT)
 }
 
 /// Opens a member of three, each on its own disk.
-fn open_member(disks: &[Disk], place: usize, engine: Engine, hub: &Hub) -> Node {
+fn open_member(disks: &[Disk], slot: usize, engine: Engine, hub: &Hub) -> Node {
     let names = ["a", "b", "c"];
-    let config = config(disks[place].folder.path(), engine).named(names[place]);
+    let config = config(disks[slot].folder.path(), engine).named(names[slot]);
     Node::open(config.cluster(Cluster::of_names("full", names)).in_process(hub)).expect("opens")
 }
 
@@ -113,7 +113,7 @@ fn has_room<T>(result: Result<T, Error>) -> bool {
 }
 
 fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_reached() {
         assert!(Instant::now() < deadline, "waited in vain for {what}");
         thread::sleep(Duration::from_millis(20));
@@ -153,7 +153,7 @@ fn keys_that_have_filled_the_disks_can_be_deleted_and_compacted() {
     {
         let Some(disks) = mount_three(size) else { return println!("skipped: cannot mount") };
         let hub = Hub::new();
-        let open = || [0, 1, 2].map(|place| open_member(&disks, place, engine, &hub));
+        let open = || [0, 1, 2].map(|slot| open_member(&disks, slot, engine, &hub));
         let nodes = open();
         // Members refuse early while their reports are old.
         let fill = |node: &Node, batches: u64| {
@@ -355,4 +355,4 @@ fn a_growing_history_is_reported_or_compacted() {
 }
 
 const ENGINES: [Engine; 2] = [Engine::RocksDb, Engine::Checkpoint];
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);

@@ -6,18 +6,18 @@ use std::collections::BTreeMap;
 
 use quorate_types::SplitMix64;
 
-use super::disk::{Change, Loss, Outage, Tree, Watched, folder_in_memory};
-use super::life::{self, Life};
+use super::disk::{Change, FileTree, Loss, Outage, RecordedFolder, folder_in_memory};
 use super::moments::{self, Findings, Moment};
 use super::process::is_child;
-use super::solo::{self, Known};
-use super::stores::Held;
-use super::verdict::{Found, Kept};
+use super::solo::{self, KnownState};
+use super::store_run::{self, StoreRun};
+use super::stores::StoreContent;
+use super::verdict::{FolderContent, SurvivalCounts};
 
 #[test]
 fn the_state_after_a_power_failure_is_permitted_by_the_memory_stores() {
     if is_child(STORES) {
-        return life::live();
+        return store_run::live();
     }
     check_stores(STORES);
 }
@@ -25,26 +25,26 @@ fn the_state_after_a_power_failure_is_permitted_by_the_memory_stores() {
 #[test]
 fn checkpoints_after_a_power_failure_are_what_the_memory_stores_allow() {
     if is_child(CHECKPOINTS) {
-        return life::live();
+        return store_run::live();
     }
     check_stores(CHECKPOINTS);
 }
 
 fn check_stores(test: &str) {
-    let count = moments::count(IMAGES_OF_STORES) / FOLDERS / LIVES;
+    let count = moments::count(IMAGES_OF_STORES) / FOLDERS / RUNS;
     let mut random = SplitMix64::new(SEED);
     let mut findings = Findings::new();
     for _ in 0..FOLDERS {
-        let mut start = Tree::empty();
-        let mut before = Held::default();
-        for _ in 0..LIVES {
-            let life = Life::record(test, random.draw(), &start, &before, None);
-            let recording = &life.disk.recording;
-            let moments = moments::draw(recording, &life.phases(), count, &mut random);
-            findings.add(recording, &moments, |moment| life.judge(moment.outage));
+        let mut start = FileTree::empty();
+        let mut before = StoreContent::default();
+        for _ in 0..RUNS {
+            let run = StoreRun::record(test, random.draw(), &start, &before, None);
+            let recording = &run.disk.recording;
+            let moments = moments::draw(recording, &run.phases(), count, &mut random);
+            findings.add(recording, &moments, |moment| run.judge(moment.outage));
             // The next run begins with what one of them left.
             let last = moments.last().expect("there are some").outage;
-            let Ok(found) = life.judge(last) else { break };
+            let Ok(found) = run.judge(last) else { break };
             (start, before) = (recording.image(last), found.held);
         }
     }
@@ -53,8 +53,8 @@ fn check_stores(test: &str) {
 }
 
 /// Returns a table of how much of the data at risk survived in each phase.
-fn table(findings: &Findings<Found>) -> String {
-    let mut phases: BTreeMap<_, (usize, Kept, Kept)> = BTreeMap::new();
+fn table(findings: &Findings<FolderContent>) -> String {
+    let mut phases: BTreeMap<_, (usize, SurvivalCounts, SurvivalCounts)> = BTreeMap::new();
     for (phase, found) in &findings.good {
         let (images, log, engine) = phases.entry(phase).or_default();
         *images += 1;
@@ -87,13 +87,13 @@ fn a_member_with_checkpoints_keeps_what_it_acknowledged() {
 }
 
 fn check_member(test: &str) {
-    let count = moments::count(IMAGES_OF_MEMBER) / LIVES;
+    let count = moments::count(IMAGES_OF_MEMBER) / RUNS;
     let mut random = SplitMix64::new(SEED);
     let mut findings = Findings::new();
-    let mut start = Tree::empty();
-    let mut before = Known::default();
-    for _ in 0..LIVES {
-        let disk = Watched::run(test, &solo::plan(before), &start, None);
+    let mut start = FileTree::empty();
+    let mut before = KnownState::default();
+    for _ in 0..RUNS {
+        let disk = RecordedFolder::run(test, &solo::plan(before), &start, None);
         disk.check_recording();
         let recording = &disk.recording;
         let phases = solo::phases(recording, before);
@@ -119,7 +119,7 @@ fn check_member(test: &str) {
 #[test]
 fn no_name_is_valid_before_its_content_is_persisted() {
     if is_child(NAMES) {
-        return life::live();
+        return store_run::live();
     }
     check_names(NAMES);
 }
@@ -127,16 +127,17 @@ fn no_name_is_valid_before_its_content_is_persisted() {
 #[test]
 fn no_checkpoint_counts_before_it_is_complete() {
     if is_child(NAMES_OF_CHECKPOINTS) {
-        return life::live();
+        return store_run::live();
     }
     check_names(NAMES_OF_CHECKPOINTS);
 }
 
 fn check_names(test: &str) {
     let mut random = SplitMix64::new(SEED);
-    let life = Life::record(test, random.draw(), &Tree::empty(), &Held::default(), None);
-    let recording = &life.disk.recording;
-    let phases = life.phases();
+    let run =
+        StoreRun::record(test, random.draw(), &FileTree::empty(), &StoreContent::default(), None);
+    let recording = &run.disk.recording;
+    let phases = run.phases();
     let changes = recording.changes.iter().enumerate();
     let renamed = changes.filter(|(_, change)| matches!(change, Change::Move { .. }));
     let mut moments = Vec::new();
@@ -147,7 +148,7 @@ fn check_names(test: &str) {
         }
     }
     let mut findings = Findings::new();
-    findings.add(recording, &moments, |moment| life.judge(moment.outage));
+    findings.add(recording, &moments, |moment| run.judge(moment.outage));
     println!("{} images, {} were wrong", moments.len(), findings.bad.len());
     findings.check(&["foundation", "switch"]);
 }
@@ -156,7 +157,7 @@ fn check_names(test: &str) {
 #[test]
 fn each_kind_of_omitted_sync_is_detected() {
     if is_child(LIES) {
-        return life::live();
+        return store_run::live();
     }
     check_syncs(LIES, &SYNCED);
 }
@@ -164,37 +165,38 @@ fn each_kind_of_omitted_sync_is_detected() {
 #[test]
 fn each_kind_of_sync_of_a_checkpoint_is_needed() {
     if is_child(LIES_ABOUT_CHECKPOINTS) {
-        return life::live();
+        return store_run::live();
     }
     check_syncs(LIES_ABOUT_CHECKPOINTS, &SYNCED_OF_CHECKPOINTS);
 }
 
-fn check_syncs(test: &str, synced: &[(&str, IsPlace)]) {
+fn check_syncs(test: &str, synced: &[(&str, PathFilter)]) {
     let mut random = SplitMix64::new(SEED);
-    let mut life = Life::record(test, random.draw(), &Tree::empty(), &Held::default(), None);
-    let phases = life.phases();
-    let honest = life.disk.recording.changes.clone();
-    for (place, is_place) in synced {
+    let mut run =
+        StoreRun::record(test, random.draw(), &FileTree::empty(), &StoreContent::default(), None);
+    let phases = run.phases();
+    let honest = run.disk.recording.changes.clone();
+    for (location, is_of_kind) in synced {
         let is_lie = |change: &Change| match change {
-            Change::Synced { path, .. } => is_place(&format!("/{}", path.display())),
+            Change::Synced { path, .. } => is_of_kind(&format!("/{}", path.display())),
             _ => false,
         };
-        life.disk.recording.changes.clone_from(&honest);
-        let lies = life.disk.recording.changes.iter_mut().filter(|change| is_lie(change));
+        run.disk.recording.changes.clone_from(&honest);
+        let lies = run.disk.recording.changes.iter_mut().filter(|change| is_lie(change));
         // The change is replaced, so that the positions of the others stay the same.
         let lies = lies.map(|change| *change = Change::Note(String::new())).count();
-        assert!(lies > 0, "{place} was never synced");
+        assert!(lies > 0, "{location} was never synced");
         let moments =
-            moments::draw(&life.disk.recording, &phases, IMAGES_UNTIL_NOTICED, &mut random);
-        let is_noticed = |life: &Life, moment: &Moment| life.judge(moment.outage).is_err();
-        let Some(number) = moments.iter().position(|moment| is_noticed(&life, moment)) else {
-            panic!("the missing syncs of {place} were not detected");
+            moments::draw(&run.disk.recording, &phases, IMAGES_UNTIL_NOTICED, &mut random);
+        let is_noticed = |run: &StoreRun, moment: &Moment| run.judge(moment.outage).is_err();
+        let Some(number) = moments.iter().position(|moment| is_noticed(&run, moment)) else {
+            panic!("the missing syncs of {location} were not detected");
         };
-        println!("{place}: {lies} syncs omitted, detected by image {}", number + 1);
-        life.disk.recording.changes.clone_from(&honest);
+        println!("{location}: {lies} syncs omitted, detected by image {}", number + 1);
+        run.disk.recording.changes.clone_from(&honest);
         assert!(
-            !is_noticed(&life, &moments[number]),
-            "{place}: the image was wrong even with syncs"
+            !is_noticed(&run, &moments[number]),
+            "{location}: the image was wrong even with syncs"
         );
     }
 }
@@ -214,10 +216,10 @@ const LIES_ABOUT_CHECKPOINTS: &str =
     "storage_tier::outages::each_kind_of_sync_of_a_checkpoint_is_needed";
 
 /// Returns whether a path belongs to a kind of file or folder.
-type IsPlace = fn(&str) -> bool;
+type PathFilter = fn(&str) -> bool;
 
 /// RocksDB's `CURRENT` is not among them, because opening repairs it from `CURRENT-GENERATION`.
-const SYNCED: [(&str, IsPlace); 7] = [
+const SYNCED: [(&str, PathFilter); 7] = [
     ("files of the log", |path| path.ends_with(".raftlog")),
     ("the folder of the log", |path| path == "/log"),
     ("table files", |path| path.ends_with(".sst")),
@@ -226,7 +228,7 @@ const SYNCED: [(&str, IsPlace); 7] = [
     ("the name of the generation", |path| path.contains("/CURRENT-GENERATION")),
     ("the folder of generations", |path| path == "/state"),
 ];
-const SYNCED_OF_CHECKPOINTS: [(&str, IsPlace); 3] = [
+const SYNCED_OF_CHECKPOINTS: [(&str, PathFilter); 3] = [
     ("checkpoints", |path| path.contains("/checkpoint-")),
     ("the name of the checkpoint", |path| path.contains("/CURRENT-GENERATION")),
     ("the folder of checkpoints", |path| path == "/state"),
@@ -247,7 +249,7 @@ const PHASES_OF_STORES: [&str; 10] = [
 ];
 const SEED: u64 = 0x0ff;
 const FOLDERS: usize = 2;
-const LIVES: usize = 3;
+const RUNS: usize = 3;
 const IMAGES_OF_STORES: usize = 600;
 const IMAGES_OF_MEMBER: usize = 150;
 const IMAGES_UNTIL_NOTICED: usize = 200;

@@ -11,7 +11,7 @@ use quorate_storage::{HardState, LogBatch, LogStore, StorageError};
 use quorate_types::{LogIndex, SplitMix64, Term};
 use tempfile::TempDir;
 
-use super::stores::{Held, HeldLog, content_of, engine_in_memory, explain_log, open_log};
+use super::stores::{HeldLog, StoreContent, content_of, engine_in_memory, explain_log, open_log};
 use super::stream::{Member, Step};
 
 /// A disk below the log. It records unsynced changes, can fail one operation, and accepts nothing
@@ -80,16 +80,16 @@ impl Disk {
         let unsynced = std::mem::take(&mut self.state.lock().expect("no panic").unsynced);
         let count = unsynced.len();
         let torn = random.below(count as u64 + 1) as usize;
-        for (place, change) in unsynced.into_iter().enumerate().rev() {
+        for (offset, change) in unsynced.into_iter().enumerate().rev() {
             match (loss, change) {
                 (Loss::Nothing, _) => {}
-                (Loss::Tail, _) if place < torn => {}
+                (Loss::Tail, _) if offset < torn => {}
                 (Loss::Sectors, Change::Removed { .. }) if random.below(2) == 0 => {}
                 (_, Change::Removed { path, content }) => {
                     fs::write(path, content).expect("a file can come back");
                 }
                 (loss, change @ Change::Written { .. }) => {
-                    let tears = matches!(loss, Loss::Sectors) || place == torn;
+                    let tears = matches!(loss, Loss::Sectors) || offset == torn;
                     undo_write(change, tears.then_some(loss), random);
                 }
             }
@@ -107,17 +107,17 @@ fn undo_write(change: Change, tear: Option<Loss>, random: &mut SplitMix64) {
         Some(Loss::Tail) => random.below(size as u64) as usize,
         _ => 0,
     };
-    let mut place = kept;
-    while place < size {
-        let to_sector_end = SECTOR - (offset as usize + place) % SECTOR;
-        let end = size.min(place + to_sector_end);
+    let mut at = kept;
+    while at < size {
+        let to_sector_end = SECTOR - (offset as usize + at) % SECTOR;
+        let end = size.min(at + to_sector_end);
         if !matches!(tear, Some(Loss::Sectors)) || random.below(2) == 0 {
-            let mut bytes = old.get(place..end.min(old.len())).unwrap_or_default().to_vec();
-            bytes.resize(end - place, 0);
-            file.seek(SeekFrom::Start(offset + place as u64)).expect("a place in a file");
+            let mut bytes = old.get(at..end.min(old.len())).unwrap_or_default().to_vec();
+            bytes.resize(end - at, 0);
+            file.seek(SeekFrom::Start(offset + at as u64)).expect("a place in a file");
             file.write_all(&bytes).expect("writable");
         }
-        place = end;
+        at = end;
     }
     // A file that grew by the write may end where it began.
     if tear.is_none() && old_size <= offset && random.below(2) == 0 {
@@ -181,7 +181,7 @@ fn read_at(path: &Path, offset: u64, size: usize) -> io::Result<(Vec<u8>, u64)> 
 
 /// Counters that prove that the test covers all cases.
 #[derive(Debug, Default)]
-struct Seen {
+struct CaseCounts {
     rounds: usize,
     failed: usize,
     unsynced_changes: usize,
@@ -192,7 +192,7 @@ struct Seen {
 
 #[test]
 fn a_log_that_loses_power_or_fails_holds_what_it_acknowledged() {
-    let mut seen = Seen::default();
+    let mut seen = CaseCounts::default();
     live_often(&mut seen);
     println!("{seen:?}");
     assert!(seen.failed > seen.rounds / 5 && seen.lost > seen.rounds / 10, "{seen:?}");
@@ -200,12 +200,12 @@ fn a_log_that_loses_power_or_fails_holds_what_it_acknowledged() {
 }
 
 /// Runs several logs, each many times.
-fn live_often(seen: &mut Seen) {
+fn live_often(seen: &mut CaseCounts) {
     let mut random = SplitMix64::new(SEED);
     for _ in 0..FOLDERS {
         let folder = TempDir::new().expect("a temporary folder");
-        let mut held = Held::default();
-        for _ in 0..LIVES {
+        let mut held = StoreContent::default();
+        for _ in 0..RUNS {
             held = live(folder.path(), &held, &mut random, seen);
             older_log_is_refused(folder.path());
         }
@@ -245,7 +245,12 @@ fn copy_files(from: &Path, to: &Path) {
 }
 
 /// Runs a log between two power failures; returns the content afterwards.
-fn live(folder: &Path, held: &Held, random: &mut SplitMix64, seen: &mut Seen) -> Held {
+fn live(
+    folder: &Path,
+    held: &StoreContent,
+    random: &mut SplitMix64,
+    seen: &mut CaseCounts,
+) -> StoreContent {
     let seed = random.draw();
     let fails = (random.below(2) == 0).then(|| {
         (1 + random.below(OPERATIONS_MAX), if random.below(2) == 0 { EIO } else { ENOSPC })
@@ -290,7 +295,7 @@ fn live(folder: &Path, held: &Held, random: &mut SplitMix64, seen: &mut Seen) ->
         seen.kept += usize::from(survival.kept == survival.at_risk);
         seen.lost += usize::from(survival.kept < survival.at_risk);
     }
-    Held { log: found, content: content_of(&engine).expect("memory does not fail") }
+    StoreContent { log: found, content: content_of(&engine).expect("memory does not fail") }
 }
 
 /// Checks that the log refuses all calls after `error`: a repeated sync can succeed without the
@@ -325,7 +330,7 @@ fn action(error: &StorageError) -> &'static str {
 
 const SEED: u64 = 0x90e4;
 const FOLDERS: usize = 20;
-const LIVES: usize = 12;
+const RUNS: usize = 12;
 const CALLS_MAX: u64 = 200;
 const OPERATIONS_MAX: u64 = 200;
 const SECTOR: usize = 512;

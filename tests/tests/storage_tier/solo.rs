@@ -14,23 +14,23 @@ use super::stores::is_for_checkpoints;
 
 /// What is known about a member from the outside.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Known {
+pub(crate) struct KnownState {
     /// Whether it was opened.
-    pub(crate) is_founded: bool,
+    pub(crate) is_created: bool,
     /// The last number that it was requested to write.
     pub(crate) asked: u64,
     /// The last number that it acknowledged.
-    pub(crate) told: u64,
+    pub(crate) acknowledged: u64,
 }
 
-impl Known {
+impl KnownState {
     /// Updates the knowledge from the child's output.
     pub(crate) fn note<'a>(mut self, notes: impl IntoIterator<Item = &'a str>) -> Self {
         for note in notes {
             let number = |prefix| note.strip_prefix(prefix)?.parse().ok();
-            self.is_founded |= note == "opened";
+            self.is_created |= note == "opened";
             self.asked = number("asked ").unwrap_or(self.asked);
-            self.told = number("told ").unwrap_or(self.told);
+            self.acknowledged = number("told ").unwrap_or(self.acknowledged);
         }
         self
     }
@@ -38,7 +38,7 @@ impl Known {
     /// Opens the member and checks its content; returns what is known afterwards, or what is wrong.
     pub(crate) fn judge(&self, folder: &Path) -> Result<Self, String> {
         let member = folder.join(MEMBER);
-        if self.is_founded && !member.join("IDENTITY").exists() {
+        if self.is_created && !member.join("IDENTITY").exists() {
             return Err(format!("{self:?}: the member is gone"));
         }
         let node = Node::open(config(folder)).map_err(|error| format!("{self:?}: {error:?}"))?;
@@ -47,22 +47,22 @@ impl Known {
         let last = node.get(LAST).wait().map_err(failed)?;
         node.kill();
         let last = last.map_or(0, |kv| number_in(&kv.value));
-        let is_whole = |(place, kv): (usize, &KeyValue)| {
-            kv.key == key(place as u64 + 1) && kv.value == value(place as u64 + 1)
+        let is_whole = |(index, kv): (usize, &KeyValue)| {
+            kv.key == key(index as u64 + 1) && kv.value == value(index as u64 + 1)
         };
         let holds_all =
             found.kvs.len() as u64 == last && found.kvs.iter().enumerate().all(is_whole);
-        if !(self.told..=self.asked).contains(&last) || !holds_all {
+        if !(self.acknowledged..=self.asked).contains(&last) || !holds_all {
             return Err(format!("{self:?}: the last is {last}, numbers are {}", found.kvs.len()));
         }
-        Ok(Self { is_founded: true, asked: last, told: last })
+        Ok(Self { is_created: true, asked: last, acknowledged: last })
     }
 }
 
 /// Runs the child: opens the member, which may be new, and writes numbers one after the other, each
 /// with the note that it is the last one. It reports a failure and ends.
 pub(crate) fn live() {
-    end_after(LIFE_MAX);
+    end_after(RUN_TIME_MAX);
     say("");
     let node = match Node::open(config(&PathBuf::from(planned("FOLDER")))) {
         Ok(node) => node,
@@ -84,19 +84,19 @@ pub(crate) fn live() {
     say("end");
 }
 
-/// Returns the plan for a child with this past of the member, for the usual number of writes.
-pub(crate) fn plan(known: Known) -> [(&'static str, String); 2] {
-    plan_until(known, NUMBERS_PER_LIFE)
+/// Returns the plan for a child with this history of the member, for the usual number of writes.
+pub(crate) fn plan(known: KnownState) -> [(&'static str, String); 2] {
+    plan_until(known, NUMBERS_PER_RUN)
 }
 
 /// Returns the same with another number of writes.
-pub(crate) fn plan_until(known: Known, count: u64) -> [(&'static str, String); 2] {
-    [("WRITTEN", known.told.to_string()), ("COUNT", count.to_string())]
+pub(crate) fn plan_until(known: KnownState, count: u64) -> [(&'static str, String); 2] {
+    [("WRITTEN", known.acknowledged.to_string()), ("COUNT", count.to_string())]
 }
 
 /// Returns what the member was doing at each change.
-pub(crate) fn phases(recording: &Recording, before: Known) -> Vec<&'static str> {
-    let mut phase = if before.is_founded { "opening" } else { "foundation" };
+pub(crate) fn phases(recording: &Recording, before: KnownState) -> Vec<&'static str> {
+    let mut phase = if before.is_created { "opening" } else { "foundation" };
     let phase_at = |change: &Change| {
         match change {
             Change::Note(note) if note == "opened" => phase = "writing",
@@ -139,7 +139,7 @@ fn config(folder: &Path) -> Config {
     Config::new(folder.join(MEMBER))
         .heartbeat_interval(Duration::from_millis(20))
         .election_timeout(Duration::from_millis(200))
-        .request_timeout(LIFE_MAX)
+        .request_timeout(RUN_TIME_MAX)
         .cache_size(ByteSize::mib(1))
         .write_buffer_size(ByteSize::mib(1))
         .flush_after_size(ByteSize::kib(64))
@@ -166,6 +166,6 @@ const LAST: &str = "last";
 const VALUE_SIZE: usize = 2_000;
 const WAITING_MAX: usize = 4;
 /// Enough for several flushes and purges.
-const NUMBERS_PER_LIFE: u64 = 200;
+const NUMBERS_PER_RUN: u64 = 200;
 const NUMBERS_BETWEEN_COMPACTIONS: u64 = 32;
-pub(crate) const LIFE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const RUN_TIME_MAX: Duration = Duration::from_secs(60);

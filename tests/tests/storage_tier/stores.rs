@@ -40,7 +40,7 @@ pub(crate) struct HeldLog {
 
 /// The content of both stores.
 #[derive(Clone, PartialEq, Default)]
-pub(crate) struct Held {
+pub(crate) struct StoreContent {
     pub(crate) log: HeldLog,
     pub(crate) content: Content,
 }
@@ -69,7 +69,7 @@ impl HeldLog {
     }
 }
 
-impl Held {
+impl StoreContent {
     pub(crate) fn of(log: &dyn LogStore, engine: &dyn Engine) -> Result<Self, StorageError> {
         Ok(Self { log: HeldLog::of(log)?, content: content_of(engine)? })
     }
@@ -94,8 +94,8 @@ pub(crate) fn restore(
     half_way: &dyn Fn(),
 ) -> Result<(), StorageError> {
     let mut restore = engine.restore()?;
-    for (place, ((table, key), value)) in content.iter().enumerate() {
-        if place == content.len() / 2 {
+    for (index, ((table, key), value)) in content.iter().enumerate() {
+        if index == content.len() / 2 {
             half_way();
         }
         restore.put(*table, key, value)?;
@@ -174,10 +174,10 @@ pub(crate) fn is_for_checkpoints() -> bool {
 }
 
 /// Opens both stores of the folder and reads their content.
-pub(crate) fn read_folder(folder: &Path) -> Result<Held, StorageError> {
+pub(crate) fn read_folder(folder: &Path) -> Result<StoreContent, StorageError> {
     let log = open_log(folder, None)?;
     let engine = open_any_engine(folder)?;
-    Held::of(&log, &*engine)
+    StoreContent::of(&log, &*engine)
 }
 
 /// Effect of a crash on calls that were not persisted.

@@ -8,7 +8,7 @@ use quorate_storage::{
 };
 use quorate_types::{LogIndex, LogPosition, SplitMix64, Term};
 
-use super::stores::{APPLIED, Content, HISTORY, Held, LIVE, restore};
+use super::stores::{APPLIED, Content, HISTORY, LIVE, StoreContent, restore};
 
 /// One call of one store.
 #[derive(Clone, Debug)]
@@ -95,7 +95,7 @@ pub(crate) struct Member {
 
 impl Member {
     /// Creates the member that opened stores with the content `held`.
-    pub(crate) fn new(seed: u64, held: &Held) -> Self {
+    pub(crate) fn new(seed: u64, held: &StoreContent) -> Self {
         let mut random = SplitMix64::new(seed);
         let state = held.log.state;
         let applied = applied_in(&held.content);
@@ -119,7 +119,7 @@ impl Member {
     }
 
     /// Returns the first `count` calls of the member.
-    pub(crate) fn steps(seed: u64, held: &Held, count: usize) -> Vec<Step> {
+    pub(crate) fn steps(seed: u64, held: &StoreContent, count: usize) -> Vec<Step> {
         let mut member = Self::new(seed, held);
         (0..count).map(|_| member.next()).collect()
     }
@@ -212,8 +212,8 @@ impl Member {
     fn write(&mut self) -> Step {
         let from = self.applied.index.get();
         let through = from + 1 + self.random.below(self.synced.get() - from);
-        let place = usize::try_from(through - self.start.index.get()).expect("the log is short");
-        self.applied = self.positions[place - 1];
+        let index = usize::try_from(through - self.start.index.get()).expect("the log is short");
+        self.applied = self.positions[index - 1];
         let mut batch = WriteBatch::new();
         for _ in 0..1 + self.random.below(5) {
             let (table, key) = self.key();

@@ -18,8 +18,8 @@ fn a_member_keeps_the_folder_where_it_was_opened() {
     let folder = TempDir::new().expect("a temporary folder");
     let plan = [("FOLDER", folder.path().display().to_string())];
     let mut child = Child::start(MOVED, &plan, &Conditions::default());
-    let told: Vec<String> = std::iter::from_fn(|| child.line()).collect();
-    assert!(told.iter().any(|line| line == "closed"), "{told:?}");
+    let reported: Vec<String> = std::iter::from_fn(|| child.line()).collect();
+    assert!(reported.iter().any(|line| line == "closed"), "{reported:?}");
     let node = Node::open(Config::new(folder.path().join("data"))).expect("it is there");
     assert!(node.get(LAST).wait().expect("read").is_some());
 }

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use super::stores::{Held, Survival, explain_content, explain_log, read_folder};
+use super::stores::{StoreContent, Survival, explain_content, explain_log, read_folder};
 use super::stream::{Step, applied_in};
 
 /// The content of a folder.
-pub(crate) struct Found {
-    pub(crate) held: Held,
+pub(crate) struct FolderContent {
+    pub(crate) held: StoreContent,
     pub(crate) log: Survival,
     pub(crate) engine: Survival,
 }
@@ -17,10 +17,10 @@ pub(crate) struct Found {
 /// a description if it does not match.
 pub(crate) fn judge(
     folder: &Path,
-    before: &Held,
+    before: &StoreContent,
     steps: &[Step],
     done: usize,
-) -> Result<Found, String> {
+) -> Result<FolderContent, String> {
     let held = read_folder(folder).map_err(|error| format!("after {done} calls {error:?}"))?;
     let log = explain_log(&before.log, steps, done, &held.log);
     let engine = explain_content(&before.content, steps, done, &held.content);
@@ -37,18 +37,18 @@ pub(crate) fn judge(
     if start.index > applied.index {
         return Err(format!("entries up to {start} are gone, applied are those up to {applied}"));
     }
-    Ok(Found { held, log, engine })
+    Ok(FolderContent { held, log, engine })
 }
 
 /// How often data was at risk, and how often it survived.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct SurvivalCounts {
     whole: usize,
     part: usize,
     nothing: usize,
 }
 
-impl Kept {
+impl SurvivalCounts {
     pub(crate) fn count(&mut self, survival: Survival) {
         match survival {
             Survival { at_risk: 0, .. } => {}

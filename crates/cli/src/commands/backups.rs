@@ -8,12 +8,12 @@ use std::time::SystemTime;
 use quorate::backup::{self, BackupInfo, Format, Restore};
 use quorate::migration;
 
-use crate::arguments::{Access, NewMember};
+use crate::arguments::{ClusterAccess, NewMember};
 use crate::failure::Failure;
 use crate::progress::{self, ShownFile};
 use crate::remote::Remote;
 use crate::report::{Field, Output, Record};
-use crate::source::{Kind, Opened, Scratch, as_url, open_etcd, read_etcd};
+use crate::source::{Kind, OpenSource, Scratch, as_url, open_etcd, read_etcd};
 
 pub(super) fn backup(data: &Path, file: &Path, out: &mut Output) -> Result<(), Failure> {
     let save = |file: &File| Ok(backup::save(data, file, progress::writing(Format::Quorate))?);
@@ -59,7 +59,7 @@ pub(super) fn restore(
 pub(super) fn export(
     source: &Path,
     file: &Path,
-    access: &Access,
+    access: &ClusterAccess,
     scratch: &Scratch,
     out: &mut Output,
 ) -> Result<(), Failure> {
@@ -70,7 +70,7 @@ pub(super) fn export(
             let copy = draft.try_clone().map_err(|error| Failure::io("read", file, &error))?;
             return Ok(migration::verify(&mut read_etcd(copy)?.0)?);
         }
-        let opened = Opened::new(source, Kind::of(source)?, scratch)?;
+        let opened = OpenSource::new(source, Kind::of(source)?, scratch)?;
         Ok(opened.content.save(draft, progress::writing(Format::Etcd))?)
     })?;
     out.say(

@@ -12,31 +12,31 @@ use quorate::{Config, Node};
 use quorate_gateway::Gateway;
 use tokio::runtime::Runtime;
 
-use crate::arguments::{Access, Bench};
+use crate::arguments::{Bench, ClusterAccess};
 use crate::failure::Failure;
 use crate::progress;
 use crate::remote::Remote;
 use crate::report::{Field, Output, Record};
 use crate::source::Scratch;
-use subjects::{Etcd, Request, Subject, VALUE};
+use subjects::{BenchSubject, Etcd, Request, VALUE};
 
 /// The latencies of one case, and its duration.
-struct Measured(Vec<Duration>, Duration);
+struct BenchResult(Vec<Duration>, Duration);
 
 pub(super) fn run(arguments: &Bench, out: &mut Output) -> Result<(), Failure> {
     let folder = Scratch(arguments.data.clone()).folder()?;
     let node = Node::open(Config::new(folder.path().join("quorate")))?;
     let gateway = Gateway::builder(&node).listen("http://127.0.0.1:0").serve();
     let gateway = gateway.map_err(|error| Failure::of(&error))?;
-    let served = Remote::connect(&gateway.urls()[0], &Access::default())?;
+    let served = Remote::connect(&gateway.urls()[0], &ClusterAccess::default())?;
     let etcd = Etcd::start(arguments.etcd.as_deref(), folder.path())?;
     let (connection, runtime) = served.parts();
     let mut subjects = vec![
-        ("quorate, linked", Subject::Linked(node.client()), runtime),
-        ("quorate, gRPC", Subject::Called(connection.clone()), runtime),
+        ("quorate, linked", BenchSubject::Linked(node.client()), runtime),
+        ("quorate, gRPC", BenchSubject::Called(connection.clone()), runtime),
     ];
     if let Some((connection, runtime)) = etcd.as_ref().map(|etcd| etcd.remote.parts()) {
-        subjects.push(("etcd, gRPC", Subject::Called(connection.clone()), runtime));
+        subjects.push(("etcd, gRPC", BenchSubject::Called(connection.clone()), runtime));
     }
     let bar = progress::bar("measuring", (1 + CASES.len() * subjects.len()) as u64);
     let synced = sync(&folder.path().join("synced"), arguments.duration)?;
@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &Bench, out: &mut Output) -> Result<(), Failure> {
     out.report(&record)
 }
 
-fn sync(path: &Path, duration: Duration) -> Result<Measured, Failure> {
+fn sync(path: &Path, duration: Duration) -> Result<BenchResult, Failure> {
     let failed = |error| Failure::io("write", path, &error);
     let mut file = File::create(path).map_err(failed)?;
     let mut latencies = Vec::new();
@@ -71,17 +71,17 @@ fn sync(path: &Path, duration: Duration) -> Result<Measured, Failure> {
         file.write_all(&VALUE).and_then(|()| file.sync_data()).map_err(failed)?;
         latencies.push(sent.elapsed());
     }
-    Ok(Measured(latencies, begun.elapsed()))
+    Ok(BenchResult(latencies, begun.elapsed()))
 }
 
 /// Lets each caller make one request after the other.
 fn measure(
     runtime: &Runtime,
-    subject: &Subject,
+    subject: &BenchSubject,
     request: Request,
     callers: usize,
     duration: Duration,
-) -> Result<Measured, Failure> {
+) -> Result<BenchResult, Failure> {
     let subject = Arc::new(subject.clone());
     let begun = Instant::now();
     let caller = |number: usize| {
@@ -103,10 +103,10 @@ fn measure(
     for task in tasks {
         latencies.extend(runtime.block_on(task).map_err(Failure::new)??);
     }
-    Ok(Measured(latencies, begun.elapsed()))
+    Ok(BenchResult(latencies, begun.elapsed()))
 }
 
-impl Measured {
+impl BenchResult {
     fn record(self, case: &str, callers: usize, subject: &str) -> Record {
         let Self(mut latencies, duration) = self;
         latencies.sort_unstable();

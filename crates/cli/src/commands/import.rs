@@ -13,9 +13,9 @@ use super::backups;
 use crate::arguments::Import;
 use crate::failure::Failure;
 use crate::progress::ShownFile;
-use crate::remote::{Remote, Stop};
+use crate::remote::{Remote, StopReason};
 use crate::report::Output;
-use crate::source::{Kind, Opened, Scratch, as_url, open_etcd, read_etcd};
+use crate::source::{Kind, OpenSource, Scratch, as_url, open_etcd, read_etcd};
 
 pub(super) fn run(arguments: &Import, scratch: &Scratch, out: &mut Output) -> Result<(), Failure> {
     let prefix = arguments.prefix.clone().unwrap_or_default().into_encoded_bytes();
@@ -24,8 +24,8 @@ pub(super) fn run(arguments: &Import, scratch: &Scratch, out: &mut Output) -> Re
         options = options.latest_only();
     }
     let Some(data) = &arguments.data else {
-        let target = merging::Target::connect(arguments)?;
-        let opened = Opened::of_etcd(&mut open(arguments, scratch)?.0, &options, scratch)?;
+        let target = merging::MergeTarget::connect(arguments)?;
+        let opened = OpenSource::of_etcd(&mut open(arguments, scratch)?.0, &options, scratch)?;
         return target.merge(&opened.content.reader(), out);
     };
     if arguments.follow {
@@ -72,7 +72,7 @@ fn open(
 fn download(
     remote: &Remote,
     scratch: &Scratch,
-) -> Result<(EtcdFile<ShownFile>, ProgressBar), Stop> {
+) -> Result<(EtcdFile<ShownFile>, ProgressBar), StopReason> {
     let file = scratch.file()?;
     remote.download(&file)?;
     Ok(read_etcd(file)?)

@@ -10,15 +10,15 @@ use bytes::Bytes;
 use quorate_kv_api::{KeyValue, RangeRequest, prefix_end};
 use quorate_mvcc::{Reader, WatchQuery};
 
-use crate::arguments::{Inspect, Subject};
+use crate::arguments::{Inspect, InspectSubject};
 use crate::failure::Failure;
 use crate::progress;
 use crate::report::{Field, Output, Record, escaped};
-use crate::source::{Kind, Opened, Scratch};
+use crate::source::{Kind, OpenSource, Scratch};
 
 pub(super) fn run(arguments: &Inspect, scratch: &Scratch, out: &mut Output) -> Result<(), Failure> {
     let kind = Kind::of(&arguments.source)?;
-    let open = || Opened::new(&arguments.source, kind, scratch);
+    let open = || OpenSource::new(&arguments.source, kind, scratch);
     let key = |text: &OsStr| parse_key(text, arguments.hex);
     let at = |revision: &Option<i64>, request| RangeRequest {
         revision: revision.unwrap_or(0),
@@ -26,30 +26,30 @@ pub(super) fn run(arguments: &Inspect, scratch: &Scratch, out: &mut Output) -> R
     };
     match &arguments.subject {
         None => summary::run(arguments, kind, open(), out),
-        Some(Subject::Keys { prefix, revision }) => {
+        Some(InspectSubject::Keys { prefix, revision }) => {
             let request = at(revision, with_prefix(key(prefix.as_deref().unwrap_or_default())?));
             for_each_page(&open()?.content.reader(), request, |page| {
                 let size = |kv: &KeyValue| attributes(kv).with("value_size", kv.value.len());
                 page.iter().try_for_each(|kv| out.row(&size(kv)))
             })
         }
-        Some(Subject::Get { key: text, revision }) => {
+        Some(InspectSubject::Get { key: text, revision }) => {
             let request = at(revision, RangeRequest::key(key(text)?));
             get(&open()?.content.reader(), &request, out)
         }
-        Some(Subject::History { key: text, prefix }) => {
+        Some(InspectSubject::History { key: text, prefix }) => {
             let keys =
                 if *prefix { with_prefix(key(text)?) } else { RangeRequest::key(key(text)?) };
             history(&open()?.content.reader(), &keys, out)
         }
-        Some(Subject::Log { from }) if kind == Kind::MemberFolder => {
+        Some(InspectSubject::Log { from }) if kind == Kind::MemberFolder => {
             log::list(&open()?.content, *from, out)
         }
-        Some(Subject::Log { .. }) => {
+        Some(InspectSubject::Log { .. }) => {
             let failure = Failure::usage(format!("a {} has no log of Quorate", kind.name()));
             Err(failure.advice("`history --prefix ''` lists the changes of all keys."))
         }
-        Some(Subject::Hash { revision }) => hash(&open()?.content.reader(), *revision, out),
+        Some(InspectSubject::Hash { revision }) => hash(&open()?.content.reader(), *revision, out),
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) struct Consent {
 
 pub(super) fn compare(folders: Vec<PathBuf>, out: &mut Output) -> Result<(), Failure> {
     let comparison = repair::compare(folders);
-    let newest = comparison.newest().map(|place| &comparison.found[place]);
+    let newest = comparison.newest().map(|index| &comparison.found[index]);
     let best = newest.and_then(|found| found.holding.as_ref().ok());
     let folder = |found: &Found| {
         let record = Record::default().with("folder", found.place.to_string_lossy());
@@ -48,7 +48,7 @@ pub(super) fn force_new_cluster(
     out: &mut Output,
 ) -> Result<(), Failure> {
     let plan = match consent.is_given {
-        true => repair::force_new_cluster_in_place(data)?,
+        true => repair::force_new_cluster_here(data)?,
         false => repair::force_new_cluster(data)?,
     };
     if consent.asks_others {

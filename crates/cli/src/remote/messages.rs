@@ -15,7 +15,7 @@ pub(crate) struct AuthStatus {
 
 /// `AuthUserListResponse` and `AuthRoleListResponse`.
 #[derive(Message)]
-pub(crate) struct Names {
+pub(crate) struct NameList {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub(crate) names: Vec<Bytes>,
 }

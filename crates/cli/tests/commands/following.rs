@@ -12,14 +12,14 @@ use quorate::{Config, Node, OpenError};
 use quorate_kv_api::PutRequest;
 
 use crate::program::{Site, WORKS};
-use crate::servers::{Client, Served, with_each_etcd};
+use crate::servers::{Client, TestServer, with_each_etcd};
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A process and the lines of its output. Dropping it kills the process.
-pub(crate) struct Running(Child, Receiver<String>);
+pub(crate) struct ChildProcess(Child, Receiver<String>);
 
-impl Running {
+impl ChildProcess {
     pub(crate) fn start(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().expect(WORKS);
         let lines = BufReader::new(child.stdout.take().expect(WORKS)).lines();
@@ -33,14 +33,14 @@ impl Running {
         let mut lines: Vec<String> = Vec::new();
         let begun = Instant::now();
         while !lines.last().is_some_and(|line| line.starts_with(start)) {
-            let line = self.1.recv_timeout(PATIENCE.saturating_sub(begun.elapsed()));
+            let line = self.1.recv_timeout(TIMEOUT.saturating_sub(begun.elapsed()));
             lines.push(line.unwrap_or_else(|_| panic!("no {start:?} after {lines:?}")));
         }
         lines
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Both calls only fail if it has ended already.
         let _ = self.0.kill();
@@ -51,13 +51,13 @@ impl Drop for Running {
 pub(crate) fn until(what: &str, mut is_done: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !is_done() {
-        assert!(begun.elapsed() < PATIENCE, "waited in vain until {what}");
+        assert!(begun.elapsed() < TIMEOUT, "waited in vain until {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-fn follow(site: &Site, arguments: &str) -> Running {
-    Running::start(&mut site.quorate(&format!("import --follow {arguments}")))
+fn follow(site: &Site, arguments: &str) -> ChildProcess {
+    ChildProcess::start(&mut site.quorate(&format!("import --follow {arguments}")))
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_killed_import_resumes_and_the_switch_brings_new_leases_and_users() {
             (&"switched".into(), &original.hash.into())
         );
         site.refuses(&format!("import --follow {arguments}"), 1, &["never replaced"]);
-        let member = Served::open(site, "data");
+        let member = TestServer::open(site, "data");
         assert_eq!(tools.content_behind_users(site, member.url(), "first"), original);
     });
 }
@@ -119,7 +119,7 @@ fn an_import_outlasts_a_restart_and_a_compaction_of_its_source() {
         assert!(lines[0].contains("has compacted"), "{lines:?}");
         assert!(lines.contains(&"copying a snapshot".to_owned()), "{lines:?}");
         drop(running);
-        assert_eq!(Client::new(Served::open(site, "data").url()).content(), original);
+        assert_eq!(Client::new(TestServer::open(site, "data").url()).content(), original);
     });
 }
 
@@ -136,7 +136,7 @@ fn a_switch_is_refused_during_writes_and_with_another_cluster() {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         let refusing = scope.spawn(|| {
-            let _done = Done(&is_done);
+            let _done = DoneFlag(&is_done);
             site.refuses(&switch(url), 1, &["still written to", "Stop its writers"]);
         });
         let mut client = Client::new(url);
@@ -151,9 +151,9 @@ fn a_switch_is_refused_during_writes_and_with_another_cluster() {
     assert_eq!(site.json(&switch(url))["hash"], Client::new(url).content().hash);
 }
 
-struct Done<'a>(&'a AtomicBool);
+struct DoneFlag<'a>(&'a AtomicBool);
 
-impl Drop for Done<'_> {
+impl Drop for DoneFlag<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -174,7 +174,7 @@ fn a_source_with_client_certificates_is_reached_only_with_one() {
         for flag in ["listen", "advertise"] {
             command.arg(format!("--{flag}-client-urls=https://127.0.0.1:{port}"));
         }
-        let _etcd = Running::start(command.stderr(Stdio::null()));
+        let _etcd = ChildProcess::start(command.stderr(Stdio::null()));
         let import = format!("import https://localhost:{port}");
         let line = format!("{import} data --cacert own.pem --cert own.pem --key own.key");
         until("etcd serves", || site.quorate(&line).output().unwrap().status.success());

@@ -6,7 +6,7 @@ use quorate_kv_api::{KeyValue, PutRequest};
 use serde_json::json;
 
 use crate::program::{Site, assert_contains};
-use crate::servers::{Client, Served, with_each_etcd};
+use crate::servers::{Client, TestServer, with_each_etcd};
 
 #[test]
 fn the_folder_of_a_killed_etcd_includes_what_only_its_log_has() {
@@ -30,10 +30,10 @@ fn the_folder_of_a_killed_etcd_includes_what_only_its_log_has() {
         assert!(files.contains("write-ahead log") && !files.contains("unknown"), "{files}");
         let etcd = tools.start(site, "etcd", &flags);
         let mut client = Client::new(etcd.url());
-        assert_eq!(Client::new(Served::open(site, "data").url()).content(), client.content());
+        assert_eq!(Client::new(TestServer::open(site, "data").url()).content(), client.content());
         let mut keys = client.keys(0);
         keys.retain(|kv| kv.key.starts_with(b"app/"));
-        assert_eq!(Client::new(Served::open(site, "part").url()).keys(0), keys);
+        assert_eq!(Client::new(TestServer::open(site, "part").url()).keys(0), keys);
     });
 }
 
@@ -74,7 +74,7 @@ fn the_whole_log_gives_the_state_of_etcd_with_users_and_refusals() {
 
         site.text("import etcd data");
         assert_eq!(site.json("inspect data")["roles"].as_array().unwrap().len(), 1);
-        let member = Served::open(site, "data");
+        let member = TestServer::open(site, "data");
         assert_eq!(tools.content_behind_users(site, member.url(), "second"), original);
     });
 }
@@ -82,7 +82,7 @@ fn the_whole_log_gives_the_state_of_etcd_with_users_and_refusals() {
 /// Returns a site with the file `snapshot`, and the keys in it.
 fn with_snapshot() -> (Site, Vec<KeyValue>) {
     let site = Site::new();
-    let member = Served::open(&site, "source");
+    let member = TestServer::open(&site, "source");
     let mut client = Client::new(member.url());
     client.write(0);
     site.text(&format!("export {} snapshot", member.url()));
@@ -97,7 +97,7 @@ fn a_prefix_keeps_its_revisions_and_latest_drops_the_history() {
     let revision =
         site.json("import snapshot part --prefix app/l --engine checkpoint")["revision"].clone();
     assert_eq!(site.json_lines("inspect part history app/ --prefix").len(), 2);
-    let member = Served::open(&site, "part");
+    let member = TestServer::open(&site, "part");
     let mut client = Client::new(member.url());
     let large: Vec<_> = keys.iter().filter(|kv| kv.key == "app/large").cloned().collect();
     assert_eq!(client.keys(0), large);
@@ -107,7 +107,7 @@ fn a_prefix_keeps_its_revisions_and_latest_drops_the_history() {
     let summary = site.json("inspect latest");
     assert_eq!(summary["compact_revision"], revision);
     assert_eq!(summary["tables"][1]["rows"], keys.len(), "{}", summary["tables"]);
-    assert_eq!(Client::new(Served::open(&site, "latest").url()).keys(0), keys);
+    assert_eq!(Client::new(TestServer::open(&site, "latest").url()).keys(0), keys);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn members_that_import_the_same_file_belong_to_one_cluster() {
 #[test]
 fn keys_are_put_into_a_running_cluster_under_a_prefix() {
     let (site, keys) = with_snapshot();
-    let member = Served::open(&site, "target");
+    let member = TestServer::open(&site, "target");
     member.node.put("own", "stays").wait().unwrap();
     let line = format!("import snapshot --into {} --under old/", member.url());
     assert_eq!(site.json(&line), serde_json::json!({ "keys": keys.len(), "leases": 2 }));
@@ -188,7 +188,7 @@ fn snapshots_of_a_newer_and_of_a_bumped_etcd_keep_their_hashes() {
         for source in ["file", "imported", "restored", "again", "exported"] {
             assert_eq!(site.json(&format!("inspect {source} hash")), expected, "{source}");
         }
-        let served = Served::open(&site, "imported");
+        let served = TestServer::open(&site, "imported");
         let mut client = Client::new(served.url());
         let show = |kv: &KeyValue| format!("{} {}", kv.key.escape_ascii(), kv.mod_revision);
         assert_eq!(client.keys(0).iter().map(show).collect::<Vec<_>>().join(" "), keys);
@@ -210,6 +210,6 @@ fn a_bumped_etcd_is_followed_and_has_the_same_hash_after_a_compaction() {
         let revision = client.put(PutRequest::new("k", "v"));
         client.compact(revision - 1);
         site.text(&format!("import {} data --follow --switch", etcd.url()));
-        assert_eq!(Client::new(Served::open(site, "data").url()).content(), client.content());
+        assert_eq!(Client::new(TestServer::open(site, "data").url()).content(), client.content());
     });
 }

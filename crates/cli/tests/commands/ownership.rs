@@ -23,9 +23,10 @@ const LOOKING: [&str; 6] = [
 const SERVICE: u32 = 65_534;
 
 /// Returns a folder and everything in it.
-fn tree(path: &Path) -> Vec<PathBuf> {
+fn all_paths(path: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(path).into_iter().flatten();
-    let mut all: Vec<_> = entries.flat_map(|entry| tree(&entry.expect(WORKS).path())).collect();
+    let mut all: Vec<_> =
+        entries.flat_map(|entry| all_paths(&entry.expect(WORKS).path())).collect();
     all.push(path.to_owned());
     all.sort();
     all
@@ -40,12 +41,12 @@ fn is_root(site: &Site) -> bool {
 }
 
 fn give_to_service(path: &Path) {
-    tree(path).iter().for_each(|it| lchown(it, Some(SERVICE), Some(SERVICE)).expect(WORKS));
+    all_paths(path).iter().for_each(|it| lchown(it, Some(SERVICE), Some(SERVICE)).expect(WORKS));
 }
 
 fn of_others(path: &Path) -> Vec<PathBuf> {
     let owner = |path: &PathBuf| path.metadata().map(|it| (it.uid(), it.gid())).expect(WORKS);
-    tree(path).into_iter().filter(|path| owner(path) != (SERVICE, SERVICE)).collect()
+    all_paths(path).into_iter().filter(|path| owner(path) != (SERVICE, SERVICE)).collect()
 }
 
 #[test]
@@ -54,7 +55,7 @@ fn commands_that_only_look_change_nothing() {
         let site = Site::with_member(engine);
         let data = site.path("data");
         let changed_at = |path: &PathBuf| path.metadata().map(|it| it.ctime_nsec()).unwrap();
-        let state = || (files(&data), tree(&data).iter().map(changed_at).collect::<Vec<_>>());
+        let state = || (files(&data), all_paths(&data).iter().map(changed_at).collect::<Vec<_>>());
         // A copy of a folder may lack it.
         fs::remove_file(data.join("RESERVE")).unwrap();
         let before = state();

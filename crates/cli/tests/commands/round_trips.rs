@@ -4,7 +4,7 @@ use quorate::api::{AlarmAction, AlarmRequest, AlarmType};
 use quorate_kv_api::{PutRequest, TxnRequest};
 
 use crate::program::assert_contains;
-use crate::servers::{Client, Served, with_each_etcd};
+use crate::servers::{Client, TestServer, with_each_etcd};
 
 #[test]
 fn a_round_trip_keeps_revisions_hashes_leases_and_users() {
@@ -23,7 +23,7 @@ fn a_round_trip_keeps_revisions_hashes_leases_and_users() {
         assert_eq!(site.json("inspect from-etcd hash")["hash"], original.hash);
         assert_eq!(site.json("inspect from-etcd")["members"][0]["name"], "peer");
         assert_eq!(site.json("import from-etcd data")["revision"], original.revision);
-        let member = Served::open(site, "data");
+        let member = TestServer::open(site, "data");
         assert_eq!(tools.content_behind_users(site, member.url(), "first"), original);
         tools.etcdctl(site, member.url(), "--user=root:root auth disable");
         let mut client = Client::new(member.url());
@@ -48,16 +48,16 @@ fn a_round_trip_keeps_revisions_hashes_leases_and_users() {
 }
 
 #[test]
-fn etcd_can_rebuild_the_trees_of_an_export() {
+fn etcd_can_rebuild_the_btrees_of_an_export() {
     with_each_etcd(|tools, site| {
-        let member = Served::open(site, "data");
+        let member = TestServer::open(site, "data");
         // These fill more leaves than two branches have.
         for group in 0..10 {
             let put = |number| PutRequest::new(format!("{number}"), vec![group; 3_700]).into();
             let txn = TxnRequest { success: (0..25).map(put).collect(), ..TxnRequest::default() };
             member.node.txn_with(txn).wait().unwrap();
         }
-        member.node.tree().set("/only/in/v2", "kept").wait().unwrap();
+        member.node.v2().set("/only/in/v2", "kept").wait().unwrap();
         tools.etcdctl(site, member.url(), "snapshot save saved");
         tools.etcdutl(site, "snapshot restore saved --data-dir etcd");
         let etcd = tools.start(site, "etcd", &[]);
@@ -72,9 +72,9 @@ fn etcd_can_rebuild_the_trees_of_an_export() {
         tools.etcdctl(site, etcd.url(), "snapshot save again");
         tools.etcdutl(site, "snapshot status again");
         site.text("import again back");
-        let back = Served::open(site, "back");
+        let back = TestServer::open(site, "back");
         assert_eq!(Client::new(back.url()).content(), ours);
-        let node = back.node.tree().get("/only/in/v2").wait().unwrap();
+        let node = back.node.v2().get("/only/in/v2").wait().unwrap();
         assert!(format!("{node:?}").contains("kept"), "{node:?}");
     });
 }
@@ -82,7 +82,7 @@ fn etcd_can_rebuild_the_trees_of_an_export() {
 #[test]
 fn alarms_survive_an_import_but_not_a_restore() {
     with_each_etcd(|tools, site| {
-        let member = Served::open(site, "data");
+        let member = TestServer::open(site, "data");
         let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::NoSpace.into());
         member.node.alarm_with(AlarmRequest { action, member_id: 7, alarm }).wait().unwrap();
         site.text(&format!("export {} saved", member.url()));
@@ -90,7 +90,7 @@ fn alarms_survive_an_import_but_not_a_restore() {
         let etcd = tools.start(site, "etcd", &[]);
         assert_contains(&site.text(&format!("import {} imported", etcd.url())), &["alarm disarm"]);
         site.text("restore saved restored");
-        let [imported, restored] = ["imported", "restored"].map(|it| Served::open(site, it));
+        let [imported, restored] = ["imported", "restored"].map(|it| TestServer::open(site, it));
         let alarms = |url| tools.etcdctl(site, url, "alarm list");
         assert_contains(&alarms(etcd.url()), &["memberID:7 alarm:NOSPACE"]);
         assert_eq!(alarms(imported.url()), alarms(etcd.url()));
@@ -103,12 +103,12 @@ fn alarms_survive_an_import_but_not_a_restore() {
 #[test]
 fn make_mirror_copies_a_member_to_etcd() {
     with_each_etcd(|tools, site| {
-        let member = Served::open(site, "data");
+        let member = TestServer::open(site, "data");
         member.node.put("app/before", "1").wait().unwrap();
         let etcd = tools.start(site, "etcd", &[]);
         let line = format!("--endpoints={} make-mirror --prefix app/ {}", member.url(), etcd.url());
         let mut command = site.command(tools.program().with_file_name("etcdctl"), &line);
-        let _mirror = crate::following::Running::start(&mut command);
+        let _mirror = crate::following::ChildProcess::start(&mut command);
         let mut client = Client::new(etcd.url());
         let mut await_keys = |count| {
             crate::following::until("the keys are mirrored", || client.keys(0).len() == count);

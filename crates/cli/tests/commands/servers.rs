@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use quorate::{Config, Node};
 use quorate_etcd_tests::etcd::{Binary, Etcd, HOW_TO_GET, binaries};
-use quorate_etcd_tests::operation::{Answer, Answers as _, Operation};
+use quorate_etcd_tests::operation::{OpResult, Operation, Responder as _};
 use quorate_etcd_tests::wire::Wire;
 use quorate_gateway::Gateway;
 use quorate_kv_api::{
@@ -15,10 +15,10 @@ use quorate_kv_api::{
 use crate::program::{Site, WORKS, succeeded};
 
 /// An etcd and its tools.
-pub(crate) struct Tools(Binary);
+pub(crate) struct EtcdTools(Binary);
 
 /// A member with a gateway, in this process.
-pub(crate) struct Served {
+pub(crate) struct TestServer {
     gateway: Gateway,
     pub(crate) node: Node,
 }
@@ -39,17 +39,17 @@ pub(crate) struct Content {
 }
 
 /// Runs a test with each etcd of this machine.
-pub(crate) fn with_each_etcd(test: impl Fn(&Tools, &Site)) {
+pub(crate) fn with_each_etcd(test: impl Fn(&EtcdTools, &Site)) {
     let found = binaries().expect(WORKS);
     let is_required = std::env::var_os("QUORATE_REQUIRE_PEERS").is_some();
     assert!(!found.is_empty() || !is_required, "there is no etcd; {HOW_TO_GET}");
     for binary in found {
         eprintln!("with etcd {}", binary.version);
-        test(&Tools(binary), &Site::new());
+        test(&EtcdTools(binary), &Site::new());
     }
 }
 
-impl Tools {
+impl EtcdTools {
     pub(crate) fn program(&self) -> &PathBuf {
         &self.0.path
     }
@@ -104,7 +104,7 @@ impl Tools {
     }
 }
 
-impl Served {
+impl TestServer {
     pub(crate) fn open(site: &Site, folder: &str) -> Self {
         let node = Node::open(Config::new(site.path(folder))).expect(WORKS);
         let gateway = Gateway::builder(&node).listen("http://127.0.0.1:0").serve().expect(WORKS);
@@ -126,14 +126,14 @@ impl Client {
         Self(Wire::new(url).expect(WORKS))
     }
 
-    fn call(&mut self, operation: Operation) -> Answer {
-        let answer = self.0.answer(&operation).expect(WORKS);
-        assert!(!matches!(answer, Answer::Refused { .. }), "{answer:?}");
-        answer
+    fn call(&mut self, operation: Operation) -> OpResult {
+        let response = self.0.respond(&operation).expect(WORKS);
+        assert!(!matches!(response, OpResult::Refused { .. }), "{response:?}");
+        response
     }
 
     pub(crate) fn put(&mut self, request: PutRequest) -> i64 {
-        let Answer::Put(put) = self.call(Operation::Put(request)) else { unreachable!() };
+        let OpResult::Put(put) = self.call(Operation::Put(request)) else { unreachable!() };
         put.header.revision
     }
 
@@ -172,23 +172,23 @@ impl Client {
 
     pub(crate) fn keys(&mut self, revision: i64) -> Vec<KeyValue> {
         let all = RangeRequest { range_end: "\0".into(), revision, ..RangeRequest::key("\0") };
-        let Answer::Range(found) = self.call(Operation::Range(all)) else { unreachable!() };
+        let OpResult::Range(found) = self.call(Operation::Range(all)) else { unreachable!() };
         found.kvs
     }
 
     pub(crate) fn content(&mut self) -> Content {
         use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
         let hash = self.call(Operation::HashKv(HashKvRequest::default()));
-        let Answer::HashKv(hash) = hash else { unreachable!() };
+        let OpResult::HashKv(hash) = hash else { unreachable!() };
         let (revision, compact_revision) = (hash.header.revision, hash.compact_revision);
         let checksum = |at| BuildHasherDefault::<DefaultHasher>::new().hash_one(self.keys(at));
         let revisions = (compact_revision.max(1)..=revision).map(checksum).collect();
-        let Answer::Leases(listed) = self.call(Operation::Leases) else { unreachable!() };
+        let OpResult::Leases(listed) = self.call(Operation::Leases) else { unreachable!() };
         let mut leases = Vec::new();
         for id in listed.leases.iter().map(|lease| lease.id) {
             let lease =
                 self.call(Operation::LeaseTimeToLive(LeaseTimeToLiveRequest { id, keys: true }));
-            let Answer::LeaseTimeToLive(lease) = lease else { unreachable!() };
+            let OpResult::LeaseTimeToLive(lease) = lease else { unreachable!() };
             leases.push((id, lease.granted_ttl, lease.keys.len()));
         }
         leases.sort_unstable();

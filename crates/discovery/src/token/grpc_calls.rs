@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use tonic::{Code, Status};
 
-use super::{Answered, Method, Registry};
+use super::{TokenRegistry, V3Method, V3Response};
 use crate::error::DiscoveryError;
 use crate::grpc::{Connection, Pair, SetupError, WatchRequest};
 use crate::http::{BODY_SIZE_MAX, WAIT_TIMEOUT};
 
-impl Registry<'_> {
+impl TokenRegistry<'_> {
     /// Sends a request once. Returns `None` if it must be repeated.
     pub(super) fn ask_by_grpc(
         &mut self,
-        method: Method,
+        method: V3Method,
         key: &str,
         second: &str,
-    ) -> Result<Option<Answered>, DiscoveryError> {
+    ) -> Result<Option<V3Response>, DiscoveryError> {
         let request = Pair::new(key, second);
         let call = async move |etcd: Connection| etcd.call(method.grpc, request).await;
         let response = self.call(self.token.timeout, call)?;

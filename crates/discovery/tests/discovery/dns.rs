@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use quorate_discovery::{Discovery, DiscoveryError, Newcomer};
+use quorate_discovery::{Discovery, DiscoveryError, JoiningMember};
 
 use crate::member::Disk;
 use crate::peers::NameServer;
@@ -20,8 +20,8 @@ fn name_server() -> Option<NameServer> {
     NameServer::start(&records)
 }
 
-fn find(place: &Discovery, url: &str) -> Result<String, DiscoveryError> {
-    place.find(Newcomer {
+fn find(discovery: &Discovery, url: &str) -> Result<String, DiscoveryError> {
+    discovery.find(JoiningMember {
         name: "me",
         urls: &[url.to_owned()],
         id: String::new(),
@@ -40,12 +40,12 @@ fn sorted(members: &str) -> Vec<String> {
 #[test]
 fn records_contain_all_members() {
     let Some(server) = name_server() else { return };
-    let place = Discovery::dns("example.test").name_server(server.address);
-    let found = find(&place, "http://127.0.0.1:2382").expect("it is among them");
+    let discovery = Discovery::dns("example.test").name_server(server.address);
+    let found = find(&discovery, "http://127.0.0.1:2382").expect("it is among them");
     let expected =
         ["0=https://localhost:2381", "1=http://localhost:2383", "me=http://localhost:2382"];
     assert_eq!(sorted(&found), expected);
-    let error = find(&place, "http://127.0.0.1:2381").expect_err("it is another scheme");
+    let error = find(&discovery, "http://127.0.0.1:2381").expect_err("it is another scheme");
     let expected = "cannot find local etcd member \"me\" in SRV records: no record matches \
         http://127.0.0.1:2381, found https://localhost:2381, ";
     assert!(error.to_string().starts_with(expected), "{error}");
@@ -66,14 +66,15 @@ fn records_of_both_kinds_name_each_member_once() {
         several.into_iter().chain([others, record("_etcd-server-ports", port)])
     });
     let Some(server) = NameServer::start(&records.collect::<Vec<_>>()) else { return };
-    let place = Discovery::dns("example.test").name_server(server.address);
-    for (place, scheme, first) in [
-        (place.clone(), "http", 1),
-        (place.clone(), "https", 1),
-        (place.clone().service_suffix("ports"), "http", 1),
-        (place.service_suffix("ports"), "https", 11),
+    let discovery = Discovery::dns("example.test").name_server(server.address);
+    for (discovery, scheme, first) in [
+        (discovery.clone(), "http", 1),
+        (discovery.clone(), "https", 1),
+        (discovery.clone().service_suffix("ports"), "http", 1),
+        (discovery.service_suffix("ports"), "https", 11),
     ] {
-        let found = find(&place, &format!("{scheme}://127.0.0.1:{first}")).expect("it is there");
+        let found =
+            find(&discovery, &format!("{scheme}://127.0.0.1:{first}")).expect("it is there");
         let [second, third] = [first + 1, first + 2];
         let expected = [
             format!("0={scheme}://localhost:{second}"),
@@ -81,16 +82,17 @@ fn records_of_both_kinds_name_each_member_once() {
             format!("me={scheme}://localhost:{first}"),
         ];
         assert_eq!(sorted(&found), expected);
-        assert_eq!((place.progress().found, place.progress().size), (3, 3));
+        assert_eq!((discovery.progress().found, discovery.progress().size), (3, 3));
     }
 }
 
 /// The answer needs TCP, since it does not fit into a datagram.
 #[test]
-fn long_answers_are_read_completely() {
+fn long_responses_are_read_completely() {
     let Some(server) = name_server() else { return };
     assert!(TcpStream::connect(server.address).is_ok(), "it listens for TCP, too");
-    let place = Discovery::dns("example.test").name_server(server.address).service_suffix("many");
-    let found = find(&place, "http://127.0.0.1:3007").expect("it is among them");
+    let discovery =
+        Discovery::dns("example.test").name_server(server.address).service_suffix("many");
+    let found = find(&discovery, "http://127.0.0.1:3007").expect("it is among them");
     assert_eq!(sorted(&found).len(), 30, "{found}");
 }

@@ -11,22 +11,22 @@ use quorate_discovery::{Discovery, DiscoveryError};
 
 use crate::member::{Disk, find};
 
-/// Starts a server that answers each request with `answer`, which gets the number of earlier
+/// Starts a server that responds to each request with `response`, which gets the number of earlier
 /// requests. It runs until the process ends.
-fn server(answer: impl Fn(usize, &mut TcpStream) + Send + Sync + 'static) -> String {
+fn server(response: impl Fn(usize, &mut TcpStream) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-    let answer = Arc::new(answer);
+    let response = Arc::new(response);
     let count = Arc::new(AtomicUsize::new(0));
     thread::spawn(move || {
         for mut client in listener.incoming().flatten() {
-            let answer = answer.clone();
+            let response = response.clone();
             let count = count.clone();
             thread::spawn(move || {
                 let mut request = [0; 4096];
-                // A client that sends nothing gets an answer, too.
+                // A client that sends nothing gets a response, too.
                 let _ = client.read(&mut request);
-                answer(count.fetch_add(1, Ordering::Relaxed), &mut client);
+                response(count.fetch_add(1, Ordering::Relaxed), &mut client);
             });
         }
     });
@@ -44,15 +44,15 @@ fn say(client: &mut TcpStream, status: &str, headers: &str, body: &str) {
 
 /// Returns the errors of a search through either protocol, each with a timeout of three seconds.
 fn complaints(url: &str) -> [DiscoveryError; 2] {
-    let places = [Discovery::url(format!("{url}/v2/keys/x")), Discovery::token("x", [url])];
-    places.map(|place| {
-        let place = place.within(Duration::from_secs(3));
-        find(&place, "a", &mut Disk::default()).expect_err("the answer is invalid")
+    let discoveries = [Discovery::url(format!("{url}/v2/keys/x")), Discovery::token("x", [url])];
+    discoveries.map(|discovery| {
+        let discovery = discovery.within(Duration::from_secs(3));
+        find(&discovery, "a", &mut Disk::default()).expect_err("the answer is invalid")
     })
 }
 
 #[test]
-fn invalid_answers_are_refused() {
+fn invalid_responses_are_refused() {
     for body in ["hello", "{}", "[1,2]", "{\"node\":7}", "{\"kvs\":[{\"key\":\"%\"}]}", "\0\u{1}"] {
         let url = server(|_, client| say(client, "200 OK", "", body));
         let [first, second] = complaints(&url);
@@ -75,7 +75,7 @@ fn check_trouble(url: &str, expected: &str) {
 }
 
 #[test]
-fn answers_have_a_size_limit() {
+fn responses_have_a_size_limit() {
     let sent = Arc::new(AtomicUsize::new(0));
     let counter = sent.clone();
     let url = server(move |_, client| {
@@ -99,7 +99,7 @@ fn headers_have_a_size_limit() {
 }
 
 #[test]
-fn answers_that_arrive_too_slowly_time_out() {
+fn responses_that_arrive_too_slowly_time_out() {
     let url = server(|_, client| {
         let _ = client.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n");
         while client.write_all(b" ").is_ok() {
@@ -129,7 +129,7 @@ fn a_failed_request_is_retried() {
         1 => say(client, "200 OK", "", ""),
         _ => say(client, "404 None", "", "{\"errorCode\":100,\"message\":\"Key not found\"}"),
     });
-    let place = Discovery::url(format!("{url}/x"));
-    let error = find(&place, "a", &mut Disk::default()).expect_err("there is no size");
+    let discovery = Discovery::url(format!("{url}/x"));
+    let error = find(&discovery, "a", &mut Disk::default()).expect_err("there is no size");
     assert!(matches!(error, DiscoveryError::SizeNotFound { .. }), "{error}");
 }

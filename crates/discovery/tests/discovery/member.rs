@@ -1,8 +1,8 @@
-//! A newcomer for the tests.
+//! A joining member for the tests.
 
 use std::io;
 
-use quorate_discovery::{Discovery, DiscoveryError, Newcomer, Registration};
+use quorate_discovery::{Discovery, DiscoveryError, JoiningMember, Registration};
 
 /// A member's record of its registration, kept in memory.
 #[derive(Clone, Default, Debug)]
@@ -26,7 +26,7 @@ pub(crate) fn find(
     disk: &mut Disk,
 ) -> Result<String, DiscoveryError> {
     let id = name.bytes().fold(1, |id: u64, byte| id * 256 + u64::from(byte));
-    discovery.find(Newcomer {
+    discovery.find(JoiningMember {
         name,
         urls: &[url_of(name)],
         id: format!("{id:016x}"),

@@ -118,8 +118,8 @@ impl Etcd {
     pub(crate) fn prepare(&self, token: &str, size: &str) -> String {
         let directory = format!("{}/v2/keys/_etcd/registry/{token}", self.url);
         let key = format!("{directory}/_config/size");
-        let (status, answer) = http("PUT", &key, &format!("value={size}")).expect("etcd answers");
-        assert!(status < 300, "{answer}\n{}", self.process.log());
+        let (status, response) = http("PUT", &key, &format!("value={size}")).expect("etcd answers");
+        assert!(status < 300, "{response}\n{}", self.process.log());
         directory
     }
 
@@ -128,9 +128,9 @@ impl Etcd {
         // `/_etcd/registry/t/_config/size`.
         let key = "L19ldGNkL3JlZ2lzdHJ5L3QvX2NvbmZpZy9zaXpl";
         let body = format!("{{\"key\":\"{key}\",\"value\":\"{size}\"}}");
-        let answer = http("POST", &format!("{}/v3/kv/put", self.url), &body);
-        let (status, answer) = answer.expect("etcd answers");
-        assert_eq!(status, 200, "{answer}");
+        let response = http("POST", &format!("{}/v3/kv/put", self.url), &body);
+        let (status, response) = response.expect("etcd answers");
+        assert_eq!(status, 200, "{response}");
     }
 }
 
@@ -168,14 +168,14 @@ impl NameServer {
 
 /// Waits until a program listens at `url`.
 pub(crate) fn wait_for(process: &mut Process, url: &str) {
-    let place = url.trim_start_matches("http://").to_owned();
-    assert!(process.wait_until(|| TcpStream::connect(&place).is_ok()), "{}", process.log());
+    let endpoint = url.trim_start_matches("http://").to_owned();
+    assert!(process.wait_until(|| TcpStream::connect(&endpoint).is_ok()), "{}", process.log());
 }
 
-/// Sends a request over a plain socket; returns `None` if there is no answer.
+/// Sends a request over a plain socket; returns `None` if there is no response.
 pub(crate) fn http(method: &str, url: &str, body: &str) -> Option<(u16, String)> {
-    let (place, path) = url.strip_prefix("http://")?.split_once('/')?;
-    let mut stream = TcpStream::connect(place).ok()?;
+    let (endpoint, path) = url.strip_prefix("http://")?.split_once('/')?;
+    let mut stream = TcpStream::connect(endpoint).ok()?;
     let kind = if body.starts_with('{') {
         "application/json"
     } else {
@@ -183,12 +183,12 @@ pub(crate) fn http(method: &str, url: &str, body: &str) -> Option<(u16, String)>
     };
     let size = body.len();
     let head = format!(
-        "{method} /{path} HTTP/1.0\r\nHost: {place}\r\nContent-Type: {kind}\r\n\
+        "{method} /{path} HTTP/1.0\r\nHost: {endpoint}\r\nContent-Type: {kind}\r\n\
          Content-Length: {size}\r\n\r\n"
     );
     stream.write_all((head + body).as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let status = answer.split(' ').nth(1)?.parse().ok()?;
-    Some((status, answer.split_once("\r\n\r\n")?.1.to_owned()))
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let status = response.split(' ').nth(1)?.parse().ok()?;
+    Some((status, response.split_once("\r\n\r\n")?.1.to_owned()))
 }

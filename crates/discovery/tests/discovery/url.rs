@@ -11,13 +11,13 @@ use crate::ports::free_port;
 use crate::recorder::Recorder;
 
 /// Starts the discovery of several members, one after the other; returns the result of each.
-fn find_all(place: &Discovery, names: &[&str]) -> Vec<String> {
+fn find_all(discovery: &Discovery, names: &[&str]) -> Vec<String> {
     thread::scope(|scope| {
         let mut searches = Vec::new();
         for (count, name) in names.iter().enumerate() {
-            let own = place.clone();
+            let own = discovery.clone();
             searches.push(scope.spawn(move || find(&own, name, &mut Disk::default())));
-            wait_until_found(place, count + 1);
+            wait_until_found(discovery, count + 1);
         }
         let found = searches.into_iter().map(|search| search.join().expect("no panic"));
         found.map(|members| members.expect("all are there")).collect()
@@ -27,12 +27,12 @@ fn find_all(place: &Discovery, names: &[&str]) -> Vec<String> {
 #[test]
 fn members_are_listed_in_the_order_of_registration() {
     let Some(etcd) = Etcd::start() else { return };
-    let place = Discovery::url(etcd.prepare("three", "3"));
+    let discovery = Discovery::url(etcd.prepare("three", "3"));
     let expected: Vec<String> =
         ["a", "b", "c"].iter().map(|name| format!("{name}={}", url_of(name))).collect();
-    assert_eq!(find_all(&place, &["a", "b", "c"]), vec![expected.join(","); 3]);
-    assert_eq!((place.progress().found, place.progress().size), (3, 3));
-    let error = find(&place, "d", &mut Disk::default()).expect_err("there were three places");
+    assert_eq!(find_all(&discovery, &["a", "b", "c"]), vec![expected.join(","); 3]);
+    assert_eq!((discovery.progress().found, discovery.progress().size), (3, 3));
+    let error = find(&discovery, "d", &mut Disk::default()).expect_err("there were three places");
     assert_eq!(error, DiscoveryError::ClusterFull { members: expected.join(",") });
 }
 
@@ -89,8 +89,8 @@ fn duplicate_names_are_reported() {
 #[test]
 fn a_timeout_reports_the_number_of_members() {
     let Some(etcd) = Etcd::start() else { return };
-    let place = Discovery::url(etcd.prepare("lonely", "2")).within(Duration::from_secs(4));
-    let error = find(&place, "a", &mut Disk::default()).expect_err("no other member registers");
+    let discovery = Discovery::url(etcd.prepare("lonely", "2")).within(Duration::from_secs(4));
+    let error = find(&discovery, "a", &mut Disk::default()).expect_err("no other member registers");
     assert_eq!(error.to_string(), "discovery timed out with 1 of 2 members");
 }
 
@@ -135,9 +135,9 @@ fn the_requests_equal_those_of_etcd() {
     });
     let ours = record(&etcd, "ours", |url, count, recorder| {
         let name = format!("n{count}");
-        let place = Discovery::url(url);
+        let discovery = Discovery::url(url);
         let url = url_of(&name);
-        let search = thread::spawn(move || find(&place, &name, &mut Disk::default()));
+        let search = thread::spawn(move || find(&discovery, &name, &mut Disk::default()));
         recorder.wait_for(if count == 0 { 7 } else { 6 });
         (url, search)
     });

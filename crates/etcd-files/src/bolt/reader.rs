@@ -13,15 +13,15 @@ use super::{
 use crate::FileError;
 
 /// An open database.
-pub(crate) struct Database<R> {
+pub(crate) struct BoltFile<R> {
     file: R,
     size: u64,
-    meta: Meta,
-    buckets: BTreeMap<Bytes, Root>,
+    meta: BoltMeta,
+    buckets: BTreeMap<Bytes, BoltRoot>,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Meta {
+struct BoltMeta {
     page_size: u64,
     root: u64,
     pages: u64,
@@ -30,14 +30,14 @@ struct Meta {
 
 /// The root of a tree.
 #[derive(Clone)]
-enum Root {
+enum BoltRoot {
     Page(u64),
     /// A leaf within the page at this offset.
     Inline(u64, Bytes),
 }
 
 /// A key and its value.
-pub(crate) struct Row {
+pub(crate) struct BoltRow {
     pub(crate) key: Bytes,
     pub(crate) value: Bytes,
     is_bucket: bool,
@@ -45,25 +45,25 @@ pub(crate) struct Row {
     offset: u64,
 }
 
-impl<R: Read + Seek> Database<R> {
+impl<R: Read + Seek> BoltFile<R> {
     pub(crate) fn open(mut file: R) -> Result<Self, FileError> {
         let size = file.seek(SeekFrom::End(0)).map_err(|error| unreadable(0, error))?;
-        let mut database = Self { file, size, meta: Meta::default(), buckets: BTreeMap::new() };
+        let mut database = Self { file, size, meta: BoltMeta::default(), buckets: BTreeMap::new() };
         database.meta = database.newest_meta()?;
         let expected = database.meta.pages.saturating_mul(database.meta.page_size);
         if size < expected {
             return Err(FileError::Truncated { size, expected });
         }
         let mut buckets = BTreeMap::new();
-        let root = Root::Page(database.meta.root);
-        for row in database.tree(Some(root)) {
-            let Row { key, value, is_bucket, offset } = row?;
+        let root = BoltRoot::Page(database.meta.root);
+        for row in database.btree(Some(root)) {
+            let BoltRow { key, value, is_bucket, offset } = row?;
             if !is_bucket || value.len() < BUCKET_SIZE || buckets.len() == BUCKETS_MAX {
                 return Err(damaged(offset, "the list of buckets is malformed"));
             }
             let root = match number::<8>(&value, 0) {
-                0 => Root::Inline(offset, value.slice(BUCKET_SIZE..)),
-                page => Root::Page(page),
+                0 => BoltRoot::Inline(offset, value.slice(BUCKET_SIZE..)),
+                page => BoltRoot::Page(page),
             };
             buckets.insert(key, root);
         }
@@ -80,16 +80,16 @@ impl<R: Read + Seek> Database<R> {
     }
 
     /// Returns the rows of a bucket in key order; none if the bucket does not exist.
-    pub(crate) fn rows(&mut self, bucket: &str) -> Rows<'_, R> {
-        self.tree(self.buckets.get(bucket.as_bytes()).cloned())
+    pub(crate) fn rows(&mut self, bucket: &str) -> BoltRows<'_, R> {
+        self.btree(self.buckets.get(bucket.as_bytes()).cloned())
     }
 
     /// Returns the rows of several buckets, each with the name of its bucket.
     pub(crate) fn rows_of(
         &mut self,
         mut buckets: &'static [&'static str],
-    ) -> impl Iterator<Item = Result<(&'static str, Row), FileError>> {
-        let mut rows = self.tree(None);
+    ) -> impl Iterator<Item = Result<(&'static str, BoltRow), FileError>> {
+        let mut rows = self.btree(None);
         let mut bucket = "";
         std::iter::from_fn(move || {
             loop {
@@ -103,9 +103,9 @@ impl<R: Read + Seek> Database<R> {
         })
     }
 
-    fn tree(&mut self, root: Option<Root>) -> Rows<'_, R> {
+    fn btree(&mut self, root: Option<BoltRoot>) -> BoltRows<'_, R> {
         let pages_left = self.meta.pages;
-        Rows { database: self, root, path: Vec::new(), last: None, pages_left }
+        BoltRows { database: self, root, path: Vec::new(), last: None, pages_left }
     }
 
     /// Fills `bytes` from `offset` on.
@@ -119,7 +119,7 @@ impl<R: Read + Seek> Database<R> {
     }
 
     /// Returns the valid meta page of the later transaction. A loss of power can tear the other.
-    fn newest_meta(&mut self) -> Result<Meta, FileError> {
+    fn newest_meta(&mut self) -> Result<BoltMeta, FileError> {
         let mut start = vec![0; self.size.min(META_END as u64) as usize];
         self.read_at(0, &mut start)?;
         if !is_database(&start) {
@@ -131,7 +131,7 @@ impl<R: Read + Seek> Database<R> {
         newest.ok_or(damaged(0, "both meta pages are invalid"))
     }
 
-    fn meta_at(&mut self, offset: u64) -> Result<Option<Meta>, FileError> {
+    fn meta_at(&mut self, offset: u64) -> Result<Option<BoltMeta>, FileError> {
         let mut page = [0; META_END];
         self.read_at(offset, &mut page)?;
         let meta = &page[HEADER_SIZE..];
@@ -146,7 +146,7 @@ impl<R: Read + Seek> Database<R> {
         }
         let page_size = number::<4>(meta, 8);
         let is_valid = version == u64::from(VERSION) && PAGE_SIZES.contains(&page_size);
-        Ok(is_valid.then(|| Meta {
+        Ok(is_valid.then(|| BoltMeta {
             page_size,
             root: number::<8>(meta, 16),
             pages: number::<8>(meta, 40),
@@ -155,8 +155,8 @@ impl<R: Read + Seek> Database<R> {
     }
 
     /// Reads the node that begins at `page`. The page at the offset `parent` refers to it.
-    fn node(&mut self, page: u64, parent: u64) -> Result<Node, FileError> {
-        let Meta { page_size, pages, .. } = self.meta;
+    fn node(&mut self, page: u64, parent: u64) -> Result<BoltNode, FileError> {
+        let BoltMeta { page_size, pages, .. } = self.meta;
         if !(2..pages).contains(&page) {
             return Err(damaged(parent, "it refers to a page that does not exist"));
         }
@@ -174,27 +174,27 @@ impl<R: Read + Seek> Database<R> {
             bytes.resize((count * page_size) as usize, 0);
             self.read_at(offset + page_size, &mut bytes[page_size as usize..])?;
         }
-        Node::new(offset, bytes.into())
+        BoltNode::new(offset, bytes.into())
     }
 }
 
 /// The rows of a tree. It ends after an error.
-pub(crate) struct Rows<'a, R> {
-    database: &'a mut Database<R>,
+pub(crate) struct BoltRows<'a, R> {
+    database: &'a mut BoltFile<R>,
     /// The root, until it is read.
-    root: Option<Root>,
+    root: Option<BoltRoot>,
     /// The nodes from the root to the current one.
-    path: Vec<Node>,
+    path: Vec<BoltNode>,
     last: Option<Bytes>,
     /// A tree contains no page twice, so that it is no larger than the file.
     pages_left: u64,
 }
 
-impl<R: Read + Seek> Rows<'_, R> {
-    fn advance(&mut self) -> Result<Option<Row>, FileError> {
+impl<R: Read + Seek> BoltRows<'_, R> {
+    fn advance(&mut self) -> Result<Option<BoltRow>, FileError> {
         match self.root.take() {
-            Some(Root::Page(page)) => self.descend(page, 0)?,
-            Some(Root::Inline(offset, bytes)) => self.path.push(Node::new(offset, bytes)?),
+            Some(BoltRoot::Page(page)) => self.descend(page, 0)?,
+            Some(BoltRoot::Inline(offset, bytes)) => self.path.push(BoltNode::new(offset, bytes)?),
             None => {}
         }
         while let Some(node) = self.path.last_mut() {
@@ -230,8 +230,8 @@ impl<R: Read + Seek> Rows<'_, R> {
     }
 }
 
-impl<R: Read + Seek> Iterator for Rows<'_, R> {
-    type Item = Result<Row, FileError>;
+impl<R: Read + Seek> Iterator for BoltRows<'_, R> {
+    type Item = Result<BoltRow, FileError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let row = self.advance();
@@ -240,7 +240,7 @@ impl<R: Read + Seek> Iterator for Rows<'_, R> {
 }
 
 /// A leaf or branch whose table of elements is within its bytes.
-struct Node {
+struct BoltNode {
     offset: u64,
     bytes: Bytes,
     is_leaf: bool,
@@ -250,7 +250,7 @@ struct Node {
     used: u64,
 }
 
-impl Node {
+impl BoltNode {
     fn new(offset: u64, bytes: Bytes) -> Result<Self, FileError> {
         let header = bytes.get(..HEADER_SIZE).ok_or(damaged(offset, "a bucket is truncated"))?;
         let kind = number::<2>(header, 8) as u16;
@@ -269,7 +269,7 @@ impl Node {
         self.elements.next().map(|index| HEADER_SIZE + index * ELEMENT_SIZE)
     }
 
-    fn row(&mut self, element: usize) -> Result<Row, FileError> {
+    fn row(&mut self, element: usize) -> Result<BoltRow, FileError> {
         let [flags, distance, key_size, value_size] =
             [0, 4, 8, 12].map(|field| number::<4>(&self.bytes, element + field));
         let start = element as u64 + distance;
@@ -281,7 +281,7 @@ impl Node {
         let mut value = self.bytes.slice(start as usize..end as usize);
         let key = value.split_to(key_size as usize);
         let is_bucket = flags & u64::from(FLAG_BUCKET) != 0;
-        Ok(Row { key, value, is_bucket, offset: self.offset })
+        Ok(BoltRow { key, value, is_bucket, offset: self.offset })
     }
 }
 

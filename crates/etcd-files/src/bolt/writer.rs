@@ -26,7 +26,7 @@ impl Layout {
 }
 
 /// A database that is being written, one bucket after the other.
-pub(crate) struct Writer<W> {
+pub(crate) struct BoltWriter<W> {
     out: W,
     /// The number of pages written.
     pages: u64,
@@ -37,13 +37,13 @@ pub(crate) struct Writer<W> {
     /// Their keys and values.
     rows: Vec<u8>,
     /// The nodes without a parent, for each level from the leaves upwards.
-    orphans: Vec<Vec<Child>>,
+    orphans: Vec<Vec<ChildPage>>,
 }
 
 /// The first key of a node, and its page.
-type Child = (Vec<u8>, u64);
+type ChildPage = (Vec<u8>, u64);
 
-impl<W: Write> Writer<W> {
+impl<W: Write> BoltWriter<W> {
     pub(crate) fn new(out: W, layout: Layout) -> io::Result<Self> {
         let mut writer = Self {
             out,
@@ -84,7 +84,7 @@ impl<W: Write> Writer<W> {
 
     /// Names the rows since the last bucket.
     pub(crate) fn end_bucket(&mut self, name: &'static str) -> io::Result<()> {
-        let root = self.end_tree()?;
+        let root = self.end_btree()?;
         self.buckets.insert(name, root);
         Ok(())
     }
@@ -96,12 +96,12 @@ impl<W: Write> Writer<W> {
             bucket[..8].copy_from_slice(&root.to_le_bytes());
             self.put_flagged(FLAG_BUCKET, name.as_bytes(), &bucket)?;
         }
-        let root = self.end_tree()?;
+        let root = self.end_btree()?;
         Ok((self.out, Layout { root, pages: self.pages }))
     }
 
     /// Writes the remaining nodes of a tree, and returns its root.
-    fn end_tree(&mut self) -> io::Result<u64> {
+    fn end_btree(&mut self) -> io::Result<u64> {
         // The current leaf is empty only if the whole tree is.
         self.end_leaf()?;
         let mut level = 0;
@@ -130,7 +130,7 @@ impl<W: Write> Writer<W> {
         self.add_orphan(0, (first, page))
     }
 
-    fn add_orphan(&mut self, level: usize, child: Child) -> io::Result<()> {
+    fn add_orphan(&mut self, level: usize, child: ChildPage) -> io::Result<()> {
         if self.orphans.len() == level {
             self.orphans.push(Vec::new());
         }
@@ -144,7 +144,7 @@ impl<W: Write> Writer<W> {
     }
 
     /// Writes the parent of nodes of `level`.
-    fn branch(&mut self, level: usize, mut children: Vec<Child>) -> io::Result<()> {
+    fn branch(&mut self, level: usize, mut children: Vec<ChildPage>) -> io::Result<()> {
         assert!(children.len() >= 2, "a branch has {} children", children.len());
         let mut table = Vec::new();
         let mut keys = Vec::new();

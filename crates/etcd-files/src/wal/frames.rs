@@ -28,7 +28,7 @@ pub(super) struct Record {
 /// The first record of a file, which has the checksum of the files before it.
 pub(super) const KIND_SUM: i64 = 4;
 
-pub(super) struct Frames<'a> {
+pub(super) struct WalReader<'a> {
     path: &'a Path,
     file: BufReader<File>,
     /// Whether a crash may have torn the last record.
@@ -41,7 +41,7 @@ pub(super) struct Frames<'a> {
     end: u64,
 }
 
-impl<'a> Frames<'a> {
+impl<'a> WalReader<'a> {
     pub(super) fn open(path: &'a Path, sum: Option<u32>, is_last: bool) -> Result<Self, FileError> {
         let file = BufReader::new(File::open(path).map_err(|error| unreadable(path, error))?);
         Ok(Self { path, file, is_last, sum, offset: 0, end: 0 })

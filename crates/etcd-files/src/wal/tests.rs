@@ -9,12 +9,12 @@ use super::*;
 use crate::Action;
 
 /// The bytes of one file.
-struct Log {
+struct LogBytes {
     bytes: Vec<u8>,
     sum: u32,
 }
 
-impl Log {
+impl LogBytes {
     fn after(sum: u32) -> Self {
         Self { bytes: Vec::new(), sum }.record(frames::KIND_SUM, Vec::new())
     }
@@ -53,8 +53,8 @@ fn keys(files: &[(u64, &[u8])], applied: u64) -> Result<Vec<u8>, FileError> {
 
 #[test]
 fn a_later_entry_replaces_those_from_its_index_on() {
-    let first = Log::after(0).put(1, "a").put(2, "b").put(3, "c").put(4, "d");
-    let second = Log::after(first.sum).put(3, "e");
+    let first = LogBytes::after(0).put(1, "a").put(2, "b").put(3, "c").put(4, "d");
+    let second = LogBytes::after(first.sum).put(3, "e");
     let files = [(0, &first.bytes[..]), (5, &second.bytes[..])];
     assert_eq!(keys(&files, 1).unwrap(), b"be");
     assert_eq!(keys(&files, 3).unwrap(), b"");
@@ -62,22 +62,22 @@ fn a_later_entry_replaces_those_from_its_index_on() {
 
 #[test]
 fn only_the_last_file_may_have_a_torn_end() {
-    let log = Log::after(0).put(1, "a").put(2, "b");
+    let log = LogBytes::after(0).put(1, "a").put(2, "b");
     let size = log.bytes.len();
     let mut zeroed = log.bytes.clone();
     zeroed[size - 1_100..].fill(0);
     for torn in [&log.bytes[..size - 9], &zeroed] {
         assert_eq!(keys(&[(0, torn)], 0).unwrap(), b"a");
-        let read = keys(&[(0, torn), (3, &Log::after(log.sum).bytes)], 0);
+        let read = keys(&[(0, torn), (3, &LogBytes::after(log.sum).bytes)], 0);
         assert!(matches!(read, Err(FileError::LogDamaged { .. })), "{read:?}");
     }
 }
 
 #[test]
 fn missing_entries_are_refused() {
-    let skipping = Log::after(0).put(1, "a").put(3, "c");
+    let skipping = LogBytes::after(0).put(1, "a").put(3, "c");
     let commit = HardState { commit: 9 }.encode_to_vec();
-    let with_snapshot = Log::after(0).put(1, "a").record(KIND_STATE, commit);
+    let with_snapshot = LogBytes::after(0).put(1, "a").record(KIND_STATE, commit);
     for files in [&[(0, &skipping.bytes[..])][..], &[(0, &with_snapshot.bytes)], &[(3, &[])], &[]] {
         let read = keys(files, 1);
         assert!(matches!(read, Err(FileError::LogGap { missing: 2, .. })), "{read:?}");
@@ -88,16 +88,16 @@ fn missing_entries_are_refused() {
 
 #[test]
 fn damage_never_yields_other_requests() {
-    let log = Log::after(0).put(1, "a").put(2, "b").put(3, "c");
+    let log = LogBytes::after(0).put(1, "a").put(2, "b").put(3, "c");
     let mut random = SplitMix64::new(1);
     let mut refused = 0;
     for round in 0..600 {
         let mut bytes = log.bytes.clone();
         // The headers of the first records, and then any byte.
-        let place = if round < 100 { round } else { random.draw() as usize % bytes.len() };
-        bytes[place] ^= 1 << (random.draw() % 8);
+        let offset = if round < 100 { round } else { random.draw() as usize % bytes.len() };
+        bytes[offset] ^= 1 << (random.draw() % 8);
         match keys(&[(0, &bytes)], 0) {
-            Ok(keys) => assert!(b"abc".starts_with(&keys), "{keys:?} after damage at {place}"),
+            Ok(keys) => assert!(b"abc".starts_with(&keys), "{keys:?} after damage at {offset}"),
             Err(_) => refused += 1,
         }
     }

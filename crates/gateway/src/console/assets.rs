@@ -10,13 +10,13 @@ use http::{HeaderName, StatusCode};
 
 use super::Console;
 use super::guard::POLICY;
-use super::visitor::Admission;
+use super::visitor::GuardVerdict;
 
 /// Serves the page. It may load images from the other members: when this member is lost, it finds
 /// a console that works by loading its icon.
 pub(super) async fn page(
     State(console): State<Arc<Console>>,
-    Extension(admission): Extension<Admission>,
+    Extension(admission): Extension<GuardVerdict>,
 ) -> Response {
     let mut policy = POLICY.to_owned();
     if admission.visitor.is_some() {

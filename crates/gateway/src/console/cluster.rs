@@ -11,7 +11,7 @@ use quorate_kv_api::AuthQuery;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Context;
+use super::ConsoleContext;
 use super::failure::Failure;
 use super::wire::{self, Id};
 use crate::login::require;
@@ -59,7 +59,7 @@ fn member(health: &MemberHealth, consensus: &Consensus, resources: &[MemberResou
         Member { is_learner: true, .. } => "learner",
         _ => "follower",
     };
-    // What a silent member has last told is outdated.
+    // What a silent member has last reported is outdated.
     let used = resources.iter().find(|used| health.is_alive && Some(used.member) == id);
     json!({
         "id": wire::id(member.id),
@@ -149,7 +149,7 @@ pub(super) enum Change {
 
 /// Changes the members or the leader, with the checks of the services `Cluster` and `Maintenance`.
 pub(super) async fn change(
-    gateway: &Context,
+    gateway: &ConsoleContext,
     client: &Client,
     change: Change,
 ) -> Result<Value, Failure> {

@@ -12,8 +12,8 @@ use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::Console;
 use super::failure::Failure;
-use crate::browsers::{self, Browsers};
-use crate::settings::{Encrypted, Loopback};
+use crate::browsers::{self, BrowserPolicy};
+use crate::settings::{LocalMarker, TlsMarker};
 
 /// Refuses the requests that the console does not serve, and identifies the visitor of the others.
 pub(super) async fn admit(
@@ -63,7 +63,7 @@ fn is_local(request: &Request) -> bool {
     let extensions = request.extensions();
     // The server of an application can report the address in this way.
     let peer = extensions.get::<ConnectInfo<SocketAddr>>();
-    let is_loopback = extensions.get::<Loopback>().is_some()
+    let is_loopback = extensions.get::<LocalMarker>().is_some()
         || peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
     let proxy_headers = [FORWARDED.as_str(), "x-forwarded-for", "x-real-ip"];
     is_loopback && !proxy_headers.iter().any(|name| request.headers().contains_key(*name))
@@ -71,9 +71,9 @@ fn is_local(request: &Request) -> bool {
 
 /// Refuses a domain name that another site may have pointed at this member (DNS rebinding). Such a
 /// site has no session cookie, and no certificate that matches.
-fn is_host_accepted(browsers: &Browsers, request: &Request, has_users: bool) -> bool {
+fn is_host_accepted(browsers: &BrowserPolicy, request: &Request, has_users: bool) -> bool {
     let host = browsers::host(request);
-    if request.extensions().get::<Encrypted>().is_some() {
+    if request.extensions().get::<TlsMarker>().is_some() {
         return true;
     }
     if !browsers.hosts.is_empty() {

@@ -16,14 +16,14 @@ use super::wire::{self, Binary, Id};
 use crate::services::queue::below;
 
 #[derive(Deserialize)]
-pub(super) struct Watching {
+pub(super) struct WatchParams {
     prefix: Binary,
     /// The `next` of the previous response; 0 to get the next revision at once.
     from: i64,
 }
 
 /// Waits for events, and returns the newest of them and the number of the others.
-pub(super) async fn watch(client: &Client, watching: Watching) -> Result<Value, Failure> {
+pub(super) async fn watch(client: &Client, watching: WatchParams) -> Result<Value, Failure> {
     let watch = Watch::prefix(watching.prefix.0);
     if watching.from <= 0 {
         let next = client.watch(watch).await?.next_revision();
@@ -120,17 +120,17 @@ pub(super) async fn queues(client: &Client, search: QueueSearch) -> Result<Value
     let mut queues = Vec::new();
     for name in names.iter().take(QUEUES_MAX) {
         let oldest = Range::prefix(below(name)).sort(SortTarget::Create, SortOrder::Ascend);
-        let found = client.range(oldest.limit(PLACES_MAX)).await?;
+        let found = client.range(oldest.limit(ENTRIES_MAX)).await?;
         if !found.kvs.is_empty() {
-            let places: Value = found.kvs.iter().map(describe_place).collect();
+            let entries: Value = found.kvs.iter().map(describe_entry).collect();
             let name = wire::binary(name);
-            queues.push(json!({ "name": name, "count": found.count, "places": places }));
+            queues.push(json!({ "name": name, "count": found.count, "places": entries }));
         }
     }
     Ok(json!({ "queues": queues, "isComplete": is_complete && names.len() <= QUEUES_MAX }))
 }
 
-fn describe_place(kv: &KeyValue) -> Value {
+fn describe_entry(kv: &KeyValue) -> Value {
     json!({
         "key": wire::binary(&kv.key),
         "value": wire::excerpt(&kv.value, EXCERPT_SIZE_MAX),
@@ -139,8 +139,8 @@ fn describe_place(kv: &KeyValue) -> Value {
     })
 }
 
-/// Returns the name of the queue in which a key of a lease is a place. A session that takes a place
-/// again appends `-NUMBER` to the key.
+/// Returns the name of the queue in which a key of a lease is an entry. A session that takes an
+/// entry again appends `-NUMBER` to the key.
 fn queue_name(key: &Bytes, lease: i64) -> Option<Bytes> {
     let slash = key.iter().rposition(|byte| *byte == b'/')?;
     let sign = if lease < 0 { "-" } else { "" };
@@ -193,9 +193,9 @@ const LEASE_KEYS_MAX: usize = 5;
 /// Each lease costs a read, and the page repeats the search every few seconds.
 const SEARCHED_LEASES_MAX: usize = 2000;
 
-/// The queues of one page, and the places that are shown of each.
+/// The queues of one page, and the entries that are shown of each.
 const QUEUES_MAX: usize = 50;
-const PLACES_MAX: i64 = 10;
+const ENTRIES_MAX: i64 = 10;
 
 /// The concurrent reads of leases, which share a round trip to the quorum.
 const READS_MAX: usize = 64;

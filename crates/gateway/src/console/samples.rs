@@ -14,12 +14,12 @@ use tracing::warn;
 
 /// The latest samples. A thread adds to them until this is dropped.
 pub(super) struct Samples {
-    ring: Arc<Ring>,
+    ring: Arc<SampleRing>,
     _running: Sender<()>,
 }
 
 /// The samples with the end of their interval, the oldest first.
-type Ring = Mutex<VecDeque<(Instant, Sample)>>;
+type SampleRing = Mutex<VecDeque<(Instant, Sample)>>;
 
 /// One interval. Rates are per second. Durations are in seconds, and `None` if none was measured.
 #[derive(Clone, Copy, Serialize)]
@@ -38,7 +38,7 @@ struct Sample {
 
 impl Samples {
     pub(super) fn start(operator: Operator) -> Self {
-        let ring = Arc::<Ring>::default();
+        let ring = Arc::<SampleRing>::default();
         let (running, ended) = mpsc::channel();
         let filled = ring.clone();
         // A thread, because a router for the application's server is built outside any runtime.
@@ -61,7 +61,7 @@ impl Samples {
     }
 }
 
-fn collect(operator: &Operator, ring: &Ring, ended: &Receiver<()>) {
+fn collect(operator: &Operator, ring: &SampleRing, ended: &Receiver<()>) {
     let mut before = operator.metrics();
     let mut begun = Instant::now();
     while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {

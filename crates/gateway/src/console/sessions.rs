@@ -9,20 +9,20 @@ use sha2::{Digest as _, Sha256};
 
 /// The open sessions, by the hash of their secret.
 #[derive(Default)]
-pub(super) struct Sessions(Mutex<HashMap<[u8; 32], Session>>);
+pub(super) struct LoginSessions(Mutex<HashMap<[u8; 32], LoginSession>>);
 
-struct Session {
+struct LoginSession {
     credentials: Credentials,
     opened: Instant,
     used: Instant,
 }
 
-impl Sessions {
+impl LoginSessions {
     /// Opens a session. At a limit, it ends the one that was unused for the longest time.
     pub(super) fn open(&self, secret: &str, credentials: Credentials, now: Instant) {
         let mut sessions = self.0.lock();
         sessions.retain(|_, session| session.is_open(now));
-        let is_own = |session: &Session| session.credentials.user == credentials.user;
+        let is_own = |session: &LoginSession| session.credentials.user == credentials.user;
         let has_many = sessions.values().filter(|it| is_own(it)).count() >= SESSIONS_OF_USER_MAX;
         if has_many || sessions.len() >= SESSIONS_MAX {
             let candidates = sessions.iter().filter(|(_, it)| !has_many || is_own(it));
@@ -30,7 +30,7 @@ impl Sessions {
                 sessions.remove(&oldest);
             }
         }
-        sessions.insert(hash(secret), Session { credentials, opened: now, used: now });
+        sessions.insert(hash(secret), LoginSession { credentials, opened: now, used: now });
     }
 
     /// Returns the credentials of an open session, and restarts its idle time.
@@ -46,7 +46,7 @@ impl Sessions {
     }
 }
 
-impl Session {
+impl LoginSession {
     fn is_open(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.used) < IDLE_MAX
             && now.saturating_duration_since(self.opened) < AGE_MAX
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn sessions_end_when_they_are_idle_or_old() {
-        let sessions = Sessions::default();
+        let sessions = LoginSessions::default();
         let start = Instant::now();
         sessions.open("idle", user("a"), start);
         sessions.open("busy", user("a"), start);
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn many_logins_end_only_the_sessions_of_their_user() {
-        let sessions = Sessions::default();
+        let sessions = LoginSessions::default();
         let now = Instant::now();
         sessions.open("first", user("root"), now);
         for number in 0..2 * SESSIONS_MAX {

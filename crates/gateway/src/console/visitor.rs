@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::{Console, wire};
-use crate::settings::Encrypted;
+use crate::settings::TlsMarker;
 
 /// What the guard has found out about a request.
 #[derive(Clone)]
-pub(super) struct Admission {
+pub(super) struct GuardVerdict {
     /// Whether authentication is enabled.
     pub(super) has_users: bool,
     /// `None` if the browser has to log in.
@@ -43,7 +43,7 @@ pub(super) struct Login {
     password: String,
 }
 
-impl Admission {
+impl GuardVerdict {
     pub(super) fn of(request: &Parts) -> &Self {
         request.extensions.get().expect("the guard has admitted the request")
     }
@@ -51,14 +51,14 @@ impl Admission {
 
 impl Console {
     /// Finds the session of a request. It ends when its user is deleted or gets a new password.
-    pub(super) fn identify(&self, headers: &HeaderMap) -> Admission {
+    pub(super) fn identify(&self, headers: &HeaderMap) -> GuardVerdict {
         let operator = &self.gateway.operator;
         let state = operator.logins().state();
         let realm = state.realm(Api::V3);
         if !realm.is_enabled() {
             let client = operator.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
             let visitor = Visitor { client, user: None, readable: None };
-            return Admission { has_users: false, visitor: Some(visitor) };
+            return GuardVerdict { has_users: false, visitor: Some(visitor) };
         }
         let session = self.secret(headers).and_then(|it| self.sessions.resume(it, Instant::now()));
         let visitor = session.and_then(|credentials| {
@@ -69,11 +69,11 @@ impl Console {
                 client: operator.narrowed(Constraint::Client(credentials)),
             })
         });
-        Admission { has_users: true, visitor }
+        GuardVerdict { has_users: true, visitor }
     }
 
     /// Describes the visitor and the member. The pages repeat this call to notice a lost member.
-    pub(super) async fn session(&self, admission: &Admission) -> Result<Value, Failure> {
+    pub(super) async fn session(&self, admission: &GuardVerdict) -> Result<Value, Failure> {
         let Some(visitor) = &admission.visitor else { return Ok(Value::Null) };
         let operator = &self.gateway.operator;
         let status = operator.status().await?;
@@ -111,7 +111,7 @@ impl Console {
     fn set_cookie(&self, request: &Parts, secret: &str, expiry: &str) -> Response {
         // The origin shows the encryption of a proxy, or of the application's own server.
         let origin = request.headers.get(ORIGIN);
-        let is_encrypted = request.extensions.get::<Encrypted>().is_some()
+        let is_encrypted = request.extensions.get::<TlsMarker>().is_some()
             || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
         let secure = if is_encrypted { "; Secure" } else { "" };
         let name = self.cookie_name();

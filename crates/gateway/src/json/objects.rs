@@ -6,14 +6,14 @@ use http_body_util::BodyExt as _;
 use tonic::Status;
 
 /// The objects of a body. Each byte is examined once, however the body is divided.
-pub(super) struct Objects {
+pub(super) struct JsonObjects {
     body: Body,
     /// Received, and not examined yet.
     rest: Bytes,
     size_max: usize,
 }
 
-impl Objects {
+impl JsonObjects {
     pub(super) fn new(body: Body, size_max: usize) -> Self {
         Self { body, rest: Bytes::new(), size_max }
     }
@@ -21,7 +21,7 @@ impl Objects {
     /// Returns the text of the next object, which may be malformed; `None` at the end of the body.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
         let mut text = Vec::new();
-        let mut nesting = Nesting::default();
+        let mut nesting = JsonDepth::default();
         loop {
             if text.is_empty() {
                 self.rest.advance(self.rest.len() - self.rest.trim_ascii_start().len());
@@ -48,13 +48,13 @@ pub(super) fn too_large() -> Status {
 }
 
 #[derive(Default)]
-struct Nesting {
+struct JsonDepth {
     depth: usize,
     is_in_string: bool,
     is_escaped: bool,
 }
 
-impl Nesting {
+impl JsonDepth {
     /// Takes the next byte, and returns whether no object is open after it.
     fn ends_with(&mut self, byte: u8) -> bool {
         match byte {
@@ -80,7 +80,7 @@ mod tests {
         let text = br#" {"a":{"b":"}\"\\"}}  {} {"too long to be accepted":1}"#;
         for size in 1..text.len() {
             let body = Body::from_stream(stream::iter(text.chunks(size).map(Ok::<_, Status>)));
-            let mut objects = Objects::new(body, 20);
+            let mut objects = JsonObjects::new(body, 20);
             let mut next = || objects.next().now_or_never().unwrap();
             assert_eq!(next().unwrap().unwrap(), br#"{"a":{"b":"}\"\\"}}"#);
             assert_eq!(next().unwrap().unwrap(), b"{}");

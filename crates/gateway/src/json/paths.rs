@@ -2,8 +2,8 @@
 
 /// Returns the method for a path below `/v3/`, as `package.Service/Method`.
 pub(super) fn method(path: &str) -> Option<&'static str> {
-    let place = PATHS.binary_search_by_key(&path, |(known, _)| known).ok()?;
-    Some(PATHS[place].1)
+    let index = PATHS.binary_search_by_key(&path, |(known, _)| known).ok()?;
+    Some(PATHS[index].1)
 }
 
 /// Sorted by path.

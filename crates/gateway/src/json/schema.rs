@@ -9,12 +9,12 @@ use crate::proto::DESCRIPTIONS;
 
 /// A method that can be called with JSON.
 #[derive(Clone)]
-pub(super) struct Call {
+pub(super) struct JsonMethod {
     name: &'static str,
     method: MethodDescriptor,
 }
 
-impl Call {
+impl JsonMethod {
     /// Returns the method with a name from the table of paths.
     pub(super) fn named(name: &'static str) -> Self {
         let (service, method) = name.split_once('/').expect("the table has names of this form");

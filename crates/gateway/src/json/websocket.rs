@@ -13,12 +13,12 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use tokio::sync::mpsc;
 
-use super::Json;
-use super::schema::Call;
+use super::JsonHandler;
+use super::schema::JsonMethod;
 use crate::settings::ConnectionPermit;
 
 /// Accepts a request for a WebSocket.
-pub(super) async fn upgrade(json: Json, call: Call, request: Request) -> Response {
+pub(super) async fn upgrade(json: JsonHandler, call: JsonMethod, request: Request) -> Response {
     let (mut head, _) = request.into_parts();
     if let Some(token) = offered_token(&head.headers) {
         head.headers.insert(AUTHORIZATION, token);
@@ -41,7 +41,7 @@ fn offered_token(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Runs the call until it ends or the client disconnects.
-async fn relay(json: Json, call: Call, head: Parts, socket: WebSocket) {
+async fn relay(json: JsonHandler, call: JsonMethod, head: Parts, socket: WebSocket) {
     let _permit = head.extensions.get::<ConnectionPermit>().cloned();
     let (mut outgoing, mut incoming) = socket.split();
     let Ok(first) = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, incoming.next()).await else {

@@ -12,17 +12,17 @@ pub(crate) struct CommonName(pub(crate) Arc<str>);
 
 /// The logins of one connection, which take turns.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Attempts(pub(super) Arc<Mutex<History>>);
+pub(crate) struct LoginQueue(pub(super) Arc<Mutex<LoginHistory>>);
 
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(super) struct LoginHistory {
     failures: Vec<Instant>,
     /// The hash of the last accepted `Authorization` header. Clients of the v2 API send their
     /// password with each request.
     pub(super) accepted: Option<(Secret, Credentials)>,
 }
 
-impl History {
+impl LoginHistory {
     /// Counts an attempt as failed until [`Self::succeed`], so that cancelling it does not hide it.
     /// Returns whether it may be made.
     pub(super) fn begin(&mut self, now: Instant) -> bool {
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn failures_count_for_a_minute_and_a_success_clears_none() {
-        let mut history = History::default();
+        let mut history = LoginHistory::default();
         let now = Instant::now();
         for _ in 0..FAILURES_MAX {
             assert!(history.begin(now));

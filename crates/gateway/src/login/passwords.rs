@@ -9,11 +9,11 @@ use tonic::Status;
 use tracing::warn;
 
 use super::Authenticator;
-use super::attempts::History;
+use super::attempts::LoginHistory;
 use crate::refusal;
 
 /// A password was right.
-pub(super) struct Verified {
+pub(super) struct PasswordProof {
     /// The auth revision of the hash that it was compared with.
     pub(super) revision: u64,
     pub(super) has_quorum: bool,
@@ -32,8 +32,8 @@ impl Authenticator {
         api: Api,
         name: &str,
         password: String,
-        history: &mut History,
-    ) -> Result<Verified, Status> {
+        history: &mut LoginHistory,
+    ) -> Result<PasswordProof, Status> {
         let has_quorum = self.operator.catch_up().await.map_err(refusal::status)?.is_current;
         let logins = self.operator.logins();
         let state = logins.state();
@@ -53,7 +53,7 @@ impl Authenticator {
             history.succeed();
             let revision = realm.revision();
             logins.record(Credentials::password(api, name, revision), AuditOutcome::LoggedIn);
-            return Ok(Verified { revision, has_quorum });
+            return Ok(PasswordProof { revision, has_quorum });
         }
         // An unknown name may be a password that was typed into the wrong field.
         let user = realm.user(name).map_or("", |_| name);

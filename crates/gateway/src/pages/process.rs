@@ -41,9 +41,9 @@ fn number_after(text: &str, name: &str) -> Option<f64> {
 
 /// Returns a time of the process in seconds, by the index of its field after the process name,
 /// which may contain spaces.
-fn ticks(stat: &str, place: usize) -> Option<f64> {
+fn ticks(stat: &str, index: usize) -> Option<f64> {
     let (_, rest) = stat.rsplit_once(')')?;
-    let ticks: f64 = rest.split_whitespace().nth(place)?.parse().ok()?;
+    let ticks: f64 = rest.split_whitespace().nth(index)?.parse().ok()?;
     Some(ticks / TICKS_PER_SECOND)
 }
 

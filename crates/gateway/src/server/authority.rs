@@ -18,24 +18,24 @@ use http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use super::frames::{HEAD_SIZE, HEADERS, Head, PREFACE};
+use super::frames::{FrameHead, HEAD_SIZE, HEADERS, PREFACE};
 
 /// A connection with the authorities of its requests corrected.
-pub(crate) struct Repaired<Io> {
+pub(crate) struct AuthorityFilter<Io> {
     io: Io,
     /// The received bytes that have not been returned yet.
     held: Vec<u8>,
     /// The number of these bytes that can be returned.
     ready: usize,
-    stage: Stage,
+    stage: FilterStage,
     /// Whether a request was repaired. Its client sends the value again when it leaves the table.
     has_repaired: bool,
     /// The deadline for the client to show which protocol it speaks.
-    patience: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum FilterStage {
     /// The protocol is not known yet.
     Preface,
     /// HTTP/2 frames are examined.
@@ -44,35 +44,35 @@ enum Stage {
     Through,
 }
 
-impl<Io> Repaired<Io> {
-    /// Wraps a connection. The client must show within `patience` which protocol it speaks.
-    pub(crate) fn new(io: Io, patience: Duration) -> Self {
-        let patience = Some(Box::pin(tokio::time::sleep(patience)));
+impl<Io> AuthorityFilter<Io> {
+    /// Wraps a connection. The client must show within `deadline` which protocol it speaks.
+    pub(crate) fn new(io: Io, deadline: Duration) -> Self {
+        let deadline = Some(Box::pin(tokio::time::sleep(deadline)));
         Self {
             io,
             held: Vec::new(),
             ready: 0,
-            stage: Stage::Preface,
+            stage: FilterStage::Preface,
             has_repaired: false,
-            patience,
+            deadline,
         }
     }
 
     /// Parses the held bytes and updates how many of them can be returned.
     fn look(&mut self) {
-        if self.stage == Stage::Preface {
+        if self.stage == FilterStage::Preface {
             let known = self.held.len().min(PREFACE.len());
             if self.held[..known] != PREFACE[..known] {
-                self.stage = Stage::Through;
+                self.stage = FilterStage::Through;
             } else if known == PREFACE.len() {
-                self.stage = Stage::Frames;
+                self.stage = FilterStage::Frames;
                 self.ready = known;
             }
         }
-        while self.stage == Stage::Frames {
-            let Some(head) = Head::read(&self.held[self.ready..]) else { return };
+        while self.stage == FilterStage::Frames {
+            let Some(head) = FrameHead::read(&self.held[self.ready..]) else { return };
             if head.size > FRAME_SIZE_MAX {
-                self.stage = Stage::Through;
+                self.stage = FilterStage::Through;
             } else if self.held.len() < self.ready + HEAD_SIZE + head.size {
                 return;
             } else if head.kind == HEADERS {
@@ -81,13 +81,13 @@ impl<Io> Repaired<Io> {
                 self.ready += HEAD_SIZE + head.size;
             }
         }
-        if self.stage == Stage::Through {
+        if self.stage == FilterStage::Through {
             self.ready = self.held.len();
         }
     }
 
     /// Repairs and releases the next frame, which is complete and starts a request.
-    fn repair(&mut self, Head { mut size, flags, .. }: Head) {
+    fn repair(&mut self, FrameHead { mut size, flags, .. }: FrameHead) {
         let start = self.ready + HEAD_SIZE;
         if let Some(value) = invalid_authority(&self.held[start..start + size], flags) {
             size = size + REPLACEMENT.len() - value.len();
@@ -95,7 +95,7 @@ impl<Io> Repaired<Io> {
             self.held[self.ready..][..3].copy_from_slice(&(size as u32).to_be_bytes()[1..]);
             self.has_repaired = true;
         } else if !self.has_repaired {
-            self.stage = Stage::Through;
+            self.stage = FilterStage::Through;
         }
         self.ready = start + size;
     }
@@ -104,7 +104,7 @@ impl<Io> Repaired<Io> {
 /// Returns the position of the encoded authority in the payload of a frame, if it is invalid.
 fn invalid_authority(payload: &[u8], flags: u8) -> Option<Range<usize>> {
     let position = usize::from(flags & PADDED != 0) + 5 * usize::from(flags & PRIORITY != 0);
-    let mut fields = Fields { payload, position };
+    let mut fields = HpackReader { payload, position };
     loop {
         let (prefix_bits, has_value) = match payload.get(fields.position)? {
             0x80.. => (7, false), // an entry of the table
@@ -127,12 +127,12 @@ fn invalid_authority(payload: &[u8], flags: u8) -> Option<Range<usize>> {
 }
 
 /// Reads the primitives of HPACK; `None` stands for malformed or incomplete ones.
-struct Fields<'a> {
+struct HpackReader<'a> {
     payload: &'a [u8],
     position: usize,
 }
 
-impl Fields<'_> {
+impl HpackReader<'_> {
     fn take(&mut self, size: usize) -> Option<&[u8]> {
         self.position += size;
         self.payload.get(self.position - size..self.position)
@@ -167,7 +167,7 @@ impl Fields<'_> {
     }
 }
 
-impl<Io: AsyncRead + Unpin> AsyncRead for Repaired<Io> {
+impl<Io: AsyncRead + Unpin> AsyncRead for AuthorityFilter<Io> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -175,14 +175,14 @@ impl<Io: AsyncRead + Unpin> AsyncRead for Repaired<Io> {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         while this.ready == 0 {
-            if this.stage == Stage::Through {
+            if this.stage == FilterStage::Through {
                 return Pin::new(&mut this.io).poll_read(context, buffer);
             }
-            if this.stage != Stage::Preface {
-                this.patience = None;
+            if this.stage != FilterStage::Preface {
+                this.deadline = None;
             }
             let is_over =
-                this.patience.as_mut().is_some_and(|it| it.as_mut().poll(context).is_ready());
+                this.deadline.as_mut().is_some_and(|it| it.as_mut().poll(context).is_ready());
             if is_over {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -191,7 +191,7 @@ impl<Io: AsyncRead + Unpin> AsyncRead for Repaired<Io> {
             ready!(Pin::new(&mut this.io).poll_read(context, &mut piece))?;
             if piece.filled().is_empty() {
                 // The held bytes are the last ones.
-                this.stage = Stage::Through;
+                this.stage = FilterStage::Through;
             }
             this.held.extend_from_slice(piece.filled());
             this.look();
@@ -204,7 +204,7 @@ impl<Io: AsyncRead + Unpin> AsyncRead for Repaired<Io> {
     }
 }
 
-impl<Io: AsyncWrite + Unpin> AsyncWrite for Repaired<Io> {
+impl<Io: AsyncWrite + Unpin> AsyncWrite for AuthorityFilter<Io> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -246,7 +246,8 @@ mod tests {
         for size in [1, 7, sent.len()] {
             let mut read = Vec::new();
             let reading = async {
-                let mut pieces = Repaired::new(Pieces { sent, size }, Duration::from_secs(3_600));
+                let mut pieces =
+                    AuthorityFilter::new(Pieces { sent, size }, Duration::from_secs(3_600));
                 pieces.read_to_end(&mut read).await
             };
             runtime.block_on(reading).expect("nothing fails");

@@ -16,18 +16,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tower::Service as _;
 use tracing::debug;
 
-use crate::calls::{self, Closing};
-use crate::login::attempts::Attempts;
-use crate::server::authority::Repaired;
-use crate::server::inline::{Calls, Executor};
+use crate::calls::{self, ShutdownSignal};
+use crate::login::attempts::LoginQueue;
+use crate::server::authority::AuthorityFilter;
+use crate::server::inline::{InlineCalls, InlineExecutor};
 use crate::server::pings::PingLimit;
-use crate::server::tls::Secured;
+use crate::server::tls::TlsStream;
 use crate::services::Services;
-use crate::settings::{ClientLimits, ConnectionPermit, Encrypted, Loopback, WatchPermits};
+use crate::settings::{ClientLimits, ConnectionPermit, LocalMarker, TlsMarker, WatchPermits};
 
 /// The services offered at an address.
 #[derive(Clone)]
-pub(crate) struct Offered {
+pub(crate) struct OfferedServices {
     /// All services, as a router.
     pub(crate) http: Router,
     /// The gRPC services, called without routing.
@@ -43,25 +43,25 @@ pub(crate) struct Offered {
 /// server shuts down.
 pub(crate) async fn serve(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    tls: Option<Secured>,
-    loopback: Option<Loopback>,
+    tls: Option<TlsStream>,
+    loopback: Option<LocalMarker>,
     permit: ConnectionPermit,
-    offered: Offered,
+    offered: OfferedServices,
     limits: ClientLimits,
-    closing: Closing,
+    closing: ShutdownSignal,
 ) {
-    let executor = Executor::default();
-    let mut calls = Calls::new(&executor);
+    let executor = InlineExecutor::default();
+    let mut calls = InlineCalls::new(&executor);
     let builder = builder(&limits, executor);
-    let io = Repaired::new(io, limits.handshake_timeout);
+    let io = AuthorityFilter::new(io, limits.handshake_timeout);
     let io = TokioIo::new(PingLimit::new(io, offered.ping_interval_min));
-    let service = Requests {
+    let service = RequestHandler {
         offered,
-        places: WatchPermits::new(&limits),
+        permits: WatchPermits::new(&limits),
         permit,
         tls,
         loopback,
-        attempts: Attempts::default(),
+        attempts: LoginQueue::default(),
     };
     let served = async {
         let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
@@ -83,24 +83,24 @@ pub(crate) async fn serve(
 }
 
 /// Handles each request of a connection.
-struct Requests {
-    offered: Offered,
-    places: WatchPermits,
+struct RequestHandler {
+    offered: OfferedServices,
+    permits: WatchPermits,
     permit: ConnectionPermit,
-    tls: Option<Secured>,
-    loopback: Option<Loopback>,
-    attempts: Attempts,
+    tls: Option<TlsStream>,
+    loopback: Option<LocalMarker>,
+    attempts: LoginQueue,
 }
 
-impl Service<Request<Incoming>> for Requests {
+impl Service<Request<Incoming>> for RequestHandler {
     type Response = Response;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        request.extensions_mut().insert(self.places.clone());
+        request.extensions_mut().insert(self.permits.clone());
         request.extensions_mut().insert(self.attempts.clone());
-        if let Some(Secured { name: Some(name) }) = &self.tls {
+        if let Some(TlsStream { name: Some(name) }) = &self.tls {
             request.extensions_mut().insert(name.clone());
         }
         if let Some(services) = &self.offered.grpc
@@ -110,7 +110,7 @@ impl Service<Request<Incoming>> for Requests {
         }
         request.extensions_mut().insert(self.permit.clone());
         if self.tls.is_some() {
-            request.extensions_mut().insert(Encrypted);
+            request.extensions_mut().insert(TlsMarker);
         }
         if let Some(loopback) = self.loopback {
             request.extensions_mut().insert(loopback);
@@ -119,7 +119,7 @@ impl Service<Request<Incoming>> for Requests {
     }
 }
 
-fn builder(limits: &ClientLimits, executor: Executor) -> Builder<Executor> {
+fn builder(limits: &ClientLimits, executor: InlineExecutor) -> Builder<InlineExecutor> {
     let sends_pings = !limits.ping_interval.is_zero() && !limits.ping_timeout.is_zero();
     let mut builder = Builder::new(executor);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);

@@ -11,14 +11,14 @@ pub(super) const PING: u8 = 6;
 
 /// The head of a frame.
 #[derive(Clone, Copy)]
-pub(super) struct Head {
+pub(super) struct FrameHead {
     /// The size of the payload.
     pub(super) size: usize,
     pub(super) kind: u8,
     pub(super) flags: u8,
 }
 
-impl Head {
+impl FrameHead {
     /// Reads the head at the start of `bytes`, if it is complete.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let [a, b, c, kind, flags, ..] = *bytes.first_chunk::<HEAD_SIZE>()?;
@@ -28,20 +28,20 @@ impl Head {
 
 /// Finds the heads of frames in bytes that pass in pieces.
 #[derive(Default)]
-pub(super) struct Scanner {
+pub(super) struct FrameScanner {
     head: Vec<u8>,
     payload_left: usize,
 }
 
-impl Scanner {
-    pub(super) fn scan(&mut self, mut bytes: &[u8], mut found: impl FnMut(Head)) {
+impl FrameScanner {
+    pub(super) fn scan(&mut self, mut bytes: &[u8], mut found: impl FnMut(FrameHead)) {
         while !bytes.is_empty() {
             let skipped = self.payload_left.min(bytes.len());
             self.payload_left -= skipped;
             let end = bytes.len().min(skipped + HEAD_SIZE - self.head.len());
             self.head.extend_from_slice(&bytes[skipped..end]);
             bytes = &bytes[end..];
-            if let Some(head) = Head::read(&self.head) {
+            if let Some(head) = FrameHead::read(&self.head) {
                 self.head.clear();
                 self.payload_left = head.size;
                 found(head);

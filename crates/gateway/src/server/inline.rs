@@ -15,26 +15,26 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
-/// The executor of one connection. It collects new calls for [`Calls::run`].
+/// The executor of one connection. It collects new calls for [`InlineCalls::run`].
 #[derive(Clone, Default)]
-pub(super) struct Executor(Arc<Mutex<Vec<Call>>>);
+pub(super) struct InlineExecutor(Arc<Mutex<Vec<InlineCall>>>);
 
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for InlineExecutor {
     fn execute(&self, future: F) {
-        self.0.lock().push(Call { future: Some(Box::pin(future)), polls: 0 });
+        self.0.lock().push(InlineCall { future: Some(Box::pin(future)), polls: 0 });
     }
 }
 
 /// The calls that run in the task of a connection. Dropping them cancels them.
-pub(super) struct Calls {
-    new: Executor,
-    running: FuturesUnordered<Call>,
+pub(super) struct InlineCalls {
+    new: InlineExecutor,
+    running: FuturesUnordered<InlineCall>,
     /// When the last call ended that had delayed the others.
     delayed_at: Option<Instant>,
 }
 
-impl Calls {
-    pub(super) fn new(executor: &Executor) -> Self {
+impl InlineCalls {
+    pub(super) fn new(executor: &InlineExecutor) -> Self {
         Self { new: executor.clone(), running: FuturesUnordered::new(), delayed_at: None }
     }
 
@@ -69,19 +69,19 @@ impl Calls {
 }
 
 /// Calls refer to their executor, which must not keep them.
-impl Drop for Calls {
+impl Drop for InlineCalls {
     fn drop(&mut self) {
         let _cancelled = std::mem::take(&mut *self.new.0.lock());
     }
 }
 
 /// Completes when the call has ended or moved to a task, with the time of its last step.
-struct Call {
+struct InlineCall {
     future: Option<BoxFuture<'static, ()>>,
     polls: u32,
 }
 
-impl Future for Call {
+impl Future for InlineCall {
     type Output = Duration;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Duration> {
@@ -126,7 +126,7 @@ mod tests {
 
     /// Returns whether a call that waits `waits` times ends in a task of its own.
     async fn moves(waits: u32) -> bool {
-        let executor = Executor::default();
+        let executor = InlineExecutor::default();
         let mut task = None;
         let connection = async {
             let (sender, receiver) = oneshot::channel();
@@ -138,7 +138,7 @@ mod tests {
             });
             task = receiver.await.unwrap();
         };
-        Calls::new(&executor).run(pin!(connection)).await;
+        InlineCalls::new(&executor).run(pin!(connection)).await;
         task != try_id()
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::frames::{DATA, HEADERS, PING, PREFACE, Scanner};
+use super::frames::{DATA, FrameScanner, HEADERS, PING, PREFACE};
 
 /// A connection whose pings are counted.
 pub(super) struct PingLimit<Io> {
@@ -15,8 +15,8 @@ pub(super) struct PingLimit<Io> {
     /// 0 if there is no limit, or the connection is not HTTP/2.
     interval_min: Duration,
     preface_left: &'static [u8],
-    received: Scanner,
-    sent: Scanner,
+    received: FrameScanner,
+    sent: FrameScanner,
     last_ping: Option<Instant>,
     /// The early pings since the last response.
     strikes: u32,
@@ -28,8 +28,8 @@ impl<Io> PingLimit<Io> {
             io,
             interval_min,
             preface_left: PREFACE,
-            received: Scanner::default(),
-            sent: Scanner::default(),
+            received: FrameScanner::default(),
+            sent: FrameScanner::default(),
             last_ping: None,
             strikes: 0,
         }

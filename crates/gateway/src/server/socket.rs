@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::server::tls::Credentials;
+use crate::server::tls::LoadedTls;
 
 /// The reason why a gateway could not start.
 #[derive(Debug, Error)]
@@ -62,7 +62,7 @@ impl ListenError {
 pub(crate) struct Socket {
     pub(crate) listener: Listener,
     /// The certificates, if the connections are encrypted.
-    pub(crate) credentials: Option<Arc<Credentials>>,
+    pub(crate) credentials: Option<Arc<LoadedTls>>,
 }
 
 /// The listening socket.
@@ -78,7 +78,7 @@ pub(crate) struct SocketFile(PathBuf);
 
 impl Socket {
     /// Listens at a URL or at `HOST:PORT`. With port 0 the system chooses a port.
-    pub(crate) fn bind(url: &str, tls: Option<&Arc<Credentials>>) -> Result<Self, ListenError> {
+    pub(crate) fn bind(url: &str, tls: Option<&Arc<LoadedTls>>) -> Result<Self, ListenError> {
         let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
         let credentials = match (scheme, tls) {
             ("http" | "unix", _) => None,

@@ -129,12 +129,12 @@ fn wrong(file: &Path, error: impl std::fmt::Display) -> io::Error {
 }
 
 /// The certificates read last.
-pub(crate) struct Credentials {
+pub(crate) struct LoadedTls {
     tls: Tls,
     current: Mutex<(Vec<Option<SystemTime>>, TlsAcceptor)>,
 }
 
-impl Credentials {
+impl LoadedTls {
     pub(crate) fn read(tls: Tls) -> io::Result<Self> {
         let times = tls.times();
         let current = Mutex::new((times, tls.read()?));
@@ -160,27 +160,27 @@ impl Credentials {
     }
 
     /// Checks the names in the valid certificate of a client.
-    pub(crate) fn check_names(&self, connection: &ServerConnection) -> io::Result<Secured> {
+    pub(crate) fn check_names(&self, connection: &ServerConnection) -> io::Result<TlsStream> {
         let names = &self.tls.client_names;
         let Some([own, ..]) = connection.peer_certificates() else {
-            return Ok(Secured { name: None });
+            return Ok(TlsStream { name: None });
         };
         let own = Certificate::parse(own).map_err(|error| io::Error::other(error.to_string()))?;
         if names.is_empty() || names.iter().any(|name| own.names_host(name)) {
-            return Ok(Secured { name: own.common_name().map(|name| CommonName(name.into())) });
+            return Ok(TlsStream { name: own.common_name().map(|name| CommonName(name.into())) });
         }
         let subject = own.common_name().unwrap_or_default();
         Err(io::Error::other(format!("the certificate of {subject:?} must name one of {names:?}")))
     }
 }
 
-impl std::fmt::Debug for Credentials {
+impl std::fmt::Debug for LoadedTls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.tls.fmt(f)
     }
 }
 
 /// The result of a handshake.
-pub(crate) struct Secured {
+pub(crate) struct TlsStream {
     pub(crate) name: Option<CommonName>,
 }

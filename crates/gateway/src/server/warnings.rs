@@ -8,9 +8,9 @@ use tracing::{debug, warn};
 
 /// The time of the last warning. Further failures within a second are logged at `debug`.
 #[derive(Default)]
-pub(super) struct Warnings(Mutex<Option<Instant>>);
+pub(super) struct WarningThrottle(Mutex<Option<Instant>>);
 
-impl Warnings {
+impl WarningThrottle {
     pub(super) fn handshake_failed(&self, client: &str, error: &io::Error) {
         // Load balancers check a port by connecting and disconnecting.
         let is_probe =

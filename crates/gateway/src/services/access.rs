@@ -7,14 +7,14 @@ use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
 
-use crate::login::{Authenticator, Identified, require};
+use crate::login::{Authenticator, ClientLogin, require};
 use crate::refusal;
 use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
 
 /// The services' access to the member. Every gRPC or JSON call for data passes through
-/// [`Self::admit`]; requests of the v2 API are handled by [`V2`](crate::v2::V2).
+/// [`Self::admit`]; requests of the v2 API are handled by [`V2`](crate::v2::V2Handler).
 #[derive(Clone, Debug)]
-pub(crate) struct Access {
+pub(crate) struct MemberAccess {
     /// It has all rights, so a call uses it only after its own were checked.
     pub(super) operator: Operator,
     pub(super) authenticator: Arc<Authenticator>,
@@ -22,7 +22,7 @@ pub(crate) struct Access {
     pub(super) learners_max: usize,
 }
 
-impl Access {
+impl MemberAccess {
     pub(crate) fn new(
         operator: Operator,
         authenticator: Arc<Authenticator>,
@@ -36,14 +36,15 @@ impl Access {
     /// connection is unknown and each stream has its own limit.
     pub(crate) fn watch_settings(&self, extensions: &Extensions) -> WatchSettings {
         let of_connection = extensions.get::<WatchPermits>().cloned();
-        let WatchPermits(places) = of_connection.unwrap_or_else(|| WatchPermits::new(&self.limits));
-        WatchSettings { progress_interval: self.limits.progress_interval, places }
+        let WatchPermits(permits) =
+            of_connection.unwrap_or_else(|| WatchPermits::new(&self.limits));
+        WatchSettings { progress_interval: self.limits.progress_interval, permits }
     }
 
     /// Returns a handle with the rights of the caller, and the message of the request. Callers that
     /// are no valid user are refused here, before they can write to the log.
     pub(crate) async fn admit<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
-        let (Identified { client, is_valid }, message) = self.identify(request).await?;
+        let (ClientLogin { client, is_valid }, message) = self.identify(request).await?;
         if !is_valid {
             let permitted =
                 client.backend().query(Query::Auth(AuthQuery::MayInspect), client.timeout());
@@ -54,13 +55,16 @@ impl Access {
 
     /// Does the same for a call that only root may make.
     pub(crate) async fn admit_root<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
-        let (Identified { client, .. }, message) = self.identify(request).await?;
+        let (ClientLogin { client, .. }, message) = self.identify(request).await?;
         require(&client, AuthQuery::MayAdminister).await.map_err(refusal::status)?;
         Ok((client, message))
     }
 
     /// Identifies the caller without refusing it. Its handle refuses each request instead.
-    pub(crate) async fn identify<T>(&self, request: Request<T>) -> Result<(Identified, T), Status> {
+    pub(crate) async fn identify<T>(
+        &self,
+        request: Request<T>,
+    ) -> Result<(ClientLogin, T), Status> {
         let (metadata, connection, message) = request.into_parts();
         Ok((self.authenticator.identify(&metadata.into_headers(), &connection).await?, message))
     }

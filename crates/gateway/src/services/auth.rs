@@ -11,16 +11,16 @@ use tonic::{Request, Response, Status};
 
 use crate::proto::etcdserverpb::{self as pb, auth_server::Auth};
 use crate::refusal;
-use crate::services::access::{Access, header};
+use crate::services::access::{MemberAccess, header};
 
-type Answer<T> = Result<Response<T>, Status>;
+type AuthResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
-impl Auth for Access {
+impl Auth for MemberAccess {
     async fn authenticate(
         &self,
         request: Request<pb::AuthenticateRequest>,
-    ) -> Answer<pb::AuthenticateResponse> {
+    ) -> AuthResult<pb::AuthenticateResponse> {
         let (_, connection, request) = request.into_parts();
         let token = self.authenticator.log_in(request.name, request.password, &connection).await?;
         Ok(Response::new(pb::AuthenticateResponse {
@@ -32,7 +32,7 @@ impl Auth for Access {
     async fn auth_status(
         &self,
         request: Request<pb::AuthStatusRequest>,
-    ) -> Answer<pb::AuthStatusResponse> {
+    ) -> AuthResult<pb::AuthStatusResponse> {
         let (caller, _) = self.identify(request).await?;
         let (header, info) = query(&caller.client, AuthQuery::Status).await?;
         Ok(Response::new(pb::AuthStatusResponse {
@@ -45,7 +45,7 @@ impl Auth for Access {
     async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,
-    ) -> Answer<pb::AuthEnableResponse> {
+    ) -> AuthResult<pb::AuthEnableResponse> {
         let (client, _) = self.admit_root(request).await?;
         self.authenticator.check_root_can_log_in()?;
         let step = AuthStep::new(AuthAction::Enable);
@@ -55,7 +55,7 @@ impl Auth for Access {
     async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
-    ) -> Answer<pb::AuthDisableResponse> {
+    ) -> AuthResult<pb::AuthDisableResponse> {
         let (client, _) = self.admit(request).await?;
         let (mut header, info) = query(&client, AuthQuery::Status).await?;
         // The call also succeeds in a cluster that does not support users yet.
@@ -68,7 +68,7 @@ impl Auth for Access {
     async fn user_add(
         &self,
         request: Request<pb::AuthUserAddRequest>,
-    ) -> Answer<pb::AuthUserAddResponse> {
+    ) -> AuthResult<pb::AuthUserAddResponse> {
         let (client, request) = self.admit_root(request).await?;
         let mut step = AuthStep::new(AuthAction::AddUser).user(request.name);
         if !request.options.is_some_and(|options| options.no_password) {
@@ -80,7 +80,7 @@ impl Auth for Access {
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> Answer<pb::AuthUserChangePasswordResponse> {
+    ) -> AuthResult<pb::AuthUserChangePasswordResponse> {
         let (client, request) = self.admit_root(request).await?;
         // An unset variable in a script must neither open an account nor lock out root.
         if request.password.is_empty() && request.hashed_password.is_empty() {
@@ -96,7 +96,7 @@ impl Auth for Access {
     async fn user_delete(
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
-    ) -> Answer<pb::AuthUserDeleteResponse> {
+    ) -> AuthResult<pb::AuthUserDeleteResponse> {
         let (client, request) = self.admit_root(request).await?;
         let step = AuthStep::new(AuthAction::DeleteUser).user(request.name);
         Ok(Response::new(pb::AuthUserDeleteResponse { header: change(&client, step).await? }))
@@ -105,7 +105,7 @@ impl Auth for Access {
     async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> Answer<pb::AuthUserGrantRoleResponse> {
+    ) -> AuthResult<pb::AuthUserGrantRoleResponse> {
         let (client, request) = self.admit_root(request).await?;
         let step = AuthStep::new(AuthAction::GrantRole).user(request.user).role(request.role);
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header: change(&client, step).await? }))
@@ -114,7 +114,7 @@ impl Auth for Access {
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> Answer<pb::AuthUserRevokeRoleResponse> {
+    ) -> AuthResult<pb::AuthUserRevokeRoleResponse> {
         let (client, request) = self.admit_root(request).await?;
         let step = AuthStep::new(AuthAction::RevokeRole).user(request.name).role(request.role);
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header: change(&client, step).await? }))
@@ -123,7 +123,7 @@ impl Auth for Access {
     async fn user_get(
         &self,
         request: Request<pb::AuthUserGetRequest>,
-    ) -> Answer<pb::AuthUserGetResponse> {
+    ) -> AuthResult<pb::AuthUserGetResponse> {
         let (client, request) = self.admit(request).await?;
         let (header, info) = query(&client, AuthQuery::User(request.name)).await?;
         Ok(Response::new(pb::AuthUserGetResponse { header, roles: info.names }))
@@ -132,7 +132,7 @@ impl Auth for Access {
     async fn user_list(
         &self,
         request: Request<pb::AuthUserListRequest>,
-    ) -> Answer<pb::AuthUserListResponse> {
+    ) -> AuthResult<pb::AuthUserListResponse> {
         let (client, _) = self.admit(request).await?;
         let (header, info) = query(&client, AuthQuery::Users).await?;
         Ok(Response::new(pb::AuthUserListResponse { header, users: info.names }))
@@ -141,7 +141,7 @@ impl Auth for Access {
     async fn role_add(
         &self,
         request: Request<pb::AuthRoleAddRequest>,
-    ) -> Answer<pb::AuthRoleAddResponse> {
+    ) -> AuthResult<pb::AuthRoleAddResponse> {
         let (client, request) = self.admit_root(request).await?;
         let step = AuthStep::new(AuthAction::AddRole).role(request.name);
         Ok(Response::new(pb::AuthRoleAddResponse { header: change(&client, step).await? }))
@@ -150,7 +150,7 @@ impl Auth for Access {
     async fn role_delete(
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> Answer<pb::AuthRoleDeleteResponse> {
+    ) -> AuthResult<pb::AuthRoleDeleteResponse> {
         let (client, request) = self.admit_root(request).await?;
         let step = AuthStep::new(AuthAction::DeleteRole).role(request.role);
         Ok(Response::new(pb::AuthRoleDeleteResponse { header: change(&client, step).await? }))
@@ -159,7 +159,7 @@ impl Auth for Access {
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
+    ) -> AuthResult<pb::AuthRoleGrantPermissionResponse> {
         let (client, request) = self.admit_root(request).await?;
         let keys = request.perm.ok_or_else(|| refusal::auth(AuthError::PermissionMissing))?;
         let step = AuthStep::new(AuthAction::GrantPermission).role(request.name).permission(keys);
@@ -171,7 +171,7 @@ impl Auth for Access {
     async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
+    ) -> AuthResult<pb::AuthRoleRevokePermissionResponse> {
         let (client, request) = self.admit_root(request).await?;
         let keys = Permission { access: 0, key: request.key, range_end: request.range_end };
         let step = AuthStep::new(AuthAction::RevokePermission).role(request.role).permission(keys);
@@ -183,7 +183,7 @@ impl Auth for Access {
     async fn role_get(
         &self,
         request: Request<pb::AuthRoleGetRequest>,
-    ) -> Answer<pb::AuthRoleGetResponse> {
+    ) -> AuthResult<pb::AuthRoleGetResponse> {
         let (client, request) = self.admit(request).await?;
         let (header, info) = query(&client, AuthQuery::Role(request.role)).await?;
         Ok(Response::new(pb::AuthRoleGetResponse { header, perm: info.permissions }))
@@ -192,14 +192,14 @@ impl Auth for Access {
     async fn role_list(
         &self,
         request: Request<pb::AuthRoleListRequest>,
-    ) -> Answer<pb::AuthRoleListResponse> {
+    ) -> AuthResult<pb::AuthRoleListResponse> {
         let (client, _) = self.admit(request).await?;
         let (header, info) = query(&client, AuthQuery::Roles).await?;
         Ok(Response::new(pb::AuthRoleListResponse { header, roles: info.names }))
     }
 }
 
-impl Access {
+impl MemberAccess {
     /// Returns the hash of a password, or else the hash that a client has sent in base64.
     async fn password(&self, password: String, hashed: &str) -> Result<PasswordHash, Status> {
         if hashed.is_empty() || !password.is_empty() {

@@ -13,11 +13,11 @@ use crate::proto::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
-use crate::services::access::Access;
+use crate::services::access::MemberAccess;
 use crate::{publication, refusal, urls};
 
 #[tonic::async_trait]
-impl Cluster for Access {
+impl Cluster for MemberAccess {
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
@@ -37,7 +37,7 @@ impl Cluster for Access {
         let member = client.add_member(member).await.map_err(refusal::status)?;
         let all = client.members().await.map_err(refusal::status)?;
         let header = header(&all);
-        let member = Some(told(member));
+        let member = Some(etcd_fields(member));
         Ok(Response::new(MemberAddResponse { header, member, members: list(all) }))
     }
 
@@ -74,7 +74,7 @@ impl Cluster for Access {
         let is_current = known.is_current;
         let mut members = list(known.value);
         if members.is_empty() {
-            members = founders(&client).await?;
+            members = bootstrap_members(&client).await?;
         }
         let mut response = Response::new(MemberListResponse { header, members });
         if !is_current {
@@ -121,25 +121,25 @@ fn header(all: &MembersResponse) -> Option<ResponseHeader> {
 }
 
 fn list(all: MembersResponse) -> Vec<Member> {
-    all.members.into_iter().map(told).collect()
+    all.members.into_iter().map(etcd_fields).collect()
 }
 
 /// Returns only the fields that etcd has.
-fn told(member: Member) -> Member {
+fn etcd_fields(member: Member) -> Member {
     let Member { id, name, peer_urls, client_urls, is_learner, .. } = member;
     Member { id, name, peer_urls, client_urls, is_learner, ..Member::default() }
 }
 
 /// Returns the bootstrap members for the short time before the membership is recorded. Only their
 /// ids are known, and the name of the responding member.
-async fn founders(client: &Client) -> Result<Vec<Member>, Status> {
+async fn bootstrap_members(client: &Client) -> Result<Vec<Member>, Status> {
     let status = client.status().await.map_err(refusal::status)?;
     let consensus = status.consensus.map_err(|_| refusal::stopped())?;
-    let founder = |id: MemberId| {
+    let member = |id: MemberId| {
         let name = if id == status.member_id { status.name.clone() } else { String::new() };
         Member { id: id.get(), name, ..Member::default() }
     };
-    Ok(consensus.members.into_iter().map(founder).collect())
+    Ok(consensus.members.into_iter().map(member).collect())
 }
 
 /// Metadata of a response that is not confirmed by a quorum, because there is no leader.

@@ -14,19 +14,19 @@ use crate::proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use crate::services::access::{Access, header};
-use crate::services::queue::{Place, below, raw};
+use crate::services::access::{MemberAccess, header};
+use crate::services::queue::{CallEntry, below, raw};
 
 #[tonic::async_trait]
-impl Election for Access {
+impl Election for MemberAccess {
     async fn campaign(
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let (client, CampaignRequest { name, lease, value }) = self.admit(request).await?;
-        let place = Place::take(&self.operator, &client, &name, lease, value).await?;
-        let header = Some(place.served().await?);
-        let QueueKey { key, revision: rev, lease, .. } = place.keep();
+        let entry = CallEntry::take(&self.operator, &client, &name, lease, value).await?;
+        let header = Some(entry.served().await?);
+        let QueueKey { key, revision: rev, lease, .. } = entry.keep();
         let leader = Some(LeaderKey { name, key, rev, lease });
         Ok(Response::new(CampaignResponse { header, leader }))
     }

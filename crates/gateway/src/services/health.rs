@@ -14,10 +14,10 @@ use crate::refusal;
 
 /// Reports that the server is serving once the member's client addresses are published. The health
 /// of the member itself is reported by `/readyz`.
-pub(crate) struct Serving(pub(crate) Operator);
+pub(crate) struct HealthService(pub(crate) Operator);
 
 #[tonic::async_trait]
-impl Health for Serving {
+impl Health for HealthService {
     async fn check(
         &self,
         request: Request<HealthCheckRequest>,
@@ -43,15 +43,15 @@ impl Health for Serving {
             Ok(SERVING)
         });
         // The status does not change again until the server shuts down, which ends the stream.
-        let told = match is_last {
+        let received = match is_last {
             true => first.chain(stream::pending()).boxed(),
             false => first.chain(published).chain(stream::pending()).boxed(),
         };
-        Ok(Response::new(told))
+        Ok(Response::new(received))
     }
 }
 
-impl Serving {
+impl HealthService {
     fn check_now(
         &self,
         request: &Request<HealthCheckRequest>,

@@ -12,16 +12,16 @@ use tonic::{Request, Response, Status};
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::{PartialRange, RangePart};
 use crate::refusal;
-use crate::services::access::Access;
+use crate::services::access::MemberAccess;
 
 #[tonic::async_trait]
-impl Kv for Access {
+impl Kv for MemberAccess {
     async fn range(
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.range(request)).await
+        response(client.range(request)).await
     }
 
     type RangeStreamStream = BoxStream<'static, Result<RangePart, Status>>;
@@ -51,7 +51,7 @@ impl Kv for Access {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.put_with(request)).await
+        response(client.put_with(request)).await
     }
 
     async fn delete_range(
@@ -59,12 +59,12 @@ impl Kv for Access {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.delete_with(request)).await
+        response(client.delete_with(request)).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.txn_with(request)).await
+        response(client.txn_with(request)).await
     }
 
     async fn compact(
@@ -72,11 +72,11 @@ impl Kv for Access {
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.compact_with(request)).await
+        response(client.compact_with(request)).await
     }
 }
 
 /// Waits for a response and converts errors for etcd's clients.
-pub(crate) async fn answer<T: Unpin>(pending: Pending<T>) -> Result<Response<T>, Status> {
+pub(crate) async fn response<T: Unpin>(pending: Pending<T>) -> Result<Response<T>, Status> {
     pending.await.map(Response::new).map_err(refusal::status)
 }

@@ -13,17 +13,17 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::proto::etcdserverpb::LeaseLeasesRequest;
 use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::refusal;
-use crate::services::access::Access;
-use crate::services::kv::answer;
+use crate::services::access::MemberAccess;
+use crate::services::kv::response;
 
 #[tonic::async_trait]
-impl Lease for Access {
+impl Lease for MemberAccess {
     async fn lease_grant(
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.lease_grant_with(request)).await
+        response(client.lease_grant_with(request)).await
     }
 
     async fn lease_revoke(
@@ -31,7 +31,7 @@ impl Lease for Access {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.lease_revoke(request.id)).await
+        response(client.lease_revoke(request.id)).await
     }
 
     type LeaseKeepAliveStream = BoxStream<'static, Result<LeaseKeepAliveResponse, Status>>;
@@ -45,7 +45,7 @@ impl Lease for Access {
             let renewal = request.map(|request| client.lease_keep_alive(request.id));
             async move { renewal?.await.map_err(refusal::status) }
         });
-        // Renewals are answered in the order of the requests, and written to the log together.
+        // Renewals are served in the order of the requests, and written to the log together.
         Ok(Response::new(renewals.buffered(RENEWALS_MAX).boxed()))
     }
 
@@ -54,7 +54,7 @@ impl Lease for Access {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        answer(client.lease_time_to_live(request.id, request.keys)).await
+        response(client.lease_time_to_live(request.id, request.keys)).await
     }
 
     async fn lease_leases(

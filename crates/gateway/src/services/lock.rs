@@ -5,16 +5,16 @@ use tonic::{Request, Response, Status};
 
 use crate::proto::v3lockpb::lock_server::Lock;
 use crate::proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use crate::services::access::Access;
-use crate::services::queue::{Place, raw};
+use crate::services::access::MemberAccess;
+use crate::services::queue::{CallEntry, raw};
 
 #[tonic::async_trait]
-impl Lock for Access {
+impl Lock for MemberAccess {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (client, LockRequest { name, lease }) = self.admit(request).await?;
-        let place = Place::take(&self.operator, &client, &name, lease, Bytes::new()).await?;
-        let header = Some(place.served().await?);
-        Ok(Response::new(LockResponse { header, key: place.keep().key }))
+        let entry = CallEntry::take(&self.operator, &client, &name, lease, Bytes::new()).await?;
+        let header = Some(entry.served().await?);
+        Ok(Response::new(LockResponse { header, key: entry.keep().key }))
     }
 
     async fn unlock(

@@ -19,20 +19,20 @@ use crate::proto::etcdserverpb::{
     HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest,
     SnapshotResponse, StatusRequest, StatusResponse,
 };
-use crate::services::access::{Access, header};
-use crate::services::kv::answer;
+use crate::services::access::{MemberAccess, header};
+use crate::services::kv::response;
 use crate::services::snapshot;
 use crate::{refusal, version};
 
 #[tonic::async_trait]
-impl Maintenance for Access {
+impl Maintenance for MemberAccess {
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
         let (client, request) = self.admit(request).await?;
         if request.action != i32::from(AlarmAction::Get) {
-            return answer(client.alarm_with(request)).await;
+            return response(client.alarm_with(request)).await;
         }
         let mut raised = client.alarms().await.map_err(refusal::status)?;
         let is_any = request.alarm == i32::from(AlarmType::None);
@@ -56,8 +56,8 @@ impl Maintenance for Access {
     ) -> Result<Response<DefragmentResponse>, Status> {
         let (client, _) = self.admit_long(request).await?;
         let store = self.operator.metrics().store.ok_or_else(refusal::stopped)?;
-        let swept = Query::GarbageCollection(store.compact_revision);
-        client.backend().query(swept, client.timeout()).await.map_err(refusal::status)?;
+        let collected = Query::GarbageCollection(store.compact_revision);
+        client.backend().query(collected, client.timeout()).await.map_err(refusal::status)?;
         // As in etcd, this response and that of a leadership transfer have no header.
         Ok(Response::new(DefragmentResponse::default()))
     }
@@ -132,7 +132,7 @@ impl Maintenance for Access {
     }
 }
 
-impl Access {
+impl MemberAccess {
     /// Admits a call that may take until the deadline of its client, which also says how long it
     /// may yield to writes.
     async fn admit_long<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {

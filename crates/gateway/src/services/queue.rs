@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::refusal;
 
 /// A key in a queue. It is deleted when this is dropped, unless [`Self::keep`] was called.
-pub(crate) struct Place {
+pub(crate) struct CallEntry {
     queued: QueueKey,
     /// Deletes the key, also if its creator has lost the permission meanwhile.
     operator: Operator,
@@ -21,7 +21,7 @@ pub(crate) struct Place {
     _keeper: Option<LeaseKeeper>,
 }
 
-impl Place {
+impl CallEntry {
     /// Creates the key of a lease in the queue, or finds the existing one, and sets its value.
     pub(crate) async fn take(
         operator: &Operator,
@@ -54,15 +54,15 @@ impl Place {
         let prefix = below(&name);
         let key = [&prefix[..], QueueKey::suffix(lease).as_bytes()].concat().into();
         let queued = QueueKey { client, key, lease, revision: 0 };
-        let mut place = Self { queued, operator, prefix, is_kept: false, _keeper: keeper };
-        let queued = &mut place.queued;
+        let mut entry = Self { queued, operator, prefix, is_kept: false, _keeper: keeper };
+        let queued = &mut entry.queued;
         loop {
             let created = queued.create(value.clone(), Vec::new()).await.map_err(raw)?;
-            let Some(found) = queued.note_creation(created) else { return Ok(place) };
-            if queued.is_tied(&place.prefix).await.map_err(raw)? {
+            let Some(found) = queued.note_creation(created) else { return Ok(entry) };
+            if queued.is_tied(&entry.prefix).await.map_err(raw)? {
                 queued.remove().await.map_err(raw)?;
             } else if found == value || queued.set(value.clone()).await.map_err(raw)? {
-                return Ok(place);
+                return Ok(entry);
             } else {
                 return Err(session_expired());
             }
@@ -81,7 +81,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for CallEntry {
     fn drop(&mut self) {
         // Without a runtime, the key is deleted when its lease expires.
         let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_kept) else { return };

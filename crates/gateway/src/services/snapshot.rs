@@ -16,21 +16,21 @@ use tonic::Status;
 use crate::proto::etcdserverpb::SnapshotResponse;
 use crate::{refusal, version};
 
-type Part = Result<SnapshotResponse, Status>;
+type SnapshotChunk = Result<SnapshotResponse, Status>;
 
 /// Streams a backup of the current state: a bbolt database and its SHA-256. Both etcd and
 /// `quorate::backup` can restore the resulting file.
-pub(crate) fn stream(source: Source) -> BoxStream<'static, Part> {
+pub(crate) fn stream(source: Source) -> BoxStream<'static, SnapshotChunk> {
     let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
     let runtime = Handle::current();
-    tokio::task::spawn_blocking(move || write(&source, Parts::new(sender, runtime)));
+    tokio::task::spawn_blocking(move || write(&source, ChunkWriter::new(sender, runtime)));
     let parts = stream::unfold(receiver, |mut receiver| async move {
         receiver.recv().await.map(|part| (part, receiver))
     });
     parts.boxed()
 }
 
-fn write(source: &Source, mut parts: Parts) {
+fn write(source: &Source, mut parts: ChunkWriter) {
     let size = parts.expected.clone();
     let options = Options::new().format(Format::Etcd);
     let options = options.progress(move |_, of| size.store(of, Ordering::Relaxed));
@@ -48,8 +48,8 @@ fn write(source: &Source, mut parts: Parts) {
 }
 
 /// Splits the written data into messages.
-struct Parts {
-    sender: Sender<Part>,
+struct ChunkWriter {
+    sender: Sender<SnapshotChunk>,
     runtime: Handle,
     /// The data of the next message.
     begun: Vec<u8>,
@@ -58,8 +58,8 @@ struct Parts {
     expected: Arc<AtomicU64>,
 }
 
-impl Parts {
-    fn new(sender: Sender<Part>, runtime: Handle) -> Self {
+impl ChunkWriter {
+    fn new(sender: Sender<SnapshotChunk>, runtime: Handle) -> Self {
         let begun = Vec::with_capacity(PART_SIZE);
         let expected = Arc::default();
         Self { sender, runtime, begun, sent: 0, expected }
@@ -85,13 +85,13 @@ impl Parts {
 
     /// Waits for a slow reader and fails if it reads nothing for too long, because the member keeps
     /// a snapshot of its state for it.
-    fn send(&self, part: Part) -> io::Result<()> {
+    fn send(&self, part: SnapshotChunk) -> io::Result<()> {
         let sent = self.runtime.block_on(self.sender.send_timeout(part, READER_TIMEOUT));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
 
-impl Write for Parts {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(PART_SIZE - self.begun.len());
         self.begun.extend_from_slice(&bytes[..taken]);

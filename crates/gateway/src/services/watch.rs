@@ -10,11 +10,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::proto::etcdserverpb::watch_server::Watch;
 use crate::proto::etcdserverpb::{WatchRequest, WatchResponse};
-use crate::services::access::Access;
+use crate::services::access::MemberAccess;
 use stream::WatchStream;
 
 #[tonic::async_trait]
-impl Watch for Access {
+impl Watch for MemberAccess {
     type WatchStream = BoxStream<'static, Result<WatchResponse, Status>>;
 
     async fn watch(
@@ -27,9 +27,9 @@ impl Watch for Access {
         let watching = WatchStream::new(caller.client, requests, settings);
         // The next response is created only when the client has received the last one. A slow
         // client therefore has one response in memory and does not delay others.
-        let answers = unfold(watching, |mut watching| async move {
-            watching.next().await.map(|answer| (answer, watching))
+        let responses = unfold(watching, |mut watching| async move {
+            watching.next().await.map(|response| (response, watching))
         });
-        Ok(Response::new(answers.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 }

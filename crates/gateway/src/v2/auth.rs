@@ -17,15 +17,15 @@ use quorate_kv_api::{
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::members::{Refused, json, refused};
-use super::{V2, wrong_method};
+use super::members::{HttpError, json, refused};
+use super::{V2Handler, wrong_method};
 
 /// The steps of a change, and the status of its response.
-type Planned = Result<(Vec<AuthStep>, StatusCode), Refused>;
+type ChangePlan = Result<(Vec<AuthStep>, StatusCode), HttpError>;
 
 /// Handles requests about users, roles and the state of authentication.
 pub(super) async fn serve(
-    State(v2): State<V2>,
+    State(v2): State<V2Handler>,
     Path(path): Path<String>,
     head: Parts,
     body: Body,
@@ -38,22 +38,22 @@ pub(super) async fn serve(
         _ => return (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
     };
     if name.contains('/') {
-        return v2.tell(Err(bad("Invalid path")));
+        return v2.finish(Err(bad("Invalid path")));
     }
     match wrong_method(&head.method, methods) {
         Some(refused) => refused,
-        None => v2.tell(v2.manage(what, name, &head, body).await),
+        None => v2.finish(v2.manage(what, name, &head, body).await),
     }
 }
 
-impl V2 {
+impl V2Handler {
     async fn manage(
         &self,
         what: &str,
         name: &str,
         head: &Parts,
         body: Body,
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, HttpError> {
         let state = || self.operator.logins().state();
         if what == "enable" && head.method == Method::GET {
             let enabled = state().realm(Api::V2).is_enabled();
@@ -64,7 +64,7 @@ impl V2 {
             ("users", &Method::GET) => return users::get(state().realm(Api::V2), name),
             (_, &Method::GET) => return roles::get(state().realm(Api::V2), name),
             ("users", &Method::PUT) => {
-                let mut wanted: users::Wanted = self.parse(body).await?;
+                let mut wanted: users::UserBody = self.parse(body).await?;
                 if let Some(password) = wanted.password.take().filter(|it| !it.is_empty()) {
                     let hash = self.authenticator.hash(password).await;
                     wanted.hash = Some(hash.map_err(|cause| bad(cause.message()))?);
@@ -73,7 +73,7 @@ impl V2 {
                 return Ok(users::changed(state().realm(Api::V2), name, status));
             }
             ("roles", &Method::PUT) => {
-                let wanted: roles::Wanted = self.parse(body).await?;
+                let wanted: roles::RoleBody = self.parse(body).await?;
                 let status = self.apply(&client, |realm| wanted.plan(realm, name)).await?;
                 return Ok(json(status, &roles::describe(state().realm(Api::V2), name)?));
             }
@@ -89,8 +89,8 @@ impl V2 {
     async fn apply(
         &self,
         client: &Client,
-        plan: impl Fn(&Realm) -> Planned,
-    ) -> Result<StatusCode, Refused> {
+        plan: impl Fn(&Realm) -> ChangePlan,
+    ) -> Result<StatusCode, HttpError> {
         let deadline = client.now() + client.timeout();
         loop {
             let state = self.operator.logins().state();
@@ -105,13 +105,13 @@ impl V2 {
         }
     }
 
-    async fn parse<T: DeserializeOwned>(&self, body: Body) -> Result<T, Refused> {
+    async fn parse<T: DeserializeOwned>(&self, body: Body) -> Result<T, HttpError> {
         let body = self.body(body).await.map_err(bad)?;
         serde_json::from_slice(&body).map_err(|_| bad("Invalid JSON in request body."))
     }
 }
 
-fn enable(realm: &Realm) -> Planned {
+fn enable(realm: &Realm) -> ChangePlan {
     if realm.is_enabled() {
         return Err(conflict("already enabled"));
     }
@@ -125,25 +125,25 @@ fn enable(realm: &Realm) -> Planned {
     Ok((steps, StatusCode::OK))
 }
 
-fn disable(realm: &Realm) -> Planned {
+fn disable(realm: &Realm) -> ChangePlan {
     if !realm.is_enabled() {
         return Err(conflict("already disabled"));
     }
     Ok((vec![AuthStep::new(AuthAction::Disable)], StatusCode::OK))
 }
 
-fn bad(text: &str) -> Refused {
+fn bad(text: &str) -> HttpError {
     (StatusCode::BAD_REQUEST, text.to_owned())
 }
 
-fn conflict(text: &str) -> Refused {
+fn conflict(text: &str) -> HttpError {
     (StatusCode::CONFLICT, format!("auth: {text}"))
 }
 
-fn missing(text: &str) -> Refused {
+fn missing(text: &str) -> HttpError {
     (StatusCode::NOT_FOUND, format!("auth: {text}"))
 }
 
-fn forbidden(text: &str) -> Refused {
+fn forbidden(text: &str) -> HttpError {
     (StatusCode::FORBIDDEN, format!("auth: {text}"))
 }

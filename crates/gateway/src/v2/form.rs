@@ -10,7 +10,7 @@ pub(super) struct Form(Vec<(Bytes, Bytes)>);
 
 /// A parameter with an invalid value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Unreadable;
+pub(super) struct InvalidParam;
 
 impl Form {
     /// Parses parameters like Go's `net/http`, and returns its error texts.
@@ -39,12 +39,12 @@ impl Form {
         self.get(name).cloned().unwrap_or_default()
     }
 
-    pub(super) fn flag(&self, name: &str) -> Result<Option<bool>, Unreadable> {
-        self.get(name).map(|value| parse_flag(value).ok_or(Unreadable)).transpose()
+    pub(super) fn flag(&self, name: &str) -> Result<Option<bool>, InvalidParam> {
+        self.get(name).map(|value| parse_flag(value).ok_or(InvalidParam)).transpose()
     }
 
-    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Unreadable> {
-        self.get(name).map(|value| parse_number(value).ok_or(Unreadable)).transpose()
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, InvalidParam> {
+        self.get(name).map(|value| parse_number(value).ok_or(InvalidParam)).transpose()
     }
 }
 
@@ -85,14 +85,14 @@ mod tests {
         assert_eq!(form.get("value").unwrap(), "a b&");
         assert_eq!((form.bytes("ttl"), form.get("none")), (Bytes::new(), None));
         assert_eq!((form.flag("dir"), form.flag("none")), (Ok(Some(true)), Ok(None)));
-        assert_eq!((form.flag("wait"), form.number("ttl")), (Err(Unreadable), Err(Unreadable)));
-        assert_eq!(form.number("n"), Err(Unreadable));
-        for (query, told) in [
+        assert_eq!((form.flag("wait"), form.number("ttl")), (Err(InvalidParam), Err(InvalidParam)));
+        assert_eq!(form.number("n"), Err(InvalidParam));
+        for (query, reported) in [
             ("a=%zz1", "invalid URL escape \"%zz\""),
             ("%4", "invalid URL escape \"%4\""),
             ("a=1;b=2", "invalid semicolon separator in query"),
         ] {
-            assert_eq!(Form::read(b"", query).unwrap_err(), told);
+            assert_eq!(Form::read(b"", query).unwrap_err(), reported);
         }
     }
 }

@@ -9,22 +9,22 @@ use http::header::{CONTENT_TYPE, HeaderMap, LOCATION};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use quorate::tree::{TreeAction, TreeRead, TreeRequest, TreeResponse, tree_path};
+use quorate::v2::{V2Action, V2Read, V2Request, V2Response, v2_path};
 
-use super::answer::{self, Refusal};
 use super::form::Form;
-use super::{V2, wait, wrong_method};
+use super::response::{self, ErrorJson};
+use super::{V2Handler, wait, wrong_method};
 
 /// A parsed request.
 #[derive(PartialEq, Debug)]
-enum Asked {
-    Read(TreeRead),
-    Wait(wait::Asked),
-    Change(TreeRequest),
+enum KeysRequest {
+    Read(V2Read),
+    Wait(wait::WaitRequest),
+    Change(V2Request),
 }
 
 /// Handles a request.
-pub(super) async fn serve(State(v2): State<V2>, request: Request) -> Response {
+pub(super) async fn serve(State(v2): State<V2Handler>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let path = path(&head);
     let cleaned = cleaned(&path);
@@ -34,7 +34,7 @@ pub(super) async fn serve(State(v2): State<V2>, request: Request) -> Response {
     if let Some(refused) = wrong_method(&head.method, &METHODS) {
         return refused;
     }
-    let mut response = match v2.answer(&head, &path, body).await {
+    let mut response = match v2.respond(&head, &path, body).await {
         Ok(response) => response,
         Err(refused) => refused.into_response(),
     };
@@ -42,33 +42,33 @@ pub(super) async fn serve(State(v2): State<V2>, request: Request) -> Response {
     response
 }
 
-impl V2 {
-    async fn answer(
+impl V2Handler {
+    async fn respond(
         &self,
         head: &Parts,
         path: &str,
         body: axum::body::Body,
-    ) -> Result<Response, Refusal> {
-        let invalid = |cause: String| Refusal::of_form(210, cause);
+    ) -> Result<Response, ErrorJson> {
+        let invalid = |cause: String| ErrorJson::of_form(210, cause);
         let body = match has_form(head) {
             true => self.body(body).await.map_err(|cause| invalid(cause.to_owned()))?,
             false => Bytes::new(),
         };
         let form = Form::read(&body, head.uri.query().unwrap_or_default()).map_err(invalid)?;
         let (asked, is_short) = asked(&head.method, path, &form)?;
-        let client = self.client(head).await.map_err(Refusal::of)?;
-        let tree = client.tree();
-        let answered = match asked {
-            Asked::Wait(asked) => return wait::answer(self, &tree, asked).await,
-            Asked::Read(read) => tree.read(read).await,
-            Asked::Change(request) => self.write(&client, request).await,
+        let client = self.client(head).await.map_err(ErrorJson::of)?;
+        let store = client.v2();
+        let result = match asked {
+            KeysRequest::Wait(asked) => return wait::respond(self, &store, asked).await,
+            KeysRequest::Read(read) => store.read(read).await,
+            KeysRequest::Change(request) => self.write(&client, request).await,
         };
-        let TreeResponse { event, index, .. } = answered.map_err(Refusal::of)?;
-        let status = match answer::is_creation(&event) {
+        let V2Response { event, index, .. } = result.map_err(ErrorJson::of)?;
+        let status = match response::is_creation(&event) {
             true => StatusCode::CREATED,
             false => StatusCode::OK,
         };
-        let line = answer::event(&event, is_short);
+        let line = response::event(&event, is_short);
         Ok((status, self.headers(index).await, line).into_response())
     }
 
@@ -87,10 +87,10 @@ impl V2 {
 
 /// Parses a request, and returns whether the response is to be short. Errors are reported for the
 /// first invalid parameter in this order.
-fn asked(method: &Method, path: &str, form: &Form) -> Result<(Asked, bool), Refusal> {
-    let path = tree_path(path.strip_prefix("/v2/keys").unwrap_or(path));
+fn asked(method: &Method, path: &str, form: &Form) -> Result<(KeysRequest, bool), ErrorJson> {
+    let path = v2_path(path.strip_prefix("/v2/keys").unwrap_or(path));
     let number = |code, name: &str| {
-        let invalid = |_| Refusal::of_form(code, format!("invalid value for \"{name}\""));
+        let invalid = |_| ErrorJson::of_form(code, format!("invalid value for \"{name}\""));
         form.number(name).map_err(invalid)
     };
     let quoted = |name: &str| flag(form, name, &format!("\"{name}\""));
@@ -103,11 +103,11 @@ fn asked(method: &Method, path: &str, form: &Form) -> Result<(Asked, bool), Refu
     let quorum = quoted("quorum")?;
     let goes_on = quoted("stream")?;
     if waits && method != Method::GET {
-        return Err(Refusal::of_form(209, "\"wait\" can only be used with GET requests"));
+        return Err(ErrorJson::of_form(209, "\"wait\" can only be used with GET requests"));
     }
     let prev_value = form.bytes("prevValue");
     if prev_value.is_empty() && form.get("prevValue").is_some() {
-        return Err(Refusal::of_form(201, "\"prevValue\" cannot be empty"));
+        return Err(ErrorJson::of_form(201, "\"prevValue\" cannot be empty"));
     }
     let is_short = quoted("noValueOnSuccess")?;
     let has_ttl = form.get("ttl").is_some_and(|ttl| !ttl.is_empty());
@@ -117,31 +117,31 @@ fn asked(method: &Method, path: &str, form: &Form) -> Result<(Asked, bool), Refu
     let refresh = flag(form, "refresh", "refresh")?;
     let value = form.bytes("value");
     if refresh && !value.is_empty() {
-        return Err(Refusal::of_form(211, "A value was provided on a refresh"));
+        return Err(ErrorJson::of_form(211, "A value was provided on a refresh"));
     }
     if refresh && ttl.is_none() {
-        return Err(Refusal::of_form(212, "No TTL value set"));
+        return Err(ErrorJson::of_form(212, "No TTL value set"));
     }
     if waits {
-        let asked = wait::Asked { path, recursive, index: wait_index, goes_on };
-        return Ok((Asked::Wait(asked), false));
+        let asked = wait::WaitRequest { path, recursive, index: wait_index, goes_on };
+        return Ok((KeysRequest::Wait(asked), false));
     }
     let compares = prev_index > 0 || !prev_value.is_empty();
     let action = match (method, prev_exist) {
-        (&Method::POST, _) => TreeAction::Create,
-        (&Method::PUT, Some(false)) => TreeAction::Create,
-        (&Method::PUT, _) if compares => TreeAction::CompareAndSwap,
-        (&Method::PUT, Some(true)) => TreeAction::Update,
-        (&Method::PUT, None) => TreeAction::Set,
-        (&Method::DELETE, _) if compares => TreeAction::CompareAndDelete,
-        (&Method::DELETE, _) => TreeAction::Delete,
+        (&Method::POST, _) => V2Action::Create,
+        (&Method::PUT, Some(false)) => V2Action::Create,
+        (&Method::PUT, _) if compares => V2Action::CompareAndSwap,
+        (&Method::PUT, Some(true)) => V2Action::Update,
+        (&Method::PUT, None) => V2Action::Set,
+        (&Method::DELETE, _) if compares => V2Action::CompareAndDelete,
+        (&Method::DELETE, _) => V2Action::Delete,
         _ => {
             let serializable = !(quorum && method == Method::GET);
-            return Ok((Asked::Read(TreeRead { path, recursive, serializable }), false));
+            return Ok((KeysRequest::Read(V2Read { path, recursive, serializable }), false));
         }
     };
-    let makes = action == TreeAction::Create;
-    let request = TreeRequest {
+    let makes = action == V2Action::Create;
+    let request = V2Request {
         action: action.into(),
         path,
         value,
@@ -154,13 +154,13 @@ fn asked(method: &Method, path: &str, form: &Form) -> Result<(Asked, bool), Refu
         recursive,
         time: now(),
     };
-    Ok((Asked::Change(request), is_short))
+    Ok((KeysRequest::Change(request), is_short))
 }
 
 /// Returns the value of an optional flag; `shown` is its name in an error.
-fn flag(form: &Form, name: &str, shown: &str) -> Result<bool, Refusal> {
+fn flag(form: &Form, name: &str, shown: &str) -> Result<bool, ErrorJson> {
     let flag = form.flag(name);
-    let flag = flag.map_err(|_| Refusal::of_form(209, format!("invalid value for {shown}")))?;
+    let flag = flag.map_err(|_| ErrorJson::of_form(209, format!("invalid value for {shown}")))?;
     Ok(flag.unwrap_or(false))
 }
 
@@ -179,7 +179,7 @@ fn path(head: &Parts) -> String {
 
 /// Returns the path without empty parts, `.` and `..`, but with its trailing slash.
 fn cleaned(path: &str) -> String {
-    let cleaned = tree_path(path);
+    let cleaned = v2_path(path);
     if path.ends_with('/') && cleaned != "/" { cleaned + "/" } else { cleaned }
 }
 
@@ -211,16 +211,16 @@ const NOT_IN_PATHS: &AsciiSet =
 mod tests {
     use super::*;
 
-    fn action(method: &Method, query: &str) -> TreeAction {
+    fn action(method: &Method, query: &str) -> V2Action {
         match asked(method, "/v2/keys/a/b", &Form::read(b"", query).unwrap()) {
-            Ok((Asked::Change(request), _)) => request.action(),
+            Ok((KeysRequest::Change(request), _)) => request.action(),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn requests_become_actions() {
-        use TreeAction::{CompareAndDelete, CompareAndSwap, Create, Delete, Set, Update};
+        use V2Action::{CompareAndDelete, CompareAndSwap, Create, Delete, Set, Update};
         for (query, expected) in [
             ("", Set),
             ("prevExist=false&prevValue=x", Create),
@@ -235,8 +235,8 @@ mod tests {
         assert_eq!(action(&Method::DELETE, "prevExist=false"), Delete);
         assert_eq!(action(&Method::DELETE, "prevIndex=3"), CompareAndDelete);
         let get = asked(&Method::GET, "/v2/keys/", &Form::read(b"", "quorum=1").unwrap());
-        let read = TreeRead { path: "/".into(), recursive: false, serializable: false };
-        assert_eq!(get.unwrap(), (Asked::Read(read), false));
+        let read = V2Read { path: "/".into(), recursive: false, serializable: false };
+        assert_eq!(get.unwrap(), (KeysRequest::Read(read), false));
     }
 
     #[test]
@@ -253,7 +253,7 @@ mod tests {
             ("refresh=true&ttl=", 212, "No TTL value set"),
         ] {
             let refused = asked(&Method::PUT, "/v2/keys/a", &Form::read(b"", query).unwrap());
-            let expected = format!("{:?}", Refusal::of_form(code, cause));
+            let expected = format!("{:?}", ErrorJson::of_form(code, cause));
             assert_eq!(format!("{:?}", refused.unwrap_err()), expected);
         }
     }

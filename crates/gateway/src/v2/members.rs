@@ -12,14 +12,14 @@ use quorate::{Client, Error, MemberId};
 use quorate_kv_api::AuthQuery;
 use serde::{Deserialize, Serialize};
 
-use super::answer::line;
-use super::{V2, wrong_method};
+use super::response::line;
+use super::{V2Handler, wrong_method};
 use crate::login::require;
 use crate::{publication, urls};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Told {
+struct MemberJson {
     id: String,
     name: String,
     #[serde(rename = "peerURLs")]
@@ -29,8 +29,8 @@ struct Told {
 }
 
 #[derive(Serialize)]
-struct List {
-    members: Vec<Told>,
+struct MemberListJson {
+    members: Vec<MemberJson>,
 }
 
 /// The peer addresses in a request.
@@ -41,42 +41,44 @@ struct Addresses {
 }
 
 /// The status and message of an error.
-pub(super) type Refused = (StatusCode, String);
+pub(super) type HttpError = (StatusCode, String);
 
 /// Handles requests about the list of members.
-pub(super) async fn serve(State(v2): State<V2>, request: Request) -> Response {
+pub(super) async fn serve(State(v2): State<V2Handler>, request: Request) -> Response {
     if let Some(refused) = wrong_method(request.method(), &METHODS) {
         return refused;
     }
-    let answered = match *request.method() {
-        Method::GET => v2.list().await.map(|members| json(StatusCode::OK, &List { members })),
+    let result = match *request.method() {
+        Method::GET => {
+            v2.list().await.map(|members| json(StatusCode::OK, &MemberListJson { members }))
+        }
         Method::POST => v2.add(request).await,
         // These methods require a member id.
         _ => Ok((StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n").into_response()),
     };
-    v2.tell(answered)
+    v2.finish(result)
 }
 
 /// Handles requests about one member.
 pub(super) async fn serve_one(
-    State(v2): State<V2>,
+    State(v2): State<V2Handler>,
     Path(id): Path<String>,
     request: Request,
 ) -> Response {
     if let Some(refused) = wrong_method(request.method(), &METHODS) {
         return refused;
     }
-    let answered = match *request.method() {
+    let result = match *request.method() {
         Method::GET if id == "leader" => v2.leader().await,
         Method::GET => Err((StatusCode::NOT_FOUND, "Not found".to_owned())),
         Method::PUT | Method::DELETE => v2.change(&id, request).await,
         _ => v2.add(request).await,
     };
-    v2.tell(answered)
+    v2.finish(result)
 }
 
 /// Returns all client addresses.
-pub(super) async fn machines(State(v2): State<V2>, method: Method) -> Response {
+pub(super) async fn machines(State(v2): State<V2Handler>, method: Method) -> Response {
     if let Some(refused) = wrong_method(&method, &[Method::GET, Method::HEAD]) {
         return refused;
     }
@@ -87,30 +89,30 @@ pub(super) async fn machines(State(v2): State<V2>, method: Method) -> Response {
             urls.sort_unstable();
             urls.join(", ").into_response()
         }
-        refused => v2.tell(refused.map(|_| Response::default())),
+        refused => v2.finish(refused.map(|_| Response::default())),
     }
 }
 
-impl V2 {
+impl V2Handler {
     /// Returns the handle of a client that has a right of root.
-    pub(super) async fn root(&self, head: &Parts, right: AuthQuery) -> Result<Client, Refused> {
+    pub(super) async fn root(&self, head: &Parts, right: AuthQuery) -> Result<Client, HttpError> {
         let client = self.client(head).await.map_err(|_| failed())?;
         require(&client, right).await.map_err(|error| refused(error, ""))?;
         Ok(client)
     }
 
-    async fn list(&self) -> Result<Vec<Told>, Refused> {
-        self.founded().await?;
+    async fn list(&self) -> Result<Vec<MemberJson>, HttpError> {
+        self.await_bootstrap().await?;
         let all = self.operator.members().await.map_err(|_| failed())?;
-        Ok(all.members.into_iter().map(Told::of).collect())
+        Ok(all.members.into_iter().map(MemberJson::of).collect())
     }
 
     /// Waits until all members have published their addresses after a start.
-    async fn founded(&self) -> Result<(), Refused> {
+    async fn await_bootstrap(&self) -> Result<(), HttpError> {
         publication::over(&self.operator).await.map_err(|_| failed())
     }
 
-    async fn leader(&self) -> Result<Response, Refused> {
+    async fn leader(&self) -> Result<Response, HttpError> {
         let leader = self.consensus().await.and_then(|consensus| consensus.leader);
         let during_election = || (StatusCode::SERVICE_UNAVAILABLE, "During election".to_owned());
         let id = hex(leader.ok_or_else(during_election)?.get());
@@ -118,18 +120,18 @@ impl V2 {
         Ok(json(StatusCode::OK, &found.ok_or_else(during_election)?))
     }
 
-    async fn add(&self, request: Request) -> Result<Response, Refused> {
+    async fn add(&self, request: Request) -> Result<Response, HttpError> {
         let (head, body) = request.into_parts();
         let client = self.root(&head, AuthQuery::MayAdminister).await?;
         let addresses = self.addresses(&head, body).await?;
-        self.founded().await?;
+        self.await_bootstrap().await?;
         let added = client.add_member(NewMember::at(addresses.join(","))).await;
         let added = added.map_err(|error| refused(error, ""))?;
-        Ok(json(StatusCode::CREATED, &Told::of(added)))
+        Ok(json(StatusCode::CREATED, &MemberJson::of(added)))
     }
 
     /// Changes the addresses of a member to those in a request, or removes the member.
-    async fn change(&self, id: &str, request: Request) -> Result<Response, Refused> {
+    async fn change(&self, id: &str, request: Request) -> Result<Response, HttpError> {
         let (head, body) = request.into_parts();
         let client = self.root(&head, AuthQuery::MayAdminister).await?;
         let member = u64::from_str_radix(id, 16).ok().and_then(MemberId::from_u64);
@@ -142,13 +144,13 @@ impl V2 {
             }
             _ => MemberChange::Remove(member),
         };
-        self.founded().await?;
+        self.await_bootstrap().await?;
         let changed = client.change_members([change]).await;
         changed.map_err(|error| refused(error, id))?;
         Ok(StatusCode::NO_CONTENT.into_response())
     }
 
-    async fn addresses(&self, head: &Parts, body: Body) -> Result<Vec<String>, Refused> {
+    async fn addresses(&self, head: &Parts, body: Body) -> Result<Vec<String>, HttpError> {
         let kind = content_type(&head.headers);
         if kind != "application/json" {
             let text = format!("Bad Content-Type {kind}, accept application/json");
@@ -162,8 +164,8 @@ impl V2 {
         Ok(addresses.peer_urls)
     }
 
-    pub(super) fn tell(&self, answered: Result<Response, Refused>) -> Response {
-        let mut response = match answered {
+    pub(super) fn finish(&self, result: Result<Response, HttpError>) -> Response {
+        let mut response = match result {
             Ok(response) => response,
             Err((status, message)) => refusal(status, &message),
         };
@@ -172,7 +174,7 @@ impl V2 {
     }
 }
 
-impl Told {
+impl MemberJson {
     fn of(member: Member) -> Self {
         let Member { id, name, peer_urls, client_urls, .. } = member;
         Self { id: hex(id), name, peer_urls, client_urls }
@@ -194,7 +196,7 @@ pub(super) fn refusal(status: StatusCode, message: &str) -> Response {
     (status, [(CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-pub(super) fn refused(error: Error, id: &str) -> Refused {
+pub(super) fn refused(error: Error, id: &str) -> HttpError {
     match error {
         Error::Refused(KvError::MemberNotFound { .. }) => {
             (StatusCode::NOT_FOUND, format!("No such member: {id}"))
@@ -215,7 +217,7 @@ pub(super) fn refused(error: Error, id: &str) -> Refused {
     }
 }
 
-fn failed() -> Refused {
+fn failed() -> HttpError {
     (StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error".to_owned())
 }
 

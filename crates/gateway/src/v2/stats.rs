@@ -9,15 +9,15 @@ use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use quorate::MemberId;
 use quorate::monitoring::{Consensus, PeerMetrics, Role};
-use quorate::tree::TreeAction;
+use quorate::v2::V2Action;
 use serde::Serialize;
 
-use super::answer::time;
 use super::members::{hex, json, refusal};
-use super::{V2, wrong_method};
+use super::response::time;
+use super::{V2Handler, wrong_method};
 
 /// The start of the current leader's term, as observed by the requests to this gateway.
-pub(super) struct Terms {
+pub(super) struct TermStart {
     /// When the gateway was started.
     begun: SystemTime,
     leader: Mutex<(Option<MemberId>, SystemTime)>,
@@ -25,7 +25,7 @@ pub(super) struct Terms {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Own {
+struct SelfStats {
     name: String,
     id: String,
     state: &'static str,
@@ -44,21 +44,21 @@ struct LeaderInfo {
 }
 
 #[derive(Serialize)]
-struct Leading {
+struct LeaderStats {
     leader: String,
-    followers: BTreeMap<String, Follower>,
+    followers: BTreeMap<String, FollowerStats>,
 }
 
 #[derive(Serialize)]
-struct Follower {
-    latency: Latency,
-    counts: Counts,
+struct FollowerStats {
+    latency: LatencyStats,
+    counts: SendCounts,
 }
 
 /// Latencies in milliseconds.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Latency {
+struct LatencyStats {
     current: f64,
     average: f64,
     standard_deviation: f64,
@@ -67,13 +67,13 @@ struct Latency {
 }
 
 #[derive(Serialize)]
-struct Counts {
+struct SendCounts {
     fail: u64,
     success: u64,
 }
 
 /// Returns the state of the member and its leader.
-pub(super) async fn own(State(v2): State<V2>, method: Method) -> Response {
+pub(super) async fn own(State(v2): State<V2Handler>, method: Method) -> Response {
     if let Some(refused) = wrong_method(&method, &[Method::GET]) {
         return refused;
     }
@@ -85,7 +85,7 @@ pub(super) async fn own(State(v2): State<V2>, method: Method) -> Response {
     let leader = leader.map_or("0".to_owned(), |leader| hex(leader.get()));
     json(
         StatusCode::OK,
-        &Own {
+        &SelfStats {
             name: metrics.status.name.clone(),
             id: hex(v2.operator.member_id().get()),
             state: match consensus.role {
@@ -106,7 +106,7 @@ pub(super) async fn own(State(v2): State<V2>, method: Method) -> Response {
 }
 
 /// Returns the state of the followers, if this member is the leader.
-pub(super) async fn followers(State(v2): State<V2>, method: Method) -> Response {
+pub(super) async fn followers(State(v2): State<V2Handler>, method: Method) -> Response {
     if let Some(refused) = wrong_method(&method, &[Method::GET]) {
         return refused;
     }
@@ -117,7 +117,7 @@ pub(super) async fn followers(State(v2): State<V2>, method: Method) -> Response 
             let is_member = |peer: &PeerMetrics| consensus.members.contains(&peer.peer);
             let followers = peers.iter().filter(|peer| is_member(peer) && peer.peer != own);
             let followers = followers.map(|peer| (hex(peer.peer.get()), follower(peer))).collect();
-            json(StatusCode::OK, &Leading { leader: hex(own.get()), followers })
+            json(StatusCode::OK, &LeaderStats { leader: hex(own.get()), followers })
         }
         Some(_) => refusal(StatusCode::FORBIDDEN, "not current leader"),
         None => stopped(),
@@ -125,30 +125,30 @@ pub(super) async fn followers(State(v2): State<V2>, method: Method) -> Response 
 }
 
 /// Returns the numbers of operations on the v2 store.
-pub(super) async fn store(State(v2): State<V2>, method: Method) -> Response {
+pub(super) async fn store(State(v2): State<V2Handler>, method: Method) -> Response {
     if let Some(refused) = wrong_method(&method, &[Method::GET]) {
         return refused;
     }
     let Some(store) = v2.operator.metrics().store else { return stopped() };
     let mut counts = BTreeMap::new();
     for (name, action) in [
-        ("gets", TreeAction::Get),
-        ("sets", TreeAction::Set),
-        ("delete", TreeAction::Delete),
-        ("update", TreeAction::Update),
-        ("create", TreeAction::Create),
-        ("compareAndSwap", TreeAction::CompareAndSwap),
-        ("compareAndDelete", TreeAction::CompareAndDelete),
+        ("gets", V2Action::Get),
+        ("sets", V2Action::Set),
+        ("delete", V2Action::Delete),
+        ("update", V2Action::Update),
+        ("create", V2Action::Create),
+        ("compareAndSwap", V2Action::CompareAndSwap),
+        ("compareAndDelete", V2Action::CompareAndDelete),
     ] {
         counts.insert(format!("{name}Success"), store.tree.succeeded[action as usize]);
         counts.insert(format!("{name}Fail"), store.tree.refused[action as usize]);
     }
-    counts.insert("expireCount".into(), store.tree.succeeded[TreeAction::Expire as usize]);
+    counts.insert("expireCount".into(), store.tree.succeeded[V2Action::Expire as usize]);
     counts.insert("watchers".into(), store.tree.waiting);
     json(StatusCode::OK, &counts)
 }
 
-impl V2 {
+impl V2Handler {
     /// Returns the member's state in consensus; `None` once it has stopped.
     pub(super) async fn consensus(&self) -> Option<Consensus> {
         let consensus = self.operator.status().await.ok()?.consensus.ok()?;
@@ -160,25 +160,25 @@ impl V2 {
     }
 }
 
-impl Default for Terms {
+impl Default for TermStart {
     fn default() -> Self {
         let now = SystemTime::now();
         Self { begun: now, leader: Mutex::new((None, now)) }
     }
 }
 
-fn follower(peer: &PeerMetrics) -> Follower {
+fn follower(peer: &PeerMetrics) -> FollowerStats {
     let millis = |time: Duration| time.as_secs_f64() * 1e3;
     let trips = &peer.round_trips;
-    Follower {
-        latency: Latency {
+    FollowerStats {
+        latency: LatencyStats {
             current: millis(trips.last),
             average: millis(trips.average()),
             standard_deviation: millis(trips.deviation()),
             minimum: millis(trips.shortest),
             maximum: millis(trips.longest),
         },
-        counts: Counts { fail: peer.unreachable, success: trips.count },
+        counts: SendCounts { fail: peer.unreachable, success: trips.count },
     }
 }
 

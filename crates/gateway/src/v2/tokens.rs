@@ -8,16 +8,16 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use quorate::Error;
 use quorate::error::KvError;
-use quorate::tree::{TreeAction, TreeErrorKind, TreeRequest};
+use quorate::v2::{V2Action, V2ErrorKind, V2Request};
 
 use super::form::Form;
-use super::{V2, wrong_method};
-use crate::settings::Encrypted;
+use super::{V2Handler, wrong_method};
+use crate::settings::TlsMarker;
 
 /// Creates a token for a cluster with `size` members, by default three, and returns the discovery
 /// URL for these members.
 pub(super) async fn mint(
-    State(v2): State<V2>,
+    State(v2): State<V2Handler>,
     RawQuery(query): RawQuery,
     request: Parts,
 ) -> Response {
@@ -37,7 +37,7 @@ pub(super) async fn mint(
     }
 }
 
-impl V2 {
+impl V2Handler {
     async fn new_token(&self, request: &Parts, size: u64) -> Option<String> {
         let client = self.client(request).await.ok()?;
         for _ in 0..ATTEMPTS_MAX {
@@ -45,14 +45,14 @@ impl V2 {
             quorate_pki::provider().secure_random.fill(&mut random).ok()?;
             let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
             let path = format!("{REGISTRY}/{token}/_config/size");
-            let create = TreeRequest {
+            let create = V2Request {
                 value: size.to_string().into(),
-                ..TreeRequest::new(TreeAction::Create, &path)
+                ..V2Request::new(V2Action::Create, &path)
             };
             match self.write(&client, create).await {
                 Ok(_) => return Some(token),
                 Err(Error::Refused(KvError::Tree(refused)))
-                    if refused.kind == TreeErrorKind::Exists => {}
+                    if refused.kind == V2ErrorKind::Exists => {}
                 Err(_) => return None,
             }
         }
@@ -62,7 +62,7 @@ impl V2 {
 
 /// Returns the URL by which the client reached the server.
 fn base(request: &Parts) -> String {
-    let is_encrypted = request.extensions.get::<Encrypted>().is_some();
+    let is_encrypted = request.extensions.get::<TlsMarker>().is_some();
     let scheme = if is_encrypted { "https" } else { "http" };
     let header = request.headers.get(HOST).and_then(|host| host.to_str().ok());
     let authority = request.uri.authority().map(|authority| authority.as_str());

@@ -7,7 +7,7 @@ use quorate::auth::{Access, PasswordHash, Permission};
 use quorate_gateway::{ConsoleSettings, ServiceSet};
 use serde_json::{Value, json};
 
-use crate::Served;
+use crate::TestServer;
 use crate::http::begin;
 use crate::users::enable;
 
@@ -16,33 +16,33 @@ const DONE: &str = "the application may do everything";
 /// The headers of a call of the console's own page.
 const OWN: &str = "Host: localhost\r\nOrigin: http://localhost\r\nX-Quorate-Console: 1\r\n";
 
-struct Answer {
+struct HttpResponse {
     status: u16,
     head: String,
     body: Value,
 }
 
-fn served(settings: ConsoleSettings) -> Served {
-    Served::with(|gateway| gateway.listen("127.0.0.1:0").with_console(settings))
+fn served(settings: ConsoleSettings) -> TestServer {
+    TestServer::with(|gateway| gateway.listen("127.0.0.1:0").with_console(settings))
 }
 
-fn writable() -> Served {
+fn writable() -> TestServer {
     served(ConsoleSettings::default().writable())
 }
 
-fn send(url: &str, request: &str, headers: &str, body: &str) -> Answer {
+fn send(url: &str, request: &str, headers: &str, body: &str) -> HttpResponse {
     let (head, mut rest) = begin(url, request, headers, body);
     let mut body = String::new();
     rest.read_to_string(&mut body).expect("it is text");
     let status = head[9..12].parse().expect("an answer has a status");
-    Answer { status, head, body: serde_json::from_str(&body).unwrap_or_default() }
+    HttpResponse { status, head, body: serde_json::from_str(&body).unwrap_or_default() }
 }
 
-fn call(served: &Served, headers: &str, name: &str, body: Value) -> Answer {
+fn call(served: &TestServer, headers: &str, name: &str, body: Value) -> HttpResponse {
     send(served.url(), &format!("POST /console/api/{name}"), headers, &body.to_string())
 }
 
-fn page(served: &Served, headers: &str) -> u16 {
+fn page(served: &TestServer, headers: &str) -> u16 {
     send(served.url(), "GET /console", headers, "").status
 }
 
@@ -51,15 +51,16 @@ fn binary(bytes: impl AsRef<[u8]>) -> String {
 }
 
 /// Returns the headers for the calls of a user.
-fn log_in(served: &Served, user: &str) -> String {
-    let Answer { head, .. } = call(served, OWN, "login", json!({ "user": user, "password": user }));
+fn log_in(served: &TestServer, user: &str) -> String {
+    let HttpResponse { head, .. } =
+        call(served, OWN, "login", json!({ "user": user, "password": user }));
     let cookie = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect(&head);
     assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Strict"), "{cookie}");
     format!("{OWN}Cookie: other=1; {}\r\n", cookie.split(';').next().unwrap_or_default())
 }
 
 /// Returns the entries of all pages of a folder.
-fn children(served: &Served, headers: &str, prefix: &[u8], separator: &[u8]) -> Vec<Vec<u8>> {
+fn children(served: &TestServer, headers: &str, prefix: &[u8], separator: &[u8]) -> Vec<Vec<u8>> {
     let mut request = json!({ "prefix": binary(prefix), "separator": binary(separator) });
     let mut keys = Vec::new();
     loop {
@@ -77,8 +78,8 @@ fn children(served: &Served, headers: &str, prefix: &[u8], separator: &[u8]) -> 
 
 #[test]
 fn the_console_is_served_only_if_enabled_and_not_for_monitoring() {
-    assert_eq!(page(&Served::new(), OWN), 404);
-    let monitored = Served::with(|gateway| {
+    assert_eq!(page(&TestServer::new(), OWN), 404);
+    let monitored = TestServer::with(|gateway| {
         gateway.listen_for(ServiceSet::Metrics, "127.0.0.1:0").with_console(Default::default())
     });
     assert_eq!(page(&monitored, OWN), 404);
@@ -90,8 +91,8 @@ fn the_console_is_read_only_by_default() {
     served.node.put("k", "v").wait().expect(DONE);
     let edit = json!({ "key": binary("k"), "seen": 2, "at": 1, "isPrefix": false });
     for name in ["put", "delete", "restore", "members"] {
-        let answer = call(&served, OWN, name, edit.clone());
-        assert_eq!(answer.body["message"], "this console is read-only", "{name}");
+        let response = call(&served, OWN, name, edit.clone());
+        assert_eq!(response.body["message"], "this console is read-only", "{name}");
     }
     assert_eq!(call(&served, OWN, "get", edit).body["modified"], 2);
 }
@@ -106,14 +107,15 @@ fn other_origins_cannot_call_the_console() {
         "X-Quorate-Console: 1\r\nOrigin: null\r\n",
         "X-Quorate-Console: 1\r\nSec-Fetch-Site: same-site\r\n",
     ] {
-        let answer = call(&served, &format!("Host: localhost\r\n{headers}"), "session", json!({}));
-        assert_eq!(answer.status, 403, "{headers}");
+        let response =
+            call(&served, &format!("Host: localhost\r\n{headers}"), "session", json!({}));
+        assert_eq!(response.status, 403, "{headers}");
     }
     for (request, status) in [("OPTIONS /console/api/put", 405), ("GET /console", 200)] {
-        let answer = send(served.url(), request, OWN, "");
-        assert_eq!(answer.status, status, "{request}");
-        assert!(!answer.head.contains("access-control"), "{}", answer.head);
-        assert!(answer.head.contains("content-security-policy: default-src 'none'; script-src"));
+        let response = send(served.url(), request, OWN, "");
+        assert_eq!(response.status, status, "{request}");
+        assert!(!response.head.contains("access-control"), "{}", response.head);
+        assert!(response.head.contains("content-security-policy: default-src 'none'; script-src"));
     }
 }
 
@@ -128,7 +130,7 @@ fn without_users_the_console_is_local_and_refuses_unknown_names() {
     assert_eq!([page(&remote, proxied), page(&remote, named)], [200, 421]);
     enable(&local.node);
     assert_eq!([page(&local, proxied), page(&local, named)], [200, 200]);
-    let listed = Served::with(|gateway| {
+    let listed = TestServer::with(|gateway| {
         gateway.listen("127.0.0.1:0").hosts(["listed.example"]).with_console(Default::default())
     });
     assert_eq!([page(&listed, "Host: listed.example\r\n"), page(&listed, named)], [200, 421]);
@@ -151,9 +153,9 @@ fn a_session_has_the_rights_of_its_user() {
     for name in ["get", "put", "delete", "watch", "queues"] {
         assert_eq!(call(&served, &app, name, secret.clone()).status, 403, "{name}");
     }
-    let past = json!({ "key": key, "isPrefix": false, "at": 1, "seen": 5 });
-    assert_eq!(call(&served, &app, "history", past.clone()).status, 403);
-    assert_eq!(call(&served, &app, "restore", past).status, 403);
+    let history = json!({ "key": key, "isPrefix": false, "at": 1, "seen": 5 });
+    assert_eq!(call(&served, &app, "history", history.clone()).status, 403);
+    assert_eq!(call(&served, &app, "restore", history).status, 403);
     let compared = json!({ "key": "", "isPrefix": true, "from": 1 });
     assert_eq!(call(&served, &app, "diff", compared).status, 403);
     assert_eq!(call(&served, &app, "members", lead.clone()).status, 403);
@@ -179,7 +181,7 @@ fn a_session_needs_the_password_and_ends_with_it() {
 }
 
 #[test]
-fn the_tree_lists_each_entry_once_whatever_its_bytes() {
+fn the_folder_view_lists_each_entry_once_whatever_its_bytes() {
     let served = writable();
     let keys: Vec<Vec<u8>> = (0..=255).flat_map(|it| [vec![it], vec![it, 255, 255]]).collect();
     let puts: Vec<_> = keys.iter().map(|key| served.node.put(key.clone(), "")).collect();

@@ -11,11 +11,11 @@ use quorate::recipes::{self, Election, Session};
 use quorate::{Client, Range};
 use tempfile::TempDir;
 
-use crate::Served;
+use crate::TestServer;
 
 /// The directory in which Debian installs the sources of Go libraries.
 const SOURCES: &str = "/usr/share/gocode";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUNDS: u32 = 50;
 
 /// The compiled program in `tests/clients/go`.
@@ -50,7 +50,7 @@ impl Go {
         Some(Self { folder })
     }
 
-    fn start(&self, served: &Served, arguments: &[&str]) -> Child {
+    fn start(&self, served: &TestServer, arguments: &[&str]) -> Child {
         Command::new(self.folder.path().join("clients"))
             .args(arguments)
             .env("ENDPOINTS", served.url())
@@ -66,7 +66,7 @@ impl Go {
 #[test]
 fn lock_is_held_by_one_client_at_a_time() {
     let Some(go) = Go::build() else { return };
-    let served = Served::new();
+    let served = TestServer::new();
     let node = &served.node;
     let session = Session::open(node, 60).wait().expect("it is served");
     let lock = recipes::Mutex::new(&session, "turns");
@@ -92,7 +92,7 @@ fn lock_is_held_by_one_client_at_a_time() {
 #[test]
 fn leadership_passes_between_clients() {
     let Some(go) = Go::build() else { return };
-    let served = Served::new();
+    let served = TestServer::new();
     let node = &served.node;
     let session = Session::open(node, 60).wait().expect("it is served");
     let election = Election::new("leader");
@@ -120,7 +120,7 @@ fn leadership_passes_between_clients() {
 
 /// Waits until `count` keys are in a queue.
 fn until_waiting(client: &Client, prefix: &'static str, count: i64) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while client.range(Range::prefix(prefix).count_only()).wait().expect("served").count < count {
         assert!(Instant::now() < until, "too few keys below {prefix}");
         thread::sleep(Duration::from_millis(10));

@@ -8,10 +8,10 @@ use quorate::hub::Hub;
 use quorate::{Cluster, Config, MemoryData, Node};
 use quorate_gateway::{Gateway, ServiceSet};
 
-use crate::Served;
+use crate::TestServer;
 
 /// Much longer than any response takes on a slow machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Sends a request with additional headers. Returns the response headers and the connection with
 /// the body.
@@ -23,20 +23,20 @@ pub(crate) fn begin(
 ) -> (String, BufReader<TcpStream>) {
     let address = url.strip_prefix("http://").expect("it listens at a port");
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is valid");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("the timeout is valid");
     let size = body.len();
     let head = format!("{request} HTTP/1.1\r\nConnection: close\r\n{headers}");
     write!(stream, "{head}Content-Length: {size}\r\n\r\n{body}").expect("it reads");
-    let mut answer = BufReader::new(stream);
+    let mut response = BufReader::new(stream);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
-        assert_ne!(answer.read_line(&mut head).expect("it answers"), 0, "it ends after {head}");
+        assert_ne!(response.read_line(&mut head).expect("it answers"), 0, "it ends after {head}");
     }
-    (head, answer)
+    (head, response)
 }
 
 /// Returns the status and the body of a response.
-fn ask(served: &Served, method: &str, path: &str, body: &str) -> (u16, String) {
+fn ask(served: &TestServer, method: &str, path: &str, body: &str) -> (u16, String) {
     ask_at(served.url(), method, path, body)
 }
 
@@ -52,14 +52,14 @@ fn status(head: &str) -> u16 {
     status.expect("an answer has a status")
 }
 
-fn check(served: &Served, path: &str, body: &str, expected: (u16, &str)) {
-    let (status, answer) = ask(served, "POST", path, body);
-    assert!(status == expected.0 && answer.contains(expected.1), "{path}: {status} {answer}");
+fn check(served: &TestServer, path: &str, body: &str, expected: (u16, &str)) {
+    let (status, response) = ask(served, "POST", path, body);
+    assert!(status == expected.0 && response.contains(expected.1), "{path}: {status} {response}");
 }
 
 #[test]
 fn json_requests_are_converted_to_calls() {
-    let served = Served::new();
+    let served = TestServer::new();
     check(&served, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#, (200, r#""revision":"2""#));
     check(&served, "/v3beta/kv/range", r#"{"key":"Zm9v"}"#, (200, r#""value":"YmFy""#));
     let swap = r#"{"compare":[{"key":"Zm9v","target":"CREATE","createRevision":"2"}],
@@ -80,7 +80,7 @@ fn json_requests_are_converted_to_calls() {
 }
 
 #[test]
-fn compares_on_an_isolated_member_are_not_answered_from_stale_state() {
+fn compares_on_an_isolated_member_are_not_served_from_stale_state() {
     let hub = Hub::new();
     let names = ["a", "b", "c"];
     let nodes = names.map(|name| {
@@ -90,7 +90,7 @@ fn compares_on_an_isolated_member_are_not_answered_from_stale_state() {
     });
     let [node, other, _third] = nodes;
     let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().expect("a free port");
-    let served = Served { node, gateway };
+    let served = TestServer { node, gateway };
     while other.put("foo", "old").wait().is_err() {}
     let old = r#""compare":[{"key":"Zm9v","target":"VALUE","value":"b2xk"}]"#;
     let is_old = format!("{{{old}}}");
@@ -117,14 +117,17 @@ fn removal_that_would_lose_the_quorum_is_refused() {
     let gateway = Gateway::builder(&asked).listen("127.0.0.1:0").serve().expect("a free port");
     dead.kill();
     let removed = format!(r#"{{"ID":"{}"}}"#, living.member_id().get());
-    let answer = ask_at(&gateway.urls()[0], "POST", "/v3/cluster/member/remove", &removed);
-    assert!(answer.0 == 503 && answer.1.contains("etcdserver: unhealthy cluster"), "{answer:?}");
+    let response = ask_at(&gateway.urls()[0], "POST", "/v3/cluster/member/remove", &removed);
+    assert!(
+        response.0 == 503 && response.1.contains("etcdserver: unhealthy cluster"),
+        "{response:?}"
+    );
     living.put("by", "two of three").wait().expect("a quorum is left");
 }
 
 #[test]
 fn pages_show_version_health_and_metrics() {
-    let served = Served::new();
+    let served = TestServer::new();
     served.node.put("k", "v").wait().expect("it is served");
     let get = |path| ask(&served, "GET", path, "");
     assert!(get("/version").1.contains(r#""etcdserver":"3."#));
@@ -145,14 +148,14 @@ fn pages_show_version_health_and_metrics() {
 
 #[test]
 fn watches_end_with_a_status_when_the_server_shuts_down() {
-    let served = Served::new();
+    let served = TestServer::new();
     let create = r#"{"create_request":{"key":"aw=="}}"#;
-    let (_, mut answer) = begin(served.url(), "POST /v3/watch", "Host: any\r\n", create);
+    let (_, mut response) = begin(served.url(), "POST /v3/watch", "Host: any\r\n", create);
     let mut next = |wanted: &str| {
         let mut line = String::new();
         while !line.contains(wanted) {
             line.clear();
-            assert_ne!(answer.read_line(&mut line).expect("it is text"), 0, "no {wanted} comes");
+            assert_ne!(response.read_line(&mut line).expect("it is text"), 0, "no {wanted} comes");
         }
     };
     next(r#""created":true"#);
@@ -165,7 +168,7 @@ fn watches_end_with_a_status_when_the_server_shuts_down() {
 #[test]
 fn addresses_can_offer_some_services_only() {
     let offers = [ServiceSet::Everything, ServiceSet::Http, ServiceSet::Metrics, ServiceSet::Grpc];
-    let served = Served::with(|gateway| {
+    let served = TestServer::with(|gateway| {
         offers.iter().fold(gateway, |it, offer| it.listen_for(*offer, "127.0.0.1:0"))
     });
     for (url, (json, version, metrics)) in served.gateway.urls().iter().zip([
@@ -191,7 +194,7 @@ fn addresses_can_offer_some_services_only() {
 
 #[test]
 fn browser_requests_are_checked_by_host_and_origin() {
-    let served = Served::with(|gateway| {
+    let served = TestServer::with(|gateway| {
         let gateway = gateway.hosts(["localhost", "::1"]).origins(["https://good.example"]);
         gateway.listen("127.0.0.1:0")
     });
@@ -206,13 +209,13 @@ fn browser_requests_are_checked_by_host_and_origin() {
     assert!(good.contains(&format!("{allowed}https://good.example\r\n")), "{good}");
     let evil = ask("GET /health", "Host: localhost\r\nOrigin: https://evil.example\r\n");
     assert!(!evil.contains(allowed), "{evil}");
-    let unrestricted = begin(Served::new().url(), "GET /health", "Host: any\r\n", "").0;
+    let unrestricted = begin(TestServer::new().url(), "GET /health", "Host: any\r\n", "").0;
     assert!(unrestricted.contains(&format!("{allowed}*\r\n")), "{unrestricted}");
 }
 
 #[test]
 fn a_lock_does_not_accept_a_key_that_was_created_together_with_another_one() {
-    let served = Served::new();
+    let served = TestServer::new();
     let node = &served.node;
     for id in [1, 2] {
         node.lease_grant_with(quorate::api::LeaseGrantRequest { id, ttl: 600 }).wait().unwrap();

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::Served;
+use crate::TestServer;
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -16,7 +16,7 @@ const GOAWAY: u8 = 7;
 struct Connection(TcpStream);
 
 impl Connection {
-    fn to(served: &Served) -> Self {
+    fn to(served: &TestServer) -> Self {
         let mut stream = TcpStream::connect(&served.url()["http://".len()..]).expect("it listens");
         stream.set_read_timeout(Some(Duration::from_secs(120))).expect("the timeout is valid");
         stream.set_nodelay(true).expect("it is TCP");
@@ -62,7 +62,7 @@ const SERVING: [u8; 2] = [8, 1];
 
 #[test]
 fn invalid_authorities_are_accepted_each_time_they_are_sent() {
-    let served = Served::new();
+    let served = TestServer::new();
     for authority in ["#initially=[http://127.0.0.1:2379]", "http://127.0.0.1:2379", "/run/socket"]
     {
         let mut connection = Connection::to(&served);
@@ -77,7 +77,7 @@ fn invalid_authorities_are_accepted_each_time_they_are_sent() {
 
 #[test]
 fn a_health_watch_reports_an_unknown_service() {
-    let served = Served::new();
+    let served = TestServer::new();
     let path = "/grpc.health.v1.Health/Watch";
     assert_eq!(Connection::to(&served).call(1, b"\x01\x01x", path, b"\x0a\x01a"), [8, 3]);
 }
@@ -85,7 +85,7 @@ fn a_health_watch_reports_an_unknown_service() {
 #[test]
 fn a_client_that_pings_too_often_is_disconnected() {
     let hour = Duration::from_secs(3_600);
-    let served = Served::with(|gateway| gateway.listen("127.0.0.1:0").ping_interval_min(hour));
+    let served = TestServer::with(|gateway| gateway.listen("127.0.0.1:0").ping_interval_min(hour));
     let mut connection = Connection::to(&served);
     let ping = |connection: &mut Connection| {
         connection.send(PING, 0, 0, &[0; 8]);

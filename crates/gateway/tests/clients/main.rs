@@ -1,8 +1,8 @@
 //! Tests of the gateway with independent clients and an in-memory member.
 
+mod bootstrap;
 mod console;
 mod etcdctl;
-mod founding;
 mod go;
 mod http;
 mod http2;
@@ -15,12 +15,12 @@ use quorate::{Config, MemoryData, Node};
 use quorate_gateway::{Builder, Gateway};
 
 /// A member with a gateway.
-struct Served {
+struct TestServer {
     node: Node,
     gateway: Gateway,
 }
 
-impl Served {
+impl TestServer {
     fn new() -> Self {
         Self::with(|gateway| gateway.listen("127.0.0.1:0"))
     }

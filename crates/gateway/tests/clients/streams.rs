@@ -10,17 +10,17 @@ use serde_json::Value;
 use tungstenite::client::IntoClientRequest as _;
 use tungstenite::{Message, WebSocket};
 
-use crate::Served;
+use crate::TestServer;
 
 const WATCH_A: &str = r#"{"create_request":{"key":"YQ=="}}"#;
 
-fn connect(served: &Served) -> TcpStream {
+fn connect(served: &TestServer) -> TcpStream {
     let stream = TcpStream::connect(&served.url()["http://".len()..]).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(120))).expect("the timeout is valid");
     stream
 }
 
-fn websocket(served: &Served, origin: &str) -> Result<WebSocket<TcpStream>, String> {
+fn websocket(served: &TestServer, origin: &str) -> Result<WebSocket<TcpStream>, String> {
     let mut request = "ws://any/v3/watch".into_client_request().expect("it is a URL");
     request.headers_mut().insert("origin", origin.parse().expect("it is text"));
     let opened = tungstenite::client(request, connect(served));
@@ -34,7 +34,7 @@ fn next(socket: &mut WebSocket<TcpStream>) -> Value {
 
 #[test]
 fn a_request_body_that_stays_open_gets_responses() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut stream = connect(&served);
     let lines = BufReader::new(stream.try_clone().unwrap()).lines();
     let mut lines = lines.map(Result::unwrap).filter(|line| line.starts_with('{'));
@@ -50,7 +50,7 @@ fn a_request_body_that_stays_open_gets_responses() {
 
 #[test]
 fn a_websocket_watches_until_it_is_closed() {
-    let served = Served::with(|gateway| gateway.listen("127.0.0.1:0").origins(["http://a"]));
+    let served = TestServer::with(|gateway| gateway.listen("127.0.0.1:0").origins(["http://a"]));
     assert!(websocket(&served, "http://b").unwrap_err().contains("403"));
     let mut socket = websocket(&served, "http://a").unwrap();
     socket.send(Message::text(WATCH_A)).unwrap();
@@ -67,7 +67,7 @@ fn a_websocket_watches_until_it_is_closed() {
 
 #[test]
 fn requested_progress_is_exact_while_events_arrive_all_the_time() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut socket = websocket(&served, "http://a").unwrap();
     for _ in 0..2 {
         socket.send(Message::text(WATCH_A)).unwrap();
@@ -105,7 +105,7 @@ fn requested_progress_is_exact_while_events_arrive_all_the_time() {
 
 #[test]
 fn nothing_is_sent_between_the_fragments_of_a_revision() {
-    let served = Served::new();
+    let served = TestServer::new();
     for key in ["a1", "a2", "a3", "a4"] {
         served.node.put(key, vec![0; 1 << 20]).wait().unwrap();
     }

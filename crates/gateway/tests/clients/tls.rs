@@ -9,7 +9,7 @@ use rcgen::{
     KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 
-use crate::Served;
+use crate::TestServer;
 use crate::etcdctl::{Etcdctl, programs};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
@@ -54,7 +54,7 @@ fn client_certificates_are_required_and_changed_certificates_are_reloaded() {
     for program in programs() {
         certify(&old, "127.0.0.1", &file("server"), &file("server.key"));
         let tls = Tls::new(file("server"), file("server.key")).clients_of(file("old"));
-        let served = Served::with(|gateway| gateway.tls(tls).listen("https://127.0.0.1:0"));
+        let served = TestServer::with(|gateway| gateway.tls(tls).listen("https://127.0.0.1:0"));
         let etcdctl = Etcdctl { program, url: served.url().to_owned() };
         let cert = text("client");
         let key = text("client.key");
@@ -109,7 +109,7 @@ fn revoked_certificates_and_other_names_are_refused() {
     let tls = tls.without_revoked(file("revocations")).clients_named(["known", "other"]);
     for program in programs() {
         let tls = tls.clone();
-        let served = Served::with(|gateway| gateway.tls(tls).listen("https://127.0.0.1:0"));
+        let served = TestServer::with(|gateway| gateway.tls(tls).listen("https://127.0.0.1:0"));
         let etcdctl = Etcdctl { program, url: served.url().to_owned() };
         for (name, expected) in [("known", ", 3."), ("revoked", "Failed"), ("stranger", "Failed")] {
             let cert = text(name);

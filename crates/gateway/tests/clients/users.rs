@@ -9,7 +9,7 @@ use quorate::{Client, Cluster, Config, MemoryData, Node, Watch};
 use quorate_gateway::{AuthSettings, Gateway, Jwt};
 use tungstenite::client::IntoClientRequest as _;
 
-use crate::Served;
+use crate::TestServer;
 use crate::http::{ask_at, begin};
 
 /// The key `app`.
@@ -33,8 +33,8 @@ pub(crate) fn enable(node: &Client) {
     auth.enable().wait().expect(DONE);
 }
 
-fn served(settings: AuthSettings) -> Served {
-    let served = Served::with(|gateway| gateway.listen("127.0.0.1:0").auth(settings).with_v2());
+fn served(settings: AuthSettings) -> TestServer {
+    let served = TestServer::with(|gateway| gateway.listen("127.0.0.1:0").auth(settings).with_v2());
     enable(&served.node);
     served
 }
@@ -52,8 +52,8 @@ fn call(url: &str, token: &str, path: &str, body: &str) -> String {
 
 #[track_caller]
 fn check(url: &str, token: &str, path: &str, body: &str, expected: &str) {
-    let answer = call(url, token, path, body);
-    assert!(answer.contains(expected), "{path}: {answer}");
+    let response = call(url, token, path, body);
+    assert!(response.contains(expected), "{path}: {response}");
 }
 
 fn login(name: &str, password: &str) -> String {
@@ -61,9 +61,9 @@ fn login(name: &str, password: &str) -> String {
 }
 
 fn token(url: &str, name: &str) -> String {
-    let answer = call(url, "", "auth/authenticate", &login(name, name));
-    let fields: serde_json::Value = serde_json::from_str(&answer).expect("it is JSON");
-    fields["token"].as_str().unwrap_or_else(|| panic!("{answer}")).to_owned()
+    let response = call(url, "", "auth/authenticate", &login(name, name));
+    let fields: serde_json::Value = serde_json::from_str(&response).expect("it is JSON");
+    fields["token"].as_str().unwrap_or_else(|| panic!("{response}")).to_owned()
 }
 
 /// GHSA-q8m4-xhhv-38mg. The paths come from the gateway's table, so a new call is tested, too.
@@ -156,15 +156,15 @@ fn failed_logins_look_alike_and_block_only_their_connection() {
         let head = format!("Host: any\r\nConnection: {then}\r\nContent-Length: {}", body.len());
         write!(connection, "POST /v3/auth/authenticate HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
     }
-    let mut answers = String::new();
-    connection.read_to_string(&mut answers).unwrap();
-    assert_eq!(["HTTP/1.1 400", "HTTP/1.1 429"].map(|it| answers.matches(it).count()), [10, 1]);
+    let mut responses = String::new();
+    connection.read_to_string(&mut responses).unwrap();
+    assert_eq!(["HTTP/1.1 400", "HTTP/1.1 429"].map(|it| responses.matches(it).count()), [10, 1]);
     token(url, "root");
 }
 
 #[test]
 fn root_without_any_way_to_log_in_cannot_enable() {
-    let served = Served::new();
+    let served = TestServer::new();
     served.node.auth().add_user("root", None).wait().unwrap();
     served.node.auth().grant_role("root", "root").wait().unwrap();
     check(served.url(), "", "auth/enable", "{}", "locked out");
@@ -190,7 +190,7 @@ fn token_counts_at_all_members_and_root_logs_in_without_a_quorum() {
         let config = Config::in_memory(&MemoryData::new()).named(name).cluster(cluster.clone());
         let node = Node::open(config.in_process(&hub)).unwrap();
         let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
-        Served { node, gateway }
+        TestServer { node, gateway }
     });
     enable(&a.node.with_timeout(std::time::Duration::from_secs(120)));
     for (issuer, other) in [(&a, &b), (&b, &a)].repeat(10) {

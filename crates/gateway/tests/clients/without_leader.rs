@@ -80,16 +80,16 @@ fn requests_about_the_cluster_work_without_a_quorum() {
         ("POST", "/v3/kv/range", r#"{"key":"aw==","serializable":true}"#, 200, "header"),
         ("POST", "/v3/cluster/member/remove", r#"{"ID":"7"}"#, 503, "unhealthy cluster"),
     ] {
-        let answer = ask_at(url, method, path, body);
-        assert!(answer.0 == status && answer.1.contains(expected), "{path}: {answer:?}");
+        let response = ask_at(url, method, path, body);
+        assert!(response.0 == status && response.1.contains(expected), "{path}: {response:?}");
     }
     for program in programs() {
         let etcdctl = Etcdctl { program, url: url.clone() };
-        let patient = "--command-timeout=60s";
-        etcdctl.check(&["endpoint", "status", patient], "etcdserver: no leader");
-        etcdctl.check(&["endpoint", "hashkv", patient], url);
-        etcdctl.check(&["member", "list", patient], "http://b:2379");
-        etcdctl.check(&["alarm", "list", patient], "");
+        let long_timeout = "--command-timeout=60s";
+        etcdctl.check(&["endpoint", "status", long_timeout], "etcdserver: no leader");
+        etcdctl.check(&["endpoint", "hashkv", long_timeout], url);
+        etcdctl.check(&["member", "list", long_timeout], "http://b:2379");
+        etcdctl.check(&["alarm", "list", long_timeout], "");
     }
     drop(node);
 }
@@ -102,23 +102,23 @@ fn watches_wait_for_the_first_leader_but_not_after_its_loss() {
     let url = gateway.urls()[0].clone();
     let create = r#"{"create_request":{"key":"aw=="}}"#;
     let watching = thread::spawn(move || {
-        let (mut told, mut answer) = begin(&url, "POST /v3/watch", WANTS_LEADER, create);
+        let (mut reported, mut response) = begin(&url, "POST /v3/watch", WANTS_LEADER, create);
         // The body is chunked; each chunk follows a line with its size.
-        while !told.contains(r#"{"result":"#) && !told.contains("error") {
-            assert_ne!(answer.read_line(&mut told).expect("it is text"), 0, "{told}");
+        while !reported.contains(r#"{"result":"#) && !reported.contains("error") {
+            assert_ne!(response.read_line(&mut reported).expect("it is text"), 0, "{reported}");
         }
-        told
+        reported
     });
     let second = members.open("b");
-    let told = watching.join().expect("it does not panic");
-    assert!(told.contains(r#""created":true"#), "{told}");
+    let reported = watching.join().expect("it does not panic");
+    assert!(reported.contains(r#""created":true"#), "{reported}");
     drop((first, second));
 
     let (_node, gateway) = Bootstrap::new(Duration::from_millis(500)).survivor();
-    let (head, mut answer) = begin(&gateway.urls()[0], "POST /v3/watch", WANTS_LEADER, create);
-    let mut told = String::new();
-    answer.read_to_string(&mut told).expect("it is text");
-    assert!(told.contains("etcdserver: no leader"), "{head}{told}");
+    let (head, mut response) = begin(&gateway.urls()[0], "POST /v3/watch", WANTS_LEADER, create);
+    let mut reported = String::new();
+    response.read_to_string(&mut reported).expect("it is text");
+    assert!(reported.contains("etcdserver: no leader"), "{head}{reported}");
 }
 
 #[test]

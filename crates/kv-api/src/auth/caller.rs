@@ -9,11 +9,11 @@ use crate::{Api, KvError, Permission};
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Caller {
     #[prost(message, repeated, tag = "1")]
-    parts: Vec<Part>,
+    parts: Vec<CallerPart>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-struct Part {
+struct CallerPart {
     #[prost(oneof = "Constraint", tags = "1, 2, 3")]
     constraint: Option<Constraint>,
 }
@@ -90,7 +90,7 @@ impl Caller {
     /// Returns this caller with a further constraint.
     #[must_use]
     pub fn narrowed(&self, constraint: Constraint) -> Self {
-        let added = Part { constraint: Some(constraint) };
+        let added = CallerPart { constraint: Some(constraint) };
         Self { parts: self.parts.iter().cloned().chain([added]).collect() }
     }
 

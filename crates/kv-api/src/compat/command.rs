@@ -8,7 +8,7 @@ use crate::{
     AlarmRequest, CommandRequest, CompactionRequest, DeleteRangeRequest, HashMarkRequest,
     HashReportRequest, KeyVisitor, KvError, LeaseCheckpointRequest, LeaseExpireRequest,
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, Limits, MemberPublishRequest,
-    MembersChangeRequest, MembersFoundRequest, PutRequest, TreeRequest, TxnRequest, VersionRequest,
+    MembersChangeRequest, MembersFoundRequest, PutRequest, TxnRequest, V2Request, VersionRequest,
     protocol,
 };
 
@@ -50,7 +50,7 @@ macro_rules! command_table {
             /// Raises the version of the cluster.
             Version(VersionRequest) = "2007",
             /// Changes the v2 store.
-            Tree(TreeRequest) = "2008",
+            Tree(V2Request) = "2008",
         }
     };
 }
@@ -72,6 +72,16 @@ pub struct Command {
     /// Quorate supports it. A member that does not know the command reports this version.
     #[prost(uint32, tag = "3000")]
     pub since: u32,
+}
+
+/// Expands to the pattern of the present command for a released kind.
+macro_rules! present_form {
+    (Tree, $request:ident) => {
+        protocol::Command::V2($request)
+    };
+    ($kind:ident, $request:ident) => {
+        protocol::Command::$kind($request)
+    };
 }
 
 macro_rules! define_commands {
@@ -119,7 +129,7 @@ macro_rules! define_commands {
 
             fn try_from(command: protocol::Command) -> Result<Self, protocol::Command> {
                 match command {
-                    $(protocol::Command::$kind(request) => Ok(Self::$kind(request)),)*
+                    $(present_form!($kind, request) => Ok(Self::$kind(request)),)*
                     other => Err(other),
                 }
             }

@@ -4,8 +4,18 @@ use crate::protocol::{self, RestoreResponse};
 use crate::{
     AlarmResponse, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse,
     LeaseKeepAliveResponse, LeaseRevokeResponse, MembersResponse, OpResponse, PutResponse,
-    RangeResponse, ResponseHeader, Restored, TreeResponse, TxnResponse,
+    RangeResponse, ResponseHeader, Restored, TxnResponse, V2Response,
 };
+
+/// Expands to the present response for a released kind, as a pattern or as a value.
+macro_rules! present_form {
+    (Tree, $response:ident) => {
+        protocol::CommandResponse::V2($response)
+    };
+    ($kind:ident, $response:ident) => {
+        protocol::CommandResponse::$kind($response)
+    };
+}
 
 /// Defines the responses. Each one has a header and is converted back by its type.
 macro_rules! responses {
@@ -41,7 +51,7 @@ macro_rules! responses {
         impl From<protocol::CommandResponse> for CommandResponse {
             fn from(response: protocol::CommandResponse) -> Self {
                 match response {
-                    $(protocol::CommandResponse::$kind(response) => Self::$kind(response),)*
+                    $(present_form!($kind, response) => Self::$kind(response),)*
                     protocol::CommandResponse::Restore(RestoreResponse { header, restored }) => {
                         Self::Txn(TxnResponse { header, ..restored.into() })
                     }
@@ -53,7 +63,7 @@ macro_rules! responses {
         impl From<CommandResponse> for protocol::CommandResponse {
             fn from(response: CommandResponse) -> Self {
                 match response {
-                    $(CommandResponse::$kind(response) => Self::$kind(response),)*
+                    $(CommandResponse::$kind(response) => present_form!($kind, response),)*
                     CommandResponse::Chore(header) => Self::Header(header),
                 }
             }
@@ -101,7 +111,7 @@ responses! {
     /// To a membership change.
     Members(MembersResponse),
     /// To a change of the v2 store.
-    Tree(TreeResponse),
+    Tree(V2Response),
 }
 
 impl From<ResponseHeader> for CommandResponse {

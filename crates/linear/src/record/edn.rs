@@ -72,16 +72,16 @@ pub(super) fn write_json(value: &Value, out: &mut String) {
         Value::String(text) => write_text(text, out),
         Value::Array(values) => {
             out.push('[');
-            for (place, value) in values.iter().enumerate() {
-                out.push_str(if place == 0 { "" } else { " " });
+            for (position, value) in values.iter().enumerate() {
+                out.push_str(if position == 0 { "" } else { " " });
                 write_json(value, out);
             }
             out.push(']');
         }
         Value::Object(fields) => {
             out.push('{');
-            for (place, (key, value)) in fields.iter().enumerate() {
-                out.push_str(if place == 0 { "" } else { ", " });
+            for (position, (key, value)) in fields.iter().enumerate() {
+                out.push_str(if position == 0 { "" } else { ", " });
                 write_text(key, out);
                 out.push(' ');
                 write_json(value, out);
@@ -110,7 +110,7 @@ pub(super) fn write_text(text: &str, out: &mut String) {
 }
 
 /// Parses a sequence of values.
-pub(super) struct Parser<'a> {
+pub(super) struct EdnParser<'a> {
     rest: &'a str,
     line: usize,
     column: usize,
@@ -118,7 +118,7 @@ pub(super) struct Parser<'a> {
     depth: usize,
 }
 
-impl<'a> Parser<'a> {
+impl<'a> EdnParser<'a> {
     /// Creates a parser of this text, which begins at a line.
     pub(super) fn new(text: &'a str, line: usize) -> Self {
         Self { rest: text, line, column: 1, depth: 0 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::edn::{Edn, Parser, write_json, write_text};
+use super::edn::{Edn, EdnParser, write_json, write_text};
 use super::{History, HistoryError, HistoryEvent, Kind, Problem};
 
 impl History {
@@ -45,7 +45,7 @@ pub(super) fn write_function(function: &str, out: &mut String) {
 
 /// Parses a sequence of maps, or one list of them.
 pub(super) fn read(text: &str) -> Result<History, HistoryError> {
-    let mut parser = Parser::new(text, 1);
+    let mut parser = EdnParser::new(text, 1);
     let mut history = History::new();
     let end = match (parser.enter('[')?, parser.enter('(')?) {
         (true, false) => Some(']'),

@@ -107,8 +107,8 @@ impl History {
     }
 
     /// Returns the line of the event at this position; `None` if it was not read from text.
-    pub fn line(&self, place: usize) -> Option<usize> {
-        self.lines.get(place).copied()
+    pub fn line(&self, position: usize) -> Option<usize> {
+        self.lines.get(position).copied()
     }
 
     /// Adds an event that was read at a line.

@@ -33,13 +33,13 @@ fn event_of(text: &str, next: u64, line: usize) -> Result<HistoryEvent, HistoryE
         line: Some(line),
         column: Some(error.column()).filter(|column| *column > 0),
         // The position is a separate field of the error.
-        problem: Problem::Syntax(without_place(&error.to_string())),
+        problem: Problem::Syntax(without_location(&error.to_string())),
     };
     let mut fields: Map<String, Value> = serde_json::from_str(text).map_err(wrong)?;
     fields.entry("index").or_insert_with(|| next.into());
     HistoryEvent::deserialize(Value::Object(fields)).map_err(wrong)
 }
 
-fn without_place(message: &str) -> String {
+fn without_location(message: &str) -> String {
     message.split(" at line ").next().unwrap_or(message).to_owned()
 }

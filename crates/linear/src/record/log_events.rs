@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use super::edn::{Edn, Parser, write_json, write_text};
+use super::edn::{Edn, EdnParser, write_json, write_text};
 use super::edn_events::write_function;
 use super::{History, HistoryError, HistoryEvent, Kind, Problem};
 
@@ -85,7 +85,7 @@ fn event_of(
     // Jepsen separates columns with tabs, which often become spaces when lines are copied.
     let (process, rest) = first_word(text);
     let (kind, rest) = first_word(rest);
-    let mut parser = Parser::of_end(whole, rest, line);
+    let mut parser = EdnParser::of_end(whole, rest, line);
     if process.starts_with(':') {
         return Ok(None);
     }

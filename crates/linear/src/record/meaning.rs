@@ -195,18 +195,18 @@ impl Recorded for MultiRegister<Json> {
         if event.kind != Kind::Ok {
             return Ok(Meaning::NoEffect);
         }
-        let told = accesses(&event.value)?;
+        let received = accesses(&event.value)?;
         let same = |((name, access), (writes, other, _)): (&(String, _), &(bool, String, _))| {
             name == other && matches!(access, RegisterInput::Write(_)) == *writes
         };
-        if input.len() != told.len() || !input.iter().zip(&told).all(same) {
+        if input.len() != received.len() || !input.iter().zip(&received).all(same) {
             return Err(format!("the response {} belongs to another txn", event.value));
         }
-        let answer = told.into_iter().map(|(writes, _, value)| match writes {
+        let response = received.into_iter().map(|(writes, _, value)| match writes {
             true => RegisterOutput::Done,
             false => RegisterOutput::Value(Json(value.clone())),
         });
-        Ok(Meaning::Answer(answer.collect()))
+        Ok(Meaning::Answer(response.collect()))
     }
 }
 

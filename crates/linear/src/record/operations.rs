@@ -25,14 +25,14 @@ pub fn operations<M: Recorded>(
     model: &M,
     history: &History,
 ) -> Result<Operations<M>, HistoryError> {
-    let mut in_flight: BTreeMap<u64, Call<'_, M::Input>> = BTreeMap::new();
+    let mut in_flight: BTreeMap<u64, OpenCall<'_, M::Input>> = BTreeMap::new();
     let mut operations = Vec::new();
-    for (place, event) in history.events().iter().enumerate() {
+    for (position, event) in history.events().iter().enumerate() {
         let process = event.process;
-        let wrong = |problem| HistoryError { line: history.line(place), column: None, problem };
+        let wrong = |problem| HistoryError { line: history.line(position), column: None, problem };
         if event.kind == Kind::Invoke {
             let input = model.input(event).map_err(|words| wrong(Problem::NotOfModel(words)))?;
-            let call = Call { number: operations.len(), time: place as u64, event, input };
+            let call = OpenCall { number: operations.len(), time: position as u64, event, input };
             if in_flight.insert(process, call).is_some() {
                 return Err(wrong(Problem::CallInFlight { process }));
             }
@@ -55,7 +55,7 @@ pub fn operations<M: Recorded>(
         operations[number] = match meaning {
             Meaning::NoEffect => None,
             Meaning::Unknown => Some(call.open()),
-            Meaning::Answer(output) => Some(call.open().returned(place as u64, output)),
+            Meaning::Answer(output) => Some(call.open().returned(position as u64, output)),
         };
     }
     for call in in_flight.into_values() {
@@ -66,7 +66,7 @@ pub fn operations<M: Recorded>(
 }
 
 /// A call that has not ended.
-struct Call<'a, Input> {
+struct OpenCall<'a, Input> {
     /// Its position among the operations.
     number: usize,
     time: u64,
@@ -74,7 +74,7 @@ struct Call<'a, Input> {
     input: Input,
 }
 
-impl<Input> Call<'_, Input> {
+impl<Input> OpenCall<'_, Input> {
     fn open<Output>(self) -> Operation<Input, Output> {
         let operation = Operation::called(self.event.process, self.time, self.input);
         match &self.event.key {

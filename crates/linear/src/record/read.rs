@@ -21,11 +21,11 @@ impl History {
             }
             Some((line, _)) => return Err(HistoryError::new(line, Problem::UnknownFormat)),
         };
-        for (place, pair) in history.events().windows(2).enumerate() {
+        for (position, pair) in history.events().windows(2).enumerate() {
             let before = pair[0].index;
             let index = pair[1].index;
             if index <= before {
-                let line = history.line(place + 1);
+                let line = history.line(position + 1);
                 let problem = Problem::Order { index, before };
                 return Err(HistoryError { line, column: None, problem });
             }

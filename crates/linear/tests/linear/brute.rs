@@ -7,19 +7,19 @@ use quorate_linear::{
 
 use crate::random::Random;
 
-/// Returns whether the operations not yet placed have a valid order, by trying all of them. Those
+/// Returns whether the operations not yet ordered have a valid order, by trying all of them. Those
 /// that returned by `end` must be included, those called by then may be.
 fn has_order<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     end: u64,
-    placed: &mut Vec<usize>,
+    ordered: &mut Vec<usize>,
     state: &M::State,
 ) -> bool
 where
     M::State: Clone,
 {
-    let is_open = |at: &usize| history[*at].call_time() <= end && !placed.contains(at);
+    let is_open = |at: &usize| history[*at].call_time() <= end && !ordered.contains(at);
     let rest: Vec<usize> = (0..history.len()).filter(is_open).collect();
     let returned_by =
         |at: &usize, end: u64| history[*at].return_time().is_some_and(|time| time <= end);
@@ -36,9 +36,9 @@ where
             Step::Same => state.clone(),
             Step::To(state) => state,
         };
-        placed.push(*next);
-        let found = has_order(model, history, end, placed, &state);
-        placed.pop();
+        ordered.push(*next);
+        let found = has_order(model, history, end, ordered, &state);
+        ordered.pop();
         if found {
             return true;
         }
@@ -66,21 +66,24 @@ where
 {
     let mut state = model.init();
     let mut latest_call = 0;
-    let mut is_placed = vec![false; history.len()];
+    let mut is_ordered = vec![false; history.len()];
     for at in order {
         let operation = &history[*at];
         latest_call = latest_call.max(operation.call_time());
-        if operation.return_time().is_some_and(|time| time < latest_call) || is_placed[*at] {
+        if operation.return_time().is_some_and(|time| time < latest_call) || is_ordered[*at] {
             return false;
         }
-        is_placed[*at] = true;
+        is_ordered[*at] = true;
         match model.step(&state, operation.input(), operation.output()) {
             Step::Refused => return false,
             Step::Same => {}
             Step::To(next) => state = next,
         }
     }
-    history.iter().zip(is_placed).all(|(operation, placed)| placed || operation.output().is_none())
+    history
+        .iter()
+        .zip(is_ordered)
+        .all(|(operation, ordered)| ordered || operation.output().is_none())
 }
 
 /// Returns up to six operations with random times, some of them without a return.
@@ -89,7 +92,7 @@ fn history<I, O>(
     draw: impl Fn(&mut Random) -> (I, O),
 ) -> Vec<Operation<I, O>> {
     // Few different times, so that some are equal; or many, so that none are.
-    let open_ppm = [100_000, 300_000, 600_000][random.place(3)];
+    let open_ppm = [100_000, 300_000, 600_000][random.index(3)];
     let times = if random.chance(500_000) { 8 } else { 1 << 40 };
     (0..random.between(1, 6))
         .map(|process| {
@@ -130,8 +133,8 @@ where
                     history.iter().filter_map(Operation::return_time).collect();
                 times.sort_unstable();
                 times.dedup();
-                let answered = history.iter().filter(|operation| operation.output().is_some());
-                if times.len() == answered.count() {
+                let completed = history.iter().filter(|operation| operation.output().is_some());
+                if times.len() == completed.count() {
                     let has_order = |end| brute_force(model, &history, end);
                     assert!(has_order(end - 1), "{found:?} comes late in {history:?}");
                     assert!(!has_order(end), "{found:?} comes early in {history:?}");
@@ -169,7 +172,7 @@ fn compare_and_set_agrees_with_brute_force() {
 #[test]
 fn keys_agree_with_brute_force() {
     compare(&KeyValue, 3, |random| {
-        let text = ["a", "b", "ab", "ba"][random.place(4)];
+        let text = ["a", "b", "ab", "ba"][random.index(4)];
         match random.below(6) {
             0 => (KeyValueInput::Put(text[..1].to_owned()), KeyValueOutput::Done),
             1 | 2 => (KeyValueInput::Append(text[..1].to_owned()), KeyValueOutput::Done),
@@ -196,7 +199,7 @@ impl Model for Queue {
         &self,
         state: &Vec<u64>,
         pushed: &Option<u64>,
-        answer: Option<&Option<u64>>,
+        response: Option<&Option<u64>>,
     ) -> Step<Vec<u64>> {
         let mut state = state.clone();
         if let Some(pushed) = pushed {
@@ -205,7 +208,7 @@ impl Model for Queue {
         }
         // This queue has no response for a call that finds it empty.
         let Some(first) = state.first().copied() else { return Step::Refused };
-        if answer.is_some_and(|answer| *answer != Some(first)) {
+        if response.is_some_and(|response| *response != Some(first)) {
             return Step::Refused;
         }
         state.remove(0);

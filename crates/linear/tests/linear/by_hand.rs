@@ -142,9 +142,9 @@ fn counterexamples_contain_the_possible_states() {
 }
 
 /// A model that contradicts itself.
-struct Liar;
+struct InconsistentModel;
 
-impl Model for Liar {
+impl Model for InconsistentModel {
     type Input = ();
     type Output = ();
     type State = u32;
@@ -165,7 +165,7 @@ impl Model for Liar {
 #[test]
 #[should_panic(expected = "() -> () is no read")]
 fn a_read_that_changes_a_state_is_a_bug_of_the_model() {
-    check(&Liar, &[Operation::called(1, 0, ()).returned(1, ())], &Limits::default());
+    check(&InconsistentModel, &[Operation::called(1, 0, ()).returned(1, ())], &Limits::default());
 }
 
 #[test]

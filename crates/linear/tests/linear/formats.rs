@@ -15,7 +15,7 @@ fn text(random: &mut Random) -> String {
         'a', 'Z', '0', ' ', '\t', '\n', '\r', '"', '\\', ':', ';', '{', ']', '#', ',', 'ä', '𝄞',
         '\u{0}', '\u{85}', '\u{2028}',
     ];
-    (0..random.below(6)).map(|_| CHARS[random.place(CHARS.len())]).collect()
+    (0..random.below(6)).map(|_| CHARS[random.index(CHARS.len())]).collect()
 }
 
 fn value(random: &mut Random, depth: u64) -> Value {
@@ -35,7 +35,7 @@ fn value(random: &mut Random, depth: u64) -> Value {
 fn event(random: &mut Random) -> HistoryEvent {
     let function = match random.below(4) {
         0 => text(random),
-        _ => ["read", "write", "cas", "put-if", "a?"][random.place(5)].to_owned(),
+        _ => ["read", "write", "cas", "put-if", "a?"][random.index(5)].to_owned(),
     };
     let mut some = |chance| random.chance(chance).then(|| text(random));
     let key = some(300_000);
@@ -44,7 +44,7 @@ fn event(random: &mut Random) -> HistoryEvent {
         index: 0,
         time: if random.chance(500_000) { 0 } else { random.draw() },
         process: random.below(20),
-        kind: Kind::ALL[random.place(4)],
+        kind: Kind::ALL[random.index(4)],
         function,
         value: value(random, 3),
         key,

@@ -52,25 +52,25 @@ fn a_lock_has_one_holder() {
 
 #[test]
 fn a_transaction_reads_and_writes_several_registers_at_once() {
-    let txn = |process: u64, called: &str, told: &str| {
+    let txn = |process: u64, called: &str, reported: &str| {
         format!(
             "{{:type :invoke, :f :txn, :value {called}, :process {process}, :time 1}}
-             {{:type :ok, :f :txn, :value {told}, :process {process}, :time 2}}"
+             {{:type :ok, :f :txn, :value {reported}, :process {process}, :time 2}}"
         )
     };
     let zero = MultiRegister::new(Json(json!(0)));
     let write = txn(0, "[[:write :x 1] [:read :y nil]]", "[[:write :x 1] [:read :y 0]]");
     let read = |x: u64, y: u64| {
-        let told = format!("[[:r :x {x}] [:r :y {y}]]");
-        txn(1, "[[:r :x nil] [:r :y nil]]", &told)
+        let reported = format!("[[:r :x {x}] [:r :y {y}]]");
+        txn(1, "[[:r :x nil] [:r :y nil]]", &reported)
     };
     expect(&zero, &format!("[{write} {}]", read(1, 0)), true);
     expect(&zero, &format!("[{write} {}]", read(0, 0)), false);
     expect(&zero, &format!("[{write} {}]", read(1, 1)), false);
     // A transaction reads its own writes.
     let own = |found: u64| {
-        let told = format!("[[:w :x 5] [:r :x {found}]]");
-        txn(2, "[[:w :x 5] [:r :x nil]]", &told)
+        let reported = format!("[[:w :x 5] [:r :x {found}]]");
+        txn(2, "[[:w :x 5] [:r :x nil]]", &reported)
     };
     expect(&zero, &own(5), true);
     expect(&zero, &own(0), false);

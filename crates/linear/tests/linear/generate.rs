@@ -9,7 +9,7 @@ pub(crate) struct Shape {
     pub(crate) clients: usize,
     pub(crate) operations: usize,
     /// Calls without a response, in a million.
-    pub(crate) unanswered_ppm: u64,
+    pub(crate) pending_ppm: u64,
     /// Longest time from call to effect and from effect to return. The longest pause between two
     /// calls of a client is 1,000.
     pub(crate) half_max: u64,
@@ -26,12 +26,12 @@ struct Call<I> {
 }
 
 /// Generates a history. Each call takes effect at one moment before its return, so there is a valid
-/// order. `answer` executes a call.
+/// order. `response` executes a call.
 pub(crate) fn history<M: Model>(
     random: &mut Random,
     shape: &Shape,
     mut draw: impl FnMut(&mut Random, usize) -> M::Input,
-    mut answer: impl FnMut(&M::Input) -> M::Output,
+    mut response: impl FnMut(&M::Input) -> M::Output,
 ) -> Vec<Operation<M::Input, M::Output>> {
     let mut free_at = vec![0_u64; shape.clients];
     let mut calls = Vec::with_capacity(shape.operations);
@@ -41,7 +41,7 @@ pub(crate) fn history<M: Model>(
         let called = free_at[client] + 1 + random.below(1_000);
         let effect = called + 1 + random.below(shape.half_max);
         let returned = effect + 1 + random.below(shape.half_max);
-        let is_lost = random.chance(shape.unanswered_ppm);
+        let is_lost = random.chance(shape.pending_ppm);
         // Some calls without a response take effect much later, some never.
         let effect = match (is_lost, random.below(3)) {
             (false, _) | (true, 0) => effect,
@@ -56,7 +56,7 @@ pub(crate) fn history<M: Model>(
     let mut history: Vec<_> = calls
         .into_iter()
         .map(|call| {
-            let output = (call.effect < u64::MAX).then(|| answer(&call.input));
+            let output = (call.effect < u64::MAX).then(|| response(&call.input));
             let operation = Operation::called(call.client as u64, call.called, call.input);
             match (call.returned, output) {
                 (Some(returned), Some(output)) => operation.returned(returned, output),

@@ -17,9 +17,9 @@ type KeyHistory = Vec<Operation<KeyValueInput, KeyValueOutput>>;
 
 /// Returns a history of five clients of one compare-and-set register with many timeouts, as
 /// Jepsen's test of etcd records them.
-fn registers(seed: u64, operations: usize, unanswered_ppm: u64) -> CasHistory {
+fn registers(seed: u64, operations: usize, pending_ppm: u64) -> CasHistory {
     let mut random = Random::new(seed, 0);
-    let shape = Shape { clients: 5, operations, unanswered_ppm, half_max: 500 };
+    let shape = Shape { clients: 5, operations, pending_ppm, half_max: 500 };
     let mut held = 0;
     history::<CasRegister<u64>>(
         &mut random,
@@ -57,7 +57,7 @@ fn keys(seed: u64, clients: usize, operations: usize) -> KeyHistory {
         let shape = Shape {
             clients: (clients / 10).max(1),
             operations: numbers.len(),
-            unanswered_ppm: 0,
+            pending_ppm: 0,
             half_max: 2_000,
         };
         let mut held = String::new();
@@ -66,7 +66,7 @@ fn keys(seed: u64, clients: usize, operations: usize) -> KeyHistory {
             50 => KeyValueInput::Put(format!("x {key} {number} y")),
             _ => KeyValueInput::Append(format!("x {key} {number} y")),
         };
-        let answer = |input: &KeyValueInput| {
+        let response = |input: &KeyValueInput| {
             match input {
                 KeyValueInput::Get => return KeyValueOutput::Value(held.clone()),
                 KeyValueInput::Put(value) => held.clone_from(value),
@@ -75,7 +75,7 @@ fn keys(seed: u64, clients: usize, operations: usize) -> KeyHistory {
             }
             KeyValueOutput::Done
         };
-        let of_key = history::<KeyValue>(&mut random, &shape, draw, answer);
+        let of_key = history::<KeyValue>(&mut random, &shape, draw, response);
         all.extend(of_key.into_iter().map(|operation| operation.of(key.to_string())));
     }
     all
@@ -145,8 +145,8 @@ fn fifty_clients_of_ten_keys_are_linearizable() {
     let verdict = check(&KeyValue, &history, &Limits::default());
     let Verdict::Linearizable(parts) = verdict else { panic!("{verdict:?}") };
     assert_eq!(parts.len(), 10);
-    let placed: usize = parts.iter().map(|part| part.order.len()).sum();
-    assert_eq!(placed, history.len());
+    let ordered: usize = parts.iter().map(|part| part.order.len()).sum();
+    assert_eq!(ordered, history.len());
 }
 
 #[test]

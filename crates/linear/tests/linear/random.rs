@@ -23,7 +23,7 @@ impl Random {
     }
 
     /// Returns an index into `count` items.
-    pub(crate) fn place(&mut self, count: usize) -> usize {
+    pub(crate) fn index(&mut self, count: usize) -> usize {
         self.below(count as u64) as usize
     }
 

@@ -132,8 +132,8 @@ fn calls_that_a_model_does_not_know() {
         not_of(&several, &call("txn", wrong), &format!("line 1: {like}, not {wrong}"));
     }
     let other = "\n{:process 0 :type :ok :f :txn :value [[:r :y 1]]}";
-    let told = "line 2: the response [[\":r\",\":y\",1]] belongs to another txn";
-    not_of(&several, &format!("{}{other}", call("txn", "[[:r :x nil]]")), told);
+    let reported = "line 2: the response [[\":r\",\":y\",1]] belongs to another txn";
+    not_of(&several, &format!("{}{other}", call("txn", "[[:r :x nil]]")), reported);
     let get = format!("{}\n{{:process 0 :type :ok :f :get :value 5}}", call("get", "nil"));
     not_of(&KeyValue, &get, "line 2: a get cannot return 5");
 }

@@ -6,10 +6,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate::api::{LeaseGrantRequest, PutRequest};
-use quorate_etcd_tests::operation::{Answer, Answers as _, Operation};
+use quorate_etcd_tests::operation::{OpResult, Operation, Responder as _};
 use quorate_etcd_tests::wire::Wire;
 
-use crate::cluster::{Cluster, PATIENCE, get, skip, text};
+use crate::cluster::{Cluster, TIMEOUT, get, skip, text};
 use crate::load::{rounds, under_load};
 
 /// Returns the library that changes the clocks of a process.
@@ -24,8 +24,8 @@ fn library() -> Option<PathBuf> {
 }
 
 /// Sets the offset of a member's wall clock.
-fn set_clock(cluster: &Cluster, place: usize, offset: &str) {
-    let file = cluster.data(place).with_extension("clock");
+fn set_clock(cluster: &Cluster, slot: usize, offset: &str) {
+    let file = cluster.data(slot).with_extension("clock");
     // The file is replaced atomically, because the member reads it at any time.
     let new = file.with_extension("new");
     fs::write(&new, offset).and_then(|()| fs::rename(new, file)).expect("there is room");
@@ -33,18 +33,18 @@ fn set_clock(cluster: &Cluster, place: usize, offset: &str) {
 
 /// Puts a key with a lease; returns the time of the request.
 fn lease_key(client: &mut Wire, key: &str) -> Instant {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let began = Instant::now();
         let grant = LeaseGrantRequest { ttl: LEASE.as_secs() as i64, id: 0 };
-        if let Ok(Answer::LeaseGrant(lease)) = client.answer(&Operation::LeaseGrant(grant)) {
+        if let Ok(OpResult::LeaseGrant(lease)) = client.respond(&Operation::LeaseGrant(grant)) {
             let put = PutRequest {
                 key: key.to_owned().into(),
                 value: "leased".into(),
                 lease: lease.id,
                 ..PutRequest::default()
             };
-            if let Ok(Answer::Put(_)) = client.answer(&Operation::Put(put)) {
+            if let Ok(OpResult::Put(_)) = client.respond(&Operation::Put(put)) {
                 return began;
             }
         }
@@ -57,9 +57,9 @@ fn leases_and_reads_do_not_depend_on_wall_clocks() {
     let Some(library) = library() else { return };
     let flags = ["--heartbeat-interval=50", "--election-timeout=500"];
     let mut cluster = Cluster::new(3, "http", &flags);
-    for place in 0..3 {
-        let clock = cluster.data(place).with_extension("clock");
-        cluster.members[place].variables = vec![
+    for slot in 0..3 {
+        let clock = cluster.data(slot).with_extension("clock");
+        cluster.members[slot].variables = vec![
             ("LD_PRELOAD", library.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", clock.display().to_string()),
             ("FAKETIME_CACHE_DURATION", "1".to_owned()),
@@ -67,12 +67,9 @@ fn leases_and_reads_do_not_depend_on_wall_clocks() {
         ];
     }
     // The clocks differ from the beginning.
-    ["+0", "-3h", "+800d"]
-        .iter()
-        .enumerate()
-        .for_each(|(place, it)| set_clock(&cluster, place, it));
+    ["+0", "-3h", "+800d"].iter().enumerate().for_each(|(slot, it)| set_clock(&cluster, slot, it));
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     under_load(&mut cluster, |cluster, load| {
         for round in 0..rounds(3) {
             let leader = cluster.leader();
@@ -82,7 +79,7 @@ fn leases_and_reads_do_not_depend_on_wall_clocks() {
             set_clock(cluster, leader, offset);
             load.goes_on();
             while get(&mut client, "leased").is_none_or(|value| !value.is_empty()) {
-                assert!(began.elapsed() < PATIENCE, "a lease did not expire after {offset}");
+                assert!(began.elapsed() < TIMEOUT, "a lease did not expire after {offset}");
                 thread::sleep(Duration::from_millis(50));
             }
             let lived = began.elapsed();

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate::api::{PutRequest, RangeRequest};
-use quorate_etcd_tests::operation::{Answer, Answers as _, Operation};
+use quorate_etcd_tests::operation::{OpResult, Operation, Responder as _};
 use quorate_etcd_tests::wire::Wire;
 use tempfile::TempDir;
 
@@ -56,10 +56,10 @@ impl Cluster {
 
     /// Describes a cluster of another program with the flags of etcd.
     pub(crate) fn of(program: PathBuf, size: usize, scheme: &str, flags: &[&str]) -> Self {
-        let member = |place| {
+        let member = |slot| {
             let peer_url = format!("{scheme}://{}", free_address());
             Process {
-                name: format!("m{place}"),
+                name: format!("m{slot}"),
                 advertised_url: peer_url.clone(),
                 peer_url,
                 client_url: format!("http://{}", free_address()),
@@ -107,30 +107,30 @@ impl Cluster {
     }
 
     /// Starts one member, with its data if it ran before.
-    pub(crate) fn start(&mut self, place: usize) {
-        let is_told = |other: &&Process| {
-            !self.members[place].is_alone || other.name == self.members[place].name
+    pub(crate) fn start(&mut self, slot: usize) {
+        let is_published = |other: &&Process| {
+            !self.members[slot].is_alone || other.name == self.members[slot].name
         };
-        let told = self.members.iter().filter(is_told);
+        let reported = self.members.iter().filter(is_published);
         let described: Vec<String> =
-            told.map(|it| format!("{}={}", it.name, it.advertised_url)).collect();
-        let child = self.command(place, &described.join(",")).spawn().expect("the program runs");
+            reported.map(|it| format!("{}={}", it.name, it.advertised_url)).collect();
+        let child = self.command(slot, &described.join(",")).spawn().expect("the program runs");
         if let Some(lines) = &self.lines {
-            lines.is_run_by(place, child.id());
+            lines.is_run_by(slot, child.id());
         }
-        self.members[place].child = Some(child);
+        self.members[slot].child = Some(child);
     }
 
     pub(crate) fn start_all(&mut self) {
-        (0..self.members.len()).for_each(|place| self.start(place));
+        (0..self.members.len()).for_each(|slot| self.start(slot));
     }
 
-    fn command(&self, place: usize, described: &str) -> Command {
-        let member = &self.members[place];
+    fn command(&self, slot: usize, described: &str) -> Command {
+        let member = &self.members[slot];
         let runner = member.runner.iter().map(OsStr::new);
         let mut words = runner.chain([self.program.as_os_str()]);
         let mut command = Command::new(words.next().expect("it ends with the program"));
-        let log = File::options().create(true).append(true).open(self.log(place));
+        let log = File::options().create(true).append(true).open(self.log(slot));
         command
             .args(words)
             .args(["--name", &member.name])
@@ -144,7 +144,7 @@ impl Cluster {
             .args(["--advertise-client-urls", &member.client_url])
             .args(self.flags.iter().chain(&member.flags))
             .arg("--data-dir")
-            .arg(self.data(place))
+            .arg(self.data(slot))
             .env_clear()
             .envs(member.variables.iter().map(|(name, value)| (name, value)))
             .stderr(log.expect("the folder is there"))
@@ -152,52 +152,52 @@ impl Cluster {
         command
     }
 
-    pub(crate) fn data(&self, place: usize) -> PathBuf {
-        self.folder.path().join(&self.members[place].name)
+    pub(crate) fn data(&self, slot: usize) -> PathBuf {
+        self.folder.path().join(&self.members[slot].name)
     }
 
-    pub(crate) fn log(&self, place: usize) -> PathBuf {
-        self.data(place).with_extension("log")
+    pub(crate) fn log(&self, slot: usize) -> PathBuf {
+        self.data(slot).with_extension("log")
     }
 
     /// Kills a member, as with a loss of its process.
-    pub(crate) fn kill(&mut self, place: usize) {
-        if let Some(mut child) = self.members[place].child.take() {
+    pub(crate) fn kill(&mut self, slot: usize) {
+        if let Some(mut child) = self.members[slot].child.take() {
             child.kill().expect("it is a child of this process");
             child.wait().expect("it is waited for once");
         }
     }
 
     /// Sends a signal to a member.
-    pub(crate) fn signal(&self, place: usize, signal: &str) {
-        let child = self.members[place].child.as_ref().expect("it runs");
+    pub(crate) fn signal(&self, slot: usize, signal: &str) {
+        let child = self.members[slot].child.as_ref().expect("it runs");
         let sent = Command::new("kill").args([signal, &child.id().to_string()]).status();
         assert!(sent.expect("there is a program `kill`").success());
     }
 
     /// Waits for the end of a member, and returns its exit status.
-    pub(crate) fn wait(&mut self, place: usize) -> Option<i32> {
-        let until = Instant::now() + PATIENCE;
+    pub(crate) fn wait(&mut self, slot: usize) -> Option<i32> {
+        let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
-            let child = self.members[place].child.as_mut().expect("it runs");
+            let child = self.members[slot].child.as_mut().expect("it runs");
             if let Some(status) = child.try_wait().expect("it is a child of this process") {
                 return status.code();
             }
             thread::sleep(Duration::from_millis(20));
         }
-        panic!("member {place} did not end; it said:\n{}", text(&self.log(place)));
+        panic!("member {slot} did not end; it said:\n{}", text(&self.log(slot)));
     }
 
     /// Returns a client of one member.
-    pub(crate) fn client(&self, place: usize) -> Wire {
-        Wire::new(&self.members[place].client_url).expect("the URL is good")
+    pub(crate) fn client(&self, slot: usize) -> Wire {
+        Wire::new(&self.members[slot].client_url).expect("the URL is good")
     }
 
     /// Returns the leader, as soon as a member reports that it leads.
     pub(crate) fn leader(&self) -> usize {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
-            let leads = |place: &usize| self.metric(*place, "etcd_server_is_leader") == Some(1.0);
+            let leads = |slot: &usize| self.metric(*slot, "etcd_server_is_leader") == Some(1.0);
             if let Some(leader) = (0..self.members.len()).find(leads) {
                 return leader;
             }
@@ -208,33 +208,33 @@ impl Cluster {
 
     /// Returns a value from the page for Prometheus; `None` if the member has none, or does not
     /// respond.
-    pub(crate) fn metric(&self, place: usize, name: &str) -> Option<f64> {
-        let page = self.page(place, "/metrics")?;
+    pub(crate) fn metric(&self, slot: usize, name: &str) -> Option<f64> {
+        let page = self.page(slot, "/metrics")?;
         page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
     }
 
     /// Returns a page of a member, with its head; `None` if it does not respond.
-    pub(crate) fn page(&self, place: usize, path: &str) -> Option<String> {
-        page(&self.members[place].client_url, path)
+    pub(crate) fn page(&self, slot: usize, path: &str) -> Option<String> {
+        page(&self.members[slot].client_url, path)
     }
 
     /// Waits until the log of a member contains these words.
-    pub(crate) fn until_logged(&self, place: usize, words: &str) {
-        let until = Instant::now() + PATIENCE;
-        while !text(&self.log(place)).contains(words) {
-            let log = self.log(place);
-            assert!(Instant::now() < until, "member {place} said:\n{}", text(&log));
+    pub(crate) fn until_logged(&self, slot: usize, words: &str) {
+        let until = Instant::now() + TIMEOUT;
+        while !text(&self.log(slot)).contains(words) {
+            let log = self.log(slot);
+            assert!(Instant::now() < until, "member {slot} said:\n{}", text(&log));
             thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Waits until a member serves linearizable reads.
-    pub(crate) fn until_served(&self, place: usize) {
-        let until = Instant::now() + PATIENCE;
-        let mut client = self.client(place);
+    pub(crate) fn until_served(&self, slot: usize) {
+        let until = Instant::now() + TIMEOUT;
+        let mut client = self.client(slot);
         while let Err(error) = client.check() {
-            let log = self.log(place);
-            assert!(Instant::now() < until, "{error}; member {place} said:\n{}", text(&log));
+            let log = self.log(slot);
+            assert!(Instant::now() < until, "{error}; member {slot} said:\n{}", text(&log));
             thread::sleep(Duration::from_millis(20));
         }
     }
@@ -242,7 +242,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        (0..self.members.len()).for_each(|place| self.kill(place));
+        (0..self.members.len()).for_each(|slot| self.kill(slot));
     }
 }
 
@@ -250,7 +250,7 @@ impl Drop for Cluster {
 pub(crate) fn page(url: &str, path: &str) -> Option<String> {
     let address = url.strip_prefix("http://")?;
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is valid");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("the timeout is valid");
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").ok()?;
     let mut page = String::new();
     stream.read_to_string(&mut page).ok()?;
@@ -264,14 +264,14 @@ pub(crate) fn put(client: &mut Wire, key: &str, value: &str) -> bool {
         value: value.to_owned().into(),
         ..PutRequest::default()
     };
-    matches!(client.answer(&Operation::Put(request)), Ok(Answer::Put(_)))
+    matches!(client.respond(&Operation::Put(request)), Ok(OpResult::Put(_)))
 }
 
 /// Returns the value of a key by a linearizable read; `None` without a response. A missing key has
 /// an empty value.
 pub(crate) fn get(client: &mut Wire, key: &str) -> Option<String> {
-    match client.answer(&Operation::Range(RangeRequest::key(key.to_owned()))) {
-        Ok(Answer::Range(response)) => {
+    match client.respond(&Operation::Range(RangeRequest::key(key.to_owned()))) {
+        Ok(OpResult::Range(response)) => {
             let value = response.kvs.first().map(|found| found.value.to_vec()).unwrap_or_default();
             Some(String::from_utf8(value).expect("tests write text"))
         }
@@ -292,7 +292,7 @@ pub(crate) fn skip(why: &str) {
 }
 
 /// Longer than any step takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns an address that no other test gets.
 pub(crate) fn free_address() -> String {

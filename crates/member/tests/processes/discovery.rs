@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorate_etcd_tests::etcd::{Version, binaries};
 
-use crate::cluster::{Cluster, PATIENCE, free_address, skip};
+use crate::cluster::{Cluster, TIMEOUT, free_address, skip};
 
 /// Three members of etcd and three of Quorate, which only get a URL: one of a member itself, or one
 /// of Debian's discovery service, which stores its tokens at the member.
@@ -28,7 +28,7 @@ fn members_of_etcd_and_of_quorate_find_each_other() {
         for program in [etcd.path.clone(), env!("CARGO_BIN_EXE_member").into()] {
             let mut cluster = Cluster::of(program, 3, "http", &[]).found_by(&new_token(&url));
             cluster.start_all();
-            (0..3).for_each(|place| cluster.until_served(place));
+            (0..3).for_each(|slot| cluster.until_served(slot));
         }
     }
 }
@@ -66,7 +66,7 @@ impl Service {
             .stderr(Stdio::null())
             .spawn()
             .expect("the program runs");
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while TcpStream::connect(&address).and_then(|mut stream| stream.write_all(b"")).is_err() {
             assert!(Instant::now() < until, "the service does not listen");
             std::thread::sleep(Duration::from_millis(20));

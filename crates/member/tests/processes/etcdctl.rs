@@ -13,7 +13,7 @@ use quorate_etcd_tests::etcd::{Binary, HOW_TO_GET, binaries};
 
 use crate::cluster::Cluster;
 use differences::Verdict;
-use side::{Said, Side};
+use side::{CommandOutput, Side};
 
 /// Runs every command except those for users and roles, with each `etcdctl` that comes with an
 /// etcd. They share the output formats, unless `QUORATE_ETCDCTL` is `all`.
@@ -24,8 +24,8 @@ fn etcdctl_prints_the_same_for_members_and_etcd() {
         peers.len() > 1 && env::var("QUORATE_ETCDCTL").map_or(true, |it| it != "all");
     let mut verdict = Verdict::default();
     thread::scope(|scope| {
-        let compare = |(place, peer)| {
-            let forms: &[&str] = match (shares_forms, place) {
+        let compare = |(slot, peer)| {
+            let forms: &[&str] = match (shares_forms, slot) {
                 (false, _) => &["simple", "json", "fields", "table"],
                 (true, 0) => &["simple", "fields"],
                 (true, _) => &["json", "table"],
@@ -118,7 +118,7 @@ fn both(
     size: usize,
     forms: &[&'static str],
     script: Script,
-) -> (Vec<Said>, Vec<Said>) {
+) -> (Vec<CommandOutput>, Vec<CommandOutput>) {
     let etcdctl = peer.path.with_file_name("etcdctl");
     let run = |cluster| {
         let mut side = Side::new(cluster, etcdctl.clone());

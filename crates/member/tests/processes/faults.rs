@@ -25,7 +25,7 @@ fn suffer(scheme: &str, flags: &[&str], troubles: &[ActorError]) {
     let flags = [&["--heartbeat-interval=50", "--election-timeout=500"], flags].concat();
     let mut cluster = Cluster::new(3, scheme, &flags).through_lines();
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     under_load(&mut cluster, |cluster, _| {
         for round in 0..rounds(troubles.len()) {
             let ActorError { fault, hearing, speaking } = troubles[round % troubles.len()];

@@ -13,7 +13,7 @@ fn a_flag_that_is_not_removed_forces_only_one_cluster() {
     cluster.start_all();
     cluster.until_served(0);
     assert!(put(&mut cluster.client(0), "key", "value"));
-    (0..3).for_each(|place| cluster.kill(place));
+    (0..3).for_each(|slot| cluster.kill(slot));
 
     cluster.members[0].flags.push(FORCE.to_owned());
     cluster.start(0);
@@ -26,13 +26,13 @@ fn a_flag_that_is_not_removed_forces_only_one_cluster() {
     assert!(put(&mut cluster.client(1), "key", "joined"));
 
     // Power fails, and the flag is still set.
-    (0..2).for_each(|place| cluster.kill(place));
+    (0..2).for_each(|slot| cluster.kill(slot));
     cluster.start(0);
     cluster.until_logged(0, "--force-new-cluster is ignored and should be removed");
     cluster.start(1);
-    for place in 0..2 {
-        cluster.until_served(place);
-        assert_eq!(get(&mut cluster.client(place), "key").as_deref(), Some("joined"));
+    for slot in 0..2 {
+        cluster.until_served(slot);
+        assert_eq!(get(&mut cluster.client(slot), "key").as_deref(), Some("joined"));
     }
     assert_eq!(text(&cluster.log(0)).matches("the new cluster is").count(), 1);
 }
@@ -42,7 +42,7 @@ fn no_cluster_is_forced_while_other_members_run() {
     for (scheme, flags) in [("http", &[][..]), ("https", &["--peer-auto-tls", SECRET])] {
         let mut cluster = Cluster::new(3, scheme, flags);
         cluster.start_all();
-        (0..3).for_each(|place| cluster.until_served(place));
+        (0..3).for_each(|slot| cluster.until_served(slot));
         assert!(put(&mut cluster.client(0), "key", "value"));
         cluster.kill(0);
         cluster.members[0].flags.push(FORCE.to_owned());
@@ -57,7 +57,7 @@ fn no_cluster_is_forced_while_other_members_run() {
         cluster.members[0].flags.clear();
         cluster.start(0);
         cluster.until_served(0);
-        (0..3).for_each(|place| cluster.kill(place));
+        (0..3).for_each(|slot| cluster.kill(slot));
         cluster.members[0].flags.push(FORCE.to_owned());
         cluster.start(0);
         cluster.until_served(0);

@@ -24,7 +24,7 @@ fn others_work_without_a_member_whose_disk_is_full() {
         .expect("there is a program `mount`");
     assert!(mount.success());
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     under_load(&mut cluster, |cluster, load| {
         load.goes_on();
         let ballast = disk.join("ballast");

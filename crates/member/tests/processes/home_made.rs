@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, PATIENCE, skip};
+use crate::cluster::{Cluster, TIMEOUT, skip};
 use crate::configurations::serving;
 
 /// A folder with the certificates of the tests of `quorate-pki`. In commands, `@` stands for it.
@@ -28,7 +28,7 @@ impl Files {
     }
 
     fn until(&self, script: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.run(script) {
             assert!(Instant::now() < deadline, "{script} keeps failing");
             std::thread::sleep(Duration::from_millis(100));

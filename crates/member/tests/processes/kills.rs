@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::cluster::{Cluster, PATIENCE, get, put};
+use crate::cluster::{Cluster, TIMEOUT, get, put};
 use crate::load::{rounds, under_load};
 
 /// Kills some members of a cluster, round by round, and starts them again.
@@ -10,12 +10,12 @@ fn kill_again_and_again(size: usize, rounds: usize, killed: impl Fn(usize) -> Ve
     let flags = ["--heartbeat-interval=50", "--election-timeout=500", "--snapshot-count=100"];
     let mut cluster = Cluster::new(size, "http", &flags);
     cluster.start_all();
-    (0..size).for_each(|place| cluster.until_served(place));
+    (0..size).for_each(|slot| cluster.until_served(slot));
     under_load(&mut cluster, |cluster, _| {
         for killed in (0..rounds).map(killed) {
-            killed.iter().for_each(|place| cluster.kill(*place));
-            killed.iter().for_each(|place| cluster.start(*place));
-            killed.iter().for_each(|place| cluster.until_served(*place));
+            killed.iter().for_each(|slot| cluster.kill(*slot));
+            killed.iter().for_each(|slot| cluster.start(*slot));
+            killed.iter().for_each(|slot| cluster.until_served(*slot));
         }
     });
 }
@@ -41,18 +41,18 @@ fn a_leader_that_was_paused_serves_no_stale_value() {
     let mut cluster =
         Cluster::new(3, "http", &["--heartbeat-interval=50", "--election-timeout=500"]);
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
-    for place in 0..3 {
-        let own = place;
-        let other = (place + 1) % 3;
+    (0..3).for_each(|slot| cluster.until_served(slot));
+    for slot in 0..3 {
+        let own = slot;
+        let other = (slot + 1) % 3;
         assert!(put(&mut cluster.client(own), "key", "before"));
         cluster.signal(own, "-STOP");
-        let until = Instant::now() + PATIENCE;
-        while !put(&mut cluster.client(other), "key", &format!("after {place}")) {
-            assert!(Instant::now() < until, "the others accept no writes without member {place}");
+        let until = Instant::now() + TIMEOUT;
+        while !put(&mut cluster.client(other), "key", &format!("after {slot}")) {
+            assert!(Instant::now() < until, "the others accept no writes without member {slot}");
         }
         cluster.signal(own, "-CONT");
         cluster.until_served(own);
-        assert_eq!(get(&mut cluster.client(own), "key"), Some(format!("after {place}")));
+        assert_eq!(get(&mut cluster.client(own), "key"), Some(format!("after {slot}")));
     }
 }

@@ -29,9 +29,9 @@ pub(crate) enum Fault {
 }
 
 /// All proxies of a cluster. They stop when this is dropped.
-pub(crate) struct Lines(Arc<Shared>);
+pub(crate) struct Lines(Arc<LineState>);
 
-struct Shared {
+struct LineState {
     /// Faults from one member to another.
     faults: Mutex<BTreeMap<Way, Fault>>,
     /// Process ids of the members.
@@ -46,7 +46,7 @@ type Way = (usize, usize);
 impl Lines {
     /// Creates proxies for the members with these URLs; also returns the URLs of the proxies.
     pub(crate) fn to(members: &[&str]) -> (Self, Vec<String>) {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(LineState {
             faults: Mutex::default(),
             processes: Mutex::default(),
             connections: Mutex::default(),
@@ -96,7 +96,7 @@ impl Drop for Lines {
     }
 }
 
-fn take_calls(shared: &Arc<Shared>, listener: &TcpListener, called: usize, address: &str) {
+fn take_calls(shared: &Arc<LineState>, listener: &TcpListener, called: usize, address: &str) {
     listener.set_nonblocking(true).expect("sockets can be asked without waiting");
     while !shared.has_ended() {
         let Ok((near, _)) = listener.accept() else {
@@ -120,7 +120,7 @@ fn take_calls(shared: &Arc<Shared>, listener: &TcpListener, called: usize, addre
     }
 }
 
-impl Shared {
+impl LineState {
     fn has_ended(&self) -> bool {
         self.end.load(Ordering::Relaxed)
     }
@@ -182,11 +182,11 @@ impl Shared {
     }
 
     fn drip(&self, way: Way, piece: &[u8], to: &mut TcpStream) -> std::io::Result<()> {
-        for place in 0..piece.len() {
+        for slot in 0..piece.len() {
             if self.fault(way) != Some(Fault::Dripping) || self.has_ended() {
-                return to.write_all(&piece[place..]);
+                return to.write_all(&piece[slot..]);
             }
-            to.write_all(&piece[place..=place])?;
+            to.write_all(&piece[slot..=slot])?;
             thread::sleep(Duration::from_secs(1));
         }
         Ok(())

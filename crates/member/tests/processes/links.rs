@@ -22,21 +22,21 @@ fn cluster_of_machines() -> Cluster {
         ip(&format!("link set {network} up"));
     }
     ip("addr add 10.1.0.100/24 dev clients");
-    for (place, member) in cluster.members.iter_mut().enumerate() {
-        ip(&format!("netns add m{place}"));
-        ip(&format!("-n m{place} link set lo up"));
+    for (slot, member) in cluster.members.iter_mut().enumerate() {
+        ip(&format!("netns add m{slot}"));
+        ip(&format!("-n m{slot} link set lo up"));
         for (subnet, network) in ["peers", "clients"].into_iter().enumerate() {
             let own = format!("{network}-own");
-            let port = format!("{network}-m{place}");
-            ip(&format!("link add {port} type veth peer name {own} netns m{place}"));
+            let port = format!("{network}-m{slot}");
+            ip(&format!("link add {port} type veth peer name {own} netns m{slot}"));
             ip(&format!("link set {port} master {network} up"));
-            ip(&format!("-n m{place} addr add 10.{subnet}.0.{}/24 dev {own}", place + 1));
-            ip(&format!("-n m{place} link set {own} up"));
+            ip(&format!("-n m{slot} addr add 10.{subnet}.0.{}/24 dev {own}", slot + 1));
+            ip(&format!("-n m{slot} link set {own} up"));
         }
-        member.peer_url = format!("http://10.0.0.{}:2380", place + 1);
+        member.peer_url = format!("http://10.0.0.{}:2380", slot + 1);
         member.advertised_url.clone_from(&member.peer_url);
-        member.client_url = format!("http://10.1.0.{}:2379", place + 1);
-        member.runner = format!("ip netns exec m{place}").split(' ').map(str::to_owned).collect();
+        member.client_url = format!("http://10.1.0.{}:2379", slot + 1);
+        member.runner = format!("ip netns exec m{slot}").split(' ').map(str::to_owned).collect();
     }
     cluster
 }
@@ -48,7 +48,7 @@ fn a_cluster_survives_links_that_go_down_and_up() {
     }
     let mut cluster = cluster_of_machines();
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     under_load(&mut cluster, |cluster, _| {
         for round in 0..rounds(4) {
             let leader = cluster.leader();
@@ -60,9 +60,9 @@ fn a_cluster_survives_links_that_go_down_and_up() {
                 _ => (others.to_vec(), ISOLATED),
             };
             // A member that reaches the others, but not their leader, has to wait.
-            let well: Vec<usize> = (0..3).filter(|place| !cut.contains(place)).collect();
+            let well: Vec<usize> = (0..3).filter(|slot| !cut.contains(slot)).collect();
             let set = |state| {
-                cut.iter().for_each(|place| ip(&format!("link set peers-m{place} {state}")));
+                cut.iter().for_each(|slot| ip(&format!("link set peers-m{slot} {state}")));
             };
             set(kind.0);
             let what = format!("member {leader} leads, {cut:?} {}", kind.0);

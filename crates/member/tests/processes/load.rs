@@ -8,13 +8,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate::api::RangeRequest;
-use quorate_etcd_tests::operation::{Answer, Answers as _, Operation as Call};
+use quorate_etcd_tests::operation::{OpResult, Operation as Call, Responder as _};
 use quorate_etcd_tests::wire::Wire;
 use quorate_testkit::linear::{
     Limits, Operation, Register, RegisterInput, RegisterOutput, Verdict, check,
 };
 
-use crate::cluster::{Cluster, PATIENCE, get, put};
+use crate::cluster::{Cluster, TIMEOUT, get, put};
 
 type History = Vec<Operation<RegisterInput<String>, RegisterOutput<String>>>;
 
@@ -24,7 +24,7 @@ pub(crate) struct Load {
     ends: AtomicBool,
     history: Mutex<History>,
     /// Acknowledged keys that are written once, with their values.
-    answered: Mutex<BTreeMap<String, String>>,
+    acknowledged: Mutex<BTreeMap<String, String>>,
 }
 
 /// Runs clients while `disturb` runs, and checks their observations.
@@ -33,11 +33,11 @@ pub(crate) fn under_load(cluster: &mut Cluster, disturb: impl FnOnce(&mut Cluste
         began: Instant::now(),
         ends: AtomicBool::new(false),
         history: Mutex::default(),
-        answered: Mutex::default(),
+        acknowledged: Mutex::default(),
     };
     thread::scope(|scope| {
         for number in 0..CLIENTS {
-            let members = (0..cluster.members.len()).map(|place| cluster.client(place)).collect();
+            let members = (0..cluster.members.len()).map(|slot| cluster.client(slot)).collect();
             let load = &load;
             scope.spawn(move || load.play(number, members));
         }
@@ -57,11 +57,11 @@ pub(crate) fn outlive(
     mend: impl FnOnce(),
 ) {
     let began = Instant::now();
-    let write = |place: &usize| {
-        let mut client = cluster.client(*place);
+    let write = |slot: &usize| {
+        let mut client = cluster.client(*slot);
         let began = Instant::now();
         while !put(&mut client, "well", what) {
-            assert!(began.elapsed() < PATIENCE, "{what}: member {place} accepts no writes");
+            assert!(began.elapsed() < TIMEOUT, "{what}: member {slot} accepts no writes");
         }
     };
     well.iter().for_each(write);
@@ -71,7 +71,7 @@ pub(crate) fn outlive(
     well.iter().for_each(write);
     let mended = Instant::now();
     mend();
-    (0..cluster.members.len()).for_each(|place| cluster.until_served(place));
+    (0..cluster.members.len()).for_each(|slot| cluster.until_served(slot));
     let healed = mended.elapsed();
     eprintln!(
         "{what}: {well:?} wrote after {wrote:.1?}, {lasts:?} later all serve in {healed:.1?}"
@@ -100,9 +100,9 @@ impl Load {
 
     /// Waits until clients have written some more.
     pub(crate) fn goes_on(&self) {
-        let count = || self.answered.lock().expect("no thread panicked").len();
+        let count = || self.acknowledged.lock().expect("no thread panicked").len();
         let before = count();
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while count() < before + PROGRESS {
             assert!(Instant::now() < until, "{} writes were acknowledged", count() - before);
             thread::sleep(Duration::from_millis(20));
@@ -112,12 +112,12 @@ impl Load {
     /// Writes and reads until the end is signalled, through one member after the other.
     fn play(&self, number: usize, mut members: Vec<Wire>) {
         let count = members.len();
-        let mut place = number;
+        let mut slot = number;
         for step in 0_usize.. {
             if self.ends.load(Ordering::Relaxed) {
                 return;
             }
-            let member = &mut members[place % count];
+            let member = &mut members[slot % count];
             let register = format!("register/{}", step % REGISTERS);
             let value = format!("{number}-{step}");
             // A client without a response may still have written, and continues as another process.
@@ -136,7 +136,7 @@ impl Load {
                 if step % 2 == 0 {
                     self.history.lock().expect("no thread panicked").push(operation);
                 }
-                place += 1;
+                slot += 1;
                 thread::sleep(PAUSE);
                 continue;
             };
@@ -144,24 +144,24 @@ impl Load {
             self.history.lock().expect("no thread panicked").push(operation);
             let key = format!("once/{value}");
             if put(member, &key, &value) {
-                self.answered.lock().expect("no thread panicked").insert(key, value);
+                self.acknowledged.lock().expect("no thread panicked").insert(key, value);
             }
-            place += usize::from(step % STAY == 0);
+            slot += usize::from(step % STAY == 0);
             thread::sleep(BREATH);
         }
     }
 
     fn judge(self, cluster: &Cluster) {
-        let answered = self.answered.into_inner().expect("no thread panicked");
-        for place in 0..cluster.members.len() {
-            cluster.until_served(place);
-            let found = written(&mut cluster.client(place));
-            let lost = answered.iter().find(|(key, value)| found.get(*key) != Some(value));
-            assert_eq!(lost, None, "at member {place}");
+        let acknowledged = self.acknowledged.into_inner().expect("no thread panicked");
+        for slot in 0..cluster.members.len() {
+            cluster.until_served(slot);
+            let found = written(&mut cluster.client(slot));
+            let lost = acknowledged.iter().find(|(key, value)| found.get(*key) != Some(value));
+            assert_eq!(lost, None, "at member {slot}");
         }
         let history = self.history.into_inner().expect("no thread panicked");
         let verdict = check(&Register::new(String::new()), &history, &Limits::default());
-        eprintln!("{} writes acknowledged, {} calls checked", answered.len(), history.len());
+        eprintln!("{} writes acknowledged, {} calls checked", acknowledged.len(), history.len());
         assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict:?}");
     }
 }
@@ -173,7 +173,7 @@ fn written(member: &mut Wire) -> BTreeMap<String, String> {
         range_end: b"once0".to_vec().into(),
         ..RangeRequest::default()
     };
-    let Ok(Answer::Range(found)) = member.answer(&Call::Range(range)) else {
+    let Ok(OpResult::Range(found)) = member.respond(&Call::Range(range)) else {
         panic!("the member serves");
     };
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("tests write text");

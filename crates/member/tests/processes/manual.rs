@@ -11,7 +11,7 @@ use quorate::security::{Pem, Tls, TlsConfig};
 use quorate::{ByteSize, Config, Node};
 use quorate_gateway::Gateway;
 
-use crate::cluster::{PATIENCE, free_address, page};
+use crate::cluster::{TIMEOUT, free_address, page};
 
 #[test]
 fn the_settings_have_every_flag_with_an_effect() {
@@ -38,7 +38,7 @@ fn the_table_of_metrics_has_those_that_are_served() {
     let gateway = Gateway::builder(&node).listen("http://127.0.0.1:0").serve().expect("it listens");
     // The first scrub must end, and a busy machine may not count the keys in time.
     let late = ["quorate_scrub_age_seconds", "etcd_debugging_mvcc_keys_total"];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut served = BTreeSet::new();
     while !late.iter().all(|name| served.contains(*name)) && Instant::now() < deadline {
         thread::sleep(Duration::from_millis(100));
@@ -61,7 +61,7 @@ fn member_with_all_metrics(folder: &Path) -> Node {
     });
     let config = Config::new(folder).at(free_address()).over_tcp(tls.into());
     let config = config.space_quota(ByteSize::gib(1)).scrub_interval(Duration::from_secs(1));
-    let node = Node::open(config.request_timeout(PATIENCE)).expect("it opens");
+    let node = Node::open(config.request_timeout(TIMEOUT)).expect("it opens");
     let limits = PrefixLimits::default().keys(1).bytes(1);
     node.set_limits("tenant/", limits).wait().expect("it leads");
     node

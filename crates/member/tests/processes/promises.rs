@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_etcd_tests::operation::{Answer, Answers as _, Operation};
-use quorate_etcd_tests::watch::{WatchCreateRequest, Watched};
+use quorate_etcd_tests::operation::{OpResult, Operation, Responder as _};
+use quorate_etcd_tests::watch::{WatchCreateRequest, WatchLog};
 use quorate_etcd_tests::wire::Wire;
 use quorate_kv_api::{
     Compare, CompareResult, Event, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
     OpRequest, PutRequest, RequestOp, TargetUnion, TxnRequest,
 };
 
-use crate::cluster::{Cluster, PATIENCE, get};
+use crate::cluster::{Cluster, TIMEOUT, get};
 use crate::load::End;
 
 /// Work of a client until its end is signalled.
@@ -25,11 +25,11 @@ fn while_members_are_killed(work: &[&Work<'_>], missing: impl Fn() -> i64) -> Cl
     let flags = ["--heartbeat-interval=50", "--election-timeout=500"];
     let mut cluster = Cluster::new(3, "http", &flags);
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     let ends = AtomicBool::new(false);
     thread::scope(|scope| {
         for (number, work) in work.iter().enumerate() {
-            let clients = (0..3).map(|place| cluster.client(place)).collect();
+            let clients = (0..3).map(|slot| cluster.client(slot)).collect();
             let members = Members { clients, turn: number };
             let ends = &ends;
             scope.spawn(move || work(members, ends));
@@ -40,10 +40,10 @@ fn while_members_are_killed(work: &[&Work<'_>], missing: impl Fn() -> i64) -> Cl
                 until_less(&missing);
             }
             let killed = if round % 4 == 3 { 0..3 } else { round % 3..round % 3 + 1 };
-            thread::sleep(LIFE);
-            killed.clone().for_each(|place| cluster.kill(place));
-            killed.clone().for_each(|place| cluster.start(place));
-            killed.for_each(|place| cluster.until_served(place));
+            thread::sleep(KILL_INTERVAL);
+            killed.clone().for_each(|slot| cluster.kill(slot));
+            killed.clone().for_each(|slot| cluster.start(slot));
+            killed.for_each(|slot| cluster.until_served(slot));
         }
     });
     cluster
@@ -52,7 +52,7 @@ fn while_members_are_killed(work: &[&Work<'_>], missing: impl Fn() -> i64) -> Cl
 /// Waits until the clients have done some of the missing work.
 fn until_less(missing: impl Fn() -> i64) {
     let before = missing().max(1);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while missing() >= before {
         assert!(Instant::now() < until, "the clients make no progress, {before} are missing");
         thread::sleep(PAUSE);
@@ -72,18 +72,19 @@ impl Members {
     }
 
     /// Returns the response, or `None` if there is none.
-    fn ask(&mut self, operation: &Operation) -> Option<Answer> {
-        let answer = self.client().answer(operation).ok().filter(|answer| !answer.is_refused());
-        if answer.is_none() {
+    fn ask(&mut self, operation: &Operation) -> Option<OpResult> {
+        let response =
+            self.client().respond(operation).ok().filter(|response| !response.is_refused());
+        if response.is_none() {
             self.turn += 1;
             thread::sleep(PAUSE);
         }
-        answer
+        response
     }
 
     fn grant(&mut self, ttl: i64) -> Option<i64> {
         match self.ask(&Operation::LeaseGrant(LeaseGrantRequest { ttl, id: 0 }))? {
-            Answer::LeaseGrant(lease) => Some(lease.id),
+            OpResult::LeaseGrant(lease) => Some(lease.id),
             other => panic!("{other:?} to a grant"),
         }
     }
@@ -95,8 +96,8 @@ fn watches_continued_at_another_member_miss_no_event() {
     let write = |mut members: Members, ends: &AtomicBool| {
         for number in 0.. {
             let request = PutRequest::new(format!("w/{}", number % 50), number.to_string());
-            if let Some(answer) = members.ask(&Operation::Put(request)) {
-                newest.fetch_max(answer.revision().expect("a put has one"), Ordering::Relaxed);
+            if let Some(response) = members.ask(&Operation::Put(request)) {
+                newest.fetch_max(response.revision().expect("a put has one"), Ordering::Relaxed);
             }
             if ends.load(Ordering::Relaxed) {
                 return;
@@ -120,7 +121,7 @@ fn watches_continued_at_another_member_miss_no_event() {
                 };
                 let began = members.ask(&Operation::WatchStart { number, request });
                 let end = Operation::WatchEnd { number, revision };
-                if let Some(Answer::Watched(Watched::Events(events))) =
+                if let Some(OpResult::Watched(WatchLog::Events(events))) =
                     began.and_then(|_| members.ask(&end))
                 {
                     next = events.last().map_or(next, |event| event.revision() + 1);
@@ -168,10 +169,10 @@ fn renewed_leases_live_and_others_expire() {
         while !ends.load(Ordering::Relaxed) {
             let asked = Instant::now();
             match members.ask(&Operation::LeaseKeepAlive(LeaseKeepAliveRequest { id: lease })) {
-                Some(Answer::LeaseKeepAlive(answer)) if answer.ttl > 0 => renewed = asked,
-                Some(answer) => {
+                Some(OpResult::LeaseKeepAlive(response)) if response.ttl > 0 => renewed = asked,
+                Some(response) => {
                     let late = renewed.elapsed() >= Duration::from_secs(TTL.unsigned_abs());
-                    assert!(late, "{answer:?} {:?} after a renewal", renewed.elapsed());
+                    assert!(late, "{response:?} {:?} after a renewal", renewed.elapsed());
                     return;
                 }
                 None => {}
@@ -220,7 +221,7 @@ fn a_lock_has_one_holder() {
                     ..TxnRequest::default()
                 };
                 match members.ask(&Operation::Txn(write)) {
-                    Some(Answer::Txn(answer)) if !answer.succeeded => {}
+                    Some(OpResult::Txn(response)) if !response.succeeded => {}
                     Some(_) => drop(certain.fetch_add(1, Ordering::Relaxed)),
                     None => drop(possible.fetch_add(1, Ordering::Relaxed)),
                 }
@@ -243,7 +244,7 @@ fn a_lock_has_one_holder() {
 
 const ROUNDS: usize = 8;
 /// Time between two kills.
-const LIFE: Duration = Duration::from_millis(700);
+const KILL_INTERVAL: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_millis(50);
 /// Time to live of renewed leases in seconds. It is longer than an election and a start take on a
 /// busy machine.

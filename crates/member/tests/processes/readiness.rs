@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorate_etcd_tests::etcd::binaries;
 
-use crate::cluster::{Cluster, PATIENCE, put, skip, text};
+use crate::cluster::{Cluster, TIMEOUT, put, skip, text};
 
 /// Returns every `etcdctl` that comes with an etcd.
 fn etcdctls() -> Vec<std::path::PathBuf> {
@@ -22,26 +22,30 @@ fn etcdctls() -> Vec<std::path::PathBuf> {
 
 /// Waits until the member notifies its service manager that it is ready.
 fn until_ready(manager: &UnixDatagram, log: &std::path::Path) {
-    manager.set_read_timeout(Some(PATIENCE)).expect("the timeout is valid");
-    let mut told = [0; 256];
-    let size = manager.recv(&mut told).unwrap_or_else(|error| panic!("{error}; {}", text(log)));
-    assert!(told[..size].starts_with(b"READY=1"), "{:?}", told[..size].escape_ascii().to_string());
+    manager.set_read_timeout(Some(TIMEOUT)).expect("the timeout is valid");
+    let mut received = [0; 256];
+    let size = manager.recv(&mut received).unwrap_or_else(|error| panic!("{error}; {}", text(log)));
+    assert!(
+        received[..size].starts_with(b"READY=1"),
+        "{:?}",
+        received[..size].escape_ascii().to_string()
+    );
 }
 
 #[test]
 fn clients_can_use_all_members_that_are_ready() {
     let mut cluster = Cluster::new(3, "http", &[]);
     let managers: Vec<UnixDatagram> = (0..3)
-        .map(|place| {
-            let socket = cluster.folder.path().join(format!("manager-{place}"));
-            let member = &mut cluster.members[place];
+        .map(|slot| {
+            let socket = cluster.folder.path().join(format!("manager-{slot}"));
+            let member = &mut cluster.members[slot];
             member.variables.push(("NOTIFY_SOCKET", socket.display().to_string()));
             UnixDatagram::bind(socket).expect("the folder is there")
         })
         .collect();
     cluster.start_all();
-    for (place, manager) in managers.iter().enumerate() {
-        until_ready(manager, &cluster.log(place));
+    for (slot, manager) in managers.iter().enumerate() {
+        until_ready(manager, &cluster.log(slot));
     }
     for program in etcdctls() {
         for member in &cluster.members {
@@ -60,25 +64,25 @@ fn clients_can_use_all_members_that_are_ready() {
 fn watches_begin_while_a_cluster_starts() {
     let mut cluster = Cluster::new(3, "http", &[]);
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     for program in etcdctls() {
-        (0..3).for_each(|place| cluster.kill(place));
+        (0..3).for_each(|slot| cluster.kill(slot));
         cluster.start_all();
         // A client that connects before the member listens only retries after a while.
-        let until = Instant::now() + PATIENCE;
-        while (0..3).any(|place| cluster.page(place, "/version").is_none()) {
+        let until = Instant::now() + TIMEOUT;
+        while (0..3).any(|slot| cluster.page(slot, "/version").is_none()) {
             assert!(Instant::now() < until, "{}", text(&cluster.log(0)));
             thread::sleep(Duration::from_millis(5));
         }
-        let watch = |place: usize| {
+        let watch = |slot: usize| {
             let mut command = Command::new(&program);
             command.env("ETCDCTL_API", "3").stdin(Stdio::null()).stdout(Stdio::piped());
-            command.args(["--endpoints", &cluster.members[place].client_url]);
+            command.args(["--endpoints", &cluster.members[slot].client_url]);
             command.args(["watch", "--prefix", "k", "--", "sh", "-c", "echo got; kill $PPID"]);
             command.spawn().expect("the program can be run")
         };
         let watches: Vec<_> = (0..3).map(watch).collect();
-        (0..3).for_each(|place| cluster.until_served(place));
+        (0..3).for_each(|slot| cluster.until_served(slot));
         let mut client = cluster.client(0);
         for watch in watches {
             let mut watch = watch;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_etcd_tests::wire::Wire;
 
 use crate::certificates::{Authority, configure, trust};
-use crate::cluster::{Cluster, PATIENCE, get, put, text};
+use crate::cluster::{Cluster, TIMEOUT, get, put, text};
 use crate::load::{End, rounds, under_load};
 
 /// Changes members under load. Each read must succeed at one member or another.
@@ -19,7 +19,7 @@ fn change_under_load(cluster: &mut Cluster, change: impl FnOnce(&mut Cluster)) {
     under_load(cluster, |cluster, _| {
         thread::scope(|scope| {
             for first in 0..cluster.members.len() {
-                let members = (0..cluster.members.len()).map(|place| cluster.client(place));
+                let members = (0..cluster.members.len()).map(|slot| cluster.client(slot));
                 let mut members = members.collect::<Vec<_>>();
                 let ends = &ends;
                 let longest = &longest;
@@ -45,9 +45,9 @@ fn change_under_load(cluster: &mut Cluster, change: impl FnOnce(&mut Cluster)) {
 /// Reads from one member after the other until there is a response. Returns how long that took.
 fn read(members: &mut [Wire], first: usize) -> Duration {
     let began = Instant::now();
-    for place in first.. {
-        let place = place % members.len();
-        if let Some(value) = get(&mut members[place], "always") {
+    for slot in first.. {
+        let slot = slot % members.len();
+        if let Some(value) = get(&mut members[slot], "always") {
             assert_eq!(value, "there");
             return began.elapsed();
         }
@@ -60,13 +60,13 @@ fn read(members: &mut [Wire], first: usize) -> Duration {
 fn every_read_succeeds_during_a_rolling_restart() {
     let mut cluster = Cluster::new(3, "http", &[]);
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     change_under_load(&mut cluster, |cluster| {
-        for place in (0..rounds(3)).map(|round| round % 3) {
-            cluster.signal(place, "-TERM");
-            assert_eq!(cluster.wait(place), Some(0), "{}", text(&cluster.log(place)));
-            cluster.start(place);
-            cluster.until_served(place);
+        for slot in (0..rounds(3)).map(|round| round % 3) {
+            cluster.signal(slot, "-TERM");
+            assert_eq!(cluster.wait(slot), Some(0), "{}", text(&cluster.log(slot)));
+            cluster.start(slot);
+            cluster.until_served(slot);
         }
     });
 }
@@ -74,16 +74,16 @@ fn every_read_succeeds_during_a_rolling_restart() {
 /// Waits until all members have read their files this number of times, and makes them open new
 /// connections.
 fn until_read(cluster: &Cluster, times: usize) {
-    let until = Instant::now() + PATIENCE;
-    let has_read = |place| {
-        let said = text(&cluster.log(place));
+    let until = Instant::now() + TIMEOUT;
+    let has_read = |slot| {
+        let said = text(&cluster.log(slot));
         said.matches("loaded the TLS certificates").count() >= times
     };
     while !(0..3).all(has_read) {
         assert!(Instant::now() < until, "{}", text(&cluster.log(0)));
         // A request for the expiry time of the certificate makes the member check for a new one.
-        for place in 0..3 {
-            cluster.metric(place, "quorate_tls_certificate_expiry_timestamp_seconds");
+        for slot in 0..3 {
+            cluster.metric(slot, "quorate_tls_certificate_expiry_timestamp_seconds");
         }
         thread::sleep(Duration::from_millis(200));
     }
@@ -100,23 +100,23 @@ fn every_read_succeeds_while_an_authority_is_replaced() {
     old.certify(&cluster);
     trust(&cluster, &[&old]);
     cluster.start_all();
-    (0..3).for_each(|place| cluster.until_served(place));
+    (0..3).for_each(|slot| cluster.until_served(slot));
     change_under_load(&mut cluster, |cluster| {
         let steps: [&dyn Fn(&Cluster); 3] = [
             &|cluster| trust(cluster, &[&old, &new]),
             &|cluster| new.certify(cluster),
             &|cluster| trust(cluster, &[&new]),
         ];
-        for (place, step) in steps.into_iter().enumerate() {
+        for (slot, step) in steps.into_iter().enumerate() {
             step(cluster);
-            until_read(cluster, place + 2);
-            (0..3).for_each(|place| cluster.until_served(place));
+            until_read(cluster, slot + 2);
+            (0..3).for_each(|slot| cluster.until_served(slot));
         }
         // They no longer need the old authority.
-        for place in 0..3 {
-            cluster.kill(place);
-            cluster.start(place);
-            cluster.until_served(place);
+        for slot in 0..3 {
+            cluster.kill(slot);
+            cluster.start(slot);
+            cluster.until_served(slot);
         }
     });
 }

@@ -98,7 +98,7 @@ fn effect(execution: &Execution<'_, '_>, command: &Command) -> Option<AuditOutco
         | Command::Alarm(_)
         | Command::MembersChange(_)
         | Command::SetLimits(_) => Some(AuditOutcome::Administered(format!("{command:?}"))),
-        Command::Tree(request) => {
+        Command::V2(request) => {
             Some(AuditOutcome::Changed { keys: vec![request.path.clone().into()], count: 1 })
         }
         _ if execution.changes() == 0 => None,

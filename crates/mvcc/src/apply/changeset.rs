@@ -15,9 +15,9 @@ use crate::keys::metadata_cache::MetadataCache;
 use crate::keys::record::{
     HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision, decode_live, encode_version_key,
 };
-use crate::keys::rows::{Attached, Ended, Row, Rows};
+use crate::keys::rows::{LeaseKeyRow, RowChanges, RowContent, VersionRow};
 use crate::keys::source::{Source, history_range};
-use crate::lease::{Leases, attached_key};
+use crate::lease::{LeaseSet, attached_key};
 use crate::read::shared::SharedState;
 use crate::{HISTORY, LEASE_KEYS, LIVE, StoreError, VERSIONS};
 
@@ -29,17 +29,17 @@ pub(crate) struct Changeset<'a> {
     headers: RefCell<&'a mut MetadataCache>,
     /// Created by the first scan.
     view: OnceCell<Arc<dyn View>>,
-    live: Rows<LiveRecord>,
+    live: RowChanges<LiveRecord>,
     /// The changes with their values. In ascending order, because revisions only increase.
     history: Vec<(Revision, HistoryRecord)>,
     /// Written first puts that were superseded or have become current again, with their values.
     rewritten: BTreeMap<Revision, HistoryRecord>,
     /// Records of `history` that are already written and must be deleted.
     erased: Vec<Revision>,
-    versions: Rows<Ended>,
-    lease_keys: Rows<Attached>,
+    versions: RowChanges<VersionRow>,
+    lease_keys: RowChanges<LeaseKeyRow>,
     /// All leases, with the changes.
-    pub(crate) leases: &'a mut Leases,
+    pub(crate) leases: &'a mut LeaseSet,
     /// The approximate number of changed rows, and their size in bytes.
     rows: usize,
     bytes: usize,
@@ -54,19 +54,19 @@ impl<'a> Changeset<'a> {
     pub(crate) fn new(
         shared: &'a SharedState,
         headers: &'a mut MetadataCache,
-        leases: &'a mut Leases,
+        leases: &'a mut LeaseSet,
         size_max: u64,
     ) -> Self {
         Self {
             shared,
             headers: RefCell::new(headers),
             view: OnceCell::new(),
-            live: Rows::new(),
+            live: RowChanges::new(),
             history: Vec::new(),
             rewritten: BTreeMap::new(),
             erased: Vec::new(),
-            versions: Rows::new(),
-            lease_keys: Rows::new(),
+            versions: RowChanges::new(),
+            lease_keys: RowChanges::new(),
             leases,
             rows: 0,
             bytes: 0,
@@ -122,7 +122,7 @@ impl<'a> Changeset<'a> {
         assert!(revision.main <= ended, "{revision:?} begins before it ends at {ended}");
         let row = encode_version_key(key, revision);
         self.count(row.len());
-        self.versions.set(row, Some(Ended(ended)));
+        self.versions.set(row, Some(VersionRow(ended)));
     }
 
     /// Makes sure that `history` has the value of the version `old`, which is being superseded.
@@ -165,7 +165,7 @@ impl<'a> Changeset<'a> {
             self.lease_keys.set(attached_key(from, key), None);
         }
         if to != 0 {
-            self.lease_keys.set(attached_key(to, key), Some(Attached));
+            self.lease_keys.set(attached_key(to, key), Some(LeaseKeyRow));
         }
     }
 
@@ -240,10 +240,10 @@ impl<'a> Changeset<'a> {
         Ok(&**self.view.get_or_init(|| view))
     }
 
-    fn merged<'s, R: Row>(
+    fn merged<'s, R: RowContent>(
         &'s self,
         table: Table,
-        changes: &'s Rows<R>,
+        changes: &'s RowChanges<R>,
         range: &KeyRange,
     ) -> Result<Scan<'s>, StorageError> {
         Ok(changes.above(self.view()?.scan(table, range, Direction::Forward), range))
@@ -253,7 +253,7 @@ impl<'a> Changeset<'a> {
 impl Source for Changeset<'_> {
     fn live(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         match self.live.get(key) {
-            Some(record) => Ok(record.as_ref().map(Row::encode)),
+            Some(record) => Ok(record.as_ref().map(RowContent::encode)),
             None => self.shared.engine().get(LIVE, key),
         }
     }

@@ -7,25 +7,25 @@ use std::sync::atomic::Ordering;
 use quorate_storage::{View, WriteBatch};
 
 use crate::auth::rows::AuthRows;
-use crate::history::holds::Holds;
+use crate::history::holds::HoldSet;
 use crate::history::timeline::Timeline;
-use crate::members::alarm::{ALARMS_KEY, Alarms};
-use crate::members::comparison::{COMPARISON_KEY, Comparison};
+use crate::members::alarm::{ALARMS_KEY, AlarmSet};
+use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::read::shared::SharedState;
 use crate::tables::meta::{self, FORMAT_KEY};
-use crate::usage::accounts::Accounts;
+use crate::usage::accounts::PrefixAccounts;
 use crate::{META, StoreError};
 
 /// The state of the table `meta` that commands change.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterState {
-    pub(crate) alarms: Alarms,
-    pub(crate) comparison: Comparison,
+    pub(crate) alarms: AlarmSet,
+    pub(crate) comparison: HashComparison,
     pub(crate) auth: AuthRows,
     pub(crate) timeline: Timeline,
-    pub(crate) holds: Holds,
-    pub(crate) accounts: Accounts,
+    pub(crate) holds: HoldSet,
+    pub(crate) accounts: PrefixAccounts,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -35,14 +35,14 @@ impl ClusterState {
     /// Loads the state from the tables.
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
         Ok(Self {
-            alarms: Alarms::load(view.get(META, ALARMS_KEY)?)?,
-            comparison: Comparison::load(view.get(META, COMPARISON_KEY)?)?,
+            alarms: AlarmSet::load(view.get(META, ALARMS_KEY)?)?,
+            comparison: HashComparison::load(view.get(META, COMPARISON_KEY)?)?,
             members: Arc::new(Members::load(view.get(META, MEMBERS_KEY)?)?),
             members_touched: false,
             auth: AuthRows::load(view)?,
             timeline: Timeline::load(view)?,
-            holds: Holds::load(view)?,
-            accounts: Accounts::load(view)?,
+            holds: HoldSet::load(view)?,
+            accounts: PrefixAccounts::load(view)?,
         })
     }
 

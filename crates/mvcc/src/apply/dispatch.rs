@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
-    AUTH_VERSION, Caller, GUARDED_VERSION, KvError, Limits, NATIVE_VERSION, TREE_VERSION,
+    AUTH_VERSION, Caller, GUARDED_VERSION, KvError, Limits, NATIVE_VERSION, V2_VERSION,
     with_commands,
 };
 use quorate_storage::KeyRange;
@@ -68,7 +68,7 @@ impl Execution<'_, '_> {
         // A command that requires a newer cluster version is refused, even by members that support
         // it, so that members of different versions decide in the same way.
         if since > self.cluster.members().version() {
-            let is_about_members = since < TREE_VERSION;
+            let is_about_members = since < V2_VERSION;
             let cause =
                 if is_about_members { KvError::MembersNotKept } else { KvError::NotKnownToAll };
             return Err(cause.into());

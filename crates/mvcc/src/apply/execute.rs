@@ -8,9 +8,9 @@ use crate::RequestError;
 use crate::apply::changeset::Changeset;
 use crate::apply::cluster_state::ClusterState;
 use crate::keys::record::Revision;
-use crate::keys::response::Room;
+use crate::keys::response::ResponseRoom;
 use crate::tables::meta::Head;
-use crate::v2::Tree;
+use crate::v2::V2Writer;
 
 /// A command that can be executed.
 pub(crate) trait Execute: CommandRow {
@@ -34,13 +34,13 @@ pub(crate) struct Execution<'a, 'p> {
     /// Members, alarms and the hash comparison.
     pub(crate) cluster: &'a mut ClusterState,
     /// The v2 store.
-    pub(crate) tree: &'a mut Tree,
+    pub(crate) v2: &'a mut V2Writer,
     /// The id of the command.
     pub(crate) id: CommandId,
     /// The caller of the command.
     pub(crate) caller: Caller,
     /// The space left in the response.
-    pub(crate) room: Room,
+    pub(crate) room: ResponseRoom,
     /// The number of changes so far, which is the sub revision of the next change.
     changes: i64,
 }
@@ -49,11 +49,11 @@ impl<'a, 'p> Execution<'a, 'p> {
     pub(crate) fn new(
         changeset: &'a mut Changeset<'p>,
         head: &'a mut Head,
-        (cluster, tree): (&'a mut ClusterState, &'a mut Tree),
+        (cluster, v2): (&'a mut ClusterState, &'a mut V2Writer),
         id: CommandId,
-        room: Room,
+        room: ResponseRoom,
     ) -> Self {
-        Self { changeset, head, cluster, tree, id, caller: Caller::default(), room, changes: 0 }
+        Self { changeset, head, cluster, v2, id, caller: Caller::default(), room, changes: 0 }
     }
 
     /// Returns the revision that ranges within the command see.

@@ -6,7 +6,7 @@ use quorate_kv_api::{
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
-use crate::members::comparison::{HashMark, UNKNOWN_MEMBER, Verdict};
+use crate::members::comparison::{HashMark, HashVerdict, UNKNOWN_MEMBER};
 
 impl Execute for AlarmRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<AlarmResponse, RequestError> {
@@ -46,8 +46,8 @@ impl Execute for HashReportRequest {
         let members = cluster.members().clone();
         if is_guarded {
             match cluster.comparison.vote(self, &members) {
-                Some(Verdict::Undecided) => cluster.alarms.raise_corrupt(UNKNOWN_MEMBER),
-                Some(Verdict::Decided) => cluster.alarms.clear_corrupt(UNKNOWN_MEMBER),
+                Some(HashVerdict::Undecided) => cluster.alarms.raise_corrupt(UNKNOWN_MEMBER),
+                Some(HashVerdict::Decided) => cluster.alarms.clear_corrupt(UNKNOWN_MEMBER),
                 None => {}
             }
         } else {

@@ -10,7 +10,7 @@ use crate::apply::execute::{Execute, Execution};
 use crate::budget::Budget;
 use crate::keys::range::range;
 use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
-use crate::keys::response::{answer_size, starting_at, visit_current};
+use crate::keys::response::{response_size, starting_at, visit_current};
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
 use crate::tables::codec::following;
@@ -73,7 +73,7 @@ impl Execution<'_, '_> {
                 value = old.value(&record);
             }
             if request.prev_kv {
-                prev_kv = self.answer(old.key_value(key.clone(), &record))?;
+                prev_kv = self.reserve(old.key_value(key.clone(), &record))?;
             }
             self.changeset.add_version(key, old.revision, revision.main);
             self.changeset.keep_value(key, old, &record);
@@ -143,9 +143,9 @@ impl Execution<'_, '_> {
         while let Some(span) = rest {
             let doomed;
             (doomed, rest) = self.doomed(span, request.prev_kv)?;
-            for Doomed { key, header, record } in doomed {
+            for KeyToDelete { key, header, record } in doomed {
                 if request.prev_kv {
-                    prev_kvs.extend(self.answer(header.key_value(key.clone(), &record))?);
+                    prev_kvs.extend(self.reserve(header.key_value(key.clone(), &record))?);
                 }
                 self.delete(&key, &header, &record)?;
             }
@@ -164,11 +164,11 @@ impl Execution<'_, '_> {
         &self,
         span: KeySpan,
         with_values: bool,
-    ) -> Result<(Vec<Doomed>, Option<KeySpan>), StoreError> {
+    ) -> Result<(Vec<KeyToDelete>, Option<KeySpan>), StoreError> {
         let mut doomed = Vec::new();
         if let KeySpan::Key(key) = span {
             let (header, record) = self.old(&key, with_values)?;
-            doomed.extend(header.map(|header| Doomed { key, header, record }));
+            doomed.extend(header.map(|header| KeyToDelete { key, header, record }));
             return Ok((doomed, None));
         }
         let mut budget = Budget::new(DOOMED_MAX);
@@ -176,7 +176,7 @@ impl Execution<'_, '_> {
             let header = self.check(&key, decode_live(&key, &record)?)?;
             let record = if with_values || header.is_single_copy { record } else { Bytes::new() };
             budget.spend(record.len());
-            doomed.push(Doomed { key, header, record });
+            doomed.push(KeyToDelete { key, header, record });
             Ok(!budget.is_spent())
         })?;
         assert!(doomed.len() <= DOOMED_MAX, "a step of {} keys is bounded", doomed.len());
@@ -217,8 +217,8 @@ impl Execution<'_, '_> {
 
     /// Reserves response space for a key and its value, and returns them if a caller waits for the
     /// response.
-    fn answer(&mut self, kv: KeyValue) -> Result<Option<KeyValue>, KvError> {
-        self.room.take(answer_size(&kv.key, kv.value.len()))?;
+    fn reserve(&mut self, kv: KeyValue) -> Result<Option<KeyValue>, KvError> {
+        self.room.take(response_size(&kv.key, kv.value.len()))?;
         Ok(self.room.is_wanted().then_some(kv))
     }
 
@@ -264,7 +264,7 @@ impl Execution<'_, '_> {
 }
 
 /// A key to delete.
-struct Doomed {
+struct KeyToDelete {
     key: Bytes,
     header: LiveHeader,
     /// The record in `live`; empty if its value is not needed.

@@ -18,11 +18,11 @@ use quorate_types::ByteSize;
 
 use crate::apply::changeset::Changeset;
 use crate::keys::record::{
-    Change, HistoryRecord, LiveRecord, Revision, decode_history, encode_version_key,
+    HistoryRecord, KeyChange, LiveRecord, Revision, decode_history, encode_version_key,
 };
 use crate::keys::response::put_record_at;
 use crate::tables::meta::{UNFINISHED, UNFINISHED_KEY};
-use crate::watch::Moment;
+use crate::watch::EventSet;
 use crate::{HISTORY, META, StoreError};
 
 /// The approximate limit for the changes of a run held in memory. Runs of small commands stay far
@@ -56,13 +56,16 @@ impl Changeset<'_> {
 
     /// Returns the events to publish at the end of a run, for revisions without a written part. The
     /// remaining changes of the other revisions are announced now.
-    pub(crate) fn moments(&self, mut changes: Vec<(Revision, HistoryRecord)>) -> Vec<Arc<Moment>> {
+    pub(crate) fn moments(
+        &self,
+        mut changes: Vec<(Revision, HistoryRecord)>,
+    ) -> Vec<Arc<EventSet>> {
         if let Some(parted) = self.parted() {
             let rest = changes.partition_point(|(at, _)| at.main <= parted);
             self.shared.announcer().announce(&changes[..rest]);
             changes.drain(..rest);
         }
-        Moment::split(changes)
+        EventSet::split(changes)
     }
 
     /// Rolls back all changes after the main revision `last`, whether they were written in parts or
@@ -113,11 +116,11 @@ impl Changeset<'_> {
         let key = &Bytes::copy_from_slice(change.key());
         let superseded = change.superseded;
         let lease = match change.change {
-            Change::Put(attributes) => attributes.lease,
-            Change::Delete => 0,
+            KeyChange::Put(attributes) => attributes.lease,
+            KeyChange::Delete => 0,
         };
         let is_gone = superseded == Revision::default();
-        if is_gone || change.change == Change::Delete {
+        if is_gone || change.change == KeyChange::Delete {
             self.shared.key_counts.change(key, !is_gone, at.main);
         }
         if is_gone {

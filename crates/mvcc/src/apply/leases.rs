@@ -74,7 +74,7 @@ impl Execute for LeaseExpireRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
         if self.of_node {
             let renewed_at = LogIndex::new(self.renewed_at);
-            execution.tree.expire(&execution.changeset.shared.tables, self.id, renewed_at)?;
+            execution.v2.expire(&execution.changeset.shared.tables, self.id, renewed_at)?;
             return Ok(ResponseHeader::at(execution.revision()));
         }
         let found = execution.changeset.leases.get(self.id);
@@ -93,7 +93,7 @@ impl Execute for LeaseCheckpointRequest {
             let id = checkpoint.id;
             let remaining_ttl = checkpoint.remaining_ttl;
             let found = match self.of_nodes {
-                true => execution.tree.timers.get(id).map(|timer| timer.lease),
+                true => execution.v2.timers.get(id).map(|timer| timer.lease),
                 false => execution.changeset.leases.get(id),
             };
             if let Some(lease) = found
@@ -102,7 +102,7 @@ impl Execute for LeaseCheckpointRequest {
             {
                 let lease = Lease { remaining_ttl: Some(remaining_ttl), ..lease };
                 match self.of_nodes {
-                    true => execution.tree.timers.note(id, lease),
+                    true => execution.v2.timers.note(id, lease),
                     false => execution.changeset.leases.set(id, lease),
                 }
             }

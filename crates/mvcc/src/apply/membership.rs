@@ -42,11 +42,11 @@ impl Execute for MembersChangeRequest {
 /// Updates the attributes of a member. A member can publish only its own.
 impl Execute for MemberPublishRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
-        let told = self.member.as_ref().ok_or(KvError::InvalidMember)?;
-        if told.id != execution.id.origin.get() {
+        let published = self.member.as_ref().ok_or(KvError::InvalidMember)?;
+        if published.id != execution.id.origin.get() {
             return Err(KvError::InvalidMember.into());
         }
-        execution.cluster.members_mut().publish(told)?;
+        execution.cluster.members_mut().publish(published)?;
         Ok(ResponseHeader::at(execution.revision()))
     }
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct ByName<T> {
     /// The entries by the checksum of their names.
-    buckets: BTreeMap<u32, Arc<[Entry<T>]>>,
+    buckets: BTreeMap<u32, Arc<[NameEntry<T>]>>,
     count: usize,
 }
 
-type Entry<T> = (Arc<str>, Arc<T>);
+type NameEntry<T> = (Arc<str>, Arc<T>);
 
 impl<T> ByName<T> {
     pub(super) fn get(&self, name: &str) -> Option<&T> {

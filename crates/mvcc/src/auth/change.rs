@@ -9,7 +9,7 @@ use quorate_kv_api::{
 };
 
 use super::rows::{AuthRows, Row};
-use super::{Realm, Role, RoleRecord, User};
+use super::{IndexedRole, Realm, RoleRecord, User};
 
 impl AuthRows {
     /// Applies all steps of a change, or none.
@@ -173,8 +173,8 @@ impl Edit {
             self.takes_rights = true;
             *old = new;
         } else {
-            let place = role.permissions.partition_point(|old| old.key <= new.key);
-            role.permissions.insert(place, new);
+            let index = role.permissions.partition_point(|old| old.key <= new.key);
+            role.permissions.insert(index, new);
         }
         self.put_role(&step.role, role)
     }
@@ -182,10 +182,10 @@ impl Edit {
     fn revoke_permission(&mut self, step: &AuthStep) -> Result<(), AuthError> {
         let revoked = step.permission.as_ref().ok_or(AuthError::PermissionMissing)?;
         let mut role = self.role(&step.role)?.clone();
-        let Some(place) = role.permissions.iter().position(|it| is_same_range(it, revoked)) else {
+        let Some(index) = role.permissions.iter().position(|it| is_same_range(it, revoked)) else {
             return Err(AuthError::PermissionNotGranted { role: step.role.clone() });
         };
-        role.permissions.remove(place);
+        role.permissions.remove(index);
         self.put_role(&step.role, role)
     }
 
@@ -207,7 +207,7 @@ impl Edit {
 
     fn put_role(&mut self, name: &str, role: RoleRecord) -> Result<(), AuthError> {
         check_limit("bytes in a role", role.encoded_len(), Limits::AUTH_RECORD_SIZE_MAX)?;
-        self.realm.roles.set(name, Some(Role::new(self.api, role)));
+        self.realm.roles.set(name, Some(IndexedRole::new(self.api, role)));
         self.touched.insert(Row::Role(name.into()));
         Ok(())
     }

@@ -7,7 +7,7 @@ use quorate_kv_api::{
 };
 use quorate_storage::{KeyRange, StorageError};
 
-use super::key_set::End;
+use super::key_set::RangeEnd;
 use super::needs::{Need, Operation};
 use super::{AuthState, Realm, User};
 use crate::RequestError;
@@ -134,7 +134,9 @@ impl<'a> Rights<'a> {
         let mut next = if key.is_empty() { &[0] } else { key };
         while let Some(reach) = self.reach(access, next) {
             match reach {
-                End::Before(end) if !range_end.is_empty() && reach < End::of(range_end) => {
+                RangeEnd::Before(end)
+                    if !range_end.is_empty() && reach < RangeEnd::of(range_end) =>
+                {
                     next = end;
                 }
                 _ => return Ok(()),
@@ -157,25 +159,25 @@ impl<'a> Rights<'a> {
             let id = &row[..row.len() - key.len()];
             let denied = AuthError::LeaseDenied { lease: lease.unwrap_or(0), access };
             rows.start = match self.reach(access, &key).ok_or(denied)? {
-                End::Before(end) => [id, end].concat().into(),
-                End::Never if lease.is_some() || id.iter().all(|byte| *byte == 0xff) => break,
-                End::Never => prefix_end(id),
+                RangeEnd::Before(end) => [id, end].concat().into(),
+                RangeEnd::Never if lease.is_some() || id.iter().all(|byte| *byte == 0xff) => break,
+                RangeEnd::Never => prefix_end(id),
             };
         }
         Ok(())
     }
 
     /// Returns the end of a permitted range that contains `key`.
-    fn reach(self, access: Access, key: &[u8]) -> Option<End<&'a [u8]>> {
+    fn reach(self, access: Access, key: &[u8]) -> Option<RangeEnd<&'a [u8]>> {
         let of_role = |realm: &'a Realm, name: &str| {
             let role = realm.roles.get(name)?;
             if access == Access::Read { role.readable.reach(key) } else { role.writable.reach(key) }
         };
         match self {
-            Self::All => Some(End::Never),
+            Self::All => Some(RangeEnd::Never),
             Self::Range(permission) => {
-                let end = End::of(&permission.range_end);
-                let contains = permission.key[..] <= *key && End::Before(key) < end;
+                let end = RangeEnd::of(&permission.range_end);
+                let contains = permission.key[..] <= *key && RangeEnd::Before(key) < end;
                 (contains && permission.access().includes(access)).then_some(end)
             }
             Self::User { realm, user, .. } => {

@@ -5,16 +5,16 @@ use quorate_kv_api::{Access, Api, Permission, prefix_end};
 
 /// Sorted ranges of keys that neither overlap nor touch.
 #[derive(Debug)]
-pub(super) struct KeySet(Vec<(Bytes, End<Bytes>)>);
+pub(super) struct KeySet(Vec<(Bytes, RangeEnd<Bytes>)>);
 
 /// The end of a range. The derived order is that of the keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum End<Key> {
+pub(super) enum RangeEnd<Key> {
     Before(Key),
     Never,
 }
 
-impl<'a> End<&'a [u8]> {
+impl<'a> RangeEnd<&'a [u8]> {
     /// Reads a `range_end` that is not empty.
     pub(super) fn of(range_end: &'a [u8]) -> Self {
         if range_end == [0] { Self::Never } else { Self::Before(range_end) }
@@ -30,10 +30,10 @@ impl KeySet {
             Api::V2 => granted.map(|it| range_of_pattern(&it.key)).collect(),
         };
         ranges.sort();
-        let mut merged: Vec<(Bytes, End<Bytes>)> = Vec::new();
+        let mut merged: Vec<(Bytes, RangeEnd<Bytes>)> = Vec::new();
         for (start, end) in ranges {
             match merged.last_mut() {
-                Some((_, last)) if *last >= End::Before(start.clone()) => {
+                Some((_, last)) if *last >= RangeEnd::Before(start.clone()) => {
                     *last = end.max(last.clone());
                 }
                 _ => merged.push((start, end)),
@@ -43,27 +43,27 @@ impl KeySet {
     }
 
     /// Returns the end of the range that contains `key`; `None` if no range does.
-    pub(super) fn reach(&self, key: &[u8]) -> Option<End<&[u8]>> {
+    pub(super) fn reach(&self, key: &[u8]) -> Option<RangeEnd<&[u8]>> {
         let begun = self.0.partition_point(|(start, _)| start[..] <= *key);
         match &self.0[begun.checked_sub(1)?].1 {
-            End::Before(end) => (*key < end[..]).then_some(End::Before(end)),
-            End::Never => Some(End::Never),
+            RangeEnd::Before(end) => (*key < end[..]).then_some(RangeEnd::Before(end)),
+            RangeEnd::Never => Some(RangeEnd::Never),
         }
     }
 }
 
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M207))]
-fn range(key: Bytes, range_end: &Bytes) -> (Bytes, End<Bytes>) {
+fn range(key: Bytes, range_end: &Bytes) -> (Bytes, RangeEnd<Bytes>) {
     let end = match range_end[..] {
-        [] => End::Before([&key[..], &[0]].concat().into()),
-        [0] => End::Never,
-        _ => End::Before(range_end.clone()),
+        [] => RangeEnd::Before([&key[..], &[0]].concat().into()),
+        [0] => RangeEnd::Never,
+        _ => RangeEnd::Before(range_end.clone()),
     };
     (key, end)
 }
 
 /// Converts a pattern of the v2 API, in which a final `*` matches any rest.
-fn range_of_pattern(pattern: &Bytes) -> (Bytes, End<Bytes>) {
+fn range_of_pattern(pattern: &Bytes) -> (Bytes, RangeEnd<Bytes>) {
     match pattern.strip_suffix(b"*") {
         Some(prefix) => range(pattern.slice_ref(prefix), &prefix_end(prefix)),
         None => range(pattern.clone(), &Bytes::new()),

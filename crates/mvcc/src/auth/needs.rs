@@ -10,7 +10,7 @@ use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POS
 use quorate_kv_api::protocol::{Command, Query, ViewQuery};
 use quorate_kv_api::{
     Access, AlarmAction, Api, AuthQuery, DeleteRangeRequest, GuardedRestoreRequest, KeySpan,
-    LeaseTimeToLiveRequest, OpRequest, PutRequest, RangeRequest, TreeRead, TreeWait, TxnRequest,
+    LeaseTimeToLiveRequest, OpRequest, PutRequest, RangeRequest, TxnRequest, V2Read, V2Wait,
     prefix_end,
 };
 
@@ -88,7 +88,7 @@ pub(super) enum Need<'a> {
     RootOf(Api),
 }
 
-type Checked = Result<(), RequestError>;
+type AuthTarget = Result<(), RequestError>;
 
 impl<'a> Operation<'a> {
     /// Returns what the caller of a query must be permitted to do.
@@ -102,8 +102,8 @@ impl<'a> Operation<'a> {
             Query::Alarms | Query::Members | Query::HealthReport => Self::Inspect,
             Query::Hash(_) | Query::GarbageCollection(_) => Self::Administer,
             Query::Watch(query) | Query::WatchNow(query) => Self::Watch(&query.span),
-            Query::Tree(TreeRead { path, recursive, .. })
-            | Query::TreeWait(TreeWait { path, recursive, .. }) => {
+            Query::V2(V2Read { path, recursive, .. })
+            | Query::V2Wait(V2Wait { path, recursive, .. }) => {
                 Self::Nodes { path, recursive: *recursive }
             }
             Query::Auth(query) => Self::Query(query),
@@ -146,7 +146,7 @@ impl Operation<'_> {
 
     /// Calls `check` with each requirement, until it returns an error.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M203, M204, M205, M212))]
-    pub(super) fn needs(self, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+    pub(super) fn needs(self, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget {
         match self {
             Self::Apply(command) => of_command(command, check),
             // Watches and recipes ask for the revision, whatever keys their caller may read.
@@ -174,7 +174,7 @@ impl Operation<'_> {
 }
 
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M213, M302))]
-fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget {
     match command {
         Command::Put(put) => of_put(put, check),
         Command::DeleteRange(delete) => of_delete(delete, check),
@@ -183,7 +183,7 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> Checked) ->
         Command::LeaseRevoke(request) => check(attached(Write, request.id)),
         Command::LeaseKeepAlive(request) => check(attached(Write, request.id)),
         Command::Alarm(alarm) if alarm.action == AlarmAction::Get as i32 => check(Need::AnyUser),
-        Command::Tree(request) => {
+        Command::V2(request) => {
             check(Need::Nodes { access: Write, path: &request.path, recursive: request.recursive })
         }
         Command::Auth(change) => check(Need::RootOf(change.api())),
@@ -221,7 +221,7 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> Checked) ->
 }
 
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M201, M202))]
-fn of_put(put: &PutRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+fn of_put(put: &PutRequest, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget {
     let PutRequest { key, lease, prev_kv, value: _, ignore_value: _, ignore_lease: _ } = put;
     check(keys(Write, key, b""))?;
     if *lease != 0 {
@@ -232,7 +232,10 @@ fn of_put(put: &PutRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Chec
 }
 
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M303))]
-fn of_delete(delete: &DeleteRangeRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+fn of_delete(
+    delete: &DeleteRangeRequest,
+    check: &mut impl FnMut(Need<'_>) -> AuthTarget,
+) -> AuthTarget {
     let DeleteRangeRequest { key, range_end, prev_kv } = delete;
     check(keys(Write, key, range_end))?;
     if *prev_kv { check(keys(Read, key, range_end)) } else { Ok(()) }
@@ -240,7 +243,7 @@ fn of_delete(delete: &DeleteRangeRequest, check: &mut impl FnMut(Need<'_>) -> Ch
 
 /// Checks both branches, so that a refusal says nothing about the compares.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M200))]
-fn of_txn(txn: &TxnRequest, check: &mut impl FnMut(Need<'_>) -> Checked) -> Checked {
+fn of_txn(txn: &TxnRequest, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget {
     let TxnRequest { compare, success, failure } = txn;
     check(Need::AnyUser)?;
     for compare in compare {

@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_kv_api::{Api, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 
-use super::{AuthState, Realm, RealmHead, Role, RoleRecord, User};
+use super::{AuthState, IndexedRole, Realm, RealmHead, RoleRecord, User};
 use crate::{META, StoreError};
 
 /// The start of the keys of all these records.
@@ -61,7 +61,7 @@ impl AuthRows {
                 realm.users.set(name, Some(User::decode(record).ok()?));
             }
             Some(("role", name)) => {
-                let role = Role::new(api, RoleRecord::decode(record).ok()?);
+                let role = IndexedRole::new(api, RoleRecord::decode(record).ok()?);
                 realm.roles.set(name, Some(role));
             }
             _ => return None,

@@ -10,7 +10,7 @@ use quorate_kv_api::HistoryQuery;
 use quorate_kv_api::{Change, KeySpan, KvError};
 use quorate_storage::{Direction, KeyRange};
 
-use super::timeline::Lookup;
+use super::timeline::TimelineReader;
 use super::{PAGE_SIZE, check_readable};
 use crate::budget::Budget;
 use crate::keys::record::{
@@ -44,7 +44,7 @@ pub(crate) fn read_page(
     if query.newest_first {
         stretches.reverse();
     }
-    let mut lookup = Lookup::new(&*source.view);
+    let mut lookup = TimelineReader::new(&*source.view);
     let mut budget = Budget::exactly(records_max);
     let mut changes: Vec<Change> = Vec::new();
     let mut size = 0;
@@ -155,7 +155,7 @@ fn revisions_of(
 fn change_of(
     source: &ViewSource,
     head: &Head,
-    lookup: &mut Lookup<'_>,
+    lookup: &mut TimelineReader<'_>,
     at: Revision,
     record: &HistoryRecord,
 ) -> Result<Change, StoreError> {
@@ -165,7 +165,7 @@ fn change_of(
     change.time = lookup.mark(at.main)?.map(|mark| mark.time());
     change.user = lookup.user(at.main)?;
     change.before = key_before(source, head, at.main, record)?;
-    if let record::Change::Put(attributes) = record.change {
+    if let record::KeyChange::Put(attributes) = record.change {
         let value = record.value().or_else(|digest| digest.read_value(source, at, &change.key))?;
         change.after = Some(key_value(change.key.clone(), at.main, attributes, value));
     }

@@ -15,7 +15,7 @@ use crate::keys::net_changes::NetChanges;
 use crate::keys::record::{Revision, decode_live, key_value};
 use crate::keys::response::{put_at, visit_current};
 use crate::keys::source::Source;
-use crate::keys::versions::{Old, OldVersions};
+use crate::keys::versions::{OldItem, OldVersions};
 use crate::tables::codec::following;
 
 /// Returns whether a key has a hold.
@@ -28,7 +28,7 @@ pub(crate) fn read_page(
     query: &DiffQuery,
     records_max: usize,
 ) -> Result<DiffPage, StoreError> {
-    let Versions { changed, next } = Versions::read(source, query, records_max)?;
+    let VersionPairs { changed, next } = VersionPairs::read(source, query, records_max)?;
     let mut differences = Vec::new();
     let mut size = 0;
     for (key, [before, after]) in changed {
@@ -69,7 +69,7 @@ pub(crate) fn has_other_version(
     records_max: usize,
 ) -> Result<bool, StoreError> {
     loop {
-        let Versions { changed, next } = Versions::read(source, &query, records_max)?;
+        let VersionPairs { changed, next } = VersionPairs::read(source, &query, records_max)?;
         match next {
             Some(next) if changed.is_empty() => query = query.continued(next),
             _ => return Ok(!changed.is_empty()),
@@ -83,21 +83,21 @@ fn content(kv: &KeyValue) -> (&Bytes, i64) {
 }
 
 /// The first keys of a span that have different versions at two revisions.
-struct Versions {
-    changed: BTreeMap<Bytes, [Option<Version>; 2]>,
+struct VersionPairs {
+    changed: BTreeMap<Bytes, [Option<VersionRef>; 2]>,
     /// The first key that was not examined.
     next: Option<Bytes>,
 }
 
 #[derive(Clone)]
-struct Version {
+struct VersionRef {
     revision: Revision,
-    place: Place,
+    table: VersionTable,
 }
 
 /// The table from which a version is loaded.
 #[derive(Clone)]
-enum Place {
+enum VersionTable {
     /// The version is current, and this is its record.
     Live(Bytes),
     /// The version is superseded.
@@ -106,7 +106,7 @@ enum Place {
     Unknown,
 }
 
-impl Versions {
+impl VersionPairs {
     /// Reads the changes between the revisions if they are few, and else the keys.
     fn read(source: &dyn Source, query: &DiffQuery, max: usize) -> Result<Self, StoreError> {
         let DiffQuery { span, from, to } = query;
@@ -124,8 +124,10 @@ impl Versions {
         }
         let mut changed = BTreeMap::new();
         for (key, change) in changes.of(span).filter(|(_, it)| it.before != it.after) {
-            let earlier = change.before.map(|revision| Version { revision, place: Place::History });
-            let later = change.after.map(|revision| Version { revision, place: Place::Unknown });
+            let earlier =
+                change.before.map(|revision| VersionRef { revision, table: VersionTable::History });
+            let later =
+                change.after.map(|revision| VersionRef { revision, table: VersionTable::Unknown });
             let sides = if from < to { [earlier, later] } else { [later, earlier] };
             changed.insert(key.clone(), sides);
         }
@@ -146,14 +148,14 @@ impl Versions {
             let mut old = OldVersions::new(source, &found.examined(&whole), at)?;
             loop {
                 match old.next(&mut budget)? {
-                    Old::Found(key, revision) => {
+                    OldItem::Found(key, revision) => {
                         budget.spend_keys(key.len() / 1024);
-                        let version = Version { revision, place: Place::History };
+                        let version = VersionRef { revision, table: VersionTable::History };
                         found.changed.entry(key).or_default()[side] = Some(version);
                     }
-                    Old::Reached(_) => {}
-                    Old::Paused(next) => break found.next = Some(next),
-                    Old::End => break,
+                    OldItem::Reached(_) => {}
+                    OldItem::Paused(next) => break found.next = Some(next),
+                    OldItem::End => break,
                 }
             }
         }
@@ -167,13 +169,13 @@ impl Versions {
             let revision = decode_live(&key, &record)?.revision;
             let sides = revisions.map(|at| revision.main <= at);
             if let [true, false] | [false, true] = sides {
-                let version = Version { revision, place: Place::Live(record) };
+                let version = VersionRef { revision, table: VersionTable::Live(record) };
                 found.changed.entry(key).or_default()[usize::from(sides[1])] = Some(version);
             }
             Ok(true)
         })?;
         let examined = found.examined(&whole);
-        let revision = |version: &Option<Version>| version.as_ref().map(|it| it.revision);
+        let revision = |version: &Option<VersionRef>| version.as_ref().map(|it| it.revision);
         found.changed.retain(|key, [a, b]| examined.contains(key) && revision(a) != revision(b));
         found.next = found.next.filter(|next| whole.contains(next));
         Ok(found)
@@ -190,13 +192,13 @@ impl Versions {
     }
 }
 
-impl Version {
+impl VersionRef {
     fn load(self, source: &dyn Source, key: &Bytes) -> Result<KeyValue, StoreError> {
         // A current value may be missing from `history`.
-        let current = match self.place {
-            Place::Live(record) => Some(record),
-            Place::History => None,
-            Place::Unknown => source.live(key)?,
+        let current = match self.table {
+            VersionTable::Live(record) => Some(record),
+            VersionTable::History => None,
+            VersionTable::Unknown => source.live(key)?,
         };
         if let Some(record) = current {
             let header = decode_live(key, &record)?;

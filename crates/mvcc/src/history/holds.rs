@@ -24,20 +24,20 @@ pub(crate) type HoldMap = BTreeMap<Bytes, Hold>;
 
 /// The writer's holds, and their changes since the last write.
 #[derive(Debug, Default)]
-pub(crate) struct Holds {
+pub(crate) struct HoldSet {
     pub(crate) all: HoldMap,
     touched: BTreeSet<Bytes>,
     /// The prefixes that holds follow.
     prefixes: LimitedPrefixes,
     /// For each of them, the keys of its holds, with the changes of the running command.
     followers: Vec<Vec<(Bytes, u64)>>,
-    /// The places of the followers that have such changes.
+    /// The indexes of the followers that have such changes.
     changing: Vec<(usize, usize)>,
     /// The keys of holds that the running command has put or deleted.
     overwritten: Vec<Bytes>,
 }
 
-impl Holds {
+impl HoldSet {
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
         let mut holds = Self { all: read_all(view)?, ..Self::default() };
         holds.index();
@@ -65,10 +65,10 @@ impl Holds {
             self.overwritten.extend(self.all.get_key_value(key).map(|(key, _)| key.clone()));
         }
         for prefix in self.prefixes.covering(key) {
-            for (place, (own, count)) in self.followers[prefix].iter_mut().enumerate() {
+            for (index, (own, count)) in self.followers[prefix].iter_mut().enumerate() {
                 if is_delivered(own.strip_suffix(POSITION.as_bytes()).unwrap_or(own), key) {
                     if *count == 0 {
-                        self.changing.push((prefix, place));
+                        self.changing.push((prefix, index));
                     }
                     *count += 1;
                 }
@@ -78,8 +78,8 @@ impl Holds {
 
     /// Ends the running command. If it was applied, its changes have this revision.
     pub(crate) fn end_command(&mut self, is_applied: bool, revision: i64) {
-        while let Some((prefix, place)) = self.changing.pop() {
-            let (key, count) = &mut self.followers[prefix][place];
+        while let Some((prefix, index)) = self.changing.pop() {
+            let (key, count) = &mut self.followers[prefix][index];
             let count = std::mem::take(count);
             if let Some(hold) = self.all.get_mut(key).filter(|_| is_applied) {
                 hold.add_changes(revision, count);

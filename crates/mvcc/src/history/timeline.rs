@@ -33,7 +33,7 @@ pub(crate) struct TimelineHead {
     exported_at: i64,
     /// The turns that have no record yet.
     #[prost(message, required, tag = "4")]
-    recent: Turns,
+    recent: AuthorRuns,
     /// The bytes of all restores that were counted against a quota.
     #[prost(uint64, tag = "5")]
     pub(crate) restored_size: u64,
@@ -41,14 +41,14 @@ pub(crate) struct TimelineHead {
 
 /// The record of the users of a stretch, in order.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-struct Turns {
+struct AuthorRuns {
     #[prost(message, repeated, tag = "1")]
-    turns: Vec<Turn>,
+    turns: Vec<AuthorRun>,
 }
 
 /// Successive revisions of one user.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-struct Turn {
+struct AuthorRun {
     #[prost(int64, tag = "1")]
     last: i64,
     /// Empty for none.
@@ -70,7 +70,7 @@ impl TimelineHead {
     pub(crate) fn import(mut self, batch: &mut WriteBatch) {
         let last = std::mem::take(&mut self.exported_at);
         if !self.user.is_empty() {
-            self.recent.turns.push(Turn { last, user: std::mem::take(&mut self.user) });
+            self.recent.turns.push(AuthorRun { last, user: std::mem::take(&mut self.user) });
         }
         batch.put(META, TIMELINE_KEY, self.encode_to_vec());
     }
@@ -100,7 +100,7 @@ impl Timeline {
         let user = std::mem::replace(&mut self.head.user, user.to_owned());
         let is_long = user.len() > SHARED_NAME_SIZE_MAX;
         let recent = &mut self.head.recent;
-        recent.turns.push(Turn { last, user });
+        recent.turns.push(AuthorRun { last, user });
         if is_long || recent.turns.len() >= TURNS_MAX {
             self.unwritten.push((row_key(USERS, last), recent.encode_to_vec()));
             recent.turns.clear();
@@ -142,16 +142,16 @@ impl Timeline {
 }
 
 /// Looks up times and users in one view. It remembers the last stretches.
-pub(crate) struct Lookup<'a> {
+pub(crate) struct TimelineReader<'a> {
     view: &'a dyn View,
-    /// The revisions for which the answer holds, and the answer.
-    mark: Option<(Stretch, Option<TimeMark>)>,
-    users: Option<(Stretch, TimelineHead)>,
+    /// The revisions for which the response holds, and the response.
+    mark: Option<(AuthorStretch, Option<TimeMark>)>,
+    users: Option<(AuthorStretch, TimelineHead)>,
 }
 
-type Stretch = std::ops::RangeInclusive<i64>;
+type AuthorStretch = std::ops::RangeInclusive<i64>;
 
-impl<'a> Lookup<'a> {
+impl<'a> TimelineReader<'a> {
     pub(crate) fn new(view: &'a dyn View) -> Self {
         Self { view, mark: None, users: None }
     }
@@ -180,7 +180,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Reads the record with the user of a revision, in the form of a head.
-    fn read_users(&self, revision: i64) -> Result<(Stretch, TimelineHead), StoreError> {
+    fn read_users(&self, revision: i64) -> Result<(AuthorStretch, TimelineHead), StoreError> {
         let (last, users) = match first_row(self.view, USERS, revision)? {
             Some((last, record)) => {
                 (last, TimelineHead { recent: decode_turns(last, record)?, ..Default::default() })
@@ -231,9 +231,9 @@ pub(crate) fn last_mark_with(
 
 /// The progress of removing compacted stretches: the next revision of the times and of the users.
 #[derive(Debug, Default)]
-pub(crate) struct Trimming([i64; 2]);
+pub(crate) struct TrimProgress([i64; 2]);
 
-impl Trimming {
+impl TrimProgress {
     /// Appends the removal of some stretches that end before `compact_revision`. Returns the
     /// progress after `batch` is written.
     pub(crate) fn step(
@@ -271,8 +271,8 @@ pub(crate) fn first_mark(view: &dyn View, revision: i64) -> Result<Option<TimeMa
     row.map(|(revision, record)| decode_mark(revision, record)).transpose()
 }
 
-fn decode_turns(revision: i64, record: Bytes) -> Result<Turns, StoreError> {
-    Turns::decode(record).map_err(|_| malformed(&row_key(USERS, revision)))
+fn decode_turns(revision: i64, record: Bytes) -> Result<AuthorRuns, StoreError> {
+    AuthorRuns::decode(record).map_err(|_| malformed(&row_key(USERS, revision)))
 }
 
 fn decode_mark(revision: i64, record: Bytes) -> Result<TimeMark, StoreError> {

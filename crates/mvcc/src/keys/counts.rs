@@ -18,17 +18,17 @@ use parking_lot::Mutex;
 use quorate_kv_api::KeySpan;
 
 /// The cache. It never changes a result.
-pub(crate) struct KeyCounts(Mutex<Counts>);
+pub(crate) struct KeyCounts(Mutex<CountCache>);
 
-struct Counts {
+struct CountCache {
     /// Keyed by first key. Stretches do not overlap, and there may be gaps.
-    stretches: BTreeMap<Bytes, Stretch>,
+    stretches: BTreeMap<Bytes, CountedRange>,
     /// An upper bound of the memory of the stretches.
     size: usize,
     /// The target number of keys in a stretch.
     length: usize,
     /// The latest created and deleted keys, used to convert counts between revisions.
-    recent: VecDeque<Change>,
+    recent: VecDeque<CountChange>,
     recent_size: usize,
     /// The newest revision with changes that are missing from `recent`.
     forgotten: i64,
@@ -37,14 +37,14 @@ struct Counts {
 }
 
 /// A counted key range, from its key in the map up to and excluding `end`.
-struct Stretch {
+struct CountedRange {
     end: Bytes,
     count: usize,
     /// The revision since which the count is valid.
     since: i64,
 }
 
-struct Change {
+struct CountChange {
     revision: i64,
     key: Bytes,
     is_new: bool,
@@ -52,7 +52,7 @@ struct Change {
 
 /// The cached count for the beginning of a range.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct CachedCount {
     pub(crate) count: usize,
     /// The number of stretches that were added up.
     pub(crate) steps: usize,
@@ -67,7 +67,7 @@ pub(crate) struct Known {
 impl KeyCounts {
     /// Creates an empty cache for a store at this revision.
     pub(crate) fn new(revision: i64) -> Self {
-        Self(Mutex::new(Counts {
+        Self(Mutex::new(CountCache {
             stretches: BTreeMap::new(),
             size: 0,
             length: LENGTH,
@@ -100,7 +100,7 @@ impl KeyCounts {
             return;
         }
         counts.recent_size += key.len() + CHANGE_SIZE;
-        counts.recent.push_back(Change { revision, key: Bytes::copy_from_slice(key), is_new });
+        counts.recent.push_back(CountChange { revision, key: Bytes::copy_from_slice(key), is_new });
         while counts.recent_size > RECENT_SIZE_MAX
             && let Some(oldest) = counts.recent.pop_front()
         {
@@ -117,11 +117,12 @@ impl KeyCounts {
     }
 
     /// Returns the cached counts at `revision` from `start` on, up to `end` if given.
-    pub(crate) fn look_up(&self, start: Bytes, end: Option<&Bytes>, revision: i64) -> Known {
+    pub(crate) fn look_up(&self, start: Bytes, end: Option<&Bytes>, revision: i64) -> CachedCount {
         let mut counts = self.0.lock();
         counts.is_used = true;
         let is_within = |key: &Bytes| end.is_none_or(|end| key <= end);
-        let mut known = Known { count: 0, steps: 0, next: start, until: None, is_within: false };
+        let mut known =
+            CachedCount { count: 0, steps: 0, next: start, until: None, is_within: false };
         while known.steps < STEPS_MAX
             && let Some(stretch) = counts.stretches.get(&known.next)
             && stretch.since <= revision
@@ -140,7 +141,7 @@ impl KeyCounts {
     }
 
     /// Adds the number of keys from `known.next` up to `end`, counted at `revision`.
-    pub(crate) fn learn(&self, known: &Known, end: &Bytes, count: usize, revision: i64) {
+    pub(crate) fn learn(&self, known: &CachedCount, end: &Bytes, count: usize, revision: i64) {
         let mut counts = self.0.lock();
         let start = &known.next;
         let is_too_late = revision < counts.forgotten;
@@ -149,9 +150,9 @@ impl KeyCounts {
         if known.is_within || is_too_late || overlaps || counts.around(start).is_some() {
             return;
         }
-        let mut stretch = Stretch { end: Bytes::copy_from_slice(end), count, since: revision };
+        let mut stretch = CountedRange { end: Bytes::copy_from_slice(end), count, since: revision };
         let later = counts.recent.partition_point(|change| change.revision <= revision);
-        for Change { revision: at, key, is_new } in counts.recent.range(later..) {
+        for CountChange { revision: at, key, is_new } in counts.recent.range(later..) {
             if start <= key && key < end {
                 stretch.change(*is_new, *at);
             }
@@ -200,7 +201,7 @@ impl KeyCounts {
     }
 }
 
-impl Counts {
+impl CountCache {
     /// Frees half of the memory. The stretches that are cheapest to count again go first.
     fn evict(&mut self) {
         let mut all: Vec<_> = std::mem::take(&mut self.stretches).into_iter().collect();
@@ -214,14 +215,14 @@ impl Counts {
     }
 
     /// Returns the stretch that contains a key.
-    fn around(&mut self, key: &[u8]) -> Option<(&Bytes, &mut Stretch)> {
+    fn around(&mut self, key: &[u8]) -> Option<(&Bytes, &mut CountedRange)> {
         let up_to = (Bound::Unbounded, Bound::Included(key));
         let (start, stretch) = self.stretches.range_mut::<[u8], _>(up_to).next_back()?;
         (key < &stretch.end[..]).then_some((start, stretch))
     }
 }
 
-impl Stretch {
+impl CountedRange {
     fn size(&self, start: &[u8]) -> usize {
         STRETCH_SIZE + start.len() + self.end.len()
     }

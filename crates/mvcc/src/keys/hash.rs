@@ -10,7 +10,7 @@ use crate::budget::Budget;
 use crate::keys::bump;
 use crate::keys::range::Walk;
 use crate::keys::record::{
-    Attributes, Change, HistoryRecord, OldVersion, REVISION_LEN, Revision, decode_live,
+    Attributes, HistoryRecord, KeyChange, OldVersion, REVISION_LEN, Revision, decode_live,
     encode_version_key, key_value,
 };
 use crate::keys::source::ViewSource;
@@ -124,7 +124,7 @@ impl Hashing {
             budget.spend(record.encoded().len() + in_live);
             self.add_bump_before(revision);
             let mut counts = revision.main > self.compact_revision;
-            if let Change::Put(attributes) = record.change {
+            if let KeyChange::Put(attributes) = record.change {
                 // Of the other changes, garbage collection may already have removed some.
                 let old = self.old_version(record.key(), revision)?;
                 counts |= old.as_ref().is_none_or(|old| old.was_current_at(self.at));
@@ -173,7 +173,7 @@ impl Hashing {
     /// Adds a change to the hash; `value` is a reusable buffer.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M54))]
     fn add(&mut self, revision: Revision, record: &HistoryRecord, value: &mut Vec<u8>) {
-        let is_tombstone = matches!(record.change, Change::Delete);
+        let is_tombstone = matches!(record.change, KeyChange::Delete);
         value.clear();
         value.extend_from_slice(&etcd_key(revision)[..ETCD_KEY_LEN + usize::from(is_tombstone)]);
         let mut kv = etcd_value(revision, record);
@@ -228,7 +228,7 @@ fn etcd_value(revision: Revision, record: &HistoryRecord) -> KeyValue {
     let key = record.shared_key();
     let value: Bytes = record.value().unwrap_or_default();
     match record.change {
-        Change::Put(attributes) => key_value(key, revision.main, attributes, value),
-        Change::Delete => KeyValue { key, ..KeyValue::default() },
+        KeyChange::Put(attributes) => key_value(key, revision.main, attributes, value),
+        KeyChange::Delete => KeyValue { key, ..KeyValue::default() },
     }
 }

@@ -15,14 +15,14 @@ use crate::keys::record::LiveHeader;
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     /// Empty, or a power-of-two number of rows. The filled slots of a row come first.
-    slots: Vec<Option<Entry>>,
+    slots: Vec<Option<CacheEntry>>,
     entries_count: usize,
     slots_max: usize,
 }
 
 /// A cached key.
 #[derive(Debug)]
-struct Entry {
+struct CacheEntry {
     checksum: u32,
     key: Box<[u8]>,
     /// `None` if the key does not exist.
@@ -40,7 +40,7 @@ const KEY_LEN_MAX: usize = 128;
 const WAYS: usize = 4;
 
 /// The largest memory of an entry: its slot, its key and the overhead of the allocator.
-const ENTRY_SIZE_MAX: usize = size_of::<Option<Entry>>() + KEY_LEN_MAX + 16;
+const ENTRY_SIZE_MAX: usize = size_of::<Option<CacheEntry>>() + KEY_LEN_MAX + 16;
 
 impl MetadataCache {
     /// Creates an empty cache that never exceeds `size`.
@@ -74,7 +74,7 @@ impl MetadataCache {
         if self.entries_count >= self.slots.len() / 2 && self.slots.len() < self.slots_max {
             self.grow();
         }
-        self.insert(Entry { checksum, key: key.into(), header });
+        self.insert(CacheEntry { checksum, key: key.into(), header });
     }
 
     /// Clears the cache, because the content of the engine was replaced.
@@ -90,7 +90,7 @@ impl MetadataCache {
     }
 
     /// Inserts a new key at the front of its row.
-    fn insert(&mut self, entry: Entry) {
+    fn insert(&mut self, entry: CacheEntry) {
         let start = self.row(entry.checksum);
         let row = &mut self.slots[start..start + WAYS];
         row.rotate_right(1);
@@ -112,7 +112,7 @@ impl MetadataCache {
     }
 }
 
-impl Entry {
+impl CacheEntry {
     fn is_of(&self, checksum: u32, key: &[u8]) -> bool {
         self.checksum == checksum && *self.key == *key
     }

@@ -2,7 +2,7 @@
 //!
 //! `versions` is ordered by key, so a search there also reads the versions of keys that have not
 //! changed for long. `history` is ordered by revision, so a search there also reads the changes of
-//! other keys. Readers of the past use the one that turns out to be shorter.
+//! other keys. Readers of the history use the one that turns out to be shorter.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,7 +12,7 @@ use quorate_kv_api::KeySpan;
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
-use crate::keys::record::{Change, HistoryRecord, Revision, decode_history};
+use crate::keys::record::{HistoryRecord, KeyChange, Revision, decode_history};
 use crate::keys::response::live_range;
 use crate::keys::source::Source;
 use crate::{HISTORY, StoreError};
@@ -106,7 +106,7 @@ impl NetChanges {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M355))]
     fn add(&mut self, at: Revision, record: &HistoryRecord) {
         let before = Some(record.superseded).filter(|put| *put != Revision::default());
-        let after = matches!(record.change, Change::Put(_)).then_some(at);
+        let after = matches!(record.change, KeyChange::Put(_)).then_some(at);
         if let Some(known) = self.keys.get_mut(record.key()) {
             known.after = after;
             return;

@@ -12,13 +12,13 @@ use crate::StoreError;
 use crate::budget::Budget;
 use crate::keys::net_changes::NetChanges;
 use crate::keys::record::decode_live;
-use crate::keys::response::{Found, live_range, visit_current};
+use crate::keys::response::{FoundKeys, live_range, visit_current};
 use crate::keys::source::Source;
-use crate::keys::versions::{Old, OldVersions, old_version};
+use crate::keys::versions::{OldItem, OldVersions, old_version};
 use crate::tables::codec::following;
 
 /// The changes since the revision of a read, as far as they are read.
-pub(crate) struct Shortcut {
+pub(crate) struct RecentChanges {
     changes: NetChanges,
     /// The main revision to read at.
     at: i64,
@@ -30,7 +30,7 @@ pub(crate) struct Shortcut {
     credit: usize,
 }
 
-impl Shortcut {
+impl RecentChanges {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M38f))]
     pub(crate) fn new(at: i64, current: i64) -> Self {
         Self { changes: NetChanges::new(at, current), at, current, spent: 0, credit: FIRST_CREDIT }
@@ -100,7 +100,7 @@ pub(crate) fn collect_before(
     source: &dyn Source,
     span: &KeySpan,
     changes: &NetChanges,
-    found: &mut Found,
+    found: &mut FoundKeys,
     budget: &mut Budget,
 ) -> Result<Option<Bytes>, StoreError> {
     let mut changed = changes.of(span).peekable();
@@ -138,7 +138,7 @@ pub(crate) fn collect_key_at(
     source: &dyn Source,
     key: &Bytes,
     at: i64,
-    found: &mut Found,
+    found: &mut FoundKeys,
     budget: &mut Budget,
 ) -> Result<(), StoreError> {
     let current = source.live(key)?;
@@ -160,7 +160,7 @@ pub(crate) fn collect_at(
     source: &dyn Source,
     span: &KeySpan,
     at: i64,
-    found: &mut Found,
+    found: &mut FoundKeys,
     budget: &mut Budget,
 ) -> Result<Option<Bytes>, StoreError> {
     if span.is_empty() {
@@ -171,11 +171,11 @@ pub(crate) fn collect_at(
     let mut old = old_versions.next(budget)?;
     let mut rest = None;
     visit_current(source, span, |key, record| {
-        while let Old::Found(old_key, _) | Old::Reached(old_key) = &old
+        while let OldItem::Found(old_key, _) | OldItem::Reached(old_key) = &old
             && *old_key <= key
             && found.goes_on()
         {
-            if let Old::Found(_, revision) = &old {
+            if let OldItem::Found(_, revision) = &old {
                 found.add_old(source, old_key.clone(), *revision)?;
                 if reads && found.only_counts() {
                     rest = Some(following(old_key));
@@ -184,7 +184,7 @@ pub(crate) fn collect_at(
             }
             old = old_versions.next(budget)?;
         }
-        if let Old::Paused(unseen) = &old
+        if let OldItem::Paused(unseen) = &old
             && *unseen <= key
         {
             rest = Some(unseen.clone());
@@ -204,16 +204,16 @@ pub(crate) fn collect_at(
     })?;
     while rest.is_none() && found.goes_on() {
         match old {
-            Old::Found(key, revision) => {
+            OldItem::Found(key, revision) => {
                 let next = (reads && found.takes_one_more()).then(|| following(&key));
                 found.add_old(source, key, revision)?;
                 if next.is_some() {
                     return Ok(next.filter(|_| found.goes_on()));
                 }
             }
-            Old::Reached(_) => {}
-            Old::Paused(unseen) => return Ok(Some(unseen)),
-            Old::End => return Ok(None),
+            OldItem::Reached(_) => {}
+            OldItem::Paused(unseen) => return Ok(Some(unseen)),
+            OldItem::End => return Ok(None),
         }
         old = old_versions.next(budget)?;
     }

@@ -5,8 +5,10 @@ use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse};
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
-use crate::keys::old_range::{Shortcut, collect_at, collect_before, collect_key_at};
-use crate::keys::response::{Found, Room, live_range, respond, starting_at, visit_current};
+use crate::keys::old_range::{RecentChanges, collect_at, collect_before, collect_key_at};
+use crate::keys::response::{
+    FoundKeys, ResponseRoom, live_range, respond, starting_at, visit_current,
+};
 use crate::keys::source::{Source, ViewSource};
 use crate::tables::codec::following;
 use crate::tables::meta::Head;
@@ -18,9 +20,9 @@ pub(crate) fn range(
     source: &dyn Source,
     head: &Head,
     request: &RangeRequest,
-    room: &mut Room,
+    room: &mut ResponseRoom,
 ) -> Result<RangeResponse, RequestError> {
-    let mut walk = Walk::new(head, request, Found::new(request, *room))?;
+    let mut walk = Walk::new(head, request, FoundKeys::new(request, *room))?;
     walk.step(source, &mut Budget::unlimited())?;
     *room = walk.found.room()?;
     Ok(respond(request, head.revision, walk.found))
@@ -44,7 +46,7 @@ impl RangeReading {
         request: &RangeRequest,
         is_part: bool,
     ) -> Result<Self, RequestError> {
-        let found = Found::new(request, Room::new(true));
+        let found = FoundKeys::new(request, ResponseRoom::new(true));
         let found = if is_part { found.stopping_when_full() } else { found };
         let walk = Some(Walk::new(head, request, found)?);
         Ok(Self { source, revision: head.revision, request: request.clone(), walk, is_part })
@@ -80,31 +82,36 @@ pub(crate) struct Walk {
     /// The main revision to read at, even if it is the current one.
     revision: i64,
     /// Present while the changes since an older revision may be the cheaper way to read it.
-    shortcut: Option<Shortcut>,
-    found: Found,
+    shortcut: Option<RecentChanges>,
+    found: FoundKeys,
 }
 
 impl Walk {
-    pub(crate) fn new(head: &Head, request: &RangeRequest, found: Found) -> Result<Self, KvError> {
+    pub(crate) fn new(
+        head: &Head,
+        request: &RangeRequest,
+        found: FoundKeys,
+    ) -> Result<Self, KvError> {
         let at = revision_of(head, request)?;
         Ok(Self::of(head, request.span(), at, found))
     }
 
-    fn of(head: &Head, span: KeySpan, revision: i64, found: Found) -> Self {
+    fn of(head: &Head, span: KeySpan, revision: i64, found: FoundKeys) -> Self {
         let at = (revision != head.revision).then_some(revision);
-        let shortcut = at.filter(|_| !span.is_key()).map(|at| Shortcut::new(at, head.revision));
+        let shortcut =
+            at.filter(|_| !span.is_key()).map(|at| RecentChanges::new(at, head.revision));
         Self { span, at, revision, shortcut, found }
     }
 
     /// Creates a search for any key that exists at a revision.
     pub(crate) fn to_first_key(head: &Head, at: i64) -> Self {
         let request = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-        let found = Found::new(&request, Room::new(false)).stopping_when_full();
+        let found = FoundKeys::new(&request, ResponseRoom::new(false)).stopping_when_full();
         Self::of(head, KeySpan::From(Bytes::new()), at, found)
     }
 
     /// Returns the result of a finished read.
-    pub(crate) fn into_found(self) -> Found {
+    pub(crate) fn into_found(self) -> FoundKeys {
         self.found
     }
 
@@ -157,7 +164,7 @@ impl Walk {
     /// Does the same with the help of the later changes, once all of them are read.
     fn turn_with(
         &mut self,
-        mut shortcut: Shortcut,
+        mut shortcut: RecentChanges,
         source: &dyn Source,
         budget: &mut Budget,
     ) -> Result<Option<Bytes>, StoreError> {
@@ -174,7 +181,7 @@ impl Walk {
             Some(changes) => collect_before(source, &self.span, changes, &mut self.found, budget)?,
             None => shortcut.pay(budget, |budget| self.turn(source, budget))?,
         };
-        self.shortcut = Some(shortcut).filter(Shortcut::is_usable);
+        self.shortcut = Some(shortcut).filter(RecentChanges::is_usable);
         Ok(rest)
     }
 
@@ -239,7 +246,7 @@ fn revision_of(head: &Head, request: &RangeRequest) -> Result<i64, KvError> {
 fn collect_current(
     source: &dyn Source,
     span: &KeySpan,
-    found: &mut Found,
+    found: &mut FoundKeys,
     budget: &mut Budget,
 ) -> Result<Option<Bytes>, StoreError> {
     let mut rest = None;

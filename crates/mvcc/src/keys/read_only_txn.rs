@@ -8,9 +8,9 @@ use quorate_kv_api::{
 use crate::RequestError;
 use crate::budget::Budget;
 use crate::keys::range::Walk;
-use crate::keys::response::{Found, Room, respond};
+use crate::keys::response::{FoundKeys, ResponseRoom, respond};
 use crate::keys::source::ViewSource;
-use crate::keys::txn::{Comparing, check_range};
+use crate::keys::txn::{CompareScan, check_range};
 use crate::tables::meta::Head;
 
 /// An incremental read-only transaction on one consistent view.
@@ -21,12 +21,12 @@ pub struct TxnReading {
     /// The number of successful compares.
     held: usize,
     /// The current compare.
-    comparing: Option<Comparing>,
+    comparing: Option<CompareScan>,
     /// The result of the compares, once it is known.
     succeeded: Option<bool>,
     /// The current range.
     walk: Option<Walk>,
-    room: Room,
+    room: ResponseRoom,
     responses: Vec<ResponseOp>,
 }
 
@@ -47,7 +47,7 @@ impl TxnReading {
             comparing: None,
             succeeded: None,
             walk: None,
-            room: Room::new(true),
+            room: ResponseRoom::new(true),
             responses: Vec::new(),
         })
     }
@@ -78,7 +78,7 @@ impl TxnReading {
             };
             let mut walk = match self.walk.take() {
                 Some(walk) => walk,
-                None => Walk::new(&self.head, range, Found::new(range, self.room))?,
+                None => Walk::new(&self.head, range, FoundKeys::new(range, self.room))?,
             };
             if !walk.step(&self.source, &mut budget)? {
                 self.walk = Some(walk);
@@ -96,7 +96,7 @@ impl TxnReading {
     /// before any of them is read.
     fn compare(&mut self, budget: &mut Budget) -> Result<(), RequestError> {
         if let Some(compare) = self.request.compare.get(self.held) {
-            let comparing = self.comparing.get_or_insert_with(|| Comparing::new(compare));
+            let comparing = self.comparing.get_or_insert_with(|| CompareScan::new(compare));
             let Some(holds) = comparing.step(&self.source, compare, budget)? else { return Ok(()) };
             self.comparing = None;
             if holds {

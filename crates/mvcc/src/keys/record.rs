@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_kv_api::KeyValue;
 
-use crate::keys::rows::Row;
+use crate::keys::rows::RowContent;
 use crate::keys::single_copy::{DIGEST_LEN, ValueDigest};
 use crate::tables::codec::{
     Decoder, Malformed, escaped_len, put_escaped, put_varint, unescape, varint_len,
@@ -154,7 +154,7 @@ impl LiveRecord {
     }
 }
 
-impl Row for LiveRecord {
+impl RowContent for LiveRecord {
     fn append_to(&self, out: &mut Vec<u8>) {
         out.reserve(self.len());
         out.push(if self.header.is_single_copy { SINGLE_COPY } else { RECORD_VERSION });
@@ -174,12 +174,12 @@ pub(crate) struct HistoryRecord {
     key_end: usize,
     /// The version of the key that this one superseded; zero if the key did not exist.
     pub(crate) superseded: Revision,
-    pub(crate) change: Change,
+    pub(crate) change: KeyChange,
 }
 
 /// The change to the key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Change {
+pub(crate) enum KeyChange {
     Put(Attributes),
     Delete,
 }
@@ -216,13 +216,13 @@ impl HistoryRecord {
         let Revision { main, sub } = superseded;
         let [created, version, lease] = attributes.to_numbers();
         let numbers = [main as u64, sub as u64, created, version, lease, key.len() as u64];
-        Self::encode((kind, &numbers), key, value, (superseded, Change::Put(attributes)))
+        Self::encode((kind, &numbers), key, value, (superseded, KeyChange::Put(attributes)))
     }
 
     /// Encodes a deletion.
     pub(crate) fn delete(key: &[u8], superseded: Revision) -> Self {
         let numbers = [superseded.main as u64, superseded.sub as u64, key.len() as u64];
-        Self::encode((KIND_DELETE, &numbers), key, &[], (superseded, Change::Delete))
+        Self::encode((KIND_DELETE, &numbers), key, &[], (superseded, KeyChange::Delete))
     }
 
     /// Encodes a record with exactly the required capacity.
@@ -230,7 +230,7 @@ impl HistoryRecord {
         (kind, numbers): (u8, &[u64]),
         key: &[u8],
         value: &[u8],
-        (superseded, change): (Revision, Change),
+        (superseded, change): (Revision, KeyChange),
     ) -> Self {
         let key_start = 2 + numbers_len(numbers);
         let key_end = key_start + key.len();
@@ -250,8 +250,8 @@ impl HistoryRecord {
         let kind = decoder.byte()?;
         let superseded = Revision::new(decoder.natural()?, decoder.natural()?);
         let change = match kind {
-            KIND_PUT | KIND_DIGEST | KIND_FIRST => Change::Put(decode_attributes(&mut decoder)?),
-            KIND_DELETE => Change::Delete,
+            KIND_PUT | KIND_DIGEST | KIND_FIRST => KeyChange::Put(decode_attributes(&mut decoder)?),
+            KIND_DELETE => KeyChange::Delete,
             _ => return Err("unknown kind"),
         };
         let key_len = decoder.sized()?.len();
@@ -413,14 +413,14 @@ mod tests {
         assert_eq!(HistoryRecord::decode(record.encoded().clone()).as_ref(), Ok(&record));
         assert_eq!(
             (record.superseded, record.change),
-            (Revision::new(7, 0), Change::Put(attributes))
+            (Revision::new(7, 0), KeyChange::Put(attributes))
         );
         assert_eq!((record.key(), record.value()), (&b"key"[..], Ok("value".into())));
 
         let record = HistoryRecord::delete(b"key", Revision::new(7, 3));
         assert_eq!(record.encoded(), &b"\x01\x01\x07\x03\x03key"[..]);
         assert_eq!(HistoryRecord::decode(record.encoded().clone()).as_ref(), Ok(&record));
-        assert_eq!((record.superseded, record.change), (Revision::new(7, 3), Change::Delete));
+        assert_eq!((record.superseded, record.change), (Revision::new(7, 3), KeyChange::Delete));
         assert_eq!((record.shared_key(), record.value()), ("key".into(), Ok(Bytes::new())));
         let key = Revision::new(0x0102, 3).to_key();
         assert_eq!(&key, b"\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x03");

@@ -9,7 +9,7 @@ use quorate_kv_api::{
 };
 use quorate_storage::KeyRange;
 
-use crate::keys::record::{Attributes, Change, HistoryRecord, Revision, decode_live, key_value};
+use crate::keys::record::{Attributes, HistoryRecord, KeyChange, Revision, decode_live, key_value};
 use crate::keys::single_copy::value_is_missing;
 use crate::keys::source::Source;
 use crate::tables::codec::following;
@@ -17,13 +17,13 @@ use crate::{HISTORY, StoreError};
 
 /// The space left in a response, and whether a caller needs its content.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct ResponseRoom {
     bytes_left: u64,
     /// If false, keys and values are counted and omitted.
     is_wanted: bool,
 }
 
-impl Room {
+impl ResponseRoom {
     /// Creates the space of a complete response.
     pub(crate) fn new(is_wanted: bool) -> Self {
         Self { bytes_left: Limits::RESPONSE_BYTES_MAX, is_wanted }
@@ -47,12 +47,12 @@ impl Room {
 }
 
 /// Returns the size of a key and its value in a response.
-pub(crate) fn answer_size(key: &[u8], value_len: usize) -> u64 {
+pub(crate) fn response_size(key: &[u8], value_len: usize) -> u64 {
     (size_of::<KeyValue>() + key.len() + value_len) as u64
 }
 
 /// The keys found so far. All visited keys are counted; only the requested ones are kept.
-pub(crate) struct Found {
+pub(crate) struct FoundKeys {
     kvs: Vec<KeyValue>,
     count: i64,
     /// The number of keys added to the response, kept or not.
@@ -62,14 +62,14 @@ pub(crate) struct Found {
     stops_when_full: bool,
     /// Whether the response contains values or is sorted by them.
     with_values: bool,
-    room: Room,
+    room: ResponseRoom,
     /// The error if the response has exceeded its size limit.
     refused: Option<KvError>,
 }
 
-impl Found {
+impl FoundKeys {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M38g))]
-    pub(crate) fn new(request: &RangeRequest, room: Room) -> Self {
+    pub(crate) fn new(request: &RangeRequest, room: ResponseRoom) -> Self {
         let is_sorted_by_value = request.sort_target() == SortTarget::Value;
         Self {
             kvs: Vec::new(),
@@ -123,7 +123,7 @@ impl Found {
     /// # Errors
     ///
     /// [`KvError::ResponseTooLarge`].
-    pub(crate) fn room(&self) -> Result<Room, KvError> {
+    pub(crate) fn room(&self) -> Result<ResponseRoom, KvError> {
         self.refused.clone().map_or(Ok(self.room), Err)
     }
 
@@ -157,7 +157,7 @@ impl Found {
         if !self.with_values {
             kv.value = Bytes::new();
         }
-        match self.room.take(answer_size(&kv.key, kv.value.len())) {
+        match self.room.take(response_size(&kv.key, kv.value.len())) {
             Ok(()) if self.room.is_wanted => self.kvs.push(kv),
             Ok(()) => {}
             Err(refused) => {
@@ -185,7 +185,7 @@ pub(crate) fn put_record_at(
     let corrupt = |detail| StoreError::corrupt(HISTORY, &revision.to_key(), detail);
     let record = source.history(revision)?.ok_or(corrupt("record is missing"))?;
     let record = HistoryRecord::decode(record).map_err(corrupt)?;
-    let Change::Put(attributes) = record.change else {
+    let KeyChange::Put(attributes) = record.change else {
         return Err(corrupt("expected a put, found a deletion"));
     };
     let value = record.value().map_err(|_| value_is_missing(revision))?;
@@ -253,7 +253,7 @@ pub(crate) fn visit_current(
 
 /// Filters, sorts and truncates the found keys, in the same sequence as etcd.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M38c, M38e, M38g, M38b))]
-pub(crate) fn respond(request: &RangeRequest, revision: i64, found: Found) -> RangeResponse {
+pub(crate) fn respond(request: &RangeRequest, revision: i64, found: FoundKeys) -> RangeResponse {
     let mut kvs = found.kvs;
     let is_within = |min: i64, max: i64, revision: i64| {
         (min == 0 || revision >= min) && (max == 0 || revision <= max)

@@ -11,7 +11,7 @@ use crate::keys::record::put_version_value;
 use crate::lease::attachment;
 
 /// The content of a row, which is encoded when it is written.
-pub(crate) trait Row: Sync {
+pub(crate) trait RowContent: Sync {
     /// Appends the encoded row.
     fn append_to(&self, out: &mut Vec<u8>);
 
@@ -24,27 +24,27 @@ pub(crate) trait Row: Sync {
 }
 
 /// A row of `versions`: the first main revision at which the version was no longer current.
-pub(crate) struct Ended(pub(crate) i64);
+pub(crate) struct VersionRow(pub(crate) i64);
 
-impl Row for Ended {
+impl RowContent for VersionRow {
     fn append_to(&self, out: &mut Vec<u8>) {
         put_version_value(out, self.0);
     }
 }
 
 /// A row of `lease_keys`.
-pub(crate) struct Attached;
+pub(crate) struct LeaseKeyRow;
 
-impl Row for Attached {
+impl RowContent for LeaseKeyRow {
     fn append_to(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&attachment());
     }
 }
 
 /// The changed rows of a table by key; `None` for deleted ones.
-pub(crate) struct Rows<R>(BTreeMap<Bytes, Option<R>>);
+pub(crate) struct RowChanges<R>(BTreeMap<Bytes, Option<R>>);
 
-impl<R: Row> Rows<R> {
+impl<R: RowContent> RowChanges<R> {
     pub(crate) fn new() -> Self {
         Self(BTreeMap::new())
     }
@@ -95,17 +95,17 @@ impl<R: Row> Rows<R> {
         if above.peek().is_none() {
             return below;
         }
-        Box::new(Merged { below: below.peekable(), above })
+        Box::new(MergedRows { below: below.peekable(), above })
     }
 }
 
 /// Merges two sorted streams; a key in `above` replaces the same key in `below`.
-struct Merged<'a, R> {
+struct MergedRows<'a, R> {
     below: Peekable<Scan<'a>>,
     above: Peekable<btree_map::Range<'a, Bytes, Option<R>>>,
 }
 
-impl<R: Row> Iterator for Merged<'_, R> {
+impl<R: RowContent> Iterator for MergedRows<'_, R> {
     type Item = Result<(Bytes, Bytes), StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {

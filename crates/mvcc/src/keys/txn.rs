@@ -74,7 +74,7 @@ fn evaluate(
 
 /// Returns whether every key of a compare satisfies its condition.
 fn holds(source: &dyn Source, compare: &Compare) -> Result<bool, StoreError> {
-    let mut comparing = Comparing::new(compare);
+    let mut comparing = CompareScan::new(compare);
     loop {
         if let Some(holds) = comparing.step(source, compare, &mut Budget::unlimited())? {
             return Ok(holds);
@@ -83,13 +83,13 @@ fn holds(source: &dyn Source, compare: &Compare) -> Result<bool, StoreError> {
 }
 
 /// The incremental evaluation of a compare.
-pub(crate) struct Comparing {
+pub(crate) struct CompareScan {
     /// The remaining keys.
     span: KeySpan,
     is_missing: bool,
 }
 
-impl Comparing {
+impl CompareScan {
     pub(crate) fn new(compare: &Compare) -> Self {
         Self { span: compare.span(), is_missing: true }
     }

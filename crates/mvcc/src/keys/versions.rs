@@ -26,7 +26,7 @@ pub(crate) struct OldVersions<'a> {
 }
 
 /// The next item of the iteration.
-pub(crate) enum Old {
+pub(crate) enum OldItem {
     /// A key, and the revision of its version in `history`.
     Found(Bytes, Revision),
     /// The keys before this one have been checked. A merge with other keys can catch up here.
@@ -52,14 +52,14 @@ impl<'a> OldVersions<'a> {
 
     /// Returns the next key with a version that was current at the revision, or one that was
     /// reached on the way.
-    pub(crate) fn next(&mut self, budget: &mut Budget) -> Result<Old, StoreError> {
+    pub(crate) fn next(&mut self, budget: &mut Budget) -> Result<OldItem, StoreError> {
         while let Some(row) = self.scan.next() {
             let (key, value) = row?;
             let corrupt = |detail| StoreError::corrupt(VERSIONS, &key, detail);
             if budget.is_spent() {
                 let key = user_key(&key).map_err(corrupt)?;
                 let was_found = self.found.as_ref() == Some(&key);
-                return Ok(Old::Paused(if was_found { following(&key) } else { key }));
+                return Ok(OldItem::Paused(if was_found { following(&key) } else { key }));
             }
             budget.spend(0);
             let version = OldVersion::decode(&key, &value).map_err(corrupt)?;
@@ -67,17 +67,17 @@ impl<'a> OldVersions<'a> {
                 self.missed = 0;
                 let key = user_key(&key).map_err(corrupt)?;
                 self.found = Some(key.clone());
-                return Ok(Old::Found(key, version.revision));
+                return Ok(OldItem::Found(key, version.revision));
             }
             if self.is_stuck(&key) {
                 let start = self.jump(&key, &version).map_err(corrupt)?;
                 let range = KeyRange { start, end: self.end.clone() };
                 self.scan = self.source.versions_scan(&range)?;
             } else if self.missed == 1 {
-                return Ok(Old::Reached(user_key(&key).map_err(corrupt)?));
+                return Ok(OldItem::Reached(user_key(&key).map_err(corrupt)?));
             }
         }
-        Ok(Old::End)
+        Ok(OldItem::End)
     }
 
     /// Counts a skipped row; returns whether the limit is reached.

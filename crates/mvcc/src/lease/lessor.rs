@@ -8,7 +8,7 @@ use quorate_kv_api::protocol::Command;
 use quorate_types::{Instant, Term};
 
 use crate::lease::record::Lease;
-use crate::lease::timing::{LessorTiming, Subject, Timing};
+use crate::lease::timing::{ExpirySchedule, LessorTiming, TtlKind};
 
 /// Measures the remaining time of a [`Store`]'s leases with this member's clock. Clones share their
 /// state.
@@ -52,17 +52,17 @@ use crate::lease::timing::{LessorTiming, Subject, Timing};
 /// [`Store`]: crate::Store
 #[derive(Clone)]
 pub struct Lessor {
-    timing: Arc<Mutex<Timing>>,
+    timing: Arc<Mutex<ExpirySchedule>>,
 }
 
 impl Lessor {
     pub(crate) fn new(leases: impl Iterator<Item = (i64, Lease)>) -> Self {
-        Self { timing: Arc::new(Mutex::new(Timing::new(Subject::Leases, leases))) }
+        Self { timing: Arc::new(Mutex::new(ExpirySchedule::new(TtlKind::Leases, leases))) }
     }
 
     /// Creates a lessor for nodes of the v2 store.
     pub(crate) fn of_nodes(times: impl Iterator<Item = (i64, Lease)>) -> Self {
-        Self { timing: Arc::new(Mutex::new(Timing::new(Subject::Nodes, times))) }
+        Self { timing: Arc::new(Mutex::new(ExpirySchedule::new(TtlKind::Nodes, times))) }
     }
 
     /// Changes the timing settings.
@@ -107,7 +107,7 @@ impl Lessor {
 
     /// Reports changed leases, with `None` for removed ones. `count` is the resulting number of
     /// leases.
-    pub(crate) fn tell(&self, changes: &[(i64, Option<Lease>)], count: usize) {
+    pub(crate) fn notify(&self, changes: &[(i64, Option<Lease>)], count: usize) {
         if changes.is_empty() {
             return;
         }

@@ -11,12 +11,12 @@ use crate::{LEASES, StoreError};
 
 /// All leases, and those changed since the last write.
 #[derive(Debug, Default)]
-pub(crate) struct Leases {
+pub(crate) struct LeaseSet {
     leases: BTreeMap<i64, Lease>,
     touched: BTreeSet<i64>,
 }
 
-impl Leases {
+impl LeaseSet {
     /// Loads the leases from a scan of the table `leases`.
     pub(crate) fn load(
         rows: impl Iterator<Item = Result<(Bytes, Bytes), StorageError>>,
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn chosen_ids_are_free_and_positive() {
-        let mut leases = Leases::default();
+        let mut leases = LeaseSet::default();
         for _ in 0..3 {
             for sequence in 0..100 {
                 let id = leases.free_id(LogIndex::new(7), sequence);
@@ -109,13 +109,13 @@ mod tests {
         }
         assert_eq!(leases.iter().count(), 300);
         // Recorded from the first run: all versions must choose the same ids.
-        let none = Leases::default();
+        let none = LeaseSet::default();
         assert_eq!(none.free_id(LogIndex::new(1), 1), 8_430_369_225_095_084_303);
     }
 
     #[test]
     fn each_changed_lease_is_written_once() {
-        let mut leases = Leases::default();
+        let mut leases = LeaseSet::default();
         leases.set(1, lease(1));
         leases.set(2, lease(2));
         leases.set(2, lease(3));
@@ -128,6 +128,6 @@ mod tests {
         assert_eq!(batch, expected);
         assert_eq!(leases.write_touched(&mut batch), []);
         let rows = [Ok((Bytes::copy_from_slice(&lease_key(2)), lease(3).encode()))];
-        assert_eq!(Leases::load(rows.into_iter()).unwrap().get(2), Some(lease(3)));
+        assert_eq!(LeaseSet::load(rows.into_iter()).unwrap().get(2), Some(lease(3)));
     }
 }

@@ -14,7 +14,7 @@ use crate::lease::record::Lease;
 const CHECKPOINTS_MAX: usize = 1000;
 
 /// Into how many parts checkpoints divide a time to live after a restart or an election.
-const CHECKPOINTS_PER_LIFE: u64 = 8;
+const CHECKPOINTS_PER_TTL: u64 = 8;
 
 /// Timing settings of a [`Lessor`](crate::Lessor). Changes apply to leases granted or renewed
 /// later, and to all leases after the next change of leadership.
@@ -50,14 +50,14 @@ impl LessorTiming {
     /// Returns the interval of checkpoints after a restart or an election. More of these may
     /// follow, and a member that restarts counts from the last checkpoint.
     fn frequent_interval(&self, lease: &Lease) -> Duration {
-        let seconds = (lease.granted_ttl.unsigned_abs() / CHECKPOINTS_PER_LIFE).max(1);
+        let seconds = (lease.granted_ttl.unsigned_abs() / CHECKPOINTS_PER_TTL).max(1);
         self.checkpoint_interval.min(Duration::from_secs(seconds))
     }
 }
 
 /// The kind of objects with a time to live.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Subject {
+pub(crate) enum TtlKind {
     Leases,
     /// Nodes of the v2 store. Their ids are the indexes of the changes that set their time to live.
     Nodes,
@@ -65,29 +65,29 @@ pub(crate) enum Subject {
 
 /// All leases with their expiry times.
 #[derive(Debug)]
-pub(crate) struct Timing {
-    subject: Subject,
+pub(crate) struct ExpirySchedule {
+    subject: TtlKind,
     settings: LessorTiming,
     /// The term of the last tick; `None` if there was none since all leases were replaced.
     term: Option<Term>,
-    leases: BTreeMap<i64, Timed>,
+    leases: BTreeMap<i64, TimedLease>,
     /// The leases without a stamp.
     unstamped: BTreeSet<i64>,
-    /// `Stamp::propose_at` of all leases with a stamp.
+    /// `LeaseStamp::propose_at` of all leases with a stamp.
     expiries: BTreeSet<(Instant, i64)>,
-    /// `Stamp::checkpoint_at` of all leases that have one.
+    /// `LeaseStamp::checkpoint_at` of all leases that have one.
     checkpoints: BTreeSet<(Instant, i64)>,
 }
 
 #[derive(Debug)]
-struct Timed {
+struct TimedLease {
     lease: Lease,
-    stamp: Option<Stamp>,
+    stamp: Option<LeaseStamp>,
     /// Whether a new term has restarted its time since its last renewal.
     is_extended: bool,
 }
 
-impl Timed {
+impl TimedLease {
     fn new(lease: Lease) -> Self {
         Self { lease, stamp: None, is_extended: false }
     }
@@ -95,7 +95,7 @@ impl Timed {
 
 /// The times of a lease, set by the first tick after its grant or renewal.
 #[derive(Clone, Copy, Debug)]
-struct Stamp {
+struct LeaseStamp {
     expiry: Instant,
     /// When to propose the expiry: at `expiry`, and again later if the lease still exists.
     propose_at: Instant,
@@ -104,8 +104,8 @@ struct Stamp {
     checkpoint_interval: Duration,
 }
 
-impl Timing {
-    pub(crate) fn new(subject: Subject, leases: impl Iterator<Item = (i64, Lease)>) -> Self {
+impl ExpirySchedule {
+    pub(crate) fn new(subject: TtlKind, leases: impl Iterator<Item = (i64, Lease)>) -> Self {
         let mut timing = Self {
             subject,
             settings: LessorTiming::default(),
@@ -130,7 +130,7 @@ impl Timing {
     /// Replaces all leases; the new ones have no stamp.
     pub(crate) fn replace(&mut self, leases: impl Iterator<Item = (i64, Lease)>) {
         self.term = None;
-        self.leases = leases.map(|(id, lease)| (id, Timed::new(lease))).collect();
+        self.leases = leases.map(|(id, lease)| (id, TimedLease::new(lease))).collect();
         self.unstamped = self.leases.keys().copied().collect();
         self.expiries.clear();
         self.checkpoints.clear();
@@ -143,7 +143,7 @@ impl Timing {
             Some(timed) if timed.lease.renewed_at == lease.renewed_at => timed.lease = lease,
             _ => {
                 self.remove(id);
-                self.leases.insert(id, Timed::new(lease));
+                self.leases.insert(id, TimedLease::new(lease));
                 self.unstamped.insert(id);
             }
         }
@@ -185,7 +185,7 @@ impl Timing {
 
     /// Proposes no expiry of a lease before its granted time has passed again.
     pub(crate) fn postpone(&mut self, id: i64, now: Instant) {
-        if let Some(Timed { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
+        if let Some(TimedLease { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
             let granted = Lease { remaining_ttl: None, ..*lease }.time_to_live();
             self.expiries.remove(&(stamp.propose_at, id));
             stamp.propose_at = stamp.propose_at.max(now + granted);
@@ -218,7 +218,7 @@ impl Timing {
 
     /// Returns the expiry time of each lease.
     pub(crate) fn expiries(&self, now: Instant) -> Vec<(Instant, i64)> {
-        let expiry = |timed: &Timed| match timed.stamp {
+        let expiry = |timed: &TimedLease| match timed.stamp {
             Some(stamp) => stamp.expiry,
             None => now + timed.lease.time_to_live(),
         };
@@ -230,7 +230,7 @@ impl Timing {
         while let Some(id) = self.unstamped.pop_first() {
             if let Some(timed) = self.leases.get_mut(&id) {
                 let interval = self.settings.checkpoint_interval;
-                let stamp = Stamp::new(interval, now, timed.lease.time_to_live());
+                let stamp = LeaseStamp::new(interval, now, timed.lease.time_to_live());
                 timed.stamp = Some(stamp);
                 self.expiries.insert((stamp.propose_at, id));
                 self.checkpoints.extend(stamp.checkpoint_at.map(|at| (at, id)));
@@ -250,7 +250,7 @@ impl Timing {
             let extended = time_to_live.saturating_add(self.settings.election_timeout);
             let stamp = match timed.stamp {
                 Some(stamp) if timed.is_extended => stamp,
-                _ => Stamp::new(self.settings.frequent_interval(&timed.lease), now, extended),
+                _ => LeaseStamp::new(self.settings.frequent_interval(&timed.lease), now, extended),
             };
             timed.is_extended = self.term.is_some();
             timed.stamp = Some(stamp);
@@ -267,11 +267,11 @@ impl Timing {
         let mut commands = Vec::new();
         while commands.len() < self.settings.expiries_max {
             let Some(id) = pop_due(&mut self.expiries, now) else { break };
-            if let Some(Timed { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
+            if let Some(TimedLease { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
                 assert!(stamp.expiry <= now, "lease {id} lives until {:?}", stamp.expiry);
                 stamp.propose_at = now + self.settings.retry_interval;
                 let renewed_at = lease.renewed_at.get();
-                let of_node = self.subject == Subject::Nodes;
+                let of_node = self.subject == TtlKind::Nodes;
                 let request = LeaseExpireRequest { id, renewed_at, of_node };
                 commands.push((stamp.propose_at, request));
             }
@@ -283,12 +283,12 @@ impl Timing {
 
     /// Returns the checkpoints to propose.
     fn checkpoint(&mut self, now: Instant) -> Option<Command> {
-        let of_nodes = self.subject == Subject::Nodes;
+        let of_nodes = self.subject == TtlKind::Nodes;
         let mut request = LeaseCheckpointRequest { checkpoints: Vec::new(), of_nodes };
         let mut again = Vec::new();
         for _ in 0..CHECKPOINTS_MAX {
             let Some(id) = pop_due(&mut self.checkpoints, now) else { break };
-            if let Some(Timed { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
+            if let Some(TimedLease { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
                 let remaining = stamp.expiry.saturating_since(now);
                 stamp.checkpoint_at = next_checkpoint(stamp.checkpoint_interval, now, remaining);
                 again.extend(stamp.checkpoint_at.map(|at| (at, id)));
@@ -307,7 +307,7 @@ impl Timing {
     }
 }
 
-impl Stamp {
+impl LeaseStamp {
     /// Creates the times of a lease that expires `time_to_live` after `now`.
     fn new(checkpoint_interval: Duration, now: Instant, time_to_live: Duration) -> Self {
         let expiry = now + time_to_live;

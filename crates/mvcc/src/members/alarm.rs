@@ -17,13 +17,13 @@ const ALARMS_VERSION: u8 = 1;
 
 /// The raised alarms, and whether they have changed since the last write.
 #[derive(Debug, Default)]
-pub(crate) struct Alarms {
+pub(crate) struct AlarmSet {
     /// Sorted by member, then by kind.
     raised: BTreeSet<AlarmMember>,
     has_changed: bool,
 }
 
-impl Alarms {
+impl AlarmSet {
     /// Decodes the record of the table; a missing record means no alarms.
     pub(crate) fn load(record: Option<Bytes>) -> Result<Self, StoreError> {
         let Some(record) = record else { return Ok(Self::default()) };
@@ -130,7 +130,7 @@ pub(crate) fn replace_alarms(
     alarms: &[AlarmMember],
 ) -> Result<(), Malformed> {
     let raised = decode(&encode(&alarms.iter().copied().collect()))?;
-    Alarms { raised, has_changed: true }.write_changed(batch);
+    AlarmSet { raised, has_changed: true }.write_changed(batch);
     Ok(())
 }
 
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let mut alarms = Alarms::default();
+        let mut alarms = AlarmSet::default();
         for (member, kind) in [(7, AlarmType::Corrupt), (0x0102, AlarmType::NoSpace)] {
             alarms.apply(&request(AlarmAction::Activate, member, kind)).unwrap();
         }
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn only_changes_are_written() {
-        let mut alarms = Alarms::default();
+        let mut alarms = AlarmSet::default();
         let mut written = |action, kind| {
             alarms.apply(&request(action, 1, kind)).unwrap();
             let mut batch = WriteBatch::new();

@@ -12,7 +12,7 @@ use quorate_kv_api::HashReportRequest;
 use quorate_storage::WriteBatch;
 use quorate_types::MemberId;
 
-pub(crate) use self::majority::{UNKNOWN_MEMBER, Verdict};
+pub(crate) use self::majority::{HashVerdict, UNKNOWN_MEMBER};
 use crate::tables::codec::{Decoder, Malformed, put_varint};
 use crate::{META, StoreError};
 
@@ -35,17 +35,17 @@ pub struct HashMark {
 
 /// The report of one member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Report {
+struct HashReport {
     compact_revision: i64,
     hash: u32,
 }
 
 /// The latest mark and the reports for it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Comparison {
+pub(crate) struct HashComparison {
     mark: Option<HashMark>,
     /// Keyed by member id.
-    reports: BTreeMap<u64, Report>,
+    reports: BTreeMap<u64, HashReport>,
     /// Whether a comparison has raised the alarm, and no later one has found a majority.
     is_undecided: bool,
     /// The members that the current run of entries has found to differ from a majority, each with
@@ -54,7 +54,7 @@ pub(crate) struct Comparison {
     has_changed: bool,
 }
 
-impl Comparison {
+impl HashComparison {
     /// Decodes the record of the table; a missing record means no mark.
     pub(crate) fn load(record: Option<Bytes>) -> Result<Self, StoreError> {
         let Some(record) = record else { return Ok(Self::default()) };
@@ -91,7 +91,7 @@ impl Comparison {
             return false;
         }
         let HashReportRequest { member_id, compact_revision, hash, .. } = *report;
-        self.reports.insert(member_id, Report { compact_revision, hash });
+        self.reports.insert(member_id, HashReport { compact_revision, hash });
         self.has_changed = true;
         true
     }
@@ -142,14 +142,14 @@ impl Comparison {
     }
 }
 
-fn decode(record: &[u8]) -> Result<Comparison, Malformed> {
+fn decode(record: &[u8]) -> Result<HashComparison, Malformed> {
     let mut decoder = Decoder::new(record);
     decoder.version(COMPARISON_VERSION)?;
     let mark = HashMark { index: decoder.u64()?, revision: decoder.i64()? };
     let mut reports = BTreeMap::new();
     for _ in 0..decoder.varint()? {
         let member = decoder.u64()?;
-        let report = Report { compact_revision: decoder.i64()?, hash: decoder.u32()? };
+        let report = HashReport { compact_revision: decoder.i64()?, hash: decoder.u32()? };
         reports.insert(member, report);
     }
     let is_undecided = match decoder.rest() {
@@ -157,7 +157,7 @@ fn decode(record: &[u8]) -> Result<Comparison, Malformed> {
         [UNDECIDED] => true,
         _ => return Err("unexpected bytes at the end"),
     };
-    Ok(Comparison { mark: Some(mark), reports, is_undecided, ..Comparison::default() })
+    Ok(HashComparison { mark: Some(mark), reports, is_undecided, ..HashComparison::default() })
 }
 
 /// More than the largest number of members. Further reports cannot come from members.
@@ -169,9 +169,9 @@ mod tests {
 
     use super::*;
 
-    fn comparison() -> Comparison {
+    fn comparison() -> HashComparison {
         let applied = LogPosition::new(Term::new(1), LogIndex::new(9));
-        let mut comparison = Comparison::default();
+        let mut comparison = HashComparison::default();
         comparison.begin(HashMark { index: applied.index.get(), revision: 5 });
         comparison
     }

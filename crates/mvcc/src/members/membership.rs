@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{
     COMMANDS_VERSION, KvError, Limits, Member, MemberChange, MemberChangeKind,
-    MembersChangeRequest, MembersFoundRequest, TREE_VERSION,
+    MembersChangeRequest, MembersFoundRequest, V2_VERSION,
 };
 use quorate_storage::WriteBatch;
 
@@ -23,7 +23,7 @@ pub struct Members {
     /// In the order of removal.
     removed: Vec<RemovedMember>,
     /// The voters of the bootstrap, before the first log entry.
-    founders: Vec<u64>,
+    bootstrap_ids: Vec<u64>,
     /// The log index of the last membership change.
     changed: u64,
     version: u32,
@@ -38,7 +38,7 @@ pub struct RemovedMember {
     /// The log index of the removal.
     #[prost(uint64, tag = "2")]
     pub since: u64,
-    /// Its peer addresses, as long as `is_told` is set.
+    /// Its peer addresses, as long as `is_notified` is set.
     #[prost(string, repeated, tag = "3")]
     pub peer_urls: Vec<String>,
     /// Whether other members still notify it of its removal. This ends after eight further
@@ -46,7 +46,7 @@ pub struct RemovedMember {
     #[prost(bool, tag = "4")]
     pub is_told: bool,
     /// Its data folder; 0 if unknown. As long as consensus still counts its vote, only the member
-    /// with that folder may cast it. Recorded from [`TREE_VERSION`] on.
+    /// with that folder may cast it. Recorded from [`V2_VERSION`] on.
     #[prost(fixed64, tag = "5")]
     pub data_id: u64,
     /// Its last incarnation number.
@@ -55,6 +55,20 @@ pub struct RemovedMember {
     /// Its last boot id, which distinguishes incarnations with the same number.
     #[prost(fixed64, tag = "7")]
     pub birth: u64,
+}
+
+impl RemovedMember {
+    /// Returns the incarnation.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.life
+    }
+
+    /// Returns the boot id.
+    #[must_use]
+    pub fn boot_id(&self) -> u64 {
+        self.birth
+    }
 }
 
 /// The record in the table.
@@ -69,7 +83,7 @@ struct MembersRecord {
     #[prost(uint32, tag = "4")]
     version: u32,
     #[prost(fixed64, repeated, tag = "5")]
-    founders: Vec<u64>,
+    bootstrap_ids: Vec<u64>,
 }
 
 impl Members {
@@ -88,14 +102,14 @@ impl Members {
     }
 
     fn decode(record: &[u8]) -> Result<Self, &'static str> {
-        let MembersRecord { members, removed, changed, version, founders } =
+        let MembersRecord { members, removed, changed, version, bootstrap_ids } =
             MembersRecord::decode(record).map_err(|_| "record is not a list of members")?;
         let is_ascending = members.is_sorted_by(|one, other| one.id < other.id);
         if members.iter().any(|member| member.id == 0) || !is_ascending {
             return Err("members are not in ascending order");
         }
         let members = members.into_iter().map(|member| (member.id, member)).collect();
-        Ok(Self { members, removed, founders, changed, version })
+        Ok(Self { members, removed, bootstrap_ids, changed, version })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -104,7 +118,7 @@ impl Members {
             removed: self.removed.clone(),
             changed: self.changed,
             version: self.version,
-            founders: self.founders.clone(),
+            bootstrap_ids: self.bootstrap_ids.clone(),
         };
         record.encode_to_vec()
     }
@@ -135,8 +149,8 @@ impl Members {
     }
 
     /// Returns the voters of the bootstrap, which are the initial configuration of a new member.
-    pub fn founders(&self) -> &[u64] {
-        &self.founders
+    pub fn bootstrap_members(&self) -> &[u64] {
+        &self.bootstrap_ids
     }
 
     /// Returns the log index of the last membership change.
@@ -161,7 +175,7 @@ impl Members {
         check_version(request.version)?;
         let since = |member: &Member| (member.id, Member { since: index, ..member.clone() });
         self.members = request.members.iter().map(since).collect();
-        self.founders = self.members.keys().copied().collect();
+        self.bootstrap_ids = self.members.keys().copied().collect();
         (self.changed, self.version) = (index, request.version);
         Ok(())
     }
@@ -177,10 +191,10 @@ impl Members {
         }
         let since = |member: &Member| (member.id, Member { since: index, ..member.clone() });
         let members: BTreeMap<u64, Member> = members.iter().map(since).collect();
-        let founders = members.keys().copied().collect();
+        let bootstrap_ids = members.keys().copied().collect();
         // All members run this build, which supports recorded membership.
         let version = self.version.max(MEMBERS_KEPT_VERSION);
-        Self { members, removed, founders, changed: index, version }
+        Self { members, removed, bootstrap_ids, changed: index, version }
     }
 
     /// Returns the membership of a cluster whose members all run this build.
@@ -208,7 +222,10 @@ impl Members {
         changed.check()?;
         assert!(changed.are_kept(), "members remain after the change at {index}");
         assert_eq!(changed.version, self.version, "a change keeps the cluster version");
-        assert_eq!(changed.founders, self.founders, "a change keeps the bootstrap members");
+        assert_eq!(
+            changed.bootstrap_ids, self.bootstrap_ids,
+            "a change keeps the bootstrap members"
+        );
         let known = |it: &Self| it.members.len() + it.removed.len();
         let is_added = |it: &&MemberChange| matches!(it.kind, Some(MemberChangeKind::Add(_)));
         let added = request.changes.iter().filter(is_added).count();
@@ -282,7 +299,7 @@ impl Members {
             is_told: true,
             ..Default::default()
         };
-        if self.version >= TREE_VERSION {
+        if self.version >= V2_VERSION {
             (removed.data_id, removed.life) = (member.data_id, member.life);
             removed.birth = member.birth;
         }
@@ -327,17 +344,20 @@ impl Members {
 
     /// Updates the attributes that a member publishes about itself. Refuses an earlier incarnation,
     /// another data folder, and a copy of the folder.
-    pub(crate) fn publish(&mut self, told: &Member) -> Result<(), KvError> {
-        let known = self.member(told.id)?;
-        let is_other_folder = known.data_id != 0 && known.data_id != told.data_id;
-        let is_copy = told.life == known.life && known.birth != 0 && told.birth != known.birth;
-        if is_other_folder || is_copy || told.life < known.life {
-            return Err(KvError::MemberDataLost { member: told.id });
+    pub(crate) fn publish(&mut self, published: &Member) -> Result<(), KvError> {
+        let known = self.member(published.id)?;
+        let is_other_folder = known.data_id != 0 && known.data_id != published.data_id;
+        let is_copy = published.incarnation() == known.incarnation()
+            && known.boot_id() != 0
+            && published.boot_id() != known.boot_id();
+        if is_other_folder || is_copy || published.incarnation() < known.incarnation() {
+            return Err(KvError::MemberDataLost { member: published.id });
         }
-        known.birth = told.birth;
-        known.name.clone_from(&told.name);
-        known.client_urls.clone_from(&told.client_urls);
-        (known.data_id, known.life, known.version) = (told.data_id, told.life, told.version);
+        known.birth = published.boot_id();
+        known.name.clone_from(&published.name);
+        known.client_urls.clone_from(&published.client_urls);
+        (known.data_id, known.life, known.version) =
+            (published.data_id, published.life, published.version);
         Ok(())
     }
 
@@ -375,7 +395,7 @@ mod tests {
         Member { id, peer_urls: vec![format!("h{id}:1")], version: 1, ..Member::default() }
     }
 
-    fn founded(ids: &[u64]) -> Members {
+    fn bootstrapped(ids: &[u64]) -> Members {
         let mut members = Members::default();
         let all = ids.iter().copied().map(member).collect();
         members.found(&MembersFoundRequest { members: all, version: 1 }, 3).unwrap();
@@ -400,7 +420,7 @@ mod tests {
     #[test]
     fn members_join_as_learners_and_removed_ids_stay_reserved() {
         use MemberChangeKind::{Add, Demote, Promote, Remove};
-        let mut members = founded(&[1, 2, 3]);
+        let mut members = bootstrapped(&[1, 2, 3]);
         change(&mut members, vec![Add(Member { is_joining: true, ..member(4) })]).unwrap();
         assert_eq!(shown(&members), "1 2 3 | 4");
         change(&mut members, vec![Promote(4)]).unwrap();
@@ -418,7 +438,7 @@ mod tests {
     #[test]
     fn demotion_cancels_a_pending_promotion() {
         use MemberChangeKind::{Add, Demote};
-        let mut members = founded(&[1]);
+        let mut members = bootstrapped(&[1]);
         change(&mut members, vec![Add(Member { is_joining: true, ..member(2) })]).unwrap();
         change(&mut members, vec![Demote(2)]).unwrap();
         assert!(!members.get(2).unwrap().is_joining);
@@ -427,7 +447,7 @@ mod tests {
     #[test]
     fn replaced_member_is_removed_when_its_successor_is_promoted() {
         use MemberChangeKind::{Add, Promote, Remove};
-        let mut members = founded(&[1, 2, 3]);
+        let mut members = bootstrapped(&[1, 2, 3]);
         change(&mut members, vec![Add(Member { replaces: 3, ..member(4) })]).unwrap();
         change(&mut members, vec![Add(Member { replaces: 2, ..member(5) })]).unwrap();
         change(&mut members, vec![Remove(2)]).unwrap();
@@ -438,7 +458,7 @@ mod tests {
     #[test]
     fn invalid_changes_are_refused_and_have_no_effect() {
         use MemberChangeKind::{Add, Demote, Promote, Remove};
-        let mut members = founded(&[1, 2]);
+        let mut members = bootstrapped(&[1, 2]);
         let before = members.clone();
         let same_address = Member { peer_urls: vec!["h1:1".into()], ..member(3) };
         let many = (3..=Limits::MEMBERS_MAX as u64 + 1).map(|id| Add(member(id))).collect();
@@ -461,20 +481,20 @@ mod tests {
 
     #[test]
     fn only_the_latest_incarnation_can_publish() {
-        let mut members = founded(&[1, 2]);
-        let told = Member { name: "a".into(), data_id: 7, life: 3, ..member(1) };
-        members.publish(&told).unwrap();
+        let mut members = bootstrapped(&[1, 2]);
+        let published = Member { name: "a".into(), data_id: 7, life: 3, ..member(1) };
+        members.publish(&published).unwrap();
         assert_eq!(members.get(1).unwrap().data_id, 7);
         let lost = Err(KvError::MemberDataLost { member: 1 });
-        assert_eq!(members.publish(&Member { data_id: 8, life: 4, ..told.clone() }), lost);
-        assert_eq!(members.publish(&Member { life: 2, ..told.clone() }), lost);
-        assert_eq!(members.publish(&Member { life: 4, ..told }), Ok(()));
+        assert_eq!(members.publish(&Member { data_id: 8, life: 4, ..published.clone() }), lost);
+        assert_eq!(members.publish(&Member { life: 2, ..published.clone() }), lost);
+        assert_eq!(members.publish(&Member { life: 4, ..published }), Ok(()));
     }
 
     #[test]
     fn version_is_raised_once_all_members_support_it() {
         let newer = COMMANDS_VERSION + 1;
-        let mut members = founded(&[1, 2]);
+        let mut members = bootstrapped(&[1, 2]);
         members.raise_version(newer).unwrap();
         assert_eq!(members.version(), 1);
         for id in [1, 2] {

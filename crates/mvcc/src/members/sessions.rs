@@ -14,12 +14,12 @@ const SESSION_VERSION: u8 = 1;
 
 /// The sessions of all members, and those changed since the last write.
 #[derive(Debug, Default)]
-pub(crate) struct Sessions {
-    sessions: BTreeMap<MemberId, Session>,
+pub(crate) struct SessionTable {
+    sessions: BTreeMap<MemberId, MemberSession>,
     touched: BTreeSet<MemberId>,
 }
 
-impl Sessions {
+impl SessionTable {
     /// Loads the sessions from a scan of the table `sessions`.
     pub(crate) fn load(
         rows: impl Iterator<Item = Result<(Bytes, Bytes), StorageError>>,
@@ -31,7 +31,7 @@ impl Sessions {
             let member = key[..].try_into().map(u64::from_be_bytes).ok();
             let member = member.and_then(MemberId::from_u64);
             let member = member.ok_or(corrupt("key is not a member id"))?;
-            loaded.sessions.insert(member, Session::decode(&value).map_err(corrupt)?);
+            loaded.sessions.insert(member, MemberSession::decode(&value).map_err(corrupt)?);
         }
         Ok(loaded)
     }
@@ -54,8 +54,9 @@ impl Sessions {
     pub(crate) fn admit(&mut self, id: CommandId, floor: u64) -> bool {
         let known = self.sessions.get(&id.origin);
         let has_room = known.is_some() || self.sessions.len() < SESSIONS_MAX;
-        let (life, finished) = known.map_or((0, 0), |known| (known.incarnation, known.floor));
-        if !has_room || !id.is_possible(floor) || !id.can_follow(life, finished) {
+        let (incarnation, finished) =
+            known.map_or((0, 0), |known| (known.incarnation, known.floor));
+        if !has_room || !id.is_possible(floor) || !id.can_follow(incarnation, finished) {
             return false;
         }
         let session = self.sessions.entry(id.origin).or_default();
@@ -63,7 +64,7 @@ impl Sessions {
             return false;
         }
         if id.incarnation > session.incarnation {
-            *session = Session { incarnation: id.incarnation, ..Session::default() };
+            *session = MemberSession { incarnation: id.incarnation, ..MemberSession::default() };
         }
         self.touched.insert(id.origin);
         assert_eq!(session.incarnation, id.incarnation, "the session is that of {id:?}");
@@ -85,7 +86,7 @@ impl Sessions {
 
     /// Returns the latest incarnation of a member from which a command was applied; 0 if there is
     /// none.
-    pub(crate) fn life(&self, member: MemberId) -> u64 {
+    pub(crate) fn incarnation(&self, member: MemberId) -> u64 {
         self.sessions.get(&member).map_or(0, |session| session.incarnation)
     }
 
@@ -101,7 +102,7 @@ impl Sessions {
 
 /// The applied commands of one incarnation of a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Session {
+struct MemberSession {
     incarnation: u64,
     /// Every sequence below this is finished: applied or never to be applied.
     floor: u64,
@@ -111,14 +112,14 @@ struct Session {
     applied: BTreeMap<u64, u64>,
 }
 
-impl Default for Session {
+impl Default for MemberSession {
     /// Creates a session without applied commands; sequences start at 1.
     fn default() -> Self {
         Self { incarnation: 0, floor: 1, applied: BTreeMap::new() }
     }
 }
 
-impl Session {
+impl MemberSession {
     /// Adds a sequence; returns false if it was already added or is below the floor.
     fn add(&mut self, sequence: u64) -> bool {
         if self.has(sequence) || sequence == u64::MAX {
@@ -239,7 +240,7 @@ mod tests {
 
     #[test]
     fn every_sequence_is_applied_once() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionTable::default();
         for sequence in [3, 1, 5, 2, 4, 9, 7] {
             assert!(!sessions.is_over(id(1, sequence)), "{sequence}");
             assert!(sessions.admit(id(1, sequence), 1), "{sequence}");
@@ -254,7 +255,7 @@ mod tests {
 
     #[test]
     fn sequences_below_the_floor_are_not_applied() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionTable::default();
         assert!(sessions.admit(id(1, 10), 8));
         for below in [1, 7] {
             assert!(!sessions.admit(id(1, below), 1));
@@ -270,7 +271,7 @@ mod tests {
 
     #[test]
     fn new_incarnation_replaces_the_previous_session() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionTable::default();
         assert!(sessions.admit(id(1, 5), 5));
         assert!(sessions.admit(id(2, 1), 1));
         assert!(!sessions.admit(id(1, 6), 6) && sessions.is_over(id(1, 6)));
@@ -281,7 +282,7 @@ mod tests {
 
     #[test]
     fn impossible_ids_do_not_block_a_member() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionTable::default();
         assert!(sessions.admit(id(1, 1), 1));
         let far = 1 << 60;
         let max = u64::MAX;
@@ -303,13 +304,13 @@ mod tests {
     #[test]
     fn golden_session() {
         let applied = BTreeMap::from([(304, 306), (310, 311)]);
-        let session = Session { incarnation: 2, floor: 300, applied };
+        let session = MemberSession { incarnation: 2, floor: 300, applied };
         let bytes = b"\x01\x02\xac\x02\x02\x04\x02\x04\x01";
         assert_eq!(session.encode(), &bytes[..]);
-        assert_eq!(Session::decode(bytes), Ok(session));
+        assert_eq!(MemberSession::decode(bytes), Ok(session));
         for length in 0..bytes.len() {
-            assert!(Session::decode(&bytes[..length]).is_err());
+            assert!(MemberSession::decode(&bytes[..length]).is_err());
         }
-        assert!(Session::decode(b"\x01\x02\x05\x01\x00\x01").is_err());
+        assert!(MemberSession::decode(b"\x01\x02\x05\x01\x00\x01").is_err());
     }
 }

@@ -67,7 +67,7 @@ impl Reader {
         self.shared.auth.read().clone()
     }
 
-    /// Answers a question of `caller` about users and roles.
+    /// Serves a question of `caller` about users and roles.
     ///
     /// # Errors
     ///

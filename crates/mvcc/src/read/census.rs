@@ -9,14 +9,14 @@ use crate::{HISTORY, LIVE, Reader, StoreError, TABLES, VERSIONS};
 /// Adds up the current data in steps. Each step has a view of its own, so the result is an
 /// estimate while the store changes. Not for applications.
 #[derive(Debug, Default)]
-pub struct Census {
-    /// The place of the table that is being read, and its next key.
+pub struct UsageScan {
+    /// The index of the table that is being read, and its next key.
     table: usize,
     next: Bytes,
     size: u64,
 }
 
-impl Census {
+impl UsageScan {
     /// Reads about `records_max` records. At the end, returns the bytes of the current data, and
     /// those of the whole store. Both are before compression.
     ///
@@ -34,8 +34,8 @@ impl Census {
             // The current version of a key is also in the history.
             let copies = if table == LIVE { 2 } else { 1 };
             let range = KeyRange { start: std::mem::take(&mut self.next), end: None };
-            let is_past = table == HISTORY || table == VERSIONS;
-            for row in (!is_past).then(|| view.bulk_scan(table, &range)).into_iter().flatten() {
+            let is_history = table == HISTORY || table == VERSIONS;
+            for row in (!is_history).then(|| view.bulk_scan(table, &range)).into_iter().flatten() {
                 let (key, value) = row?;
                 if budget.is_spent() {
                     self.next = key;

@@ -13,7 +13,7 @@ use crate::read::shared::SharedState;
 
 /// The first damage that was found in the present content of the engine.
 #[derive(Default)]
-pub(crate) struct Damage {
+pub(crate) struct FirstDamage {
     cause: Mutex<Option<StoreError>>,
     /// Whether the state waits for a snapshot. Every read asks, so that takes no lock.
     awaits_repair: AtomicBool,
@@ -27,7 +27,7 @@ pub(crate) struct Damage {
     unreported: Mutex<Option<StoreError>>,
 }
 
-impl Damage {
+impl FirstDamage {
     pub(crate) fn awaits_repair(&self) -> bool {
         self.awaits_repair.load(Ordering::SeqCst)
     }
@@ -126,7 +126,7 @@ impl Reader {
         }
         drop(cause);
         self.shared.announcer().wake_everybody();
-        self.shared.tree().announcer.wake_everybody();
+        self.shared.v2().announcer.wake_everybody();
     }
 
     /// Lets a damaged state wait for a snapshot again.
@@ -167,7 +167,7 @@ impl Reader {
         let empty = shared.engine().restore()?;
         shared.damage.mark_as_unusable();
         shared.damage.record(cause, true);
-        shared.sweeping().lock().end();
+        shared.gc().lock().end();
         shared.begin(i64::MAX);
         shared.tables.mark_as_discarded();
         Ok(empty.commit()?)

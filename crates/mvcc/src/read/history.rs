@@ -33,7 +33,7 @@ impl Reader {
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     #[doc(hidden)]
     pub fn first_time_mark(&self) -> Result<Option<TimeMark>, StoreError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         first_mark(&*source.view, head.compact_revision.max(0))
     }
 
@@ -47,7 +47,7 @@ impl Reader {
         &self,
         holds: impl Fn(&TimeMark) -> bool,
     ) -> Result<Option<TimeMark>, StoreError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         last_mark_with(&*source.view, &head, holds)
     }
 
@@ -58,7 +58,7 @@ impl Reader {
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn held_revision(&self) -> Result<Option<i64>, StoreError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         Ok(strictest(&read_all(&*source.view)?, &source, &head)?.map(|(revision, _)| revision))
     }
 }

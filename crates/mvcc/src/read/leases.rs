@@ -8,7 +8,7 @@ use quorate_storage::{Direction, KeyRange};
 use quorate_types::Instant;
 
 use crate::budget::Budget;
-use crate::keys::response::{Room, answer_size};
+use crate::keys::response::{ResponseRoom, response_size};
 use crate::keys::source::ViewSource;
 use crate::lease::record::{attachments, decode_lease, lease_key, user_key};
 use crate::tables::codec::following;
@@ -51,7 +51,7 @@ impl Reader {
         now: Instant,
     ) -> Result<LeaseReading, RequestError> {
         let id = request.id;
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         let header = ResponseHeader::at(head.revision);
         let key = lease_key(id);
         let mut response = LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
@@ -63,7 +63,7 @@ impl Reader {
             response.granted_ttl = lease.granted_ttl;
             rows = request.keys.then(|| attachments(id));
         }
-        Ok(LeaseReading { source, response, rows, room: Room::new(true) })
+        Ok(LeaseReading { source, response, rows, room: ResponseRoom::new(true) })
     }
 
     /// Returns all leases, sorted by expiry at `now` by this member's clock, the earliest first.
@@ -81,7 +81,7 @@ pub struct LeaseReading {
     response: LeaseTimeToLiveResponse,
     /// The remaining rows of `lease_keys`.
     rows: Option<KeyRange>,
-    room: Room,
+    room: ResponseRoom,
 }
 
 impl LeaseReading {
@@ -100,7 +100,7 @@ impl LeaseReading {
             for row in self.source.view.scan(LEASE_KEYS, &rows, Direction::Forward) {
                 let (row, _) = row?;
                 let key = user_key(&row);
-                self.room.take(answer_size(&key, 0))?;
+                self.room.take(response_size(&key, 0))?;
                 self.response.keys.push(key);
                 budget.spend(0);
                 if budget.is_spent() {

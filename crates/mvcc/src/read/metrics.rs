@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_types::ByteSize;
 
-use crate::{Reader, TreeCounts};
+use crate::{Reader, V2Counts};
 
 /// The current metrics of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct StoreMetrics {
     /// The number of watches that have received all events and wait for new ones.
     pub watches_waiting: usize,
     /// The number of operations on the v2 store.
-    pub tree: TreeCounts,
+    pub tree: V2Counts,
 }
 
 impl Reader {
@@ -35,19 +35,19 @@ impl Reader {
         StoreMetrics {
             revision: self.revision(),
             compact_revision: self.compact_revision(),
-            swept: self.swept(),
+            swept: self.collected(),
             size: ByteSize::new(self.size_bytes()),
             memory: ByteSize::new(shared.engine().memory_bytes()),
             leases: shared.lessor().count(),
             watches_waiting: shared.announcer().waiting_count(),
-            tree: shared.tree().counts(),
+            tree: shared.v2().counts(),
         }
     }
 
     /// Returns the revision up to which the garbage of compactions is removed; -1 before the first
     /// removal.
-    pub fn swept(&self) -> i64 {
-        self.shared().swept()
+    pub fn collected(&self) -> i64 {
+        self.shared().collected()
     }
 
     /// Returns the bytes of all changes that were applied since the store was opened: keys, values

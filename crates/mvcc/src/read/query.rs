@@ -25,13 +25,13 @@ impl Reader {
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn query_view(&self) -> Result<QueryView, StoreError> {
-        let (source, head) = self.picture()?;
+        let (source, head) = self.consistent_view()?;
         Ok(QueryView { source, head, records_max: self.limits.watch_records_max })
     }
 }
 
 impl QueryView {
-    /// Answers a query. It does not check permissions; see [`Reader::authorized`].
+    /// Serves a query. It does not check permissions; see [`Reader::authorized`].
     ///
     /// # Errors
     ///

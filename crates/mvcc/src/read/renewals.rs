@@ -17,11 +17,11 @@ use quorate_types::{CommandId, CommittedEntry, Instant, LogIndex, LoggedCommand}
 
 use crate::auth::AuthState;
 use crate::lease::record::{Lease, decode_lease, lease_key};
-use crate::members::sessions::Sessions;
+use crate::members::sessions::SessionTable;
 use crate::read::auth::first_attachment;
 use crate::{LEASES, Operation, Reader, RequestError, SESSIONS};
 
-/// Answers renewals from the applied state and the entries after it. Applications must not use it.
+/// Serves renewals from the applied state and the entries after it. Applications must not use it.
 #[doc(hidden)]
 pub struct RenewalLookahead {
     reader: Reader,
@@ -52,7 +52,7 @@ enum Obstacle {
 }
 
 /// One state of the store.
-struct Applied {
+struct AppliedState {
     view: std::sync::Arc<dyn View>,
     auth: AuthState,
     index: LogIndex,
@@ -104,19 +104,19 @@ impl RenewalLookahead {
         responses
     }
 
-    fn applied(&self) -> Option<Applied> {
+    fn applied(&self) -> Option<AppliedState> {
         // The users do not change while this is held, so they are those of the view.
         let auth = self.reader.shared.auth.read();
-        let (source, head) = self.reader.picture().ok()?;
+        let (source, head) = self.reader.consistent_view().ok()?;
         let index = head.applied.index;
-        Some(Applied { view: source.view, auth: auth.clone(), index, revision: head.revision })
+        Some(AppliedState { view: source.view, auth: auth.clone(), index, revision: head.revision })
     }
 
     /// Returns the lease if the renewal is certain to succeed.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M341))]
     fn renewed(
         &self,
-        applied: &Applied,
+        applied: &AppliedState,
         command: &LoggedCommand,
         proposal: &Proposal,
         request: LeaseKeepAliveRequest,
@@ -171,7 +171,7 @@ impl RenewalLookahead {
             | Command::MembersChange(_)
             | Command::MemberPublish(_)
             | Command::Version(_)
-            | Command::Tree(_)
+            | Command::V2(_)
             | Command::MarkTime(_)
             | Command::SetLimits(_)
             | Command::HoldHistory(_)
@@ -208,7 +208,7 @@ impl RenewalLookahead {
     }
 }
 
-impl Applied {
+impl AppliedState {
     fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), RequestError> {
         let first = |rows: &KeyRange| first_attachment(&*self.view, rows);
         self.auth.authorize(caller, Operation::Apply(command), &first)
@@ -219,6 +219,6 @@ impl Applied {
     fn admits(&self, command: &LoggedCommand) -> Result<bool, RequestError> {
         let key = Bytes::copy_from_slice(&command.id.origin.get().to_be_bytes());
         let row = self.view.get(SESSIONS, &key)?.map(|session| Ok((key, session)));
-        Ok(Sessions::load(row.into_iter())?.admit(command.id, command.floor))
+        Ok(SessionTable::load(row.into_iter())?.admit(command.id, command.floor))
     }
 }

@@ -10,35 +10,35 @@ use quorate_types::LogPosition;
 
 use crate::LimitedPrefixes;
 use crate::auth::AuthState;
-use crate::history::timeline::Trimming;
+use crate::history::timeline::TrimProgress;
 use crate::keys::counts::KeyCounts;
 use crate::keys::garbage_index::GarbageIndex;
 use crate::keys::record::Revision;
 use crate::lease::Lessor;
-use crate::members::comparison::Comparison;
+use crate::members::comparison::HashComparison;
 use crate::members::membership::Members;
-use crate::read::damage::Damage;
+use crate::read::damage::FirstDamage;
 use crate::tables::meta::Head;
 use crate::tables::shared::SharedTables;
-use crate::v2::TreeBoard;
+use crate::v2::V2Shared;
 use crate::watch::Announcer;
 
 /// The state published by the writer.
 pub(crate) struct SharedState {
     pub(crate) tables: SharedTables,
-    pub(crate) damage: Damage,
+    pub(crate) damage: FirstDamage,
     /// The newest revision that is completely in the engine.
     pub(crate) published: AtomicI64,
     /// The newest revision that the engine may contain; set before each write.
     pub(crate) begun: AtomicI64,
     pub(crate) applied: Mutex<LogPosition>,
     /// The latest incarnation of this member from which a command was applied.
-    pub(crate) life: AtomicU64,
+    pub(crate) incarnation: AtomicU64,
     lessor: Lessor,
     /// The oldest readable revision; that of the engine may be newer.
     compact_revision: AtomicI64,
     pub(crate) alarms: Mutex<Vec<AlarmMember>>,
-    pub(crate) comparison: Mutex<Comparison>,
+    pub(crate) comparison: Mutex<HashComparison>,
     pub(crate) members: Mutex<Arc<Members>>,
     /// The users and roles of the state that readers see. Lock it before the concealed view.
     pub(crate) auth: RwLock<AuthState>,
@@ -47,11 +47,11 @@ pub(crate) struct SharedState {
     pub(crate) has_limits: AtomicBool,
     /// The bytes of all changes since the store was opened.
     pub(crate) changes_size: AtomicU64,
-    sweeping: Mutex<Sweeping>,
+    gc: Mutex<GcProgress>,
     /// The revision up to which all garbage of compactions is removed.
-    swept: AtomicI64,
+    collected: AtomicI64,
     announcer: Arc<Announcer>,
-    tree: TreeBoard,
+    v2: V2Shared,
     pub(crate) key_counts: Arc<KeyCounts>,
 }
 
@@ -59,19 +59,19 @@ impl SharedState {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
         head: &Head,
-        swept: i64,
+        collected: i64,
         lessor: Lessor,
-        tree: TreeBoard,
+        v2: V2Shared,
     ) -> Self {
         let announcer = Announcer::new(head);
-        announcer.set_swept(swept);
+        announcer.set_collected(collected);
         Self {
             tables: SharedTables::new(engine),
-            damage: Damage::default(),
+            damage: FirstDamage::default(),
             published: AtomicI64::new(head.revision),
             begun: AtomicI64::new(head.revision),
             applied: Mutex::new(head.applied),
-            life: AtomicU64::new(0),
+            incarnation: AtomicU64::new(0),
             lessor,
             compact_revision: AtomicI64::new(head.compact_revision),
             alarms: Mutex::default(),
@@ -81,10 +81,10 @@ impl SharedState {
             limited_prefixes: RwLock::default(),
             has_limits: AtomicBool::new(false),
             changes_size: AtomicU64::new(0),
-            sweeping: Mutex::default(),
-            swept: AtomicI64::new(swept),
+            gc: Mutex::default(),
+            collected: AtomicI64::new(collected),
             announcer: Arc::new(announcer),
-            tree,
+            v2,
             key_counts: Arc::new(KeyCounts::new(head.revision)),
         }
     }
@@ -103,7 +103,7 @@ impl SharedState {
     /// Wakes all waiting watches, which then check their permissions again.
     pub(crate) fn wake_watches(&self) {
         self.announcer.wake_watches();
-        self.tree.announcer.wake_watches();
+        self.v2.announcer.wake_watches();
     }
 
     pub(crate) fn lessor(&self) -> &Lessor {
@@ -113,7 +113,7 @@ impl SharedState {
     /// Wakes all waiting callers. Must be called when the store will not change any more.
     pub(crate) fn close(&self) {
         self.announcer.close();
-        self.tree.announcer.close();
+        self.v2.announcer.close();
     }
 
     /// Returns the announcer of watch events.
@@ -122,8 +122,8 @@ impl SharedState {
     }
 
     /// Returns the published state of the v2 store.
-    pub(crate) fn tree(&self) -> &TreeBoard {
-        &self.tree
+    pub(crate) fn v2(&self) -> &V2Shared {
+        &self.v2
     }
 
     /// Announces a write that leads to `revision`. Must be called before the write.
@@ -141,8 +141,8 @@ impl SharedState {
     }
 
     /// Publishes the latest incarnation of this member from which a command was applied.
-    pub(crate) fn publish_life(&self, life: u64) {
-        self.life.store(life, Ordering::SeqCst);
+    pub(crate) fn publish_incarnation(&self, incarnation: u64) {
+        self.incarnation.store(incarnation, Ordering::SeqCst);
     }
 
     /// Returns the latest published compact revision.
@@ -151,46 +151,46 @@ impl SharedState {
     }
 
     /// Returns the progress of garbage collection. Lock it while the engine's content is replaced.
-    pub(crate) fn sweeping(&self) -> &Mutex<Sweeping> {
-        &self.sweeping
+    pub(crate) fn gc(&self) -> &Mutex<GcProgress> {
+        &self.gc
     }
 
-    pub(crate) fn swept(&self) -> i64 {
-        self.swept.load(Ordering::SeqCst)
+    pub(crate) fn collected(&self) -> i64 {
+        self.collected.load(Ordering::SeqCst)
     }
 
     /// Publishes that all garbage of compactions up to `revision` is removed, and wakes the callers
     /// that wait for it.
-    pub(crate) fn announce_swept(&self, revision: i64) {
+    pub(crate) fn announce_collected(&self, revision: i64) {
         let compacted = self.compact_revision();
         assert!(revision <= compacted, "swept to {revision}, compacted at {compacted}");
-        self.swept.store(revision, Ordering::SeqCst);
-        self.announcer.set_swept(revision);
+        self.collected.store(revision, Ordering::SeqCst);
+        self.announcer.set_collected(revision);
     }
 }
 
 /// The progress of garbage collection. It is locked during each step and during the installation of
 /// a snapshot, so that no step writes data derived from a replaced state.
 #[derive(Debug, Default)]
-pub(crate) struct Sweeping {
+pub(crate) struct GcProgress {
     /// `None` if the next step must start from the persisted progress.
-    pub(crate) position: Option<SweepPosition>,
+    pub(crate) position: Option<GcPosition>,
     /// Belongs to the target of `position`.
     pub(crate) index: GarbageIndex,
-    pub(crate) timeline: Trimming,
+    pub(crate) timeline: TrimProgress,
     /// Whether the content of the engine is unknown or belongs to another store.
     pub(crate) is_over: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SweepPosition {
+pub(crate) struct GcPosition {
     /// The compact revision up to which garbage is being removed.
     pub(crate) target: i64,
     /// The next record to read.
     pub(crate) next: Revision,
 }
 
-impl Sweeping {
+impl GcProgress {
     /// Stops garbage collection, because the content of the engine is being replaced or the store
     /// was dropped.
     pub(crate) fn end(&mut self) {

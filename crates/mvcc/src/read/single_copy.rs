@@ -28,7 +28,7 @@ impl Reader {
         if are_keys && (spans.len() * VALUE_SIZE_MAX) as u64 <= size_max {
             return Ok(false);
         }
-        let (source, _) = self.picture()?;
+        let (source, _) = self.consistent_view()?;
         let mut size = 0;
         for span in &spans {
             visit_current(&source, span, |key, record| {

@@ -3,24 +3,24 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_kv_api::TreeNews;
+use quorate_kv_api::V2Update;
 use quorate_kv_api::WatchQuery;
-use quorate_kv_api::{KeySpan, KvError, TreeError, TreeErrorKind, TreeEvent, TreeWait};
+use quorate_kv_api::{KeySpan, KvError, V2Error, V2ErrorKind, V2Event, V2Wait};
 use quorate_storage::{Direction, KeyRange};
 
 use crate::budget::Budget;
-use crate::v2::head::{TREE_KEY, TreeHead};
+use crate::v2::head::{V2_KEY, V2Head};
 use crate::v2::paths::{after, ancestors, node_key};
 use crate::v2::writer::event_key;
-use crate::watch::{Registration, Subscription, Waiter};
+use crate::watch::{Subscription, WaitOutcome, Waiter};
 use crate::{META, NODE_EVENTS, Reader, RequestError, StoreError};
 
 /// A registered wait for events. Dropping it cancels the wait, but a call that has already started
 /// may still complete.
 #[derive(Debug)]
-pub struct TreeSubscription(Vec<Subscription>);
+pub struct V2Subscription(Vec<Subscription>);
 
-impl TreeSubscription {
+impl V2Subscription {
     /// Returns the index to continue from, as [`Subscription::position`] does for a watch.
     pub fn next(&self) -> u64 {
         let positions = self.0.iter().map(|part| part.position().revision);
@@ -33,23 +33,23 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] with [`TreeErrorKind::HistoryCleared`] if events from `wait.index`
+    /// [`RequestError::Refused`] with [`V2ErrorKind::HistoryCleared`] if events from `wait.index`
     /// on may have been discarded; [`RequestError::Failed`].
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M144, M145))]
-    pub fn tree_news(&self, wait: &TreeWait, records_max: usize) -> Result<TreeNews, RequestError> {
+    pub fn v2_update(&self, wait: &V2Wait, records_max: usize) -> Result<V2Update, RequestError> {
         self.check_intact()?;
-        let published = self.shared().tree().announcer.with_revision(|revision| revision as u64);
+        let published = self.shared().v2().announcer.with_revision(|revision| revision as u64);
         if wait.index > published {
-            return Ok(TreeNews { index: published, event: None, next: wait.index });
+            return Ok(V2Update { index: published, event: None, next: wait.index });
         }
-        let (source, _) = self.picture()?;
-        let head = TreeHead::load(source.view.get(META, TREE_KEY)?)?;
+        let (source, _) = self.consistent_view()?;
+        let head = V2Head::load(source.view.get(META, V2_KEY)?)?;
         if wait.index < head.oldest {
             let oldest = head.oldest;
             let requested = wait.index;
             let cause = format!("the requested history has been cleared [{oldest}/{requested}]");
-            let kind = TreeErrorKind::HistoryCleared;
-            return Err(KvError::from(TreeError { kind, cause, index: head.index }).into());
+            let kind = V2ErrorKind::HistoryCleared;
+            return Err(KvError::from(V2Error { kind, cause, index: head.index }).into());
         }
         // The view is older only while a snapshot of an older state is being installed.
         let index = published.min(head.index);
@@ -59,17 +59,17 @@ impl Reader {
             let (key, record) = row?;
             let corrupt = |detail| StoreError::corrupt(NODE_EVENTS, &key, detail);
             budget.spend(record.len());
-            let event = TreeEvent::decode(record).map_err(|_| corrupt("record is not an event"))?;
+            let event = V2Event::decode(record).map_err(|_| corrupt("record is not an event"))?;
             let at = event.node.modified_index;
             let is_wanted = wait.wants(&event);
             if is_wanted {
-                return Ok(TreeNews { index, event: Some(event), next: at + 1 });
+                return Ok(V2Update { index, event: Some(event), next: at + 1 });
             }
             if budget.is_spent() {
-                return Ok(TreeNews { index, event: None, next: at + 1 });
+                return Ok(V2Update { index, event: None, next: at + 1 });
             }
         }
-        Ok(TreeNews { index, event: None, next: index + 1 })
+        Ok(V2Update { index, event: None, next: index + 1 })
     }
 
     /// Calls `wake` once there may be a matching event; returns `None` if there may be one already.
@@ -79,28 +79,28 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Closed`].
-    pub fn wait_for_tree(
+    pub fn wait_for_v2(
         &self,
-        wait: &TreeWait,
+        wait: &V2Wait,
         wake: Arc<dyn Fn() + Send + Sync>,
-    ) -> Result<Option<TreeSubscription>, StoreError> {
+    ) -> Result<Option<V2Subscription>, StoreError> {
         let mut parts = Vec::new();
         for query in queries(wait) {
             let wake = wake.clone();
             let waiter = Waiter::new(&query, query.from, Box::new(move || wake()));
-            match self.shared().tree().announcer.register(&query, waiter)? {
-                Registration::Done(part) => parts.push(part),
-                Registration::Late(_) => return Ok(None),
+            match self.shared().v2().announcer.register(&query, waiter)? {
+                WaitOutcome::Done(part) => parts.push(part),
+                WaitOutcome::Late(_) => return Ok(None),
             }
         }
-        Ok(Some(TreeSubscription(parts)))
+        Ok(Some(V2Subscription(parts)))
     }
 }
 
 /// Converts a wait into watch queries: for changes of the matching nodes, and for removals of their
 /// parent directories.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M141, M142))]
-fn queries(wait: &TreeWait) -> impl Iterator<Item = WatchQuery> {
+fn queries(wait: &V2Wait) -> impl Iterator<Item = WatchQuery> {
     let from = i64::try_from(wait.index).unwrap_or(i64::MAX);
     let key = node_key(&wait.path);
     let span = match (wait.recursive, key.is_empty()) {

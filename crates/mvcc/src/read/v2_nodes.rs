@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    KvError, ResponseHeader, TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead,
-    TreeResponse,
+    KvError, ResponseHeader, V2Action, V2Error, V2ErrorKind, V2Event, V2Node, V2Read, V2Response,
 };
 use quorate_storage::{Direction, KeyRange};
 use quorate_types::Instant;
 
 use crate::budget::Budget;
-use crate::keys::response::{Room, answer_size};
+use crate::keys::response::{ResponseRoom, response_size};
 use crate::keys::source::ViewSource;
 use crate::lease::Lessor;
-use crate::v2::head::{TREE_KEY, TreeHead};
+use crate::v2::head::{V2_KEY, V2Head};
 use crate::v2::paths::{after, ancestors, below, is_parent, name, node_key, path_of};
 use crate::v2::rows::decode_node;
 use crate::{META, NODES, Reader, RequestError, StoreError};
@@ -30,8 +29,8 @@ impl Reader {
     ///
     /// [`KvError::Tree`]: quorate_kv_api::KvError::Tree
     /// [`KvError::ResponseTooLarge`]: quorate_kv_api::KvError::ResponseTooLarge
-    pub fn tree(&self, read: &TreeRead, now: Instant) -> Result<TreeResponse, RequestError> {
-        let mut reading = self.tree_reading(read, now)?;
+    pub fn v2(&self, read: &V2Read, now: Instant) -> Result<V2Response, RequestError> {
+        let mut reading = self.v2_reading(read, now)?;
         loop {
             if let Some(response) = reading.step(usize::MAX)? {
                 return Ok(response);
@@ -39,89 +38,85 @@ impl Reader {
         }
     }
 
-    /// Returns an incremental [`Self::tree`], for callers that must not block for long.
+    /// Returns an incremental [`Self::v2`], for callers that must not block for long.
     ///
     /// # Errors
     ///
-    /// As [`Self::tree`].
-    pub fn tree_reading(&self, read: &TreeRead, now: Instant) -> Result<TreeReading, RequestError> {
-        let begun = self.begin_tree_reading(read, now);
-        self.shared().tree().count(TreeAction::Get, begun.is_err());
+    /// As [`Self::v2`].
+    pub fn v2_reading(&self, read: &V2Read, now: Instant) -> Result<V2Reading, RequestError> {
+        let begun = self.begin_v2_reading(read, now);
+        self.shared().v2().count(V2Action::Get, begun.is_err());
         begun
     }
 
-    fn begin_tree_reading(
-        &self,
-        read: &TreeRead,
-        now: Instant,
-    ) -> Result<TreeReading, RequestError> {
-        let (source, head) = self.picture()?;
-        let tree = TreeHead::load(source.view.get(META, TREE_KEY)?)?;
+    fn begin_v2_reading(&self, read: &V2Read, now: Instant) -> Result<V2Reading, RequestError> {
+        let (source, head) = self.consistent_view()?;
+        let v2 = V2Head::load(source.view.get(META, V2_KEY)?)?;
         let refuse = |kind, cause: &str| {
-            KvError::from(TreeError { kind, cause: cause.to_owned(), index: tree.index }).into()
+            KvError::from(V2Error { kind, cause: cause.to_owned(), index: v2.index }).into()
         };
         let key = node_key(&read.path);
         let found = match key.is_empty() {
-            true => Some(TreeNode { is_dir: true, ..TreeNode::default() }),
+            true => Some(V2Node { is_dir: true, ..V2Node::default() }),
             false => node_at(&source, &key)?,
         };
         let Some(node) = found else {
             for part in ancestors(&read.path).chain([&read.path[..]]) {
                 match node_at(&source, &node_key(part))? {
-                    None => return Err(refuse(TreeErrorKind::NotFound, part)),
+                    None => return Err(refuse(V2ErrorKind::NotFound, part)),
                     Some(node) if !node.is_dir => {
-                        return Err(refuse(TreeErrorKind::NotDirectory, part));
+                        return Err(refuse(V2ErrorKind::NotDirectory, part));
                     }
                     Some(_) => {}
                 }
             }
-            return Err(refuse(TreeErrorKind::NotFound, &read.path));
+            return Err(refuse(V2ErrorKind::NotFound, &read.path));
         };
-        let lessor = self.shared().tree().lessor.clone();
-        let mut reading = TreeReading {
+        let lessor = self.shared().v2().lessor.clone();
+        let mut reading = V2Reading {
             source,
-            clock: Clock { lessor, now },
+            clock: TtlClock { lessor, now },
             header: ResponseHeader::at(head.revision),
-            index: tree.index,
+            index: v2.index,
             rest: node.is_dir.then(|| below(&key)),
             is_recursive: read.recursive,
             open: Vec::new(),
-            room: Room::new(true),
+            room: ResponseRoom::new(true),
         };
-        let node = TreeNode { path: read.path.clone(), ..node };
+        let node = V2Node { path: read.path.clone(), ..node };
         reading.open(key, node)?;
         Ok(reading)
     }
 }
 
 /// An incremental read of a node and its content from one consistent view.
-pub struct TreeReading {
+pub struct V2Reading {
     source: ViewSource,
-    clock: Clock,
+    clock: TtlClock,
     header: ResponseHeader,
     index: u64,
     /// The range of nodes to read next.
     rest: Option<KeyRange>,
     is_recursive: bool,
     /// The requested node, followed by the nested directories to which nodes may still be added.
-    open: Vec<(Bytes, TreeNode)>,
-    room: Room,
+    open: Vec<(Bytes, V2Node)>,
+    room: ResponseRoom,
 }
 
 /// Calculates the remaining time of nodes.
-struct Clock {
+struct TtlClock {
     lessor: Lessor,
     now: Instant,
 }
 
-impl TreeReading {
+impl V2Reading {
     /// Reads about `records_max` nodes, or fewer if they are large. Returns the response when
     /// finished; `step` must not be called after that.
     ///
     /// # Errors
     ///
-    /// As [`Reader::tree`].
-    pub fn step(&mut self, records_max: usize) -> Result<Option<TreeResponse>, RequestError> {
+    /// As [`Reader::v2`].
+    pub fn step(&mut self, records_max: usize) -> Result<Option<V2Response>, RequestError> {
         let mut budget = Budget::new(records_max);
         while let Some(range) = self.rest.take() {
             self.rest = self.walk(range, &mut budget)?;
@@ -133,8 +128,8 @@ impl TreeReading {
             self.close();
         }
         let node = self.open.pop().map(|(_, node)| node).unwrap_or_default();
-        let event = TreeEvent { action: TreeAction::Get.into(), node, ..TreeEvent::default() };
-        Ok(Some(TreeResponse { header: self.header, index: self.index, event }))
+        let event = V2Event { action: V2Action::Get.into(), node, ..V2Event::default() };
+        Ok(Some(V2Response { header: self.header, index: self.index, event }))
     }
 
     /// Reads nodes from a range. Returns the rest of it, excluding nodes that are not part of the
@@ -165,19 +160,19 @@ impl TreeReading {
                 wanted_from = after(&key);
             }
             if !is_hidden {
-                self.open(key, TreeNode { path, ..node })?;
+                self.open(key, V2Node { path, ..node })?;
             }
         }
         Ok(None)
     }
 
     /// Adds a node to its directory.
-    fn open(&mut self, key: Bytes, mut node: TreeNode) -> Result<(), RequestError> {
+    fn open(&mut self, key: Bytes, mut node: V2Node) -> Result<(), RequestError> {
         while self.open.last().is_some_and(|(directory, _)| !is_parent(directory, &key)) {
             self.close();
         }
         let value_len = node.value.as_ref().map_or(0, Bytes::len);
-        self.room.take(answer_size(node.path.as_bytes(), value_len))?;
+        self.room.take(response_size(node.path.as_bytes(), value_len))?;
         if let Some(ttl) = &mut node.ttl {
             // After a change of leadership, the remaining time may slightly exceed the granted one.
             let left = self.clock.left(ttl.index).unwrap_or(ttl.granted);
@@ -197,7 +192,7 @@ impl TreeReading {
     }
 }
 
-impl Clock {
+impl TtlClock {
     /// Returns the remaining time of a node in seconds, rounded up.
     fn left(&self, timer: u64) -> Option<u64> {
         let left: Duration = self.lessor.left(timer as i64, self.now)?;
@@ -205,6 +200,6 @@ impl Clock {
     }
 }
 
-fn node_at(source: &ViewSource, key: &[u8]) -> Result<Option<TreeNode>, StoreError> {
+fn node_at(source: &ViewSource, key: &[u8]) -> Result<Option<V2Node>, StoreError> {
     source.view.get(NODES, key)?.map(|record| decode_node(key, record)).transpose()
 }

@@ -12,10 +12,10 @@ use crate::budget::Budget;
 use crate::keys::record::{Revision, decode_history};
 use crate::read::Reader;
 use crate::tables::meta::Head;
-use crate::watch::announcer::{Outlook, Registration, Supply};
-use crate::watch::collect::{Collector, WatchView};
-use crate::watch::recent::Moment;
-use crate::watch::waiters::{Waiter, Wake};
+use crate::watch::announcer::{EventSource, PositionState, WaitOutcome};
+use crate::watch::collect::{BatchBuilder, WatchView};
+use crate::watch::recent::EventSet;
+use crate::watch::waiters::{Waiter, WakeFn};
 use crate::watch::{Milestone, Subscription, Watching};
 use crate::{HISTORY, RequestError, StoreError};
 
@@ -66,7 +66,7 @@ impl Reader {
         query: &WatchQuery,
         wake: Box<dyn FnOnce() + Send>,
     ) -> Result<Watching, RequestError> {
-        let mut wake: Wake = wake;
+        let mut wake: WakeFn = wake;
         let mut query = query.clone();
         // Each iteration starts where the last one ended, so the loop ends when the head is
         // reached.
@@ -78,8 +78,8 @@ impl Reader {
             query.from = batch.next;
             let waiter = Waiter::new(&query, query.from, wake);
             match self.shared().announcer().register(&query, waiter)? {
-                Registration::Done(subscription) => return Ok(Watching::Waiting(subscription)),
-                Registration::Late(waiter) => wake = waiter.into_wake(),
+                WaitOutcome::Done(subscription) => return Ok(Watching::Waiting(subscription)),
+                WaitOutcome::Late(waiter) => wake = waiter.into_wake(),
             }
         }
     }
@@ -97,8 +97,8 @@ impl Reader {
     ) -> Result<Option<Subscription>, StoreError> {
         let waiter = Waiter::new(query, query.from, wake);
         Ok(match self.shared().announcer().register(query, waiter)? {
-            Registration::Done(subscription) => Some(subscription),
-            Registration::Late(_) => None,
+            WaitOutcome::Done(subscription) => Some(subscription),
+            WaitOutcome::Late(_) => None,
         })
     }
 
@@ -137,13 +137,15 @@ impl Reader {
         }
         self.check_intact()?;
         let from = WatchPosition { event: query.from.event.max(0), ..query.from };
-        let Outlook { revision, compact_revision, supply } =
+        let PositionState { revision, compact_revision, supply } =
             self.shared().announcer().outlook(from, self.limits.watch_revisions_max.max(1));
         let from = check_compacted(from, compact_revision)?;
         match supply {
-            Supply::Nothing => Ok(Collector::new(query, self.limits).finish(from, revision)),
-            Supply::Recent(moments) => self.read_recent(query, from, &moments, revision),
-            Supply::History => self.read_history(query, from, revision),
+            EventSource::Nothing => {
+                Ok(BatchBuilder::new(query, self.limits).finish(from, revision))
+            }
+            EventSource::Recent(moments) => self.read_recent(query, from, &moments, revision),
+            EventSource::History => self.read_history(query, from, revision),
         }
     }
 
@@ -163,23 +165,23 @@ impl Reader {
         &self,
         query: &WatchQuery,
         from: WatchPosition,
-        moments: &[Arc<Moment>],
+        moments: &[Arc<EventSet>],
         revision: i64,
     ) -> Result<WatchBatch, RequestError> {
-        let picture: OnceCell<Arc<WatchView>> = OnceCell::new();
-        let take_picture = || match picture.get() {
+        let view: OnceCell<Arc<WatchView>> = OnceCell::new();
+        let take_view = || match view.get() {
             Some(taken) => Ok(taken.clone()),
             None => {
-                let taken = Arc::new(self.picture()?);
-                Ok(picture.get_or_init(|| taken).clone())
+                let taken = Arc::new(self.consistent_view()?);
+                Ok(view.get_or_init(|| taken).clone())
             }
         };
-        let mut collector = Collector::new(query, self.limits);
+        let mut collector = BatchBuilder::new(query, self.limits);
         let mut end = from;
         let first = Revision::new(from.revision, from.event);
         'full: for moment in moments {
             for (at, record) in moment.events() {
-                if *at >= first && !collector.offer(*at, record, take_picture)? {
+                if *at >= first && !collector.offer(*at, record, take_view)? {
                     break 'full;
                 }
             }
@@ -196,20 +198,20 @@ impl Reader {
         from: WatchPosition,
         last: i64,
     ) -> Result<WatchBatch, RequestError> {
-        let picture = Arc::new(self.picture()?);
-        let Head { revision, compact_revision, .. } = picture.1;
+        let snapshot = Arc::new(self.consistent_view()?);
+        let Head { revision, compact_revision, .. } = snapshot.1;
         let from = check_compacted(from, compact_revision)?;
         // The view is older only while a snapshot of an older state is being installed. The
         // announcer is notified of it next; until then there is nothing to read.
         let end = WatchPosition::at(last.min(revision).saturating_add(1));
-        let mut collector = Collector::new(query, self.limits);
+        let mut collector = BatchBuilder::new(query, self.limits);
         if end <= from {
             return Ok(collector.finish(from, last));
         }
         let key = |at: Revision| Bytes::copy_from_slice(&at.to_key());
         let start = key(Revision::new(from.revision, from.event));
         let range = KeyRange::new(start, key(Revision::new(end.revision, 0)));
-        let view = &picture.0.view;
+        let view = &snapshot.0.view;
         let mut budget = Budget::exactly(self.limits.watch_records_max);
         for row in view.scan(HISTORY, &range, Direction::Forward) {
             let (key, record) = row.map_err(StoreError::from)?;
@@ -221,7 +223,7 @@ impl Reader {
             }
             budget.spend(record.len());
             let record = decode_history(at, record)?;
-            if !collector.offer(at, &record, || Ok(picture.clone()))? {
+            if !collector.offer(at, &record, || Ok(snapshot.clone()))? {
                 break;
             }
         }

@@ -69,11 +69,11 @@ impl<'a> RowsBlock<'a> {
 }
 
 /// Builds one block.
-pub(crate) struct Builder {
+pub(crate) struct BlockBuilder {
     bytes: Vec<u8>,
 }
 
-impl Builder {
+impl BlockBuilder {
     fn new(kind: u8, number: u64) -> Self {
         let mut bytes = vec![0; 4];
         bytes.extend_from_slice(&[STREAM_VERSION, kind]);
@@ -168,17 +168,17 @@ mod tests {
     #[test]
     fn golden_blocks() {
         let position = LogPosition::new(Term::new(3), LogIndex::new(9));
-        let head = Builder::head(0, &HeadBlock { format: 1, position });
+        let head = BlockBuilder::head(0, &HeadBlock { format: 1, position });
         let body = b"\x01\x00\0\0\0\0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x09";
         assert_eq!(&head[4..], body);
         assert_eq!(head[..4], crc32c::crc32c(body).to_be_bytes());
 
-        let mut rows = Builder::rows(1, b"live");
+        let mut rows = BlockBuilder::rows(1, b"live");
         rows.add(b"k", b"value");
         let rows = rows.finish();
         assert_eq!(&rows[4..], b"\x01\x01\0\0\0\0\0\0\0\x01\x04live\x01k\x05value");
 
-        let end = Builder::end(2, &EndBlock { rows: 1, chain: 0x01020304 });
+        let end = BlockBuilder::end(2, &EndBlock { rows: 1, chain: 0x01020304 });
         assert_eq!(&end[4..], b"\x01\x02\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\x01\x02\x03\x04");
         for (number, block) in (0..).zip([head, rows, end]) {
             assert!(decode(&block, number).is_ok());

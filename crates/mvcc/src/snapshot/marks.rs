@@ -5,16 +5,16 @@ use quorate_types::SnapshotPart;
 
 /// A position in a stream: the blocks returned so far, and the content of the next one.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct StreamMark {
     pub(super) part: SnapshotPart,
     /// The number of rows returned so far.
     pub(super) rows: u64,
-    pub(super) next: Next,
+    pub(super) next: NextBlock,
 }
 
 /// The content of the next block.
 #[derive(Clone)]
-pub(super) enum Next {
+pub(super) enum NextBlock {
     Head,
     /// Rows of the table with this index in [`TABLES`](crate::TABLES), starting from this key.
     Rows(usize, Bytes),
@@ -24,45 +24,45 @@ pub(super) enum Next {
 
 /// Evenly spaced positions of a stream. There are at most [`COUNT_MAX`] of them, whatever its
 /// length, so returning to an earlier block repeats only a small part of the stream.
-pub(super) struct Marks {
+pub(super) struct StreamMarks {
     /// In ascending order, starting with the beginning of the stream.
-    places: Vec<Place>,
+    marks: Vec<StreamMark>,
     /// The distance between positions in blocks.
     every: u64,
 }
 
-impl Marks {
-    pub(super) fn new(beginning: Place) -> Self {
-        Self { places: vec![beginning], every: 1 }
+impl StreamMarks {
+    pub(super) fn new(beginning: StreamMark) -> Self {
+        Self { marks: vec![beginning], every: 1 }
     }
 
-    /// Records that the stream has reached `place`, for the first time or again.
-    pub(super) fn pass(&mut self, place: &Place) {
-        let blocks = place.part.blocks;
-        let last = self.places.last();
-        if last.is_some_and(|last| blocks <= last.part.blocks) || !place.is_small() {
+    /// Records that the stream has reached `mark`, for the first time or again.
+    pub(super) fn pass(&mut self, mark: &StreamMark) {
+        let blocks = mark.part.blocks;
+        let last = self.marks.last();
+        if last.is_some_and(|last| blocks <= last.part.blocks) || !mark.is_small() {
             return;
         }
-        if self.places.len() == COUNT_MAX {
+        if self.marks.len() == COUNT_MAX {
             self.every *= 2;
-            self.places.retain(|place| place.part.blocks.is_multiple_of(self.every));
+            self.marks.retain(|mark| mark.part.blocks.is_multiple_of(self.every));
         }
         if blocks.is_multiple_of(self.every) {
-            self.places.push(place.clone());
+            self.marks.push(mark.clone());
         }
     }
 
     /// Returns the last recorded position with at most `blocks` blocks.
-    pub(super) fn before(&self, blocks: u64) -> Place {
-        let after = self.places.partition_point(|place| place.part.blocks <= blocks);
-        self.places[after.max(1) - 1].clone()
+    pub(super) fn before(&self, blocks: u64) -> StreamMark {
+        let after = self.marks.partition_point(|mark| mark.part.blocks <= blocks);
+        self.marks[after.max(1) - 1].clone()
     }
 }
 
-impl Place {
+impl StreamMark {
     /// Returns whether the position may be kept: keys can be as long as requests.
     fn is_small(&self) -> bool {
-        !matches!(&self.next, Next::Rows(_, key) if key.len() > KEY_SIZE_MAX)
+        !matches!(&self.next, NextBlock::Rows(_, key) if key.len() > KEY_SIZE_MAX)
     }
 }
 
@@ -76,17 +76,17 @@ const KEY_SIZE_MAX: usize = 4_096;
 mod tests {
     use super::*;
 
-    fn place(blocks: u64, key_size: usize) -> Place {
+    fn mark(blocks: u64, key_size: usize) -> StreamMark {
         let part = SnapshotPart { blocks, ..SnapshotPart::default() };
-        Place { part, rows: 0, next: Next::Rows(0, vec![0; key_size].into()) }
+        StreamMark { part, rows: 0, next: NextBlock::Rows(0, vec![0; key_size].into()) }
     }
 
     #[test]
     fn returning_repeats_a_small_part_of_any_stream() {
-        let mut marks = Marks::new(place(0, 0));
+        let mut marks = StreamMarks::new(mark(0, 0));
         for blocks in 1..100_000 {
-            marks.pass(&place(blocks, 1));
-            assert!(marks.places.len() <= COUNT_MAX);
+            marks.pass(&mark(blocks, 1));
+            assert!(marks.marks.len() <= COUNT_MAX);
             let way = blocks - marks.before(blocks).part.blocks;
             assert!(way <= blocks / (COUNT_MAX as u64 / 2 - 1), "{way} of {blocks}");
         }
@@ -96,11 +96,11 @@ mod tests {
 
     #[test]
     fn positions_are_kept_once_and_without_long_keys() {
-        let mut marks = Marks::new(place(0, 0));
-        for place in [place(1, 1), place(2, KEY_SIZE_MAX + 1), place(3, 1), place(1, 1)] {
-            marks.pass(&place);
+        let mut marks = StreamMarks::new(mark(0, 0));
+        for mark in [mark(1, 1), mark(2, KEY_SIZE_MAX + 1), mark(3, 1), mark(1, 1)] {
+            marks.pass(&mark);
         }
-        let known: Vec<u64> = marks.places.iter().map(|place| place.part.blocks).collect();
+        let known: Vec<u64> = marks.marks.iter().map(|mark| mark.part.blocks).collect();
         assert_eq!(known, [0, 1, 3]);
         assert_eq!(marks.before(2).part.blocks, 1);
     }

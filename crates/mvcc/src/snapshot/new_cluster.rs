@@ -15,8 +15,8 @@ use crate::keys::bump::BUMP_KEY;
 use crate::lease::{Lease, decode_lease};
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::snapshot::meta_records::is_native_record;
-use crate::tables::meta::{self, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, SWEPT_KEY};
-use crate::v2::{TREE_KEY, Timer, TreeHead};
+use crate::tables::meta::{self, COLLECTED_KEY, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY};
+use crate::v2::{NodeTimer, V2_KEY, V2Head};
 use crate::{LEASES, META, NODE_EVENTS, NODE_TTLS, SESSIONS, StoreError};
 
 /// The configuration of a new cluster that continues with the data of another.
@@ -77,15 +77,15 @@ impl NewCluster {
         let members = members.succeeded_by(&self.members, head.applied.index.get());
         let mut rows = before.clone();
         rows.retain(|key, _| {
-            key == SWEPT_KEY
+            key == COLLECTED_KEY
                 || key == BUMP_KEY
                 || key.starts_with(AUTH_PREFIX)
                 || is_native_record(key)
         });
         let mut put = |key, row| rows.insert(Bytes::from_static(key), row);
-        if let Some(tree) = before.get(TREE_KEY) {
-            let tree = TreeHead::load(Some(tree.clone()))?.bumped(self.revision_bump);
-            put(TREE_KEY, tree.encode_to_vec().into());
+        if let Some(v2) = before.get(V2_KEY) {
+            let v2 = V2Head::load(Some(v2.clone()))?.bumped(self.revision_bump);
+            put(V2_KEY, v2.encode_to_vec().into());
         }
         put(FORMAT_KEY, meta::members_format(members.version()));
         put(HEAD_KEY, head.encode());
@@ -96,13 +96,13 @@ impl NewCluster {
 }
 
 /// Converts the rows of a snapshot into those of a new cluster.
-pub(crate) struct Succession {
+pub(crate) struct ClusterRewrite {
     cluster: NewCluster,
     /// The rows of the table `meta`, which comes last. It is small without the timeline.
     meta: BTreeMap<Bytes, Bytes>,
 }
 
-impl Succession {
+impl ClusterRewrite {
     pub(crate) fn new(cluster: NewCluster) -> Self {
         Self { cluster, meta: BTreeMap::new() }
     }
@@ -125,7 +125,7 @@ impl Succession {
                 restore.put(table, key, &whole.encode())?;
             }
             NODE_TTLS => {
-                let (_, mut timer) = Timer::decode_row(key, value)?;
+                let (_, mut timer) = NodeTimer::decode_row(key, value)?;
                 timer.lease.remaining_ttl = None;
                 restore.put(table, key, &timer.encode())?;
             }

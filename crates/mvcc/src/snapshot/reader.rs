@@ -10,9 +10,9 @@ use quorate_storage::{KeyRange, View};
 use quorate_types::{ByteSize, LogPosition, SnapshotPart};
 
 use crate::snapshot::block::{
-    BLOCK_OVERHEAD_MAX, Builder, EndBlock, HeadBlock, ROW_OVERHEAD_MAX, extend_part,
+    BLOCK_OVERHEAD_MAX, BlockBuilder, EndBlock, HeadBlock, ROW_OVERHEAD_MAX, extend_part,
 };
-use crate::snapshot::marks::{Marks, Next, Place};
+use crate::snapshot::marks::{NextBlock, StreamMark, StreamMarks};
 use crate::tables::codec::following;
 use crate::tables::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
 use crate::{META, StoreError, TABLES};
@@ -27,8 +27,8 @@ pub struct SnapshotReader {
     membership: Bytes,
     /// The size at which a block of rows is closed.
     block_size: ByteSize,
-    place: Place,
-    marks: Marks,
+    mark: StreamMark,
+    marks: StreamMarks,
 }
 
 impl SnapshotReader {
@@ -36,9 +36,9 @@ impl SnapshotReader {
         let head = Head::read(|key| view.get(META, key))?;
         let membership = view.get(META, MEMBERSHIP_KEY)?.unwrap_or_default();
         let format = check_format(view.get(META, FORMAT_KEY)?)?;
-        let place = Place { part: SnapshotPart::default(), rows: 0, next: Next::Head };
-        let marks = Marks::new(place.clone());
-        Ok(Self { view, format, head, membership, block_size, marks, place })
+        let mark = StreamMark { part: SnapshotPart::default(), rows: 0, next: NextBlock::Head };
+        let marks = StreamMarks::new(mark.clone());
+        Ok(Self { view, format, head, membership, block_size, marks, mark })
     }
 
     /// Returns the last log entry included in the snapshot.
@@ -73,14 +73,14 @@ impl SnapshotReader {
 
     /// Returns the number, size and checksum of the blocks returned so far.
     pub fn part(&self) -> SnapshotPart {
-        self.place.part
+        self.mark.part
     }
 
     /// Returns to a position with at most `blocks` blocks, close to that number. The following
     /// blocks are repeated unchanged.
     pub fn go_back(&mut self, blocks: u64) {
-        if blocks < self.place.part.blocks {
-            self.place = self.marks.before(blocks);
+        if blocks < self.mark.part.blocks {
+            self.mark = self.marks.before(blocks);
         }
     }
 
@@ -92,22 +92,22 @@ impl SnapshotReader {
     ///
     /// [`StoreError::Storage`].
     pub fn next_block(&mut self) -> Result<Option<Bytes>, StoreError> {
-        let number = self.place.part.blocks;
-        let block = match std::mem::replace(&mut self.place.next, Next::Nothing) {
-            Next::Nothing => return Ok(None),
-            Next::Head => {
-                self.place.next = Next::Rows(0, Bytes::new());
+        let number = self.mark.part.blocks;
+        let block = match std::mem::replace(&mut self.mark.next, NextBlock::Nothing) {
+            NextBlock::Nothing => return Ok(None),
+            NextBlock::Head => {
+                self.mark.next = NextBlock::Rows(0, Bytes::new());
                 let head = HeadBlock { format: self.format, position: self.head.applied };
-                Builder::head(number, &head)
+                BlockBuilder::head(number, &head)
             }
-            Next::Rows(table, start) => match self.rows_block(table, start)? {
+            NextBlock::Rows(table, start) => match self.rows_block(table, start)? {
                 Some(block) => block,
                 None => self.end_block(),
             },
-            Next::End => self.end_block(),
+            NextBlock::End => self.end_block(),
         };
-        extend_part(&mut self.place.part, &block);
-        self.marks.pass(&self.place);
+        extend_part(&mut self.mark.part, &block);
+        self.marks.pass(&self.mark);
         Ok(Some(block))
     }
 
@@ -117,38 +117,38 @@ impl SnapshotReader {
     fn rows_block(&mut self, table: usize, start: Bytes) -> Result<Option<Bytes>, StoreError> {
         let mut range = KeyRange { start, end: None };
         for (number, &table) in TABLES.iter().enumerate().skip(table) {
-            let mut builder = Builder::rows(self.place.part.blocks, table.0.as_bytes());
+            let mut builder = BlockBuilder::rows(self.mark.part.blocks, table.0.as_bytes());
             let mut last = None;
             for row in self.view.bulk_scan(table, &range) {
                 let (key, value) = row?;
                 builder.add(&key, &value);
-                self.place.rows += 1;
+                self.mark.rows += 1;
                 last = Some(key);
                 if self.is_full(&builder) {
                     break;
                 }
             }
             if let Some(last) = last {
-                self.place.next = match self.is_full(&builder) {
-                    true => Next::Rows(number, following(&last)),
-                    false => Next::Rows(number + 1, Bytes::new()),
+                self.mark.next = match self.is_full(&builder) {
+                    true => NextBlock::Rows(number, following(&last)),
+                    false => NextBlock::Rows(number + 1, Bytes::new()),
                 };
                 return Ok(Some(builder.finish()));
             }
             range = KeyRange::all();
         }
-        self.place.next = Next::End;
+        self.mark.next = NextBlock::End;
         Ok(None)
     }
 
-    fn is_full(&self, block: &Builder) -> bool {
+    fn is_full(&self, block: &BlockBuilder) -> bool {
         block.len() as u64 >= self.block_size.bytes()
     }
 
     fn end_block(&mut self) -> Bytes {
-        self.place.next = Next::Nothing;
-        let Place { part, rows, .. } = self.place;
-        Builder::end(part.blocks, &EndBlock { rows, chain: part.digest })
+        self.mark.next = NextBlock::Nothing;
+        let StreamMark { part, rows, .. } = self.mark;
+        BlockBuilder::end(part.blocks, &EndBlock { rows, chain: part.digest })
     }
 }
 

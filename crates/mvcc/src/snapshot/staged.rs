@@ -7,27 +7,27 @@ use quorate_storage::{Engine, Restore, StorageError, Table};
 use quorate_types::{LogPosition, SnapshotPart};
 
 use crate::lease::decode_lease;
-use crate::members::sessions::Sessions;
+use crate::members::sessions::SessionTable;
 use crate::snapshot::block::{Block, EndBlock, HeadBlock, RowsBlock, decode, extend_part};
 use crate::snapshot::meta_records::check_record;
-use crate::snapshot::new_cluster::{NewCluster, Succession};
+use crate::snapshot::new_cluster::{ClusterRewrite, NewCluster};
 use crate::tables::codec::Malformed;
 use crate::tables::meta::{FORMAT, FORMAT_KEY, HEAD_KEY, Head};
-use crate::v2::Timer;
+use crate::v2::NodeTimer;
 use crate::{LEASES, META, NODE_TTLS, SESSIONS, StoreError, TABLES};
 
 /// A snapshot being received. Dropping it discards the received data.
 pub struct StagedSnapshot {
     restore: Box<dyn Restore>,
     /// The new cluster that the state is converted for, if any.
-    succession: Option<Succession>,
+    succession: Option<ClusterRewrite>,
     /// The received blocks.
     part: SnapshotPart,
     rows: u64,
     position: LogPosition,
     /// The last received row: the index of its table in [`TABLES`], and its key.
     last: Option<(usize, Bytes)>,
-    seen: Seen,
+    seen: MetaRows,
     is_complete: bool,
 }
 
@@ -51,22 +51,22 @@ impl StagedSnapshot {
         engine: &Arc<dyn Engine>,
         cluster: NewCluster,
     ) -> Result<Self, StoreError> {
-        Ok(Self::over(engine.restore()?, Some(Succession::new(cluster))))
+        Ok(Self::over(engine.restore()?, Some(ClusterRewrite::new(cluster))))
     }
 
     /// Creates a staged snapshot that checks all blocks and stores nothing.
     pub fn only_checking() -> Self {
-        Self::over(Box::new(Nowhere), None)
+        Self::over(Box::new(NullRestore), None)
     }
 
     /// Discards what was stored, and only checks the remaining blocks. The snapshot must not be
     /// installed then. Not for applications.
     #[doc(hidden)]
     pub fn stop_storing(&mut self) {
-        self.restore = Box::new(Nowhere);
+        self.restore = Box::new(NullRestore);
     }
 
-    fn over(restore: Box<dyn Restore>, succession: Option<Succession>) -> Self {
+    fn over(restore: Box<dyn Restore>, succession: Option<ClusterRewrite>) -> Self {
         Self {
             restore,
             succession,
@@ -74,7 +74,7 @@ impl StagedSnapshot {
             rows: 0,
             position: LogPosition::default(),
             last: None,
-            seen: Seen::default(),
+            seen: MetaRows::default(),
             is_complete: false,
         }
     }
@@ -171,8 +171,8 @@ impl StagedSnapshot {
     }
 
     /// Checks that the rows follow the last one and that a store can be opened with them. Returns
-    /// the index of their table in [`TABLES`] and the updated [`Seen`].
-    fn check_rows(&self, block: &RowsBlock<'_>) -> Result<(usize, Seen), Malformed> {
+    /// the index of their table in [`TABLES`] and the updated [`MetaRows`].
+    fn check_rows(&self, block: &RowsBlock<'_>) -> Result<(usize, MetaRows), Malformed> {
         if self.part.blocks == 0 {
             return Err("missing head block");
         }
@@ -208,7 +208,7 @@ impl StagedSnapshot {
             return Err("rows or blocks are missing");
         }
         match self.seen {
-            Seen { head: Some(head), has_format: true } if head.applied == self.position => {}
+            MetaRows { head: Some(head), has_format: true } if head.applied == self.position => {}
             _ => return Err("rows and head block have different positions"),
         }
         self.is_complete = true;
@@ -217,9 +217,9 @@ impl StagedSnapshot {
 }
 
 /// Discards all rows.
-struct Nowhere;
+struct NullRestore;
 
-impl Restore for Nowhere {
+impl Restore for NullRestore {
     fn put(&mut self, _table: Table, _key: &[u8], _value: &[u8]) -> Result<(), StorageError> {
         Ok(())
     }
@@ -231,7 +231,7 @@ impl Restore for Nowhere {
 
 /// The records without which a store cannot be opened.
 #[derive(Clone, Copy, Default)]
-struct Seen {
+struct MetaRows {
     /// The head record of the received rows.
     head: Option<Head>,
     has_format: bool,
@@ -239,15 +239,15 @@ struct Seen {
 
 /// Refuses a row with which the store could not be opened. After the snapshot has replaced the
 /// current state it would be too late.
-fn check_row(table: Table, key: &[u8], value: &[u8], seen: &mut Seen) -> Result<(), Malformed> {
+fn check_row(table: Table, key: &[u8], value: &[u8], seen: &mut MetaRows) -> Result<(), Malformed> {
     let malformed = |error| match error {
         StoreError::Corrupt { detail, .. } => detail,
         _ => "record has a newer format",
     };
     match table {
-        SESSIONS => Sessions::check(key, value),
+        SESSIONS => SessionTable::check(key, value),
         LEASES => decode_lease(key, value).map(|_| ()).map_err(malformed),
-        NODE_TTLS => Timer::decode_row(key, value).map(|_| ()).map_err(malformed),
+        NODE_TTLS => NodeTimer::decode_row(key, value).map(|_| ()).map_err(malformed),
         META if key == HEAD_KEY => {
             seen.head = Some(Head::decode(value)?);
             Ok(())
@@ -265,7 +265,7 @@ fn check_row(table: Table, key: &[u8], value: &[u8], seen: &mut Seen) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::block::Builder;
+    use crate::snapshot::block::BlockBuilder;
     use quorate_storage::memory::MemoryEngine;
     use quorate_types::{LogIndex, Term};
 
@@ -276,11 +276,11 @@ mod tests {
 
     fn head(format: u32, index: u64) -> Bytes {
         let position = LogPosition::new(Term::new(1), LogIndex::new(index));
-        Builder::head(0, &HeadBlock { format, position })
+        BlockBuilder::head(0, &HeadBlock { format, position })
     }
 
     fn rows(number: u64, table: &str, rows: &[(&[u8], &[u8])]) -> Bytes {
-        let mut builder = Builder::rows(number, table.as_bytes());
+        let mut builder = BlockBuilder::rows(number, table.as_bytes());
         for (key, value) in rows {
             builder.add(key, value);
         }
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_in_a_wrong_place_are_refused() {
+    fn blocks_in_a_wrong_order_are_refused() {
         let start = [head(FORMAT, 7)];
         let with_k = [start[0].clone(), rows(1, "history", &[(b"k", b"")])];
         check(&[], &rows(0, "live", &[]), "missing head block");
@@ -318,7 +318,7 @@ mod tests {
         let mut part = SnapshotPart::default();
         start.iter().for_each(|block| extend_part(&mut part, block));
         let chain = part.digest;
-        let end = |rows, chain| Builder::end(2, &EndBlock { rows, chain });
+        let end = |rows, chain| BlockBuilder::end(2, &EndBlock { rows, chain });
         check(&start, &end(1, chain), "rows or blocks are missing");
         check(&start, &end(2, chain + 1), "rows or blocks are missing");
         check(&start, &end(2, chain), "rows and head block have different positions");

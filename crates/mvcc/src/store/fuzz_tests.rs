@@ -8,12 +8,12 @@ use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
 
 use crate::keys::record::{HistoryRecord, LiveHeader, OldVersion, Revision, user_key};
 use crate::lease::decode_lease;
-use crate::members::alarm::Alarms;
-use crate::members::comparison::Comparison;
-use crate::members::sessions::Sessions;
+use crate::members::alarm::AlarmSet;
+use crate::members::comparison::HashComparison;
+use crate::members::sessions::SessionTable;
 use crate::snapshot::decode_block;
 use crate::tables::codec::unescape;
-use crate::tables::meta::{Head, check_format, read_swept};
+use crate::tables::meta::{Head, check_format, read_collected};
 
 /// Generates records that mostly start with a known version, so that the rest is decoded.
 fn record() -> impl Strategy<Value = Bytes> {
@@ -41,10 +41,10 @@ proptest! {
             OldVersion::decode(&key, &record),
             (Revision::from_key(&key), user_key(&key), unescape(&key)),
             (decode_lease(&key, &record), decode_lease(&[7; 8], &record)),
-            Sessions::check(&[7; 8], &record),
-            Sessions::check(&key, &record),
-            (Alarms::load(Some(record.clone())), Comparison::load(Some(record.clone()))),
-            (check_format(Some(key)), read_swept(Some(record.clone()), &Head::FRESH)),
+            SessionTable::check(&[7; 8], &record),
+            SessionTable::check(&key, &record),
+            (AlarmSet::load(Some(record.clone())), HashComparison::load(Some(record.clone()))),
+            (check_format(Some(key)), read_collected(Some(record.clone()), &Head::FRESH)),
         );
         if let Ok(head) = Head::decode(&record) {
             prop_assert_eq!(head.encode(), record);

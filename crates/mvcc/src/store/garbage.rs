@@ -13,16 +13,16 @@ use quorate_storage::{KeyRange, View, WriteBatch};
 
 use crate::budget::Budget;
 use crate::keys::garbage_index::GarbageIndex;
-use crate::keys::record::{Change, HistoryRecord, Revision, encode_version_key};
-use crate::read::shared::{SharedState, SweepPosition};
-use crate::tables::meta::{SWEPT_KEY, encode_swept};
+use crate::keys::record::{HistoryRecord, KeyChange, Revision, encode_version_key};
+use crate::read::shared::{GcPosition, SharedState};
+use crate::tables::meta::{COLLECTED_KEY, encode_collected};
 use crate::{HISTORY, META, StoreError, VERSIONS};
 
 /// Removes the garbage of compactions in small steps, concurrently with other work.
 ///
 /// The steps are not part of the log: each member runs them independently, and no response of the
 /// store depends on them. Members that have applied the same log and removed all garbage have the
-/// same records. Clones share their state. After the store is dropped, a sweeper does nothing.
+/// same records. Clones share their state. After the store is dropped, a collector does nothing.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -30,9 +30,9 @@ use crate::{HISTORY, META, StoreError, VERSIONS};
 /// use quorate_storage::memory::MemoryEngine;
 ///
 /// let store = Store::open(Arc::new(MemoryEngine::new(TABLES)))?;
-/// let sweeper = store.sweeper();
-/// while sweeper.step(1000)? { /* let others work */ }
-/// assert_eq!(sweeper.swept(), -1); // nothing was compacted yet
+/// let collector = store.garbage_collector();
+/// while collector.step(1000)? { /* let others work */ }
+/// assert_eq!(collector.collected(), -1); // nothing was compacted yet
 /// # Ok::<(), quorate_mvcc::StoreError>(())
 /// ```
 #[derive(Clone)]
@@ -47,8 +47,8 @@ impl GarbageCollector {
 
     /// Returns the revision up to which the garbage of compactions is removed; -1 if the store was
     /// never compacted. It decreases if a snapshot with less progress is installed.
-    pub fn swept(&self) -> i64 {
-        self.shared.swept()
+    pub fn collected(&self) -> i64 {
+        self.shared.collected()
     }
 
     /// Reads `records_max` records (at least one) and removes the garbage found in one batch.
@@ -63,62 +63,62 @@ impl GarbageCollector {
     /// [`StoreError::Storage`], [`StoreError::Corrupt`]. It is then unknown whether anything was
     /// removed, and the next call repeats the step.
     pub fn step(&self, records_max: usize) -> Result<bool, StoreError> {
-        let mut sweeping = self.shared.sweeping().lock();
-        let swept = self.shared.swept();
+        let mut gc = self.shared.gc().lock();
+        let collected = self.shared.collected();
         let target = self.shared.compact_revision();
-        if sweeping.is_over || self.shared.damage.awaits_repair() || swept >= target {
+        if gc.is_over || self.shared.damage.awaits_repair() || collected >= target {
             return Ok(false);
         }
-        let position = sweeping.position.filter(|position| position.target == target);
+        let position = gc.position.filter(|position| position.target == target);
         // Deletions at the last processed revision may have been kept; they can be removed now.
-        let start = position.map_or(Revision::new(swept.max(0), 0), |position| position.next);
-        let mut step = Step { swept, target, batch: WriteBatch::new() };
+        let start = position.map_or(Revision::new(collected.max(0), 0), |position| position.next);
+        let mut step = GcStep { collected, target, batch: WriteBatch::new() };
         if position.is_none() {
-            sweeping.index = GarbageIndex::default();
+            gc.index = GarbageIndex::default();
         }
         let records_max = records_max.max(1);
         let view = self.shared.engine().view()?;
         if position.is_none() {
-            let trimmed = sweeping.timeline.step(&*view, target, &mut step.batch)?;
+            let trimmed = gc.timeline.step(&*view, target, &mut step.batch)?;
             if !step.batch.is_empty() {
                 drop(view);
                 self.shared.engine().write(&step.batch)?;
-                sweeping.timeline = trimmed;
+                gc.timeline = trimmed;
                 return Ok(true);
             }
         }
-        let next = step.walk(&*view, &sweeping.index, start, records_max)?;
+        let next = step.walk(&*view, &gc.index, start, records_max)?;
         if next.is_none() {
-            sweeping.index = GarbageIndex::default();
+            gc.index = GarbageIndex::default();
         } else if step.batch.ops().len() < CHANGES_MAX {
             // Garbage is sparse. Both tables are read at the same pace, so the shorter one decides
             // the cost.
-            sweeping.index.extend(&*view, target, records_max)?;
+            gc.index.extend(&*view, target, records_max)?;
         }
         // An engine may have to copy what a view still shows.
         drop(view);
-        let now_swept = next.map_or(target, |next| swept.max(next.main - 1));
-        assert!(now_swept <= target, "swept to {now_swept}, compacted at {target}");
-        if now_swept > swept {
-            step.batch.put(META, SWEPT_KEY, encode_swept(now_swept));
+        let now_collected = next.map_or(target, |next| collected.max(next.main - 1));
+        assert!(now_collected <= target, "swept to {now_collected}, compacted at {target}");
+        if now_collected > collected {
+            step.batch.put(META, COLLECTED_KEY, encode_collected(now_collected));
         }
         if !step.batch.is_empty() {
             self.shared.engine().write(&step.batch)?;
         }
-        sweeping.position = next.map(|next| SweepPosition { target, next });
-        self.shared.announce_swept(now_swept);
+        gc.position = next.map(|next| GcPosition { target, next });
+        self.shared.announce_collected(now_collected);
         Ok(next.is_some())
     }
 }
 
 /// The state of one step.
-struct Step {
-    swept: i64,
+struct GcStep {
+    collected: i64,
     target: i64,
     batch: WriteBatch,
 }
 
-impl Step {
+impl GcStep {
     /// Collects the garbage among `records_max` records from `start` on. Returns the next record to
     /// read; `None` if the target is reached.
     fn walk(
@@ -145,7 +145,7 @@ impl Step {
             self.collect(revision, &HistoryRecord::decode(record).map_err(corrupt)?);
             // Where an earlier pass stopped, deletions may remain that `versions` no longer shows.
             let useful = index.next(revision.main);
-            let is_in_vain = revision.main > self.swept + 1 && useful > revision.main;
+            let is_in_vain = revision.main > self.collected + 1 && useful > revision.main;
             in_vain = if is_in_vain { in_vain + 1 } else { 0 };
             if in_vain >= SEEK_COST.min(records_max.div_ceil(2)) {
                 rows = scan(Revision::new(useful, 0).min(end));
@@ -159,14 +159,14 @@ impl Step {
     fn collect(&mut self, revision: Revision, record: &HistoryRecord) {
         let superseded = record.superseded;
         let existed = superseded != Revision::default();
-        if existed && revision.main > self.swept {
+        if existed && revision.main > self.collected {
             self.batch.delete(HISTORY, superseded.to_key());
             self.batch.delete(VERSIONS, encode_version_key(record.key(), superseded));
         }
         let Revision { main, .. } = revision;
         let last = self.target - 1;
         let is_garbage = main <= last;
-        if matches!(record.change, Change::Delete) && is_garbage {
+        if matches!(record.change, KeyChange::Delete) && is_garbage {
             self.batch.delete(HISTORY, revision.to_key());
         }
     }

@@ -2,7 +2,7 @@
 //! collection.
 
 use bytes::Bytes;
-use quorate_kv_api::{AUTH_VERSION, NATIVE_VERSION, TREE_VERSION};
+use quorate_kv_api::{AUTH_VERSION, NATIVE_VERSION, V2_VERSION};
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
@@ -33,7 +33,7 @@ const SINGLE_COPY_FORMAT: u32 = 7;
 const AUTH_FORMAT: u32 = 6;
 
 /// The format while some members do not support users and roles.
-const TREE_FORMAT: u32 = 5;
+const V2_FORMAT: u32 = 5;
 
 /// The format while some members do not support the v2 store.
 const MEMBERS_FORMAT: u32 = 4;
@@ -58,13 +58,13 @@ pub(crate) const UNFINISHED_KEY: &[u8] = b"unfinished";
 /// The value of that key: a version.
 pub(crate) const UNFINISHED: &[u8] = &[1];
 /// The key of the revision up to which garbage was removed.
-pub(crate) const SWEPT_KEY: &[u8] = b"swept";
+pub(crate) const COLLECTED_KEY: &[u8] = b"swept";
 
 /// Higher than any store gets, with room for further increases.
 pub(crate) const REVISION_MAX: i64 = 1 << 62;
 
 const HEAD_VERSION: u8 = 1;
-const SWEPT_VERSION: u8 = 1;
+const COLLECTED_VERSION: u8 = 1;
 
 /// The position of the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,24 +148,24 @@ impl Head {
 }
 
 /// Encodes the revision up to which all garbage is removed.
-pub(crate) fn encode_swept(revision: i64) -> Bytes {
-    let mut out = vec![SWEPT_VERSION];
+pub(crate) fn encode_collected(revision: i64) -> Bytes {
+    let mut out = vec![COLLECTED_VERSION];
     out.extend_from_slice(&revision.to_be_bytes());
     out.into()
 }
 
 /// Decodes the revision up to which all garbage is removed; -1 without a record.
-pub(crate) fn read_swept(record: Option<Bytes>, head: &Head) -> Result<i64, StoreError> {
+pub(crate) fn read_collected(record: Option<Bytes>, head: &Head) -> Result<i64, StoreError> {
     let Some(record) = record else { return Ok(-1) };
     let decode = || {
         let mut decoder = Decoder::new(&record);
-        decoder.version(SWEPT_VERSION)?;
-        let swept = decoder.i64()?;
+        decoder.version(COLLECTED_VERSION)?;
+        let collected = decoder.i64()?;
         decoder.end()?;
-        let is_possible = 0 <= swept && swept <= head.compact_revision;
-        if is_possible { Ok(swept) } else { Err("revision is out of range") }
+        let is_possible = 0 <= collected && collected <= head.compact_revision;
+        if is_possible { Ok(collected) } else { Err("revision is out of range") }
     };
-    decode().map_err(|detail| StoreError::corrupt(META, SWEPT_KEY, detail))
+    decode().map_err(|detail| StoreError::corrupt(META, COLLECTED_KEY, detail))
 }
 
 /// Appends the initial records of a fresh store to `batch`.
@@ -188,8 +188,8 @@ pub(crate) fn upgrade(engine: &dyn Engine) -> Result<(), StoreError> {
 /// Returns the format of tables with recorded membership, which depends on the cluster version.
 pub(crate) fn members_format(version: u32) -> Bytes {
     let format = match version {
-        ..TREE_VERSION => MEMBERS_FORMAT,
-        TREE_VERSION => TREE_FORMAT,
+        ..V2_VERSION => MEMBERS_FORMAT,
+        V2_VERSION => V2_FORMAT,
         AUTH_VERSION => AUTH_FORMAT,
         SINGLE_COPY_VERSION => SINGLE_COPY_FORMAT,
         NATIVE_VERSION => NATIVE_FORMAT,
@@ -231,16 +231,19 @@ mod tests {
     }
 
     #[test]
-    fn golden_swept() {
-        let record = encode_swept(0x0102);
+    fn golden_collected() {
+        let record = encode_collected(0x0102);
         assert_eq!(record, &b"\x01\0\0\0\0\0\0\x01\x02"[..]);
         let read = |compact_revision, record: &Bytes| {
             let head = Head { revision: 1000, compact_revision, ..Head::FRESH };
-            read_swept(Some(record.clone()), &head).ok()
+            read_collected(Some(record.clone()), &head).ok()
         };
         assert_eq!((read(0x0102, &record), read(0x0101, &record)), (Some(0x0102), None));
-        assert_eq!((read(1000, &record.slice(..8)), read(1000, &encode_swept(-1))), (None, None));
-        assert_eq!(read_swept(None, &Head::FRESH).ok(), Some(-1));
+        assert_eq!(
+            (read(1000, &record.slice(..8)), read(1000, &encode_collected(-1))),
+            (None, None)
+        );
+        assert_eq!(read_collected(None, &Head::FRESH).ok(), Some(-1));
     }
 
     #[test]

@@ -15,12 +15,12 @@ use crate::history::holds::{HOLD_PREFIX, Hold};
 use crate::history::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::keys::bump;
 use crate::keys::record::{
-    Change, HistoryRecord, OldVersion, Revision, encode_version_key, key_value,
+    HistoryRecord, KeyChange, OldVersion, Revision, encode_version_key, key_value,
 };
 use crate::keys::source::ViewSource;
 use crate::lease::decode_lease;
-use crate::members::alarm::{ALARMS_KEY, Alarms};
-use crate::tables::meta::{self, FORMAT_KEY, Head, SWEPT_KEY};
+use crate::members::alarm::{ALARMS_KEY, AlarmSet};
+use crate::tables::meta::{self, COLLECTED_KEY, FORMAT_KEY, Head};
 use crate::{HISTORY, LEASES, META, NODE_EVENTS, NODE_TTLS, NODES, Reader, StoreError, VERSIONS};
 
 /// Reads one consistent view of a store in steps. The engine keeps the view until this is dropped.
@@ -48,9 +48,9 @@ impl Reader {
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn exporter(&self) -> Result<Exporter, StoreError> {
-        let (source, head) = self.picture()?;
-        let swept = meta::read_swept(source.view.get(META, SWEPT_KEY)?, &head)?;
-        let has_garbage = swept < head.compact_revision;
+        let (source, head) = self.consistent_view()?;
+        let collected = meta::read_collected(source.view.get(META, COLLECTED_KEY)?, &head)?;
+        let has_garbage = collected < head.compact_revision;
         let bump = bump::read(&*source.view)?;
         Ok(Exporter {
             source,
@@ -96,7 +96,7 @@ impl Exporter {
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn alarms(&self) -> Result<Vec<AlarmMember>, StoreError> {
-        Ok(Alarms::load(self.source.view.get(META, ALARMS_KEY)?)?.list())
+        Ok(AlarmSet::load(self.source.view.get(META, ALARMS_KEY)?)?.list())
     }
 
     /// Returns the users and roles of the v3 API.
@@ -188,10 +188,10 @@ impl Exporter {
         }
         let key = record.shared_key();
         let (kind, kv) = match record.change {
-            Change::Delete => {
+            KeyChange::Delete => {
                 (EventType::Delete, KeyValue { key, mod_revision: at.main, ..KeyValue::default() })
             }
-            Change::Put(attributes) => {
+            KeyChange::Put(attributes) => {
                 let value = record.value().or_else(|digest| {
                     let zeros = digest.placeholder().filter(|_| !self.reads_values);
                     zeros.map_or_else(|| digest.read_value(&self.source, at, &key), Ok)
@@ -205,7 +205,7 @@ impl Exporter {
 
     fn is_garbage(&self, at: Revision, record: &HistoryRecord) -> Result<bool, StoreError> {
         let compacted = self.head.compact_revision;
-        if record.change == Change::Delete {
+        if record.change == KeyChange::Delete {
             return Ok(at.main < compacted);
         }
         if at.main > compacted || !self.has_garbage {

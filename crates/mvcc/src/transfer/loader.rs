@@ -14,16 +14,16 @@ use crate::auth::stored::replace_stored;
 use crate::history::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::record::{
-    Attributes, Change, HistoryRecord, LiveRecord, Revision, decode_live, encode_version_key,
+    Attributes, HistoryRecord, KeyChange, LiveRecord, Revision, decode_live, encode_version_key,
 };
-use crate::keys::rows::{Ended, Row as _};
+use crate::keys::rows::{RowContent as _, VersionRow};
 use crate::lease::{Lease, attached_key, attachment, attachments, lease_key};
 use crate::members::alarm::replace_alarms;
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::snapshot::meta_records::check_record;
 use crate::tables::meta::{FORMAT, FORMAT_KEY, HEAD_KEY, Head, REVISION_MAX};
 use crate::usage::accounts::{LIMIT_PREFIX, without_usage};
-use crate::v2::Timer;
+use crate::v2::NodeTimer;
 use crate::{
     HISTORY, LEASE_KEYS, LEASES, LIVE, META, NODE_TTLS, Store, StoreError, TABLES, VERSIONS,
 };
@@ -178,7 +178,7 @@ impl Loader {
                 batch.delete(HISTORY, &row);
                 batch.delete(LIVE, record.key());
                 batch.delete(VERSIONS, encode_version_key(record.key(), at));
-                if let Change::Put(Attributes { lease, .. }) = record.change {
+                if let KeyChange::Put(Attributes { lease, .. }) = record.change {
                     batch.delete(LEASE_KEYS, attached_key(lease, record.key()));
                 }
             })?;
@@ -284,7 +284,7 @@ impl Loader {
     ) -> Result<Option<Revision>, StoreError> {
         let Some(record) = self.engine.get(LIVE, key)? else { return Ok(None) };
         let old = decode_live(key, &record)?;
-        batch.put(VERSIONS, encode_version_key(key, old.revision), Ended(at.main).encode());
+        batch.put(VERSIONS, encode_version_key(key, old.revision), VersionRow(at.main).encode());
         if old.is_single_copy {
             let put = HistoryRecord::first_put(key, old.attributes, &old.value(&record));
             batch.put(HISTORY, old.revision.to_key(), put.encoded());
@@ -338,7 +338,7 @@ fn add_row(batch: &mut WriteBatch, row: &StoredRow) -> Result<(), StoreError> {
             batch.put(META, key, value);
         }
         NODE_TTLS => {
-            let (_, mut timer) = Timer::decode_row(key, value)?;
+            let (_, mut timer) = NodeTimer::decode_row(key, value)?;
             timer.lease.remaining_ttl = None;
             batch.put(NODE_TTLS, key, timer.encode());
         }

@@ -18,16 +18,16 @@ pub(crate) const LIMIT_PREFIX: &[u8] = b"limit/";
 
 /// The record of one prefix.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-struct Record {
+struct PrefixRecord {
     #[prost(message, required, tag = "1")]
     limits: PrefixLimits,
     /// `None` after an import, until the store is opened.
     #[prost(message, optional, tag = "2")]
-    used: Option<Used>,
+    used: Option<UsedAmount>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-struct Used {
+struct UsedAmount {
     #[prost(uint64, tag = "1")]
     keys: u64,
     #[prost(uint64, tag = "2")]
@@ -41,7 +41,7 @@ struct Used {
     old_last: i64,
 }
 
-impl Used {
+impl UsedAmount {
     fn add_old(&mut self, size: u64, revision: i64) {
         if self.old_bytes == 0 {
             self.old_first = revision;
@@ -63,36 +63,37 @@ impl Used {
 const OLD_VERSION_OVERHEAD: u64 = 256;
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Account {
-    used: Used,
+struct PrefixAccount {
+    used: UsedAmount,
     /// The usage before the running command, if that has changed it.
-    before: Option<Used>,
+    before: Option<UsedAmount>,
     is_unwritten: bool,
 }
 
 /// The writer's limits and usage.
 #[derive(Debug, Default)]
-pub(crate) struct Accounts {
+pub(crate) struct PrefixAccounts {
     pub(crate) prefixes: Arc<LimitedPrefixes>,
     /// In the order of `prefixes`.
-    accounts: Vec<Account>,
-    /// The places of the accounts that the running command has changed.
+    accounts: Vec<PrefixAccount>,
+    /// The indexes of the accounts that the running command has changed.
     changing: Vec<usize>,
-    /// The places of the accounts that have changed since the last write.
+    /// The indexes of the accounts that have changed since the last write.
     unwritten: Vec<usize>,
-    /// Records that precede a change of the prefixes, which moves the places. `None` removes one.
-    staged: BTreeMap<Bytes, Option<Record>>,
+    /// Records that precede a change of the prefixes, which moves the indexes. `None` removes one.
+    staged: BTreeMap<Bytes, Option<PrefixRecord>>,
 }
 
-impl Accounts {
+impl PrefixAccounts {
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
         let mut entries = Vec::new();
         let mut accounts = Vec::new();
         for row in view.scan(META, &keys_of(LIMIT_PREFIX), Direction::Forward) {
             let (key, record) = row?;
-            let Record { limits, used } = decode(&key, &record)?;
+            let PrefixRecord { limits, used } = decode(&key, &record)?;
             entries.push((Bytes::copy_from_slice(&key[LIMIT_PREFIX.len()..]), limits));
-            accounts.push(Account { used: used.unwrap_or_default(), ..Account::default() });
+            accounts
+                .push(PrefixAccount { used: used.unwrap_or_default(), ..PrefixAccount::default() });
         }
         Ok(Self { prefixes: Arc::new(LimitedPrefixes::new(entries)), accounts, ..Self::default() })
     }
@@ -110,11 +111,11 @@ impl Accounts {
             return;
         }
         let size = |value: Option<u32>| value.map_or(0, |it| key.len() as u64 + u64::from(it));
-        for place in self.prefixes.covering(key) {
-            let Account { used, before: earlier, .. } = &mut self.accounts[place];
+        for index in self.prefixes.covering(key) {
+            let PrefixAccount { used, before: earlier, .. } = &mut self.accounts[index];
             if earlier.is_none() {
                 *earlier = Some(*used);
-                self.changing.push(place);
+                self.changing.push(index);
             }
             let keys = used.keys.saturating_add(after.is_some().into());
             used.keys = keys.saturating_sub(before.is_some().into());
@@ -127,11 +128,11 @@ impl Accounts {
 
     /// Counts a compaction.
     pub(crate) fn compact(&mut self, revision: i64) {
-        for (place, account) in self.accounts.iter_mut().enumerate() {
+        for (index, account) in self.accounts.iter_mut().enumerate() {
             if account.used.old_bytes > 0 && account.used.old_first <= revision {
                 account.before = Some(account.used);
                 account.used.compact(revision);
-                self.changing.push(place);
+                self.changing.push(index);
             }
         }
     }
@@ -140,9 +141,9 @@ impl Accounts {
     /// prefix. A prefix that is over its limit may keep its usage or shrink.
     pub(crate) fn check(&mut self) -> Result<(), KvError> {
         self.changing.sort_unstable();
-        for place in &self.changing {
-            let (prefix, limits) = &self.prefixes.entries[*place];
-            let Account { used, before, .. } = self.accounts[*place];
+        for index in &self.changing {
+            let (prefix, limits) = &self.prefixes.entries[*index];
+            let PrefixAccount { used, before, .. } = self.accounts[*index];
             let before = before.unwrap_or(used);
             for (kind, max, before, now) in [
                 (LimitKind::Keys, limits.keys_max, before.keys, used.keys),
@@ -159,13 +160,13 @@ impl Accounts {
     /// Ends the running command: keeps its counts if it was applied, and undoes them otherwise.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M218))]
     pub(crate) fn end_command(&mut self, is_applied: bool) {
-        while let Some(place) = self.changing.pop() {
-            let account = &mut self.accounts[place];
+        while let Some(index) = self.changing.pop() {
+            let account = &mut self.accounts[index];
             let before = account.before.take();
             if !is_applied {
                 account.used = before.unwrap_or(account.used);
             } else if !std::mem::replace(&mut account.is_unwritten, true) {
-                self.unwritten.push(place);
+                self.unwritten.push(index);
             }
         }
     }
@@ -178,31 +179,31 @@ impl Accounts {
         limits: Option<PrefixLimits>,
     ) -> Result<(), RequestError> {
         assert!(self.changing.is_empty(), "a command that sets limits changes no key");
-        while let Some((place, record)) = self.next_unwritten() {
-            self.staged.insert(self.prefixes.at(place).0.clone(), Some(record));
+        while let Some((index, record)) = self.next_unwritten() {
+            self.staged.insert(self.prefixes.at(index).0.clone(), Some(record));
         }
         // Copied, so that the prefix does not keep its log entry in memory.
         let prefix = Bytes::copy_from_slice(prefix);
         let mut entries = self.prefixes.entries.clone();
-        let record = match (self.prefixes.place(&prefix), limits) {
+        let record = match (self.prefixes.index_of(&prefix), limits) {
             (Err(_), None) => return Ok(()),
-            (Ok(place), None) => {
-                entries.remove(place);
-                self.accounts.remove(place);
+            (Ok(index), None) => {
+                entries.remove(index);
+                self.accounts.remove(index);
                 None
             }
-            (Ok(place), Some(limits)) => {
-                entries[place].1 = limits;
-                Some(Record { limits, used: Some(self.accounts[place].used) })
+            (Ok(index), Some(limits)) => {
+                entries[index].1 = limits;
+                Some(PrefixRecord { limits, used: Some(self.accounts[index].used) })
             }
             (Err(_), Some(_)) if entries.len() >= Limits::LIMITED_PREFIXES_MAX => {
                 return Err(KvError::TooManyPrefixes { limit: Limits::LIMITED_PREFIXES_MAX }.into());
             }
-            (Err(place), Some(limits)) => {
+            (Err(index), Some(limits)) => {
                 let used = count_all(source.live_scan(&keys_of(&prefix))?)?;
-                entries.insert(place, (prefix.clone(), limits));
-                self.accounts.insert(place, Account { used, ..Account::default() });
-                Some(Record { limits, used: Some(used) })
+                entries.insert(index, (prefix.clone(), limits));
+                self.accounts.insert(index, PrefixAccount { used, ..PrefixAccount::default() });
+                Some(PrefixRecord { limits, used: Some(used) })
             }
         };
         self.staged.insert(prefix, record);
@@ -210,11 +211,11 @@ impl Accounts {
         Ok(())
     }
 
-    fn next_unwritten(&mut self) -> Option<(usize, Record)> {
-        let place = self.unwritten.pop()?;
-        let (_, limits) = *self.prefixes.at(place);
-        self.accounts[place].is_unwritten = false;
-        Some((place, Record { limits, used: Some(self.accounts[place].used) }))
+    fn next_unwritten(&mut self) -> Option<(usize, PrefixRecord)> {
+        let index = self.unwritten.pop()?;
+        let (_, limits) = *self.prefixes.at(index);
+        self.accounts[index].is_unwritten = false;
+        Some((index, PrefixRecord { limits, used: Some(self.accounts[index].used) }))
     }
 
     /// Appends the changed records to `batch`; returns whether the prefixes may have changed.
@@ -228,10 +229,10 @@ impl Accounts {
         }
         // A run may touch as many prefixes as it has puts, so all rows share one buffer.
         let mut row = Vec::new();
-        while let Some((place, record)) = self.next_unwritten() {
+        while let Some((index, record)) = self.next_unwritten() {
             row.clear();
             row.extend_from_slice(LIMIT_PREFIX);
-            row.extend_from_slice(&self.prefixes.at(place).0);
+            row.extend_from_slice(&self.prefixes.at(index).0);
             let key_size = row.len();
             record.encode(&mut row).expect("a vector grows");
             batch.put(META, &row[..key_size], &row[key_size..]);
@@ -255,7 +256,7 @@ pub(crate) fn read_usage(view: &dyn View, prefix: &[u8]) -> Result<Vec<Usage>, S
 
 /// Returns a record without its usage, which another store may have outdated. This checks it, too.
 pub(crate) fn without_usage(key: &[u8], record: &[u8]) -> Result<Vec<u8>, StoreError> {
-    Ok(Record { used: None, ..decode(key, record)? }.encode_to_vec())
+    Ok(PrefixRecord { used: None, ..decode(key, record)? }.encode_to_vec())
 }
 
 /// Counts the keys of the prefixes that were imported.
@@ -264,9 +265,9 @@ pub(crate) fn count_imported(engine: &dyn Engine) -> Result<(), StoreError> {
     let mut batch = WriteBatch::new();
     for row in view.scan(META, &keys_of(LIMIT_PREFIX), Direction::Forward) {
         let (key, record) = row?;
-        if let Record { limits, used: None } = decode(&key, &record)? {
+        if let PrefixRecord { limits, used: None } = decode(&key, &record)? {
             let used = count_all(view.bulk_scan(LIVE, &keys_of(&key[LIMIT_PREFIX.len()..])))?;
-            batch.put(META, key, Record { limits, used: Some(used) }.encode_to_vec());
+            batch.put(META, key, PrefixRecord { limits, used: Some(used) }.encode_to_vec());
         }
     }
     drop(view);
@@ -276,8 +277,8 @@ pub(crate) fn count_imported(engine: &dyn Engine) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn count_all(rows: Scan<'_>) -> Result<Used, StoreError> {
-    let mut used = Used::default();
+fn count_all(rows: Scan<'_>) -> Result<UsedAmount, StoreError> {
+    let mut used = UsedAmount::default();
     for row in rows {
         let (key, record) = row?;
         used.keys += 1;
@@ -287,17 +288,17 @@ fn count_all(rows: Scan<'_>) -> Result<Used, StoreError> {
 }
 
 fn decode_usage(key: &Bytes, record: &[u8]) -> Result<Usage, StoreError> {
-    let Record { limits, used } = decode(key, record)?;
+    let PrefixRecord { limits, used } = decode(key, record)?;
     let mut usage = Usage::default();
     usage.prefix = Bytes::copy_from_slice(&key[LIMIT_PREFIX.len()..]);
     usage.limits = limits;
-    Used { keys: usage.keys, bytes: usage.bytes, old_bytes: usage.old_bytes, .. } =
+    UsedAmount { keys: usage.keys, bytes: usage.bytes, old_bytes: usage.old_bytes, .. } =
         used.unwrap_or_default();
     Ok(usage)
 }
 
-fn decode(key: &[u8], record: &[u8]) -> Result<Record, StoreError> {
-    Record::decode(record).map_err(|_| StoreError::corrupt(META, key, "limits are malformed"))
+fn decode(key: &[u8], record: &[u8]) -> Result<PrefixRecord, StoreError> {
+    PrefixRecord::decode(record).map_err(|_| StoreError::corrupt(META, key, "limits are malformed"))
 }
 
 fn row_key(prefix: &[u8]) -> Vec<u8> {

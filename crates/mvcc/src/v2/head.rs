@@ -6,12 +6,12 @@ use quorate_types::ByteSize;
 
 use crate::{META, StoreError};
 
-/// The key of the [`TreeHead`] in the table `meta`.
-pub(crate) const TREE_KEY: &[u8] = b"tree";
+/// The key of the [`V2Head`] in the table `meta`.
+pub(crate) const V2_KEY: &[u8] = b"tree";
 
 /// The position of the v2 store. The record does not exist until the v2 store is used.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct TreeHead {
+pub(crate) struct V2Head {
     /// The index: the number of changes.
     #[prost(uint64, tag = "1")]
     pub(crate) index: u64,
@@ -29,7 +29,7 @@ pub(crate) struct TreeHead {
 /// The limits of the event history kept for watchers. If either limit is exceeded, the oldest
 /// events are discarded. All members of a cluster should have the same limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TreeHistory {
+pub struct V2History {
     /// The largest number of events. Default 100,000; etcd keeps 1,000. 0 counts as 1.
     pub events_max: u64,
     /// The largest size of all events. Each one contains the node before and after the change.
@@ -37,20 +37,20 @@ pub struct TreeHistory {
     pub size_max: ByteSize,
 }
 
-impl Default for TreeHistory {
+impl Default for V2History {
     fn default() -> Self {
         Self { events_max: 100_000, size_max: ByteSize::mib(128) }
     }
 }
 
-impl TreeHead {
+impl V2Head {
     /// The head of an unused v2 store.
     pub(crate) const FRESH: Self = Self { index: 0, oldest: 1, history_size: 0, digest: 0 };
 
     /// Decodes the record in the table `meta`.
     pub(crate) fn load(record: Option<Bytes>) -> Result<Self, StoreError> {
         let Some(record) = record else { return Ok(Self::FRESH) };
-        let corrupt = |detail| StoreError::corrupt(META, TREE_KEY, detail);
+        let corrupt = |detail| StoreError::corrupt(META, V2_KEY, detail);
         let head =
             Self::decode(record).map_err(|_| corrupt("record is not a head of the v2 store"))?;
         let is_possible =
@@ -83,23 +83,23 @@ mod tests {
 
     #[test]
     fn golden() {
-        let head = TreeHead { index: 300, oldest: 7, history_size: 5, digest: 0x0102 };
+        let head = V2Head { index: 300, oldest: 7, history_size: 5, digest: 0x0102 };
         let record = Bytes::from(head.encode_to_vec());
         assert_eq!(record, &b"\x08\xac\x02\x10\x07\x18\x05\x25\x02\x01\0\0"[..]);
-        assert_eq!(TreeHead::load(Some(record)).unwrap(), head);
-        assert_eq!(TreeHead::load(None).unwrap(), TreeHead::FRESH);
-        for bad in [TreeHead { oldest: 302, ..head }, TreeHead { oldest: 0, ..head }] {
-            assert!(TreeHead::load(Some(bad.encode_to_vec().into())).is_err());
+        assert_eq!(V2Head::load(Some(record)).unwrap(), head);
+        assert_eq!(V2Head::load(None).unwrap(), V2Head::FRESH);
+        for bad in [V2Head { oldest: 302, ..head }, V2Head { oldest: 0, ..head }] {
+            assert!(V2Head::load(Some(bad.encode_to_vec().into())).is_err());
         }
-        assert!(TreeHead::load(Some(Bytes::from_static(b"?"))).is_err());
+        assert!(V2Head::load(Some(Bytes::from_static(b"?"))).is_err());
     }
 
     #[test]
     fn increasing_the_index_clears_the_history() {
-        let head = TreeHead { index: 300, oldest: 7, history_size: 5, digest: 9 };
+        let head = V2Head { index: 300, oldest: 7, history_size: 5, digest: 9 };
         assert_eq!((head.events_count(), head.bumped(0)), (294, head));
         let bumped = head.bumped(1_000);
         assert_eq!((bumped.index, bumped.events_count(), bumped.history_size), (1_300, 0, 0));
-        assert_eq!(TreeHead::FRESH.bumped(1_000), TreeHead::FRESH);
+        assert_eq!(V2Head::FRESH.bumped(1_000), V2Head::FRESH);
     }
 }

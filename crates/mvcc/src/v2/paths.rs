@@ -89,12 +89,12 @@ mod tests {
         assert!(keys.is_sorted(), "{keys:?}");
         for (path, key) in paths.iter().zip(&keys) {
             assert_eq!(path_of(key).as_deref(), Ok(*path));
-            for (other, place) in paths.iter().zip(&keys) {
+            for (other, lookup) in paths.iter().zip(&keys) {
                 let is_below = other.starts_with(&format!("{path}/"));
-                assert_eq!(below(key).contains(place), is_below, "{other} in {path}");
-                assert!(is_below || place <= key || *place >= after(key));
+                assert_eq!(below(key).contains(lookup), is_below, "{other} in {path}");
+                assert!(is_below || lookup <= key || *lookup >= after(key));
                 let is_child = is_below && !other[path.len() + 1..].contains('/');
-                assert_eq!(is_parent(key, place), is_child, "{other} in {path}");
+                assert_eq!(is_parent(key, lookup), is_child, "{other} in {path}");
             }
             assert!(below(b"").contains(key));
         }

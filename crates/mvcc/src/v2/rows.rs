@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::TreeNode;
+use quorate_kv_api::V2Node;
 use quorate_storage::{Direction, Engine, KeyRange, WriteBatch};
 
 use crate::v2::paths::below;
@@ -13,7 +13,7 @@ use crate::{NODES, StoreError};
 
 /// Changes to the table `nodes`.
 #[derive(Debug, Default)]
-pub(crate) struct Rows {
+pub(crate) struct NodeRows {
     /// Deleted ranges by start, with their ends. They neither overlap nor touch.
     erased: BTreeMap<Bytes, Bytes>,
     /// The record of each node that has changed since its range was deleted; `None` if the node was
@@ -21,13 +21,13 @@ pub(crate) struct Rows {
     changed: BTreeMap<Bytes, Option<Bytes>>,
 }
 
-impl Rows {
+impl NodeRows {
     /// Returns a node without its path.
     pub(crate) fn get(
         &self,
         engine: &dyn Engine,
         key: &[u8],
-    ) -> Result<Option<TreeNode>, StoreError> {
+    ) -> Result<Option<V2Node>, StoreError> {
         let record = match self.changed.get(key) {
             Some(record) => record.clone(),
             None if self.end_of_erased(key).is_some() => None,
@@ -36,7 +36,7 @@ impl Rows {
         record.map(|record| decode_node(key, record)).transpose()
     }
 
-    pub(crate) fn set(&mut self, key: Bytes, node: &TreeNode) {
+    pub(crate) fn set(&mut self, key: Bytes, node: &V2Node) {
         self.changed.insert(key, Some(node.encode_to_vec().into()));
     }
 
@@ -114,10 +114,10 @@ impl Rows {
     }
 }
 
-/// Decodes a record of `nodes`: a [`TreeNode`] without its path.
-pub(crate) fn decode_node(key: &[u8], record: Bytes) -> Result<TreeNode, StoreError> {
+/// Decodes a record of `nodes`: a [`V2Node`] without its path.
+pub(crate) fn decode_node(key: &[u8], record: Bytes) -> Result<V2Node, StoreError> {
     let corrupt = |detail| StoreError::corrupt(NODES, key, detail);
-    let node = TreeNode::decode(record).map_err(|_| corrupt("record is not a node"))?;
+    let node = V2Node::decode(record).map_err(|_| corrupt("record is not a node"))?;
     if node.is_dir == node.value.is_some() || node.created_index == 0 {
         return Err(corrupt("node is neither a file nor a directory"));
     }
@@ -132,14 +132,14 @@ mod tests {
     use crate::TABLES;
     use crate::v2::paths::node_key;
 
-    fn directory(index: u64) -> TreeNode {
-        TreeNode { is_dir: true, created_index: index, ..TreeNode::default() }
+    fn directory(index: u64) -> V2Node {
+        V2Node { is_dir: true, created_index: index, ..V2Node::default() }
     }
 
     #[test]
     fn removed_directories_are_empty_when_created_again() {
         let engine = MemoryEngine::new(TABLES);
-        let mut rows = Rows::default();
+        let mut rows = NodeRows::default();
         let paths = ["/a", "/a/b", "/a/b/c", "/a/d", "/e"];
         for path in paths {
             rows.set(node_key(path), &directory(1));
@@ -148,11 +148,11 @@ mod tests {
         rows.drain(&mut batch);
         engine.write(&batch).unwrap();
 
-        let present = |rows: &Rows| {
+        let present = |rows: &NodeRows| {
             let is_there = |path: &&str| rows.get(&engine, &node_key(path)).unwrap().is_some();
             paths.into_iter().filter(is_there).collect::<Vec<_>>()
         };
-        let is_full = |rows: &Rows, path| rows.has_content(&engine, &node_key(path)).unwrap();
+        let is_full = |rows: &NodeRows, path| rows.has_content(&engine, &node_key(path)).unwrap();
         rows.remove(&node_key("/a/b"), true);
         assert_eq!(present(&rows), ["/a", "/a/d", "/e"]);
         assert!(is_full(&rows, "/a") && !is_full(&rows, "/a/b") && is_full(&rows, "/"));

@@ -11,7 +11,7 @@ use crate::{NODE_TTLS, StoreError};
 
 /// The time to live of a node, and the node's key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Timer {
+pub(crate) struct NodeTimer {
     pub(crate) lease: Lease,
     /// The key of the node in the table `nodes`.
     pub(crate) node: Bytes,
@@ -20,14 +20,14 @@ pub(crate) struct Timer {
 /// All timers, and those changed since the last write. The id of a timer is the index of the change
 /// that set the time to live.
 #[derive(Debug, Default)]
-pub(crate) struct Timers {
-    timers: BTreeMap<i64, Timer>,
+pub(crate) struct NodeTimers {
+    timers: BTreeMap<i64, NodeTimer>,
     /// The timer of each node with a time to live.
     ids: BTreeMap<Bytes, i64>,
     touched: BTreeSet<i64>,
 }
 
-impl Timer {
+impl NodeTimer {
     pub(crate) fn encode(&self) -> Bytes {
         [&self.lease.encode()[..], &self.node[..]].concat().into()
     }
@@ -44,7 +44,7 @@ impl Timer {
     }
 }
 
-impl Timers {
+impl NodeTimers {
     /// Loads the timers from a scan of the table `node_ttls`.
     pub(crate) fn load(
         rows: impl Iterator<Item = Result<(Bytes, Bytes), StorageError>>,
@@ -52,14 +52,14 @@ impl Timers {
         let mut loaded = Self::default();
         for row in rows {
             let (key, record) = row?;
-            let (id, timer) = Timer::decode_row(&key, &record)?;
+            let (id, timer) = NodeTimer::decode_row(&key, &record)?;
             loaded.ids.insert(timer.node.clone(), id);
             loaded.timers.insert(id, timer);
         }
         Ok(loaded)
     }
 
-    pub(crate) fn get(&self, id: i64) -> Option<&Timer> {
+    pub(crate) fn get(&self, id: i64) -> Option<&NodeTimer> {
         self.timers.get(&id)
     }
 
@@ -81,7 +81,7 @@ impl Timers {
         }
         if let Some((id, lease)) = time {
             self.ids.insert(node.clone(), id);
-            self.timers.insert(id, Timer { lease, node: node.clone() });
+            self.timers.insert(id, NodeTimer { lease, node: node.clone() });
             self.touched.insert(id);
         }
     }
@@ -134,17 +134,17 @@ mod tests {
 
     #[test]
     fn golden() {
-        let timer = Timer { lease: lease(3), node: node_key("/a/b") };
+        let timer = NodeTimer { lease: lease(3), node: node_key("/a/b") };
         let record = timer.encode();
         assert_eq!(record, &b"\x01\x09\x03\x00a\0b"[..]);
-        assert_eq!(Timer::decode_row(&lease_key(7), &record).unwrap(), (7, timer));
-        assert!(Timer::decode_row(&lease_key(7), &record[..3]).is_err());
-        assert!(Timer::decode_row(b"?", &record).is_err());
+        assert_eq!(NodeTimer::decode_row(&lease_key(7), &record).unwrap(), (7, timer));
+        assert!(NodeTimer::decode_row(&lease_key(7), &record[..3]).is_err());
+        assert!(NodeTimer::decode_row(b"?", &record).is_err());
     }
 
     #[test]
     fn a_node_has_one_timer() {
-        let mut timers = Timers::default();
+        let mut timers = NodeTimers::default();
         let [a, b, c] = ["/a", "/a/b", "/c"].map(node_key);
         timers.set(&a, Some((1, lease(1))));
         timers.set(&a, Some((2, lease(2))));
@@ -163,7 +163,7 @@ mod tests {
             .timers
             .iter()
             .map(|(id, timer)| Ok((Bytes::copy_from_slice(&lease_key(*id)), timer.encode())));
-        let loaded = Timers::load(rows).unwrap();
+        let loaded = NodeTimers::load(rows).unwrap();
         assert_eq!((loaded.timers, loaded.ids), (timers.timers, timers.ids));
     }
 }

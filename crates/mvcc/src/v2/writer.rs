@@ -5,54 +5,54 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::TreeEvent;
+use quorate_kv_api::V2Event;
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::lease::Lease;
 use crate::tables::shared::SharedTables;
-use crate::v2::head::{TREE_KEY, TreeHead, TreeHistory};
+use crate::v2::head::{V2_KEY, V2Head, V2History};
 use crate::v2::paths::node_key;
-use crate::v2::rows::Rows;
-use crate::v2::timers::Timers;
-use crate::watch::Moment;
+use crate::v2::rows::NodeRows;
+use crate::v2::timers::NodeTimers;
+use crate::watch::EventSet;
 use crate::{META, NODE_EVENTS, NODE_TTLS, StoreError};
 
 /// The v2 store with the changes since the last write.
 #[derive(Debug)]
-pub(crate) struct Tree {
-    pub(crate) head: TreeHead,
-    pub(crate) rows: Rows,
-    pub(crate) timers: Timers,
-    history: TreeHistory,
+pub(crate) struct V2Writer {
+    pub(crate) head: V2Head,
+    pub(crate) rows: NodeRows,
+    pub(crate) timers: NodeTimers,
+    history: V2History,
     /// Events that are not written yet, with their indexes.
     events: VecDeque<(u64, Bytes)>,
     events_size: u64,
     /// Indexes of written events that must be deleted.
     forgotten: Vec<u64>,
     /// The changes to publish to watchers.
-    moments: Vec<Arc<Moment>>,
+    moments: Vec<Arc<EventSet>>,
     /// Whether events were written before the rest of their run.
     is_parted: bool,
 }
 
 /// The written changes of the v2 store, to be published.
-pub(crate) struct TreeChanges {
+pub(crate) struct V2Changes {
     pub(crate) index: u64,
-    pub(crate) moments: Vec<Arc<Moment>>,
+    pub(crate) moments: Vec<Arc<EventSet>>,
     pub(crate) timers: Vec<(i64, Option<Lease>)>,
     pub(crate) is_parted: bool,
 }
 
-impl Tree {
+impl V2Writer {
     /// Loads the v2 store from the tables.
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
         let rows = view.scan(NODE_TTLS, &KeyRange::all(), Direction::Forward);
         Ok(Self {
-            head: TreeHead::load(view.get(META, TREE_KEY)?)?,
-            rows: Rows::default(),
-            timers: Timers::load(rows)?,
-            history: TreeHistory::default(),
+            head: V2Head::load(view.get(META, V2_KEY)?)?,
+            rows: NodeRows::default(),
+            timers: NodeTimers::load(rows)?,
+            history: V2History::default(),
             events: VecDeque::new(),
             events_size: 0,
             forgotten: Vec::new(),
@@ -73,12 +73,12 @@ impl Tree {
         Ok(())
     }
 
-    pub(crate) fn set_history(&mut self, history: TreeHistory) {
+    pub(crate) fn set_history(&mut self, history: V2History) {
         let events_max = history.events_max.max(1);
-        self.history = TreeHistory { events_max, ..history };
+        self.history = V2History { events_max, ..history };
     }
 
-    pub(crate) fn history(&self) -> TreeHistory {
+    pub(crate) fn history(&self) -> V2History {
         self.history
     }
 
@@ -91,7 +91,7 @@ impl Tree {
     pub(crate) fn record(
         &mut self,
         tables: &SharedTables,
-        event: &TreeEvent,
+        event: &V2Event,
     ) -> Result<(), StoreError> {
         self.head.index += 1;
         let index = self.head.index;
@@ -102,9 +102,9 @@ impl Tree {
         self.events_size += record.len() as u64;
         self.events.push_back((index, record));
         // Watchers are not notified when only the time to live changes.
-        let told =
+        let reported =
             (!event.is_refresh).then(|| (node_key(&event.node.path), event.action().removes()));
-        self.moments.push(Arc::new(Moment::of_node(index as i64, told)));
+        self.moments.push(Arc::new(EventSet::of_node(index as i64, reported)));
         self.forget(tables.engine().as_ref())?;
         if self.events_size >= PART_SIZE.bytes() {
             self.relieve(tables)?;
@@ -114,7 +114,7 @@ impl Tree {
 
     /// Discards the oldest events beyond the limits of the history.
     fn forget(&mut self, engine: &dyn Engine) -> Result<(), StoreError> {
-        let TreeHistory { events_max, size_max } = self.history;
+        let V2History { events_max, size_max } = self.history;
         while self.head.events_count() > events_max
             || (self.head.history_size > size_max.bytes() && self.head.events_count() > 1)
         {
@@ -157,7 +157,7 @@ impl Tree {
     }
 
     /// Appends all changes to `batch`; returns `None` if there are none.
-    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> Option<TreeChanges> {
+    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) -> Option<V2Changes> {
         let timers = self.timers.write_touched(batch);
         if self.moments.is_empty() && timers.is_empty() {
             return None;
@@ -167,8 +167,8 @@ impl Tree {
         for index in self.forgotten.drain(..) {
             batch.delete(NODE_EVENTS, event_key(index));
         }
-        batch.put(META, TREE_KEY, self.head.encode_to_vec());
-        Some(TreeChanges {
+        batch.put(META, V2_KEY, self.head.encode_to_vec());
+        Some(V2Changes {
             index: self.head.index,
             moments: std::mem::take(&mut self.moments),
             timers,

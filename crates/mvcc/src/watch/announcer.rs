@@ -12,62 +12,62 @@ use crate::StoreError;
 use crate::keys::record::{HistoryRecord, Revision};
 use crate::tables::meta::Head;
 use crate::watch::Milestone;
-use crate::watch::recent::{Moment, RECENT_SIZE, Recent};
+use crate::watch::recent::{EventSet, RECENT_SIZE, RecentEvents};
 use crate::watch::subscription::Subscription;
-use crate::watch::waiters::{ASLEEP, Lookout, Slot, Waiter, Waiters, Wake};
+use crate::watch::waiters::{ASLEEP, Waiter, WaiterKey, WaiterSlot, Waiters, WakeFn};
 
 /// The newest events and all waiting callers. `wake` callbacks are always called without holding
 /// the lock.
 pub(crate) struct Announcer {
-    state: Mutex<Board>,
+    state: Mutex<AnnouncerState>,
 }
 
-struct Board {
+struct AnnouncerState {
     /// All events up to this revision were delivered to the waiters and are in the engine.
     revision: i64,
     compact_revision: i64,
-    swept: i64,
+    collected: i64,
     /// The number of changes to alarms or members.
     cluster_changes: i64,
     /// Whether the store was dropped or has failed and will not change any more.
     is_closed: bool,
     /// The newest events; the last ones have the revision `revision`.
-    recent: Recent,
+    recent: RecentEvents,
     waiters: Waiters,
     /// The waiters to wake with the next publication, because they match an event of a run that is
     /// being written in parts, or registered meanwhile. `None` if there is no such run.
-    announced: Option<BTreeSet<Slot>>,
-    milestones: BTreeMap<(Milestone, u64), Wake>,
+    announced: Option<BTreeSet<WaiterSlot>>,
+    milestones: BTreeMap<(Milestone, u64), WakeFn>,
     /// The number of the last registered waiter.
     next: u64,
 }
 
 /// The kind of a registered wait.
 #[derive(Debug)]
-pub(crate) enum Waiting {
-    Events(Slot),
+pub(crate) enum WaitKind {
+    Events(WaiterSlot),
     Milestone(Milestone, u64),
 }
 
 /// The source of the events at a position.
-pub(crate) enum Supply {
+pub(crate) enum EventSource {
     /// There are no events yet.
     Nothing,
     /// These events, which start at the revision of the position.
-    Recent(Vec<Arc<Moment>>),
+    Recent(Vec<Arc<EventSet>>),
     /// The table `history`, up to the announcer's revision.
     History,
 }
 
 /// The state of the announcer in relation to a position.
-pub(crate) struct Outlook {
+pub(crate) struct PositionState {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
-    pub(crate) supply: Supply,
+    pub(crate) supply: EventSource,
 }
 
 /// The result of a registration.
-pub(crate) enum Registration {
+pub(crate) enum WaitOutcome {
     Done(Subscription),
     /// There are events to read first. Returns the waiter.
     Late(Waiter),
@@ -75,13 +75,13 @@ pub(crate) enum Registration {
 
 impl Announcer {
     pub(crate) fn new(head: &Head) -> Self {
-        let state = Board {
+        let state = AnnouncerState {
             revision: head.revision,
             compact_revision: head.compact_revision,
-            swept: -1,
+            collected: -1,
             cluster_changes: 0,
             is_closed: false,
-            recent: Recent::new(RECENT_SIZE),
+            recent: RecentEvents::new(RECENT_SIZE),
             waiters: Waiters::default(),
             announced: None,
             milestones: BTreeMap::new(),
@@ -99,7 +99,7 @@ impl Announcer {
     pub(crate) fn announce(&self, records: &[(Revision, HistoryRecord)]) {
         for records in records.chunks(ANNOUNCED_MAX) {
             let mut state = self.state.lock();
-            let Board { waiters, announced, .. } = &mut *state;
+            let AnnouncerState { waiters, announced, .. } = &mut *state;
             let announced = announced.get_or_insert_default();
             if waiters.is_empty() {
                 continue;
@@ -116,7 +116,7 @@ impl Announcer {
     /// # Panics
     ///
     /// If the moments do not lead up to the head.
-    pub(crate) fn publish(&self, head: &Head, parted: Option<i64>, moments: Vec<Arc<Moment>>) {
+    pub(crate) fn publish(&self, head: &Head, parted: Option<i64>, moments: Vec<Arc<EventSet>>) {
         let mut wakes = Vec::new();
         let mut state = self.state.lock();
         if let Some(parted) = parted {
@@ -137,9 +137,9 @@ impl Announcer {
             state.revision = next;
             state.recent.push(moment);
         }
-        let told = state.revision;
+        let announced = state.revision;
         let revision = head.revision;
-        assert!(told == revision, "events up to {told} do not make revision {revision}");
+        assert!(announced == revision, "events up to {announced} do not make revision {revision}");
         state.compact_revision = head.compact_revision;
         state.take_reached(&mut wakes);
         drop(state);
@@ -151,20 +151,20 @@ impl Announcer {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M06, M15))]
     pub(crate) fn reset(&self, head: &Head) {
         let mut state = self.state.lock();
-        let told = state.revision;
+        let announced = state.revision;
         state.revision = head.revision;
         state.compact_revision = head.compact_revision;
-        state.swept = -1;
+        state.collected = -1;
         state.recent.clear();
-        let wakes = state.take_everybody(|from| from.max(told + 1));
+        let wakes = state.take_everybody(|from| from.max(announced + 1));
         drop(state);
         call(wakes);
     }
 
     /// Sets the revision up to which garbage is removed, after progress or after the store was
     /// opened or replaced.
-    pub(crate) fn set_swept(&self, revision: i64) {
-        self.reach(|state| state.swept = revision);
+    pub(crate) fn set_collected(&self, revision: i64) {
+        self.reach(|state| state.collected = revision);
     }
 
     /// Records a change to alarms or members.
@@ -173,7 +173,7 @@ impl Announcer {
     }
 
     /// Applies a change and wakes the callers that wait for the milestones it reaches.
-    fn reach(&self, change: impl FnOnce(&mut Board)) {
+    fn reach(&self, change: impl FnOnce(&mut AnnouncerState)) {
         let mut wakes = Vec::new();
         let mut state = self.state.lock();
         change(&mut state);
@@ -196,8 +196,8 @@ impl Announcer {
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;
-        let told = state.revision;
-        let wakes = state.take_everybody(|from| from.max(told + 1));
+        let announced = state.revision;
+        let wakes = state.take_everybody(|from| from.max(announced + 1));
         drop(state);
         call(wakes);
     }
@@ -222,18 +222,18 @@ impl Announcer {
 
     /// Returns the source of events from `position` on, with at most `moments_max` revisions from
     /// memory.
-    pub(crate) fn outlook(&self, position: WatchPosition, moments_max: usize) -> Outlook {
+    pub(crate) fn outlook(&self, position: WatchPosition, moments_max: usize) -> PositionState {
         let state = self.state.lock();
         let supply = if position.revision > state.revision {
-            Supply::Nothing
+            EventSource::Nothing
         } else {
             match state.recent.since(position.revision, moments_max) {
-                Some(moments) => Supply::Recent(moments),
-                None => Supply::History,
+                Some(moments) => EventSource::Recent(moments),
+                None => EventSource::History,
             }
         };
-        let Board { revision, compact_revision, .. } = *state;
-        Outlook { revision, compact_revision, supply }
+        let AnnouncerState { revision, compact_revision, .. } = *state;
+        PositionState { revision, compact_revision, supply }
     }
 
     /// Registers a waiter until a matching event occurs, unless there are already events after the
@@ -247,16 +247,16 @@ impl Announcer {
         self: &Arc<Self>,
         query: &WatchQuery,
         waiter: Waiter,
-    ) -> Result<Registration, StoreError> {
+    ) -> Result<WaitOutcome, StoreError> {
         let mut state = self.state.lock();
         let from = waiter.from;
         if from.revision <= state.revision {
-            return Ok(Registration::Late(waiter));
+            return Ok(WaitOutcome::Late(waiter));
         }
         if state.is_closed {
             return Err(StoreError::Closed);
         }
-        let slot = (Lookout::of(&query.span), state.number());
+        let slot = (WaiterKey::of(&query.span), state.number());
         let woken = waiter.woken();
         state.waiters.insert(slot.clone(), waiter);
         // This waiter was not checked against the events announced so far.
@@ -264,14 +264,14 @@ impl Announcer {
             announced.insert(slot.clone());
         }
         drop(state);
-        Ok(Registration::Done(Subscription::new(self.clone(), Waiting::Events(slot), from, woken)))
+        Ok(WaitOutcome::Done(Subscription::new(self.clone(), WaitKind::Events(slot), from, woken)))
     }
 
     /// Registers a wait for a milestone; returns `None` if it is already reached.
     pub(crate) fn wait_for(
         self: &Arc<Self>,
         milestone: Milestone,
-        wake: Wake,
+        wake: WakeFn,
     ) -> Option<Subscription> {
         let mut state = self.state.lock();
         if state.has_reached(milestone) {
@@ -284,22 +284,22 @@ impl Announcer {
         }
         drop(state);
         call(wake);
-        let waiting = Waiting::Milestone(milestone, number);
+        let waiting = WaitKind::Milestone(milestone, number);
         let woken = Arc::new(AtomicI64::new(ASLEEP));
         Some(Subscription::new(self.clone(), waiting, WatchPosition::at(0), woken))
     }
 
     /// Cancels a wait if it is still registered.
-    pub(crate) fn withdraw(&self, waiting: &Waiting) {
+    pub(crate) fn withdraw(&self, waiting: &WaitKind) {
         let mut state = self.state.lock();
         let wake = match waiting {
-            Waiting::Events(slot) => {
+            WaitKind::Events(slot) => {
                 if let Some(announced) = &mut state.announced {
                     announced.remove(slot);
                 }
                 state.waiters.remove(slot).map(Waiter::into_wake)
             }
-            Waiting::Milestone(milestone, number) => {
+            WaitKind::Milestone(milestone, number) => {
                 state.milestones.remove(&(*milestone, *number))
             }
         };
@@ -314,7 +314,7 @@ impl Announcer {
     }
 }
 
-impl Board {
+impl AnnouncerState {
     fn number(&mut self) -> u64 {
         self.next += 1;
         self.next
@@ -323,19 +323,19 @@ impl Board {
     fn has_reached(&self, milestone: Milestone) -> bool {
         match milestone {
             Milestone::Revision(revision) => revision <= self.revision,
-            Milestone::Swept(revision) => revision <= self.swept,
+            Milestone::Swept(revision) => revision <= self.collected,
             Milestone::Cluster(changes) => changes <= self.cluster_changes,
         }
     }
 
     /// Removes the waits for all reached milestones.
-    fn take_reached(&mut self, wakes: &mut Vec<Wake>) {
+    fn take_reached(&mut self, wakes: &mut Vec<WakeFn>) {
         if self.milestones.is_empty() {
             return;
         }
         for (first, last) in [
             (Milestone::Revision(i64::MIN), Milestone::Revision(self.revision)),
-            (Milestone::Swept(i64::MIN), Milestone::Swept(self.swept)),
+            (Milestone::Swept(i64::MIN), Milestone::Swept(self.collected)),
             (Milestone::Cluster(i64::MIN), Milestone::Cluster(self.cluster_changes)),
         ] {
             let reached = self.milestones.range((first, 0)..=(last, u64::MAX));
@@ -345,7 +345,7 @@ impl Board {
     }
 
     /// Removes the waiters that match announced events, which may belong to the next revision.
-    fn take_announced(&mut self, wakes: &mut Vec<Wake>) {
+    fn take_announced(&mut self, wakes: &mut Vec<WakeFn>) {
         let next = self.revision + 1;
         for slot in self.announced.take().unwrap_or_default() {
             if let Some(waiter) = self.waiters.remove(&slot) {
@@ -355,16 +355,16 @@ impl Board {
         }
     }
 
-    /// Removes all waiters. A complete watch that wants no event before `from` is told to continue
+    /// Removes all waiters. A complete watch that wants no event before `from` is asked to continue
     /// at `position(from)`.
-    fn take_everybody(&mut self, position: impl Fn(i64) -> i64) -> Vec<Wake> {
+    fn take_everybody(&mut self, position: impl Fn(i64) -> i64) -> Vec<WakeFn> {
         self.announced = None;
-        let mut wakes: Vec<Wake> = std::mem::take(&mut self.milestones).into_values().collect();
+        let mut wakes: Vec<WakeFn> = std::mem::take(&mut self.milestones).into_values().collect();
         wakes.extend(self.take_watches(position));
         wakes
     }
 
-    fn take_watches(&mut self, position: impl Fn(i64) -> i64) -> Vec<Wake> {
+    fn take_watches(&mut self, position: impl Fn(i64) -> i64) -> Vec<WakeFn> {
         let mut wakes = Vec::new();
         for waiter in self.waiters.take_all() {
             let next = position(waiter.from.revision);
@@ -377,7 +377,7 @@ impl Board {
 /// The number of records processed while holding the lock.
 const ANNOUNCED_MAX: usize = 1000;
 
-fn call(wakes: impl IntoIterator<Item = Wake>) {
+fn call(wakes: impl IntoIterator<Item = WakeFn>) {
     for wake in wakes {
         wake();
     }
@@ -406,14 +406,14 @@ mod tests {
         };
         let records: Vec<_> = changes.iter().map(record).collect();
         let last = records.last().map_or(1, |(at, _)| at.main);
-        announcer.publish(&head(last), None, Moment::split(records));
+        announcer.publish(&head(last), None, EventSet::split(records));
     }
 
     #[derive(Clone, Default)]
     struct Calls(Arc<AtomicUsize>);
 
     impl Calls {
-        fn wake(&self) -> Wake {
+        fn wake(&self) -> WakeFn {
             let calls = self.0.clone();
             Box::new(move || {
                 calls.fetch_add(1, Ordering::Relaxed);
@@ -432,8 +432,8 @@ mod tests {
     fn wait(announcer: &Arc<Announcer>, query: &WatchQuery, calls: &Calls) -> Option<Subscription> {
         let waiter = Waiter::new(query, query.from, calls.wake());
         match announcer.register(query, waiter).expect("the announcer is open") {
-            Registration::Done(subscription) => Some(subscription),
-            Registration::Late(_) => None,
+            WaitOutcome::Done(subscription) => Some(subscription),
+            WaitOutcome::Late(_) => None,
         }
     }
 
@@ -496,7 +496,7 @@ mod tests {
         });
         let first = query("a", 2);
         let waiter = Waiter::new(&first, first.from, wake);
-        let Ok(Registration::Done(_ticket)) = announcer.register(&first, waiter) else {
+        let Ok(WaitOutcome::Done(_ticket)) = announcer.register(&first, waiter) else {
             unreachable!()
         };
         publish(&announcer, &[(2, "a")]);
@@ -512,7 +512,7 @@ mod tests {
         let first = query("a", 2);
         let waiter = Waiter::new(&first, first.from, Box::new(move || drop(inner)));
         let outer = announcer.register(&first, waiter);
-        assert!(matches!(&outer, Ok(Registration::Done(_))));
+        assert!(matches!(&outer, Ok(WaitOutcome::Done(_))));
         drop(outer);
         assert!(announcer.state.lock().waiters.is_empty());
     }
@@ -534,11 +534,11 @@ mod tests {
         let calls = Calls::default();
         assert!(announcer.wait_for(Milestone::Revision(1), calls.wake()).is_none());
         let tickets = [3, 2, 4].map(|r| announcer.wait_for(Milestone::Revision(r), calls.wake()));
-        let swept = [3, 0].map(|r| announcer.wait_for(Milestone::Swept(r), calls.wake()));
-        assert!(tickets.iter().chain(&swept).all(Option::is_some));
+        let collected = [3, 0].map(|r| announcer.wait_for(Milestone::Swept(r), calls.wake()));
+        assert!(tickets.iter().chain(&collected).all(Option::is_some));
         publish(&announcer, &[(2, "a"), (3, "a")]);
         assert_eq!(calls.count(), 2);
-        announcer.set_swept(2);
+        announcer.set_collected(2);
         assert_eq!(calls.count(), 3);
         assert!(announcer.wait_for(Milestone::Swept(2), calls.wake()).is_none());
         announcer.reset(&head(9));
@@ -556,7 +556,7 @@ mod tests {
         announcer.reset(&head(20));
         let positions = tickets.map(|subscription| subscription.unwrap().position().revision);
         assert_eq!((positions, calls.count()), ([4, 5, 50], 3));
-        assert!(matches!(announcer.outlook(WatchPosition::at(3), 9).supply, Supply::History));
+        assert!(matches!(announcer.outlook(WatchPosition::at(3), 9).supply, EventSource::History));
         publish(&announcer, &[(21, "a")]);
     }
 

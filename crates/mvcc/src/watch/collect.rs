@@ -11,8 +11,8 @@ use quorate_kv_api::{WatchBatch, WatchPosition, WatchQuery};
 
 use crate::budget::ReadLimits;
 use crate::keys::range::range;
-use crate::keys::record::{Change, HistoryRecord, Revision, key_value};
-use crate::keys::response::{Room, put_at};
+use crate::keys::record::{HistoryRecord, KeyChange, Revision, key_value};
+use crate::keys::response::{ResponseRoom, put_at};
 use crate::keys::source::ViewSource;
 use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
@@ -31,7 +31,7 @@ const EVENT_FRAME_SIZE: u64 = 6;
 pub(crate) type WatchView = (ViewSource, Head);
 
 /// Builds a batch from records in ascending order.
-pub(crate) struct Collector<'a> {
+pub(crate) struct BatchBuilder<'a> {
     query: &'a WatchQuery,
     limits: ReadLimits,
     events: Vec<Event>,
@@ -44,7 +44,7 @@ pub(crate) struct Collector<'a> {
     refused: Option<Revision>,
 }
 
-impl<'a> Collector<'a> {
+impl<'a> BatchBuilder<'a> {
     pub(crate) fn new(query: &'a WatchQuery, limits: ReadLimits) -> Self {
         Self { query, limits, events: Vec::new(), size: 0, revisions: 0, last: -1, refused: None }
     }
@@ -66,9 +66,9 @@ impl<'a> Collector<'a> {
         &mut self,
         at: Revision,
         record: &HistoryRecord,
-        picture: impl Fn() -> Result<Arc<WatchView>, StoreError>,
+        view: impl Fn() -> Result<Arc<WatchView>, StoreError>,
     ) -> Result<bool, StoreError> {
-        let is_delete = matches!(record.change, Change::Delete);
+        let is_delete = matches!(record.change, KeyChange::Delete);
         if !self.query.wants(record.key(), is_delete) {
             return Ok(true);
         }
@@ -77,7 +77,7 @@ impl<'a> Collector<'a> {
             self.refused = Some(at);
             return Ok(false);
         }
-        let event = self.event(at, record, picture)?;
+        let event = self.event(at, record, view)?;
         let size = event.encoded_len() as u64 + EVENT_FRAME_SIZE;
         let limit = self.query.fragment_bytes.unwrap_or(REVISION_SIZE_MAX).min(REVISION_SIZE_MAX);
         let is_cut = self.size + size > limit || self.events.len() >= EVENTS_MAX;
@@ -105,27 +105,27 @@ impl<'a> Collector<'a> {
         &self,
         at: Revision,
         record: &HistoryRecord,
-        picture: impl Fn() -> Result<Arc<WatchView>, StoreError>,
+        view: impl Fn() -> Result<Arc<WatchView>, StoreError>,
     ) -> Result<Event, StoreError> {
         let key = record.shared_key();
         let (kind, kv, is_create) = match record.change {
-            Change::Put(attributes) => {
+            KeyChange::Put(attributes) => {
                 let value = match record.value() {
                     Ok(value) => value,
-                    Err(digest) => digest.read_value(&picture()?.0, at, &key)?,
+                    Err(digest) => digest.read_value(&view()?.0, at, &key)?,
                 };
                 let kv = key_value(key, at.main, attributes, value);
                 (EventType::Put, kv, attributes.create_revision == at.main)
             }
-            Change::Delete => {
+            KeyChange::Delete => {
                 let kv = KeyValue { key, mod_revision: at.main, ..KeyValue::default() };
                 (EventType::Delete, kv, false)
             }
         };
         let mut event = Event { r#type: kind.into(), kv, prev_kv: None };
         if self.query.prev_kv && !is_create {
-            let picture = picture()?;
-            event.prev_kv = key_before(&picture.0, &picture.1, at.main, record)?;
+            let view = view()?;
+            event.prev_kv = key_before(&view.0, &view.1, at.main, record)?;
         }
         Ok(event)
     }
@@ -147,7 +147,7 @@ pub(crate) fn key_before(
     if at.main == main {
         // The same request changed the key more than once.
         let request = RangeRequest { key, revision: main - 1, ..RangeRequest::default() };
-        return match range(source, head, &request, &mut Room::new(true)) {
+        return match range(source, head, &request, &mut ResponseRoom::new(true)) {
             Ok(mut found) => Ok(found.kvs.pop()),
             Err(RequestError::Refused(_)) => Ok(None),
             Err(RequestError::Failed(failure)) => Err(failure),

@@ -16,7 +16,7 @@ const EVENT_SIZE: u64 = 256;
 
 /// All events of one revision.
 #[derive(Debug)]
-pub(crate) struct Moment {
+pub(crate) struct EventSet {
     pub(crate) revision: i64,
     /// The first event, stored inline because most revisions have only one.
     first: Option<(Revision, HistoryRecord)>,
@@ -25,7 +25,7 @@ pub(crate) struct Moment {
     size: u64,
 }
 
-impl Moment {
+impl EventSet {
     /// Groups changes, which must be in order, by main revision.
     pub(crate) fn split(changes: Vec<(Revision, HistoryRecord)>) -> Vec<Arc<Self>> {
         let mut moments = Vec::with_capacity(changes.len());
@@ -73,13 +73,13 @@ fn event_size(record: &HistoryRecord) -> u64 {
 
 /// The events of the newest revisions without a gap, up to a size limit.
 #[derive(Debug)]
-pub(crate) struct Recent {
-    moments: VecDeque<Arc<Moment>>,
+pub(crate) struct RecentEvents {
+    moments: VecDeque<Arc<EventSet>>,
     size: u64,
     size_max: u64,
 }
 
-impl Recent {
+impl RecentEvents {
     pub(crate) fn new(size_max: ByteSize) -> Self {
         Self { moments: VecDeque::new(), size: 0, size_max: size_max.bytes() }
     }
@@ -95,7 +95,7 @@ impl Recent {
     /// # Panics
     ///
     /// If a revision is skipped.
-    pub(crate) fn push(&mut self, moment: Arc<Moment>) {
+    pub(crate) fn push(&mut self, moment: Arc<EventSet>) {
         if let Some(last) = self.moments.back() {
             let last = last.revision;
             let next = moment.revision;
@@ -113,7 +113,7 @@ impl Recent {
 
     /// Returns at most `count_max` revisions from `revision` on; `None` if that revision is not in
     /// the buffer.
-    pub(crate) fn since(&self, revision: i64, count_max: usize) -> Option<Vec<Arc<Moment>>> {
+    pub(crate) fn since(&self, revision: i64, count_max: usize) -> Option<Vec<Arc<EventSet>>> {
         let first = self.moments.front()?.revision;
         let skipped = usize::try_from(revision.checked_sub(first)?).ok()?;
         if skipped >= self.moments.len() {
@@ -135,13 +135,13 @@ impl Recent {
 mod tests {
     use super::*;
 
-    fn moments(revisions: &[(i64, i64)]) -> Vec<Arc<Moment>> {
+    fn moments(revisions: &[(i64, i64)]) -> Vec<Arc<EventSet>> {
         let record = HistoryRecord::delete(b"k", Revision::new(1, 0));
         let at = |&(main, sub)| (Revision::new(main, sub), record.clone());
-        Moment::split(revisions.iter().map(at).collect())
+        EventSet::split(revisions.iter().map(at).collect())
     }
 
-    fn known(recent: &Recent, from: i64) -> Option<Vec<i64>> {
+    fn known(recent: &RecentEvents, from: i64) -> Option<Vec<i64>> {
         let moments = recent.since(from, 3)?;
         Some(moments.iter().map(|moment| moment.revision).collect())
     }
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn oldest_revisions_are_discarded() {
         let all = moments(&[(4, 0), (5, 0), (6, 0), (7, 0), (7, 1), (8, 0)]);
-        let mut recent = Recent::new(ByteSize::new(all[0].size * 4));
+        let mut recent = RecentEvents::new(ByteSize::new(all[0].size * 4));
         assert_eq!(known(&recent, 4), None);
         for moment in &all[..4] {
             recent.push(moment.clone());
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "revisions have no gaps")]
     fn skipped_revisions_cause_a_panic() {
-        let mut recent = Recent::new(RECENT_SIZE);
+        let mut recent = RecentEvents::new(RECENT_SIZE);
         for moment in moments(&[(4, 0), (6, 0)]) {
             recent.push(moment);
         }

@@ -6,24 +6,24 @@ use std::sync::atomic::Ordering;
 
 use quorate_kv_api::WatchPosition;
 
-use crate::watch::announcer::{Announcer, Waiting};
-use crate::watch::waiters::{ASLEEP, Woken};
+use crate::watch::announcer::{Announcer, WaitKind};
+use crate::watch::waiters::{ASLEEP, WakeRevision};
 
 /// A registered wait. Dropping it cancels the wait, but a call that has already started may still
 /// complete.
 pub struct Subscription {
     announcer: Arc<Announcer>,
-    waiting: Waiting,
+    waiting: WaitKind,
     from: WatchPosition,
-    woken: Woken,
+    woken: WakeRevision,
 }
 
 impl Subscription {
     pub(crate) fn new(
         announcer: Arc<Announcer>,
-        waiting: Waiting,
+        waiting: WaitKind,
         from: WatchPosition,
-        woken: Woken,
+        woken: WakeRevision,
     ) -> Self {
         Self { announcer, waiting, from, woken }
     }

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use quorate_kv_api::KeySpan;
 use quorate_kv_api::{WatchPosition, WatchQuery};
 
-use crate::keys::record::{Change, HistoryRecord};
+use crate::keys::record::{HistoryRecord, KeyChange};
 
 /// Wakes the owner of a watch. It is never called while a lock is held.
-pub(crate) type Wake = Box<dyn FnOnce() + Send>;
+pub(crate) type WakeFn = Box<dyn FnOnce() + Send>;
 
 /// The first revision that a woken watch may have missed; [`ASLEEP`] before it is woken. Written
 /// under the announcer's lock.
-pub(crate) type Woken = Arc<AtomicI64>;
+pub(crate) type WakeRevision = Arc<AtomicI64>;
 
 pub(crate) const ASLEEP: i64 = -1;
 
@@ -26,35 +26,35 @@ pub(crate) struct Waiter {
     deletes: bool,
     /// The first position of interest.
     pub(crate) from: WatchPosition,
-    wake: Wake,
-    woken: Woken,
+    wake: WakeFn,
+    woken: WakeRevision,
 }
 
 impl Waiter {
-    pub(crate) fn new(query: &WatchQuery, from: WatchPosition, wake: Wake) -> Self {
+    pub(crate) fn new(query: &WatchQuery, from: WatchPosition, wake: WakeFn) -> Self {
         let WatchQuery { puts, deletes, .. } = *query;
         let woken = Arc::new(AtomicI64::new(ASLEEP));
         Self { span: query.span.clone(), puts, deletes, from, wake, woken }
     }
 
-    pub(crate) fn woken(&self) -> Woken {
+    pub(crate) fn woken(&self) -> WakeRevision {
         self.woken.clone()
     }
 
-    pub(crate) fn into_wake(self) -> Wake {
+    pub(crate) fn into_wake(self) -> WakeFn {
         self.wake
     }
 
     fn wants(&self, revision: i64, record: &HistoryRecord) -> bool {
         let wanted = match record.change {
-            Change::Put(_) => self.puts,
-            Change::Delete => self.deletes,
+            KeyChange::Put(_) => self.puts,
+            KeyChange::Delete => self.deletes,
         };
         wanted && revision >= self.from.revision && self.span.contains(record.key())
     }
 
     /// Marks the waiter as woken; `revision` is the first one that it may have missed.
-    pub(crate) fn rouse(self, revision: i64) -> Wake {
+    pub(crate) fn rouse(self, revision: i64) -> WakeFn {
         self.woken.store(revision, Ordering::Relaxed);
         self.wake
     }
@@ -62,7 +62,7 @@ impl Waiter {
 
 /// The index key under which a waiter is stored.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Lookout {
+pub(crate) enum WaiterKey {
     /// A watch of a single key.
     Key(Bytes),
     /// A watch of a range.
@@ -74,7 +74,7 @@ pub(crate) enum Lookout {
     },
 }
 
-impl Lookout {
+impl WaiterKey {
     pub(crate) fn of(span: &KeySpan) -> Self {
         match span {
             KeySpan::Key(key) => Self::Key(key.clone()),
@@ -88,7 +88,7 @@ impl Lookout {
 }
 
 /// An index key and a unique number.
-pub(crate) type Slot = (Lookout, u64);
+pub(crate) type WaiterSlot = (WaiterKey, u64);
 
 /// All waiting watches. For each changed key, watches of the single key are looked up, and then
 /// ranges, once for each length of a common prefix. The cost of an event therefore depends on the
@@ -96,7 +96,7 @@ pub(crate) type Slot = (Lookout, u64);
 /// before it. Other watches cost almost nothing, in particular those of a key or a prefix.
 #[derive(Default)]
 pub(crate) struct Waiters {
-    waiters: BTreeMap<Slot, Waiter>,
+    waiters: BTreeMap<WaiterSlot, Waiter>,
     /// The number of range watches for each length of the common prefix.
     lengths: BTreeMap<usize, usize>,
 }
@@ -110,17 +110,17 @@ impl Waiters {
         self.waiters.len()
     }
 
-    pub(crate) fn insert(&mut self, slot: Slot, waiter: Waiter) {
-        if let Lookout::Range { common, .. } = &slot.0 {
+    pub(crate) fn insert(&mut self, slot: WaiterSlot, waiter: Waiter) {
+        if let WaiterKey::Range { common, .. } = &slot.0 {
             *self.lengths.entry(common.len()).or_default() += 1;
         }
         let before = self.waiters.insert(slot, waiter);
         assert!(before.is_none(), "the number of a waiter is given once");
     }
 
-    pub(crate) fn remove(&mut self, slot: &Slot) -> Option<Waiter> {
+    pub(crate) fn remove(&mut self, slot: &WaiterSlot) -> Option<Waiter> {
         let waiter = self.waiters.remove(slot)?;
-        if let Lookout::Range { common, .. } = &slot.0
+        if let WaiterKey::Range { common, .. } = &slot.0
             && let Some(count) = self.lengths.get_mut(&common.len())
         {
             *count -= 1;
@@ -132,21 +132,21 @@ impl Waiters {
     }
 
     /// Removes all waiters that match `record`, in a fixed order.
-    pub(crate) fn take(&mut self, revision: i64, record: &HistoryRecord, wakes: &mut Vec<Wake>) {
+    pub(crate) fn take(&mut self, revision: i64, record: &HistoryRecord, wakes: &mut Vec<WakeFn>) {
         for slot in self.wanting(revision, record) {
             wakes.extend(self.remove(&slot).map(|waiter| waiter.rouse(revision)));
         }
     }
 
     /// Finds all waiters that match `record`, in a fixed order.
-    pub(crate) fn wanting(&self, revision: i64, record: &HistoryRecord) -> Vec<Slot> {
-        let mut found: Vec<Slot> = Vec::new();
+    pub(crate) fn wanting(&self, revision: i64, record: &HistoryRecord) -> Vec<WaiterSlot> {
+        let mut found: Vec<WaiterSlot> = Vec::new();
         let key = &record.shared_key();
-        let single = (Lookout::Key(key.clone()), Lookout::Key(key.clone()));
+        let single = (WaiterKey::Key(key.clone()), WaiterKey::Key(key.clone()));
         let lengths = self.lengths.range(..=key.len());
         let ranges = lengths.map(|(&length, _)| {
-            let place = |start| Lookout::Range { common: key.slice(..length), start };
-            (place(Bytes::new()), place(key.clone()))
+            let waiter_key = |start| WaiterKey::Range { common: key.slice(..length), start };
+            (waiter_key(Bytes::new()), waiter_key(key.clone()))
         });
         for (first, last) in std::iter::once(single).chain(ranges) {
             let slots = self.waiters.range((first, 0)..=(last, u64::MAX));
@@ -183,24 +183,24 @@ mod tests {
     }
 
     /// Adds a waiter; returns the state that shows whether it was woken.
-    fn add(waiters: &mut Waiters, number: u64, query: &WatchQuery) -> Woken {
+    fn add(waiters: &mut Waiters, number: u64, query: &WatchQuery) -> WakeRevision {
         let waiter = Waiter::new(query, query.from, Box::new(|| {}));
         let woken = waiter.woken();
-        waiters.insert((Lookout::of(&query.span), number), waiter);
+        waiters.insert((WaiterKey::of(&query.span), number), waiter);
         woken
     }
 
     #[test]
     fn ranges_are_indexed_by_their_common_prefix() {
-        let place = |common: &'static str, start: &'static str| Lookout::Range {
+        let waiter_key = |common: &'static str, start: &'static str| WaiterKey::Range {
             common: common.into(),
             start: start.into(),
         };
-        assert_eq!(Lookout::of(&span("ab", "")), Lookout::Key("ab".into()));
-        assert_eq!(Lookout::of(&span("ab", "\0")), place("", "ab"));
-        assert_eq!(Lookout::of(&span("foo/", "foo0")), place("foo", "foo/"));
-        assert_eq!(Lookout::of(&span("ab", "ab\x7f")), place("ab", "ab"));
-        assert_eq!(Lookout::of(&span("a", "b")), place("", "a"));
+        assert_eq!(WaiterKey::of(&span("ab", "")), WaiterKey::Key("ab".into()));
+        assert_eq!(WaiterKey::of(&span("ab", "\0")), waiter_key("", "ab"));
+        assert_eq!(WaiterKey::of(&span("foo/", "foo0")), waiter_key("foo", "foo/"));
+        assert_eq!(WaiterKey::of(&span("ab", "ab\x7f")), waiter_key("ab", "ab"));
+        assert_eq!(WaiterKey::of(&span("a", "b")), waiter_key("", "a"));
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
         for number in 0..3 {
             add(&mut waiters, number, &WatchQuery::new(span("ab", "ad"), 0));
         }
-        let slot = |number| (Lookout::of(&span("ab", "ad")), number);
+        let slot = |number| (WaiterKey::of(&span("ab", "ad")), number);
         assert!(waiters.remove(&slot(1)).is_some() && waiters.remove(&slot(1)).is_none());
         let mut wakes = Vec::new();
         waiters.take(7, &record("ac", false), &mut wakes);

@@ -6,13 +6,13 @@ use quorate_kv_api::{
     KvError, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
-use crate::harness::{Single, dump, open};
+use crate::harness::{TestStore, dump, open};
 use crate::snapshots::{blocks, stage};
 
 const NOTHING: &[(u64, AlarmType)] = &[];
 
 fn ask(
-    single: &mut Single,
+    single: &mut TestStore,
     action: AlarmAction,
     member_id: u64,
     alarm: AlarmType,
@@ -41,7 +41,7 @@ fn alarms_are_raised_listed_and_cleared() {
     use AlarmAction::{Activate, Deactivate, Get};
     use AlarmType::{Corrupt, NoSpace, None};
     let all = [(0, NoSpace), (7, NoSpace), (7, Corrupt)];
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     for (action, member, kind, expected) in [
         (Get, 0, None, NOTHING),
         (Activate, 7, None, NOTHING),
@@ -73,7 +73,7 @@ fn alarms_are_raised_listed_and_cleared() {
 /// Returns the refusals of eight commands: a put; transactions with a put in the selected branch,
 /// in the other branch, and nested; a deletion; a deletion in a transaction; a compaction; a
 /// read-only transaction.
-fn refusals(single: &mut Single) -> Vec<Option<KvError>> {
+fn refusals(single: &mut TestStore) -> Vec<Option<KvError>> {
     let put = RequestOp::from(PutRequest::new("a", "v"));
     let success = |op: RequestOp| TxnRequest { success: vec![op], ..TxnRequest::default() };
     let failure = TxnRequest { failure: vec![put.clone()], ..TxnRequest::default() };
@@ -96,7 +96,7 @@ fn refusals(single: &mut Single) -> Vec<Option<KvError>> {
 
 #[test]
 fn alarms_block_commands() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     single.apply(PutRequest::new("a", "v")).unwrap();
     let no_space: Vec<_> =
         (0..8).map(|command| (command < 4).then_some(KvError::NoSpace)).collect();
@@ -119,7 +119,7 @@ fn alarms_block_commands() {
 
 #[test]
 fn alarms_are_persisted_and_included_in_snapshots() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let fresh = dump(&single.engine).len();
     ask(&mut single, AlarmAction::Activate, 3, AlarmType::NoSpace);
     single.engine.reopen();
@@ -128,7 +128,7 @@ fn alarms_are_persisted_and_included_in_snapshots() {
     assert_eq!(single.store.reader().alarms(), alarms);
     assert_eq!(single.apply(PutRequest::new("a", "v")), Err(KvError::NoSpace));
 
-    let mut to = Single::new();
+    let mut to = TestStore::new();
     ask(&mut to, AlarmAction::Activate, 3, AlarmType::Corrupt);
     let staged = stage(&to.store, &blocks(single.store.snapshot().unwrap())).unwrap();
     to.store.install(staged).unwrap();

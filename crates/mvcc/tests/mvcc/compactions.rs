@@ -12,7 +12,7 @@ use quorate_types::CommittedEntry;
 
 use crate::generate::{command, config};
 use crate::harness::{dump, engine, entry, hash, numbered, open};
-use crate::model::{Model, Remains};
+use crate::model::{Model, RetainedHistory};
 use crate::snapshots::{blocks, stage};
 
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ enum Step {
     /// Compacts at the revision this many before the newest one.
     Compact(i64),
     /// Runs garbage collection: the number of records per step, and the number of steps.
-    Sweep(usize, usize),
+    Collect(usize, usize),
     Flush,
     /// Crashes and keeps only this many unflushed batches, then applies the log again.
     Crash(usize),
@@ -33,7 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => command().prop_map(Step::Apply),
         3 => prop_oneof![2 => Just(0i64), 3 => 0i64..6].prop_map(Step::Compact),
-        4 => (0usize..5, 1usize..4).prop_map(|(records, times)| Step::Sweep(records, times)),
+        4 => (0usize..5, 1usize..4).prop_map(|(records, times)| Step::Collect(records, times)),
         1 => Just(Step::Flush),
         1 => (0usize..12).prop_map(Step::Crash),
         1 => Just(Step::Move),
@@ -72,11 +72,11 @@ impl Run {
                 let revision = self.model.revision() - before;
                 self.apply(&CompactionRequest { revision, physical: false }.into());
             }
-            Step::Sweep(records, times) => {
-                let sweeper = self.store().sweeper();
+            Step::Collect(records, times) => {
+                let collector = self.store().garbage_collector();
                 for _ in 0..*times {
-                    let is_more = sweeper.step(*records).expect("memory does not fail");
-                    assert_eq!(is_more, sweeper.swept() < self.model.compacted());
+                    let is_more = collector.step(*records).expect("memory does not fail");
+                    assert_eq!(is_more, collector.collected() < self.model.compacted());
                 }
             }
             Step::Flush => self.engine.flush().expect("memory does not fail"),
@@ -99,11 +99,11 @@ impl Run {
     }
 
     fn crash(&mut self, kept: usize) {
-        let swept = self.store().sweeper().swept();
+        let collected = self.store().garbage_collector().collected();
         self.store = None;
         self.engine.crash_keeping(kept);
         let mut store = open(&self.engine);
-        assert!(store.sweeper().swept() <= swept);
+        assert!(store.garbage_collector().collected() <= collected);
         let applied = store.applied().index.get() as usize;
         let mut outcomes = Vec::new();
         store.apply_entries(&self.log, &mut outcomes).expect("memory does not fail");
@@ -118,13 +118,13 @@ impl Run {
         // The target store has already collected garbage of its own.
         let half = &self.log[..self.log.len() / 2];
         to.apply_entries(half, &mut Vec::new()).expect("memory does not fail");
-        let sweeper = to.sweeper();
-        sweeper.step(3).expect("memory does not fail");
+        let collector = to.garbage_collector();
+        collector.step(3).expect("memory does not fail");
         let from = self.store();
         let snapshot = blocks(from.snapshot().expect("memory does not fail"));
         let staged = stage(&to, &snapshot).expect("the snapshot is whole");
         to.install(staged).expect("memory does not fail");
-        assert_eq!(sweeper.swept(), from.sweeper().swept());
+        assert_eq!(collector.collected(), from.garbage_collector().collected());
         assert_eq!(dump(&to_engine), dump(&self.engine));
         (self.engine, self.store) = (to_engine, Some(to));
     }
@@ -160,15 +160,15 @@ impl Run {
     /// Completes garbage collection in both stores.
     fn finish(&mut self) {
         for store in [self.store.as_ref().expect("it is open"), &self.calm] {
-            while store.sweeper().step(2).expect("memory does not fail") {}
-            assert_eq!(store.sweeper().swept(), self.model.compacted());
+            while store.garbage_collector().step(2).expect("memory does not fail") {}
+            assert_eq!(store.garbage_collector().collected(), self.model.compacted());
         }
         assert_eq!(remains(&self.engine), self.model.remains());
         assert_eq!(dump(&self.engine), dump(&self.calm_engine));
     }
 }
 
-fn remains(engine: &MemoryEngine) -> Remains {
+fn remains(engine: &MemoryEngine) -> RetainedHistory {
     let view = engine.view().expect("a memory engine has views");
     let keys = |table| {
         let rows = view.scan(Table(table), &KeyRange::all(), Direction::Forward);
@@ -176,7 +176,7 @@ fn remains(engine: &MemoryEngine) -> Remains {
     };
     let number = |bytes: &[u8]| i64::from_be_bytes(bytes.try_into().expect("it has eight bytes"));
     let history = keys("history");
-    Remains {
+    RetainedHistory {
         history: history.iter().map(|key| (number(&key[..8]), number(&key[8..]))).collect(),
         versions_count: keys("versions").len(),
     }
@@ -190,7 +190,7 @@ proptest! {
         let mut run = Run::new();
         for (number, step) in steps.iter().enumerate() {
             run.step(step);
-            if number % 4 == 0 || matches!(step, Step::Sweep(..) | Step::Crash(_)) {
+            if number % 4 == 0 || matches!(step, Step::Collect(..) | Step::Crash(_)) {
                 run.check();
             }
         }

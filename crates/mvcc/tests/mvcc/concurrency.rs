@@ -11,7 +11,7 @@ use quorate_mvcc::{Reader, SnapshotReader, StagedSnapshot, Store};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Engine, Restore, StorageError, Table, View, WriteBatch};
 
-use crate::harness::{Single, engine, entry, numbered};
+use crate::harness::{TestStore, engine, entry, numbered};
 
 /// Checks a read of the key, which is put at even revisions with the revision as value, and deleted
 /// at odd ones.
@@ -32,7 +32,7 @@ fn check(reader: &Reader, request: &RangeRequest) -> i64 {
 
 #[test]
 fn every_read_is_correct_at_its_revision() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let reader = single.store.reader();
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -61,7 +61,7 @@ type Hook = Box<dyn FnOnce() + Send>;
 
 /// An engine that calls a hook before the next lookup of a live key, before the next view, after
 /// the next write, or after the next replacement of its content.
-pub(crate) struct Meddling {
+pub(crate) struct HookEngine {
     inner: MemoryEngine,
     before_get: Mutex<Option<Hook>>,
     pub(crate) before_view: Mutex<Option<Hook>>,
@@ -76,7 +76,7 @@ fn run(hook: &Mutex<Option<Hook>>) {
     }
 }
 
-impl Engine for Meddling {
+impl Engine for HookEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         self.inner.write(batch)?;
         run(&self.after_write);
@@ -135,8 +135,8 @@ impl Restore for MeddlingRestore {
     }
 }
 
-pub(crate) fn meddling() -> (Arc<Meddling>, Store) {
-    let meddling = Arc::new(Meddling {
+pub(crate) fn meddling() -> (Arc<HookEngine>, Store) {
+    let meddling = Arc::new(HookEngine {
         inner: engine(),
         before_get: Mutex::default(),
         before_view: Mutex::default(),

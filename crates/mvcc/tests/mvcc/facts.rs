@@ -8,16 +8,16 @@ use quorate_kv_api::{
 };
 use quorate_mvcc::RequestError;
 
-use crate::harness::Single;
+use crate::harness::TestStore;
 
-fn put(single: &mut Single, key: &'static str, value: &'static str) -> i64 {
+fn put(single: &mut TestStore, key: &'static str, value: &'static str) -> i64 {
     match single.apply(PutRequest::new(key, value)) {
         Ok(CommandResponse::Put(response)) => response.header.revision,
         other => panic!("a put is answered as one: {other:?}"),
     }
 }
 
-fn delete(single: &mut Single, key: &'static str, range_end: &'static str) -> (i64, i64) {
+fn delete(single: &mut TestStore, key: &'static str, range_end: &'static str) -> (i64, i64) {
     let request =
         DeleteRangeRequest { key: key.into(), range_end: range_end.into(), prev_kv: false };
     match single.apply(request) {
@@ -26,14 +26,14 @@ fn delete(single: &mut Single, key: &'static str, range_end: &'static str) -> (i
     }
 }
 
-fn txn(single: &mut Single, request: TxnRequest) -> Result<TxnResponse, KvError> {
+fn txn(single: &mut TestStore, request: TxnRequest) -> Result<TxnResponse, KvError> {
     match single.apply(request)? {
         CommandResponse::Txn(response) => Ok(response),
         other => panic!("a transaction is answered as one: {other:?}"),
     }
 }
 
-fn range(single: &Single, request: &RangeRequest) -> RangeResponse {
+fn range(single: &TestStore, request: &RangeRequest) -> RangeResponse {
     single.store.reader().range(request).expect("the range is accepted")
 }
 
@@ -52,7 +52,7 @@ fn success(ops: Vec<RequestOp>) -> TxnRequest {
 
 #[test]
 fn revisions() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let hash = single.store.reader().hash(0).unwrap();
     assert_eq!((hash.revision, hash.compact_revision), (1, -1));
     assert_eq!(hash.hash, crc32c::crc32c(b"key"));
@@ -69,7 +69,7 @@ fn revisions() {
 
 #[test]
 fn generations() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     put(&mut single, "a", "1");
     put(&mut single, "a", "2");
     let kv = range(&single, &RangeRequest::key("a")).kvs.remove(0);
@@ -89,7 +89,7 @@ fn generations() {
 
 #[test]
 fn range_options() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     // Values are in the reverse order of keys.
     for (key, value) in [("a", "3"), ("b", "2"), ("c", "1")] {
         put(&mut single, key, value);
@@ -129,7 +129,7 @@ fn range_options() {
 
 #[test]
 fn puts() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let keep_value = PutRequest { ignore_value: true, ..PutRequest::new("a", "") };
     let keep_lease = PutRequest { ignore_lease: true, ..PutRequest::new("a", "2") };
     assert_eq!(single.apply(keep_value.clone()), Err(KvError::KeyNotFound));
@@ -168,7 +168,7 @@ fn compares_with_a_missing_key() {
         (NotEqual, value(""), false),
         (NotEqual, value("x"), false),
     ];
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     put(&mut single, "present", "");
     for (result, union, expected) in table {
         for range_end in ["", "n"] {
@@ -185,7 +185,7 @@ fn compares_with_a_missing_key() {
 
 #[test]
 fn compares_over_a_range() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     put(&mut single, "a", "1");
     put(&mut single, "b", "1");
     put(&mut single, "b", "2");
@@ -207,7 +207,7 @@ fn compares_over_a_range() {
 
 #[test]
 fn a_transaction_has_one_revision() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     put(&mut single, "a", "1");
     let nested = success(vec![
         PutRequest::new("n", "1").into(),
@@ -244,7 +244,7 @@ fn a_transaction_has_one_revision() {
 
 #[test]
 fn nested_compares_see_the_state_before() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let absent = Compare::key("k", CompareResult::Equal, TargetUnion::Version(0));
     let nested = TxnRequest {
         compare: vec![absent],
@@ -257,7 +257,7 @@ fn nested_compares_see_the_state_before() {
 
 #[test]
 fn one_invalid_operation_refuses_the_transaction() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     put(&mut single, "a", "1");
     let keep = PutRequest { ignore_value: true, ..PutRequest::new("x", "") };
     let keep_a = PutRequest { ignore_value: true, ..PutRequest::new("a", "") };
@@ -284,7 +284,7 @@ fn one_invalid_operation_refuses_the_transaction() {
 
 #[test]
 fn a_key_may_change_twice_in_one_transaction() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     put(&mut single, "k", "1");
     let put_k = success(vec![PutRequest::new("k", "2").into()]);
     let delete_k = success(vec![DeleteRangeRequest::key("k").into()]);
@@ -308,7 +308,7 @@ fn a_key_may_change_twice_in_one_transaction() {
 #[test]
 fn hashes_equal_those_of_etcd() {
     const NAMES: [&str; 7] = ["alice", "bob", "celine", "dominik", "eve", "frederica", "gorge"];
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     for number in 0..=71usize {
         let key = if number == 30 { "zenek" } else { NAMES[number % 7] };
         single.apply(PutRequest::new(key, number.to_string())).unwrap();
@@ -325,7 +325,7 @@ fn hashes_equal_those_of_etcd() {
 /// With this many versions of one key, the search for a revision seeks instead of stepping.
 #[test]
 fn hash_of_a_negative_revision_includes_nothing() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     for number in 0..100 {
         single.apply(PutRequest::new("k", number.to_string())).unwrap();
     }

@@ -9,14 +9,14 @@ use quorate_kv_api::{
 use quorate_mvcc::{RequestError, Store, StoreError};
 use quorate_storage::{Engine, Table, WriteBatch};
 
-use crate::harness::{Single, engine, entry, numbered, open};
+use crate::harness::{TestStore, engine, entry, numbered, open};
 
 const META: Table = Table("meta");
 const LIVE: Table = Table("live");
 
 #[test]
 fn a_failed_write_stops_the_store() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     single.apply(PutRequest::new("k", "1")).unwrap();
     single.engine.fail_next_write(ErrorKind::StorageFull);
     let put = |sequence| {
@@ -38,7 +38,7 @@ fn a_failed_write_stops_the_store() {
 
 #[test]
 fn a_failed_read_is_reported() {
-    let single = Single::new();
+    let single = TestStore::new();
     single.engine.corrupt_next_read();
     let error = single.store.reader().range(&RangeRequest::key("k")).unwrap_err();
     assert!(matches!(error, RequestError::Failed(StoreError::Storage(_))), "{error}");
@@ -102,7 +102,7 @@ fn inconsistent_lease_keys_are_reported() {
 
 #[test]
 fn read_only_transactions_refuse_writes() {
-    let single = Single::new();
+    let single = TestStore::new();
     let txn =
         TxnRequest { failure: vec![PutRequest::new("k", "v").into()], ..TxnRequest::default() };
     let error = single.store.reader().txn(&txn).unwrap_err();

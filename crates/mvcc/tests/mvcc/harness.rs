@@ -59,13 +59,13 @@ pub(crate) fn hash(store: &Store, revision: i64) -> u32 {
 }
 
 /// A store that applies one command after another.
-pub(crate) struct Single {
+pub(crate) struct TestStore {
     pub(crate) engine: MemoryEngine,
     pub(crate) store: Store,
     next: u64,
 }
 
-impl Single {
+impl TestStore {
     pub(crate) fn new() -> Self {
         let engine = engine();
         let store = open(&engine);

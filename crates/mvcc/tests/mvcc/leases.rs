@@ -17,7 +17,7 @@ use quorate_storage::{Engine, Table, WriteBatch};
 use quorate_types::{CommittedEntry, Instant, Term};
 
 use crate::generate::{config, lease_id, leased_command};
-use crate::harness::{Single, dump, engine, entry, hash, numbered, open};
+use crate::harness::{TestStore, dump, engine, entry, hash, numbered, open};
 use crate::model::{Lease, Model};
 
 /// The next step. `fits` decides whether an expiry or a checkpoint matches the lease when it is
@@ -66,15 +66,16 @@ fn resolve(step: &Step, model: &Model) -> Command {
 
 /// Entries, the expected responses of their commands, and the model after each entry, starting with
 /// the fresh one.
-struct Story {
+struct LeaseScenario {
     entries: Vec<CommittedEntry>,
-    answers: Vec<Result<CommandResponse, KvError>>,
+    responses: Vec<Result<CommandResponse, KvError>>,
     models: Vec<Model>,
 }
 
-fn story(steps: &[Step], per_entry: &[usize]) -> Story {
+fn story(steps: &[Step], per_entry: &[usize]) -> LeaseScenario {
     let mut model = Model::new();
-    let mut story = Story { entries: Vec::new(), answers: Vec::new(), models: vec![model.clone()] };
+    let mut story =
+        LeaseScenario { entries: Vec::new(), responses: Vec::new(), models: vec![model.clone()] };
     let mut rest = steps;
     for &length in per_entry.iter().cycle() {
         if rest.is_empty() {
@@ -85,8 +86,8 @@ fn story(steps: &[Step], per_entry: &[usize]) -> Story {
         let mut commands = Vec::new();
         for step in now {
             let command = resolve(step, &model);
-            story.answers.push(model.apply(&command));
-            commands.push(numbered(story.answers.len() as u64, &command));
+            story.responses.push(model.apply(&command));
+            commands.push(numbered(story.responses.len() as u64, &command));
         }
         story.entries.push(entry(model.index, commands));
         story.models.push(model.clone());
@@ -182,7 +183,8 @@ proptest! {
                 break;
             }
         }
-        for (number, (outcome, expected)) in outcomes.into_iter().zip(&story.answers).enumerate() {
+        let pairs = outcomes.into_iter().zip(&story.responses);
+        for (number, (outcome, expected)) in pairs.enumerate() {
             prop_assert_eq!(&outcome.result, expected, "step {}: {:?}", number, steps[number]);
         }
         check(&engine, &open(&engine), &story.models[applied]);
@@ -233,22 +235,22 @@ proptest! {
     }
 }
 
-fn grant(single: &mut Single, id: i64, ttl: i64) -> LeaseGrantResponse {
+fn grant(single: &mut TestStore, id: i64, ttl: i64) -> LeaseGrantResponse {
     match single.apply(LeaseGrantRequest { id, ttl }) {
         Ok(CommandResponse::LeaseGrant(response)) => response,
         other => panic!("a grant is answered as one: {other:?}"),
     }
 }
 
-fn attach(single: &mut Single, key: &str, lease: i64) -> Result<CommandResponse, KvError> {
+fn attach(single: &mut TestStore, key: &str, lease: i64) -> Result<CommandResponse, KvError> {
     single.apply(PutRequest { lease, ..PutRequest::new(key.to_owned(), "v") })
 }
 
-fn revision(single: &Single) -> i64 {
+fn revision(single: &TestStore) -> i64 {
     single.store.reader().revision()
 }
 
-fn keys(single: &Single, id: i64) -> String {
+fn keys(single: &TestStore, id: i64) -> String {
     let request = LeaseTimeToLiveRequest { id, keys: true };
     let response = single.store.reader().time_to_live(&request, Instant::ZERO);
     let keys = response.expect("memory can be read").keys;
@@ -258,7 +260,7 @@ fn keys(single: &Single, id: i64) -> String {
 
 #[test]
 fn leases_are_granted_with_given_or_chosen_ids() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let response = grant(&mut single, 7, 10);
     assert_eq!((response.id, response.ttl, response.header.revision), (7, 10, 1));
     let again = single.apply(LeaseGrantRequest { id: 7, ttl: 20 });
@@ -296,8 +298,8 @@ fn chosen_ids_are_the_same_on_all_members() {
 
 #[test]
 fn revocation_deletes_the_attached_keys() {
-    let mut single = Single::new();
-    let revoke = |single: &mut Single, id| single.apply(LeaseRevokeRequest { id });
+    let mut single = TestStore::new();
+    let revoke = |single: &mut TestStore, id| single.apply(LeaseRevokeRequest { id });
     assert_eq!(revoke(&mut single, 7), Err(KvError::LeaseNotFound { lease: 7 }));
     grant(&mut single, 7, 10);
     revoke(&mut single, 7).unwrap();
@@ -320,7 +322,7 @@ fn revocation_deletes_the_attached_keys() {
 
 #[test]
 fn a_key_has_one_lease() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     grant(&mut single, 7, 10);
     grant(&mut single, 8, 10);
     attach(&mut single, "a", 7).unwrap();
@@ -340,8 +342,8 @@ fn a_key_has_one_lease() {
 
 #[test]
 fn renewals_and_expiries_in_either_order() {
-    let mut single = Single::new();
-    let renew = |single: &mut Single, id| match single.apply(LeaseKeepAliveRequest { id }) {
+    let mut single = TestStore::new();
+    let renew = |single: &mut TestStore, id| match single.apply(LeaseKeepAliveRequest { id }) {
         Ok(CommandResponse::LeaseKeepAlive(response)) => response.ttl,
         other => panic!("a renewal is answered as one: {other:?}"),
     };
@@ -365,7 +367,7 @@ fn renewals_and_expiries_in_either_order() {
 
 #[test]
 fn a_refused_transaction_attaches_nothing() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     grant(&mut single, 7, 10);
     let put = |key: &'static str, lease| PutRequest { lease, ..PutRequest::new(key, "v") }.into();
     let success = vec![put("a", 7), put("b", 8)];
@@ -419,12 +421,12 @@ fn many_keys_and_many_leases() {
 fn remaining_times_follow_applied_commands() {
     let second = |count: u64| Instant::from_nanos(count * 1_000_000_000);
     let term = Term::new(1);
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     let lessor = single.store.lessor();
     lessor.due_commands(second(0), term, true);
     grant(&mut single, 7, 10);
     grant(&mut single, 8, 5);
-    let ask = |single: &Single, id, now: Instant| {
+    let ask = |single: &TestStore, id, now: Instant| {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let response = single.store.reader().time_to_live(&request, now).unwrap();
         (response.ttl, response.granted_ttl)
@@ -434,7 +436,7 @@ fn remaining_times_follow_applied_commands() {
     assert_eq!(ask(&single, 7, Instant::from_nanos(1_000_000_001)), (9, 10), "it is cut");
     assert_eq!(ask(&single, 7, second(12)), (0, 10));
     assert_eq!(ask(&single, 9, second(12)), (-1, 0));
-    let order = |single: &Single| {
+    let order = |single: &TestStore| {
         let leases = single.store.reader().leases(second(1)).leases;
         leases.iter().map(|lease| lease.id).collect::<Vec<_>>()
     };
@@ -450,7 +452,7 @@ fn remaining_times_follow_applied_commands() {
     assert_eq!(ask(&single, 7, second(11)), (10, 10));
 
     // A member that installs this state gives every lease its full time plus one second.
-    let mut other = Single::new();
+    let mut other = TestStore::new();
     grant(&mut other, 3, 1);
     other.store.lessor().due_commands(second(100), term, true);
     copy_to(single.store.snapshot().unwrap(), &mut other.store);
@@ -467,7 +469,7 @@ fn remaining_times_follow_applied_commands() {
 #[test]
 fn earlier_formats_are_upgraded() {
     let as_format_1 = || {
-        let mut single = Single::new();
+        let mut single = TestStore::new();
         single.apply(PutRequest::new("a", "v")).unwrap();
         let mut batch = WriteBatch::new();
         batch.put(Table("meta"), "format", &[0u8, 0, 0, 1][..]);
@@ -482,7 +484,7 @@ fn earlier_formats_are_upgraded() {
     assert_eq!(store.reader().revision(), 2);
 
     // The stream of a sender with format 1 has no rows of leases.
-    let mut to = Single::new();
+    let mut to = TestStore::new();
     grant(&mut to, 7, 10);
     copy_to(as_format_1().store.snapshot().unwrap(), &mut to.store);
     assert_eq!(format(&to.engine), &[0u8, 0, 0, 3][..]);

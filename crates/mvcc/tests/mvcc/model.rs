@@ -46,7 +46,7 @@ pub(crate) struct Lease {
 
 /// The history that a store keeps after complete garbage collection.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) struct Remains {
+pub(crate) struct RetainedHistory {
     /// The main and sub revisions of the changes that are kept.
     pub(crate) history: BTreeSet<(i64, i64)>,
     /// The number of them that are versions no longer current.
@@ -150,7 +150,7 @@ impl Model {
 
     /// Returns all events in order, with their positions and the previous state of keys.
     pub(crate) fn events(&self) -> Vec<(WatchPosition, kv_api::Event)> {
-        let told = |event: &Event| {
+        let received = |event: &Event| {
             let deleted = KeyValue {
                 key: event.key.clone(),
                 mod_revision: event.main,
@@ -159,14 +159,14 @@ impl Model {
             let is_create =
                 event.kv.as_ref().is_some_and(|kv| kv.create_revision == kv.mod_revision);
             let before = self.states[event.main as usize - 1].get(&event.key).cloned();
-            let told = kv_api::Event {
+            let received = kv_api::Event {
                 r#type: i32::from(event.kv.is_none()),
                 kv: event.kv.clone().unwrap_or(deleted),
                 prev_kv: before.filter(|_| !is_create),
             };
-            (WatchPosition { revision: event.main, event: event.sub }, told)
+            (WatchPosition { revision: event.main, event: event.sub }, received)
         };
-        self.events.iter().map(told).collect()
+        self.events.iter().map(received).collect()
     }
 
     pub(crate) fn hash(&self, revision: i64) -> u32 {
@@ -203,7 +203,7 @@ impl Model {
     }
 
     /// Returns the history that is left after complete garbage collection.
-    pub(crate) fn remains(&self) -> Remains {
+    pub(crate) fn remains(&self) -> RetainedHistory {
         let in_force = self.last_changes(self.compacted);
         let is_kept = |event: &&Event| {
             let is_in_force = in_force.contains(&(event.main, event.sub));
@@ -213,7 +213,7 @@ impl Model {
         };
         let kept: Vec<&Event> = self.events.iter().filter(is_kept).collect();
         let puts_count = kept.iter().filter(|event| event.kv.is_some()).count();
-        Remains {
+        RetainedHistory {
             history: kept.iter().map(|event| (event.main, event.sub)).collect(),
             versions_count: puts_count - self.now().len(),
         }

@@ -67,7 +67,7 @@ fn play(payloads: &[Bytes], run: usize, part_size: ByteSize) -> (Vec<CommandOutc
         store.apply_entries(entries, &mut outcomes).expect(WORKS);
         check_readers(&store);
     }
-    while store.sweeper().step(7).expect(WORKS) {}
+    while store.garbage_collector().step(7).expect(WORKS) {}
     (outcomes, dump(&engine))
 }
 

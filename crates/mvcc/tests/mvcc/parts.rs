@@ -20,16 +20,16 @@ use crate::generate::{any_command, config};
 use crate::harness::{Row, dump, engine, entry, hash, id, numbered, open};
 use crate::properties::pack;
 
-/// An engine that calls `tell` after each write.
-struct Told {
+/// An engine that calls `notify` after each write.
+struct NotifyingEngine {
     engine: MemoryEngine,
-    tell: Arc<dyn Fn() + Send + Sync>,
+    notify: Arc<dyn Fn() + Send + Sync>,
 }
 
-impl Engine for Told {
+impl Engine for NotifyingEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         self.engine.write(batch)?;
-        (self.tell)();
+        (self.notify)();
         Ok(())
     }
 
@@ -93,12 +93,12 @@ fn look(reader: &Reader) -> (Vec<i64>, i64, i64) {
 fn readers_never_see_a_part_of_a_command() {
     let reader: Arc<OnceLock<Reader>> = Arc::default();
     let seen: Arc<Mutex<Vec<_>>> = Arc::default();
-    let tell = {
+    let notify = {
         let reader = reader.clone();
         let seen = seen.clone();
         Arc::new(move || seen.lock().extend(reader.get().map(look)))
     };
-    let engine = Told { engine: engine(), tell };
+    let engine = NotifyingEngine { engine: engine(), notify };
     let mut store = Store::open(Arc::new(engine)).unwrap().with_part_size(ByteSize::kib(64));
     store.apply_entries(&pack(&puts(1200), &[1200]), &mut Vec::new()).unwrap();
     assert!(reader.set(store.reader()).is_ok());
@@ -131,12 +131,12 @@ fn matching_watches_receive_the_whole_run_and_others_are_not_woken() {
     let watches = [range("k", "l"), KeySpan::Key("k0049".into()), range("a", "b")].map(watch);
     apply(&mut store, 100, all_keys());
     apply(&mut store, 101, PutRequest::new("k0049", "again"));
-    let told = watches.map(|(ticket, query, woken)| {
+    let received = watches.map(|(ticket, query, woken)| {
         let query = WatchQuery { from: ticket.position(), ..query };
         let events = store.reader().watch_now(&query).expect("memory can be read").events;
         (*woken.lock(), events.len())
     });
-    assert_eq!(told, [(1, 51), (1, 2), (0, 0)]);
+    assert_eq!(received, [(1, 51), (1, 2), (0, 0)]);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn transactions_with_too_large_responses_change_nothing() {
         }
         store = open(&engine).with_part_size(ByteSize::new(part_size));
         // No caller on this member waits for the response, so it takes no memory.
-        store = store.answering_only(MemberId::new(99));
+        store = store.responding_only(MemberId::new(99));
         let before = dump(&engine);
         let all = RangeRequest { range_end: "l".into(), ..RangeRequest::key("k") };
         let mut success = vec![
@@ -263,7 +263,7 @@ proptest! {
 #[test]
 fn responses_to_other_members_have_no_values() {
     for (member, expected) in [(1, 3), (2, 0)] {
-        let mut store = open(&engine()).answering_only(MemberId::new(member));
+        let mut store = open(&engine()).responding_only(MemberId::new(member));
         store.apply_entries(&pack(&puts(3), &[3]), &mut Vec::new()).unwrap();
         let outcome = apply(&mut store, 9, DeleteRangeRequest { prev_kv: true, ..all_keys() });
         assert_eq!(outcome.id, id(9));

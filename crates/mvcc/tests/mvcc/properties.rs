@@ -81,7 +81,7 @@ proptest! {
     ) {
         let engine = engine();
         let mut model = Model::new();
-        let mut answered = 0;
+        let mut completed = 0;
         let mut rest = &pack(&commands, &per_entry)[..];
         for length in per_run.into_iter().cycle() {
             let (run, later) = rest.split_at(length.min(rest.len()));
@@ -90,9 +90,9 @@ proptest! {
             let mut outcomes = Vec::new();
             store.apply_entries(run, &mut outcomes).expect("memory does not fail");
             for outcome in outcomes {
-                let command = &commands[answered];
-                answered += 1;
-                prop_assert_eq!(outcome.id, id(answered as u64));
+                let command = &commands[completed];
+                completed += 1;
+                prop_assert_eq!(outcome.id, id(completed as u64));
                 prop_assert_eq!(outcome.result, model.apply(command), "{:?}", command);
             }
             prop_assert_eq!(store.reader().revision(), model.revision());
@@ -109,7 +109,7 @@ proptest! {
                 break;
             }
         }
-        prop_assert_eq!(answered, commands.len());
+        prop_assert_eq!(completed, commands.len());
     }
 
     #[test]

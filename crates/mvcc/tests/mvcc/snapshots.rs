@@ -10,7 +10,7 @@ use quorate_mvcc::{ReadLimits, SnapshotReader, StagedSnapshot, Store, StoreError
 use quorate_types::ByteSize;
 
 use crate::generate::{command, config};
-use crate::harness::{Single, dump, engine, entry, hash, numbered, open};
+use crate::harness::{TestStore, dump, engine, entry, hash, numbered, open};
 
 pub(crate) fn blocks(mut snapshot: SnapshotReader) -> Vec<Bytes> {
     let mut blocks = Vec::new();
@@ -42,7 +42,7 @@ proptest! {
         later in prop::collection::vec(command(), 0..10),
         block_size in prop::sample::select(vec![0, 80, 300, 1 << 18]),
     ) {
-        let mut from = Single::new();
+        let mut from = TestStore::new();
         let snapshot_block_size = ByteSize::new(block_size);
         let limits = ReadLimits { snapshot_block_size, ..ReadLimits::default() };
         from.store = from.store.with_read_limits(limits);
@@ -58,7 +58,7 @@ proptest! {
             let _refused_or_not = from.apply(command);
         }
         prop_assert_eq!(snapshot.position(), position);
-        let mut to = Single::new();
+        let mut to = TestStore::new();
         for command in other {
             let _refused_or_not = to.apply(command);
         }
@@ -78,23 +78,23 @@ proptest! {
     fn invalid_blocks_are_refused_without_effect(
         commands in prop::collection::vec(command(), 1..20),
         at in any::<prop::sample::Index>(),
-        (place, byte) in (any::<prop::sample::Index>(), 1u8..),
+        (index, byte) in (any::<prop::sample::Index>(), 1u8..),
         is_checked in any::<bool>(),
     ) {
-        let mut from = Single::new();
+        let mut from = TestStore::new();
         for command in commands {
             let _refused_or_not = from.apply(command);
         }
         let blocks = blocks(from.store.snapshot().unwrap());
-        let mut to = Single::new();
+        let mut to = TestStore::new();
         to.apply(PutRequest::new("mine", "v")).unwrap();
         let before = dump(&to.engine);
 
         // Changes one byte. With a correct checksum, this may only be detected at the end block.
         let at = at.index(blocks.len());
         let mut other = blocks[at].to_vec();
-        let place = 4 + place.index(other.len() - 4);
-        other[place] ^= byte;
+        let index = 4 + index.index(other.len() - 4);
+        other[index] ^= byte;
         if is_checked {
             let checksum = crc32c::crc32c(&other[4..]);
             other[..4].copy_from_slice(&checksum.to_be_bytes());
@@ -119,8 +119,8 @@ proptest! {
 
 /// Creates a store with a snapshot of several blocks. The value of a key is its number plus
 /// `offset`.
-fn large(offset: u8) -> Single {
-    let mut single = Single::new();
+fn large(offset: u8) -> TestStore {
+    let mut single = TestStore::new();
     for number in 0..40u8 {
         let key = format!("key{number:03}");
         single
@@ -140,7 +140,7 @@ fn blocks_are_bounded() {
 #[test]
 fn malformed_blocks_are_refused_and_can_be_sent_again() {
     let blocks = blocks(large(0).store.snapshot().unwrap());
-    let mut to = Single::new();
+    let mut to = TestStore::new();
     let mut staged = StagedSnapshot::begin(to.store.engine()).unwrap();
     let malformed = |staged: &mut StagedSnapshot, block: &[u8]| {
         let number = staged.part().blocks;
@@ -170,7 +170,7 @@ fn malformed_blocks_are_refused_and_can_be_sent_again() {
 #[test]
 fn an_incomplete_snapshot_is_not_installed() {
     let blocks = blocks(large(0).store.snapshot().unwrap());
-    let mut to = Single::new();
+    let mut to = TestStore::new();
     to.apply(PutRequest::new("mine", "v")).unwrap();
     let mut staged = StagedSnapshot::begin(to.store.engine()).unwrap();
     for block in &blocks[..blocks.len() - 1] {
@@ -190,7 +190,7 @@ fn snapshot_repeats_the_same_blocks_while_the_store_changes() {
     let all = blocks(from.store.snapshot().unwrap());
     let mut snapshot = from.store.snapshot().unwrap();
     from.apply(PutRequest::new("key001", "changed")).unwrap();
-    let to = Single::new();
+    let to = TestStore::new();
     let mut staged = StagedSnapshot::begin(to.store.engine()).unwrap();
     for (number, block) in all.iter().enumerate() {
         // Reads a few blocks ahead, then returns to one block after the previous position.
@@ -213,21 +213,21 @@ fn blocks_of_two_snapshots_do_not_mix() {
     let second = blocks(large(1).store.snapshot().unwrap());
     assert_eq!(first[0], second[0]);
     let mixed: Vec<Bytes> = [&first[..3], &second[3..]].concat();
-    let error = stage(&Single::new().store, &mixed).err();
+    let error = stage(&TestStore::new().store, &mixed).err();
     assert!(matches!(error, Some(StoreError::MalformedSnapshot { .. })), "{error:?}");
 }
 
 #[test]
 fn installing_a_snapshot_clears_cached_versions() {
-    let put = |single: &mut Single, keys: &[&'static str]| {
+    let put = |single: &mut TestStore, keys: &[&'static str]| {
         for key in keys {
             single.apply(PutRequest::new(*key, "v")).expect("puts are accepted");
         }
     };
-    let mut from = Single::new();
+    let mut from = TestStore::new();
     put(&mut from, &["a", "b", "b", "c"]);
     from.apply(DeleteRangeRequest { key: "c".into(), ..DeleteRangeRequest::default() }).unwrap();
-    let mut to = Single::new();
+    let mut to = TestStore::new();
     // In this store, `b` has one version and `a` is absent, and both are cached.
     put(&mut to, &["b", "c", "a"]);
     to.apply(DeleteRangeRequest { key: "a".into(), ..DeleteRangeRequest::default() }).unwrap();

@@ -7,17 +7,17 @@ use quorate_kv_api::{
 };
 use quorate_mvcc::Reader;
 
-use crate::harness::Single;
+use crate::harness::TestStore;
 
 const KEYS: [&str; 5] = ["a", "a\0", "b", "bb", "c"];
 
 /// Creates a store in which each key has so many changes that steps of the smallest length end
 /// anywhere among its versions.
-fn store() -> Single {
-    let mut single = Single::new();
+fn store() -> TestStore {
+    let mut single = TestStore::new();
     for round in 0..70 {
-        for (place, key) in KEYS.into_iter().enumerate() {
-            let result = match (round + place) % 6 {
+        for (index, key) in KEYS.into_iter().enumerate() {
+            let result = match (round + index) % 6 {
                 0 => single.apply(DeleteRangeRequest::key(key)),
                 _ => single.apply(PutRequest::new(key, format!("{round}"))),
             };
@@ -63,7 +63,7 @@ fn incremental_ranges_equal_complete_ones() {
 
 #[test]
 fn an_old_range_takes_as_many_steps_as_its_rows_need() {
-    let mut single = Single::new();
+    let mut single = TestStore::new();
     for number in 0..5 * 600 {
         single.apply(PutRequest::new(format!("{:03}", number % 600), "v")).unwrap();
     }

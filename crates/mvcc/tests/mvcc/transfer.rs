@@ -105,18 +105,18 @@ proptest! {
     #![proptest_config(config(300))]
 
     #[test]
-    fn a_copy_has_the_same_past_and_future(
+    fn a_copy_has_the_same_history_and_future(
         mut commands in prop::collection::vec(prop_oneof![command(), leased_command()], 1..50),
         copied_at in 0..30_usize,
-        swept in 0..3_usize,
+        collected in 0..3_usize,
     ) {
         commands.splice(..0, (1..3).map(|id| Command::from(LeaseGrantRequest { id, ttl: 9 })));
         commands.insert(0, bootstrap(COMMANDS_VERSION));
         let entries = pack(&commands, &[2, 1]);
-        let (past, future) = entries.split_at((copied_at + 1).min(entries.len()));
+        let (history, future) = entries.split_at((copied_at + 1).min(entries.len()));
         let mut original = open(&engine());
-        original.apply_entries(past, &mut Vec::new()).unwrap();
-        (0..swept).for_each(|_| drop(original.sweeper().step(3)));
+        original.apply_entries(history, &mut Vec::new()).unwrap();
+        (0..collected).for_each(|_| drop(original.garbage_collector().step(3)));
         let copy = copy(&original);
         prop_assert_eq!(revisions(&original), revisions(&copy));
         prop_assert_eq!(events(&original).unwrap(), events(&copy).unwrap());
@@ -124,7 +124,7 @@ proptest! {
             let mut outcomes = Vec::new();
             store.apply_entries(future, &mut outcomes).unwrap();
             let before = records(&store);
-            while store.sweeper().step(5).unwrap() {}
+            while store.garbage_collector().step(5).unwrap() {}
             assert_eq!(before, records(&store), "garbage is not exported");
             (outcomes, revisions(&store), before)
         });

@@ -13,7 +13,7 @@ use quorate_storage::{Engine, Table, WriteBatch};
 use quorate_types::ByteSize;
 
 use crate::generate::{command, config, leased_command};
-use crate::harness::{Single, bootstrap, dump, engine, hash, open};
+use crate::harness::{TestStore, bootstrap, dump, engine, hash, open};
 use crate::properties::pack;
 
 const LIVE: Table = Table("live");
@@ -40,8 +40,8 @@ pub(crate) fn store_once(engine: &MemoryEngine) {
 }
 
 /// Returns a store with the keys `k` and `other`, whose values may be stored once.
-fn two_keys(is_stored_once: bool) -> Single {
-    let mut single = Single::new();
+fn two_keys(is_stored_once: bool) -> TestStore {
+    let mut single = TestStore::new();
     single.apply(bootstrap(COMMANDS_VERSION)).expect("recorded");
     single.apply(PutRequest::new("k", "the first value")).expect("put");
     single.apply(PutRequest::new("other", "the other value")).expect("put");
@@ -53,7 +53,7 @@ fn two_keys(is_stored_once: bool) -> Single {
 }
 
 /// Returns the names of the tables that contain `value`, once for each row.
-fn copies(single: &Single, value: &str) -> Vec<&'static str> {
+fn copies(single: &TestStore, value: &str) -> Vec<&'static str> {
     let rows = dump(&single.engine).into_iter();
     rows.filter(|(_, _, record)| record.ends_with(value.as_bytes())).map(|row| row.0).collect()
 }
@@ -167,7 +167,7 @@ proptest! {
             let mut outcomes = Vec::new();
             for (number, run) in pack(&all, &[2, 1]).chunks(per_run).enumerate() {
                 store.apply_entries(run, &mut outcomes).expect("memory does not fail");
-                store.sweeper().step(3).expect("memory does not fail");
+                store.garbage_collector().step(3).expect("memory does not fail");
                 if number < old_runs {
                     store_once(&engine);
                     store = open(&engine).with_part_size(ByteSize::new(part_size));

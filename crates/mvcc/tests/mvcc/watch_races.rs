@@ -7,19 +7,19 @@ use quorate_kv_api::{KeySpan, PutRequest};
 use quorate_mvcc::{Store, WatchPosition, WatchQuery, Watching};
 use quorate_types::ByteSize;
 
-use crate::concurrency::{Meddling, apply, meddling};
-use crate::harness::Single;
+use crate::concurrency::{HookEngine, apply, meddling};
+use crate::harness::TestStore;
 use crate::snapshots::{blocks, stage};
 
-type Shared = Arc<Mutex<Store>>;
+type SharedStore = Arc<Mutex<Store>>;
 
 /// Creates a store with watches that always read the tables.
-fn forgetful() -> (Arc<Meddling>, Shared) {
+fn forgetful() -> (Arc<HookEngine>, SharedStore) {
     let (engine, store) = meddling();
     (engine, Arc::new(Mutex::new(store.with_recent_events_size(ByteSize::new(0)))))
 }
 
-fn put(store: &Shared, index: u64, key: &'static str) {
+fn put(store: &SharedStore, index: u64, key: &'static str) {
     let mut store = store.lock().expect("the lock is not poisoned");
     apply(&mut store, index, PutRequest::new(key, index.to_string()));
 }
@@ -29,7 +29,7 @@ fn query(revision: i64) -> WatchQuery {
 }
 
 /// Returns the delivered values; the result must be a batch.
-fn told(watching: Watching) -> Vec<Bytes> {
+fn received(watching: Watching) -> Vec<Bytes> {
     let Watching::Batch(batch) = watching else { panic!("there is something to tell") };
     batch.events.into_iter().map(|event| event.kv.value).collect()
 }
@@ -44,7 +44,7 @@ fn events_between_reading_and_waiting_are_delivered() {
     let during = store.clone();
     *engine.before_view.lock().unwrap() = Some(Box::new(move || put(&during, 2, "k")));
     let watching = reader.watch(&query(1), Box::new(|| panic!("it does not wait")));
-    assert_eq!(told(watching.unwrap()), ["2"]);
+    assert_eq!(received(watching.unwrap()), ["2"]);
 }
 
 #[test]
@@ -57,12 +57,12 @@ fn events_after_a_read_are_delivered_by_the_next_batch() {
     let batch = reader.watch_now(&query(1)).unwrap();
     assert_eq!((batch.events.len(), batch.revision, batch.next), (1, 2, WatchPosition::at(3)));
     let watching = reader.watch(&query(3), Box::new(|| panic!("it does not wait")));
-    assert_eq!(told(watching.unwrap()), ["2"]);
+    assert_eq!(received(watching.unwrap()), ["2"]);
 }
 
 #[test]
 fn reads_during_the_installation_of_a_snapshot() {
-    let mut ahead = Single::new();
+    let mut ahead = TestStore::new();
     let (engine, store) = forgetful();
     let mut store = Arc::into_inner(store).unwrap().into_inner().unwrap();
     for index in 1..=6 {
@@ -96,5 +96,5 @@ fn reads_during_the_installation_of_a_snapshot() {
     assert_eq!(ticket.position(), WatchPosition::at(4));
     let watching =
         reader.watch(&WatchQuery { from: ticket.position(), ..query(0) }, Box::new(|| {}));
-    assert_eq!(told(watching.unwrap()), ["3", "4", "5", "6"]);
+    assert_eq!(received(watching.unwrap()), ["3", "4", "5", "6"]);
 }

@@ -45,19 +45,19 @@ impl Bell {
 /// Collects the events of a watch until the store is closed.
 fn follow(reader: &Reader, mut query: WatchQuery) -> Vec<Event> {
     let bell = Arc::new(Bell::default());
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     loop {
         match reader.watch(&query, bell.ringer()) {
             Ok(Watching::Batch(batch)) => {
                 assert!(batch.events.iter().all(|event| event.revision() <= batch.revision));
-                told.extend(batch.events);
+                received.extend(batch.events);
                 query.from = batch.next;
             }
             Ok(Watching::Waiting(ticket)) => {
                 bell.wait();
                 query.from = ticket.position();
             }
-            Err(RequestError::Failed(StoreError::Closed)) => return told,
+            Err(RequestError::Failed(StoreError::Closed)) => return received,
             Err(error) => panic!("{error}"),
         }
     }
@@ -89,11 +89,11 @@ fn wanted(query: &WatchQuery, events: &[(WatchPosition, Event)]) -> Vec<Event> {
         let key = &event.kv.key;
         *at >= query.from && query.span.contains(key) && (event.is_delete() || query.puts)
     };
-    let told = |(_, event): &(WatchPosition, Event)| {
+    let received = |(_, event): &(WatchPosition, Event)| {
         let prev_kv = event.prev_kv.clone().filter(|_| query.prev_kv);
         Event { prev_kv, ..event.clone() }
     };
-    events.iter().filter(is_wanted).map(told).collect()
+    events.iter().filter(is_wanted).map(received).collect()
 }
 
 /// Waits for increasing revisions.
@@ -134,9 +134,9 @@ fn check(ring: u64, write: impl FnOnce(Store, &[CommittedEntry])) {
         scope.spawn(move || count_up(&reader, last));
         write(store, &pack(&commands, &[1]));
         for (query, follower) in followers {
-            let told = follower.join().expect("it does not panic");
+            let received = follower.join().expect("it does not panic");
             let wanted = wanted(&query, &events);
-            assert!(told == wanted, "{} of {} for {query:?}", told.len(), wanted.len());
+            assert!(received == wanted, "{} of {} for {query:?}", received.len(), wanted.len());
         }
     });
 }

@@ -117,7 +117,7 @@ struct Watcher {
     /// The expected events according to the model.
     wanted: Vec<(WatchPosition, Event)>,
     /// The number of received events.
-    told: usize,
+    received: usize,
     next: WatchPosition,
     ticket: Option<Subscription>,
     woken: Arc<AtomicUsize>,
@@ -135,7 +135,7 @@ impl Watcher {
         let wanted: Vec<_> = events.iter().filter(wants).cloned().collect();
         let next = query.from;
         let woken = Arc::default();
-        Self { query, wanted, told: 0, next, ticket: None, woken, is_refused: false }
+        Self { query, wanted, received: 0, next, ticket: None, woken, is_refused: false }
     }
 
     fn query(&self) -> WatchQuery {
@@ -144,16 +144,16 @@ impl Watcher {
 
     /// Checks that all expected events up to `revision` were received.
     fn check_complete(&self, revision: i64) {
-        let missing = self.wanted.get(self.told).filter(|(at, _)| at.revision <= revision);
-        assert_eq!(missing, None, "complete up to {revision}, after {} events", self.told);
+        let missing = self.wanted.get(self.received).filter(|(at, _)| at.revision <= revision);
+        assert_eq!(missing, None, "complete up to {revision}, after {} events", self.received);
     }
 
     fn check_next(&self, next: WatchPosition) {
         assert!(next >= self.next, "{next:?} comes after {:?}", self.next);
-        if let Some((at, _)) = self.told.checked_sub(1).and_then(|last| self.wanted.get(last)) {
+        if let Some((at, _)) = self.received.checked_sub(1).and_then(|last| self.wanted.get(last)) {
             assert!(next > *at, "{next:?} is told already");
         }
-        if let Some((at, _)) = self.wanted.get(self.told) {
+        if let Some((at, _)) = self.wanted.get(self.received) {
             assert!(next <= *at, "{next:?} leaves {at:?} out");
         }
     }
@@ -161,20 +161,20 @@ impl Watcher {
     fn take(&mut self, batch: &WatchBatch, compact_revision: i64) {
         let mut size = 0;
         for event in &batch.events {
-            let (at, expected) = self.wanted.get(self.told).expect("no more events are wanted");
+            let (at, expected) = self.wanted.get(self.received).expect("no more events are wanted");
             let mut expected = expected.clone();
             if !self.query.prev_kv || at.revision <= compact_revision {
                 expected.prev_kv = None;
             }
             assert_eq!(*event, expected, "at {at:?}");
-            self.told += 1;
+            self.received += 1;
             size += event.encoded_len();
         }
         if let Some(limit) = self.query.fragment_bytes {
             assert!(batch.events.len() == 1 || size as u64 <= limit, "{size} of {limit}");
         }
-        let (last, _) = &self.wanted[self.told - 1];
-        let rest = self.wanted.get(self.told).filter(|(at, _)| at.revision == last.revision);
+        let (last, _) = &self.wanted[self.received - 1];
+        let rest = self.wanted.get(self.received).filter(|(at, _)| at.revision == last.revision);
         assert_eq!(batch.fragment, rest.is_some(), "{last:?} and {rest:?}");
         assert!(!batch.fragment || self.query.fragment_bytes.is_some());
         assert!(last.revision <= batch.revision);

@@ -397,7 +397,7 @@ impl Auth {
         self.client.write(change)
     }
 
-    /// Answers any query, for gateways.
+    /// Serves any query, for gateways.
     ///
     /// # Errors
     ///

@@ -177,8 +177,16 @@ pub struct Unique {
     pub number: u64,
 }
 
+impl Unique {
+    /// Returns the boot id of the member's incarnation.
+    #[must_use]
+    pub fn boot_id(&self) -> u64 {
+        self.life
+    }
+}
+
 impl std::fmt::Display for Unique {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:016x}-{:x}-{:x}", self.member, self.life, self.number)
+        write!(f, "{:016x}-{:x}-{:x}", self.member, self.boot_id(), self.number)
     }
 }

@@ -16,7 +16,7 @@ use crate::error::Error;
 /// Runs `work`: the first step on the calling thread and the rest in the background, until it is
 /// done or the member stops.
 pub(crate) fn in_background(client: &Client, work: impl Future<Output = ()> + Send + 'static) {
-    let mut work = Work(Box::pin(work));
+    let mut work = FutureTask(Box::pin(work));
     if work.step(client.now()).is_some() {
         client.runtime().spawn(TaskKind::Own, Box::new(work)).detach();
     }
@@ -55,9 +55,9 @@ pub(crate) async fn persist_removal<T: Unpin>(
     }
 }
 
-struct Work(Pin<Box<dyn Future<Output = ()> + Send>>);
+struct FutureTask(Pin<Box<dyn Future<Output = ()> + Send>>);
 
-impl Task for Work {
+impl Task for FutureTask {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         let polled = self.0.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         polled.is_pending().then(|| now + POLL_INTERVAL)

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::follow::{Follow, Parse, Shared};
+use self::follow::{CacheState, CacheTask, ParseEntry};
 pub use self::view::CachedView;
 use crate::client::Client;
 use crate::client::backend::{TaskHandle, TaskKind};
@@ -61,9 +61,9 @@ impl Client {
     ) -> LazyRequest<Cached<T>> {
         let client = self.clone();
         let prefix = prefix.into();
-        let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
+        let parse: ParseEntry<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
         LazyRequest::new(self.runtime(), async move {
-            let mut follow = Follow::new(client.clone(), prefix, parse);
+            let mut follow = CacheTask::new(client.clone(), prefix, parse);
             poll_fn(|context| follow.poll_loaded(context)).await?;
             let shared = follow.shared();
             let task = Arc::new(client.runtime().spawn(TaskKind::Foreign, Box::new(follow)));
@@ -89,7 +89,7 @@ impl Client {
 /// ```
 pub struct Cached<T = Bytes> {
     client: Client,
-    shared: Arc<Shared<T>>,
+    shared: Arc<CacheState<T>>,
     /// Held only to be dropped with the last clone.
     _task: Arc<TaskHandle>,
 }

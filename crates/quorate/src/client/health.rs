@@ -39,13 +39,13 @@ impl Client {
             let members = members.await?.members;
             let status = client.status().await?;
             let own = status.member_id;
-            let survey = status.consensus.map_err(Error::Stopped)?.survey;
+            let report = status.consensus.map_err(Error::Stopped)?.survey;
             let now = client.now();
             let verdict = |member: MemberRecord| {
                 let raised = alarms.iter().filter(|alarm| alarm.member_id == member.id);
                 let alarms = raised.filter_map(|it| AlarmType::try_from(it.alarm).ok()).collect();
                 let id = MemberId::from_u64(member.id);
-                let health = survey.as_ref().map(|survey| Liveness::of(survey, now));
+                let health = report.as_ref().map(|report| Liveness::of(report, now));
                 let known = health.as_ref().zip(id);
                 let silent = match id == Some(own) {
                     true => Some(Duration::ZERO),

@@ -141,14 +141,14 @@ impl Client {
     ) -> LeaseKeeper {
         let ttl = Duration::from_secs(ttl_seconds.max(1).unsigned_abs());
         let now = self.now();
-        let shared = Arc::new(Liveness {
+        let shared = Arc::new(LeaseState {
             runtime: self.runtime(),
             lost: AtomicBool::new(false),
             alive_until: AtomicU64::new((since + ttl).as_nanos()),
             waiting: Mutex::default(),
             numbers: AtomicU64::new(0),
         });
-        let keeping = Keeping {
+        let keeping = KeeperTask {
             client: self.clone(),
             lease,
             ttl,
@@ -217,12 +217,12 @@ impl Client {
 /// ```
 pub struct LeaseKeeper {
     lease: i64,
-    shared: Arc<Liveness>,
+    shared: Arc<LeaseState>,
     /// Renews the lease until it is dropped.
     _task: TaskHandle,
 }
 
-struct Liveness {
+struct LeaseState {
     runtime: Arc<dyn Runtime>,
     lost: AtomicBool,
     /// The earliest time at which the lease may expire, in nanoseconds. The time to live counts
@@ -233,7 +233,7 @@ struct Liveness {
     numbers: AtomicU64,
 }
 
-impl Liveness {
+impl LeaseState {
     fn lose(&self) {
         self.lost.store(true, Ordering::SeqCst);
         let waiting = std::mem::take(&mut *self.waiting.lock());
@@ -310,23 +310,23 @@ impl LeaseKeeper {
     pub fn lost(&self) -> Pending<()> {
         let shared = self.shared.clone();
         let number = shared.numbers.fetch_add(1, Ordering::Relaxed);
-        Pending::waiting(Box::new(Loss { shared, number }))
+        Pending::waiting(Box::new(LossWait { shared, number }))
     }
 }
 
 /// A wait for the loss of a lease. Dropping it removes its waker.
-struct Loss {
-    shared: Arc<Liveness>,
+struct LossWait {
+    shared: Arc<LeaseState>,
     number: u64,
 }
 
-impl Loss {
+impl LossWait {
     fn wait_until(&mut self, until: Option<Instant>) -> bool {
         self.shared.runtime.clone().wait(until, &mut |context| self.poll(context).map(|_| ()))
     }
 }
 
-impl Wait<()> for Loss {
+impl Wait<()> for LossWait {
     fn wait(mut self: Box<Self>) -> Result<(), Error> {
         assert!(self.wait_until(None), "there is no time limit");
         Ok(())
@@ -346,7 +346,7 @@ impl Wait<()> for Loss {
     }
 }
 
-impl Drop for Loss {
+impl Drop for LossWait {
     fn drop(&mut self) {
         // Dropped after the lock was released: the waker may own another wait of this kind.
         let waker = self.shared.waiting.lock().remove(&self.number);
@@ -364,7 +364,7 @@ impl std::fmt::Debug for LeaseKeeper {
 }
 
 /// The background task of a [`LeaseKeeper`].
-struct Keeping {
+struct KeeperTask {
     client: Client,
     lease: i64,
     ttl: Duration,
@@ -372,19 +372,19 @@ struct Keeping {
     pending: VecDeque<(Instant, Pending<LeaseKeepAliveResponse>)>,
     /// The time of the next renewal, whether earlier ones were acknowledged or not.
     next: Instant,
-    shared: Arc<Liveness>,
+    shared: Arc<LeaseState>,
 }
 
-impl Keeping {
+impl KeeperTask {
     /// Accepts the response to the renewal sent at `asked`. Returns whether the lease is lost.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M156, M103))]
     fn take(
         &mut self,
         asked: Instant,
         now: Instant,
-        answer: Result<LeaseKeepAliveResponse, Error>,
+        response: Result<LeaseKeepAliveResponse, Error>,
     ) -> bool {
-        match answer {
+        match response {
             Ok(renewed) if renewed.ttl <= 0 => return true,
             Ok(renewed) => {
                 self.ttl = Duration::from_secs(renewed.ttl.unsigned_abs());
@@ -400,13 +400,13 @@ impl Keeping {
     }
 
     /// Accepts all responses that have arrived. Returns whether the lease is lost.
-    fn take_answers(&mut self, now: Instant) -> bool {
+    fn take_responses(&mut self, now: Instant) -> bool {
         for _ in 0..self.pending.len() {
             let Some((asked, mut pending)) = self.pending.pop_front() else { break };
             match pending.poll_result(&mut Context::from_waker(Waker::noop())) {
                 Poll::Pending => self.pending.push_back((asked, pending)),
-                Poll::Ready(answer) => {
-                    if self.take(asked, now, answer) {
+                Poll::Ready(response) => {
+                    if self.take(asked, now, response) {
                         return true;
                     }
                 }
@@ -416,7 +416,7 @@ impl Keeping {
     }
 }
 
-impl Task for Keeping {
+impl Task for KeeperTask {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         if self.shared.lost.load(Ordering::SeqCst) {
             return None;
@@ -428,7 +428,7 @@ impl Task for Keeping {
             self.pending.push_back((now, renewal));
             self.next = now + self.ttl / 3;
         }
-        if self.take_answers(now) || now >= self.shared.alive_until() {
+        if self.take_responses(now) || now >= self.shared.alive_until() {
             self.shared.lose();
             return None;
         }
@@ -437,7 +437,7 @@ impl Task for Keeping {
     }
 }
 
-impl Drop for Keeping {
+impl Drop for KeeperTask {
     fn drop(&mut self) {
         // This also runs when the keeper is dropped or the member stops: the renewals have ended.
         self.shared.lose();

@@ -10,7 +10,7 @@ use crate::status::HealthReport;
 
 /// The health of the members, from the latest report of the leader.
 pub(crate) struct Liveness<'a> {
-    survey: &'a HealthReport,
+    health_report: &'a HealthReport,
     /// The age of the report.
     age: Duration,
     /// Members that were silent for less time count as alive.
@@ -18,8 +18,12 @@ pub(crate) struct Liveness<'a> {
 }
 
 impl<'a> Liveness<'a> {
-    pub(crate) fn of(survey: &'a HealthReport, now: Instant) -> Self {
-        Self { survey, age: now.saturating_since(survey.taken), alive_within: ALIVE_WITHIN }
+    pub(crate) fn of(report: &'a HealthReport, now: Instant) -> Self {
+        Self {
+            health_report: report,
+            age: now.saturating_since(report.taken),
+            alive_within: ALIVE_WITHIN,
+        }
     }
 
     /// Returns the same health, in which only members that responded within `time` count as alive.
@@ -37,7 +41,7 @@ impl<'a> Liveness<'a> {
 
     /// Returns the time since the leader last heard from a member; `None` if it never has.
     pub(crate) fn silent(&self, member: MemberId) -> Option<Duration> {
-        Some(self.survey.get(member)?.silent + self.age)
+        Some(self.health_report.get(member)?.silent + self.age)
     }
 
     pub(crate) fn is_alive(&self, member: MemberId) -> bool {
@@ -46,8 +50,8 @@ impl<'a> Liveness<'a> {
 
     /// Returns how many log entries a member lacks; `None` if the leader has never heard from it.
     pub(crate) fn behind(&self, member: MemberId) -> Option<u64> {
-        let matched = self.survey.get(member)?.matched.get();
-        Some(self.survey.last.get().saturating_sub(matched))
+        let matched = self.health_report.get(member)?.matched.get();
+        Some(self.health_report.last.get().saturating_sub(matched))
     }
 
     /// Rejects a change after which no quorum of the voters is alive, and the promotion of a
@@ -88,7 +92,7 @@ impl<'a> Liveness<'a> {
     fn check_caught_up(&self, learner: &Member) -> Result<(), Error> {
         let Some(member) = MemberId::from_u64(learner.id) else { return Ok(()) };
         // A member that lacks all of a short log may also lack a large state.
-        let most = BEHIND_MAX.min(self.survey.last.get().saturating_sub(1));
+        let most = BEHIND_MAX.min(self.health_report.last.get().saturating_sub(1));
         // While its data folder is unknown, another folder could take its vote.
         let is_known = learner.data_id != 0;
         match self.behind(member).filter(|_| self.is_alive(member)) {
@@ -141,9 +145,9 @@ mod tests {
         };
         let taken = Instant::ZERO + SECOND;
         let members = (1..=4).map(reported).collect();
-        let survey = HealthReport { taken, last: LogIndex::new(last), known_change: None, members };
+        let report = HealthReport { taken, last: LogIndex::new(last), known_change: None, members };
         let all: Vec<Member> = (1..=4).map(|id| member(id, id == 4)).collect();
-        Liveness::of(&survey, taken).check(&all, changes).map_err(|error| error.to_string())
+        Liveness::of(&report, taken).check(&all, changes).map_err(|error| error.to_string())
     }
 
     /// Members that the leader heard from just before it crashed must not count as failed.
@@ -158,10 +162,10 @@ mod tests {
         let members = vec![reported(1), reported(2)];
         let taken = Instant::ZERO;
         let last = LogIndex::new(9);
-        let survey = HealthReport { taken, last, known_change: None, members };
+        let report = HealthReport { taken, last, known_change: None, members };
         let all = [member(1, false), member(2, false), member(3, false)];
         for tenths in 0..40 {
-            let health = Liveness::of(&survey, Instant::ZERO + SECOND / 10 * tenths);
+            let health = Liveness::of(&report, Instant::ZERO + SECOND / 10 * tenths);
             let refused = health.check(&all, &[MemberChangeKind::Remove(3)]).is_err();
             assert!(!(health.is_fresh() && refused), "after {tenths} tenths of a second");
         }
@@ -192,10 +196,10 @@ mod tests {
             vec![reported(1, Duration::ZERO), reported(2, SECOND / 100), reported(3, SECOND / 2)];
         let taken = Instant::ZERO + SECOND;
         let last = LogIndex::new(9);
-        let survey = HealthReport { taken, last, known_change: None, members };
+        let report = HealthReport { taken, last, known_change: None, members };
         let all = [member(1, false), member(2, false), member(3, false)];
         let check = |removed| {
-            let health = Liveness::of(&survey, taken).heard_within(SECOND / 10);
+            let health = Liveness::of(&report, taken).heard_within(SECOND / 10);
             health.check(&all, &[MemberChangeKind::Remove(removed)])
         };
         assert!(check(3).is_ok(), "the one that died may go");
@@ -216,10 +220,10 @@ mod tests {
         let taken = Instant::ZERO + SECOND;
         let last = LogIndex::new(9);
         let members = vec![reported(1), reported(2)];
-        let survey = HealthReport { taken, last, known_change: None, members };
+        let report = HealthReport { taken, last, known_change: None, members };
         let promote = [MemberChangeKind::Promote(2)];
         let check =
-            |learner| Liveness::of(&survey, taken).check(&[member(1, false), learner], &promote);
+            |learner| Liveness::of(&report, taken).check(&[member(1, false), learner], &promote);
         assert!(check(member(2, true)).is_ok());
         let refused = check(Member { data_id: 0, ..member(2, true) });
         assert!(matches!(refused, Err(Error::NotCaughtUp { behind: Some(0), .. })));

@@ -296,7 +296,7 @@ impl Client {
         loop {
             let consensus = self.status().await?.consensus.map_err(Error::Stopped)?;
             let now = self.now();
-            let health = consensus.survey.as_deref().map(|survey| Liveness::of(survey, now));
+            let health = consensus.survey.as_deref().map(|report| Liveness::of(report, now));
             if let Some(health) = health.filter(Liveness::is_fresh) {
                 match health.check(members, changes) {
                     // A learner that has nearly caught up is ready in a moment.
@@ -338,8 +338,8 @@ impl Client {
                 && membership.learners().map(MemberId::get).eq(learners.iter().copied())
         };
         // Leaders of earlier versions do not report this.
-        let is_known = |survey: &HealthReport| {
-            survey.known_change.is_none_or(|known| known.get() >= changed.changed)
+        let is_known = |report: &HealthReport| {
+            report.known_change.is_none_or(|known| known.get() >= changed.changed)
         };
         let mut status = self.status();
         loop {

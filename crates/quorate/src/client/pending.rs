@@ -39,7 +39,7 @@ use crate::error::Error;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use = "a request may fail: await it or wait for it"]
-pub struct Pending<T>(Option<Phase<T>>);
+pub struct Pending<T>(Option<PendingState<T>>);
 
 impl<T> std::fmt::Debug for Pending<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -47,7 +47,7 @@ impl<T> std::fmt::Debug for Pending<T> {
     }
 }
 
-enum Phase<T> {
+enum PendingState<T> {
     Ready(Result<T, Error>),
     Waiting(Box<dyn Wait<T>>),
 }
@@ -61,13 +61,13 @@ impl<T> Pending<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn ready(result: Result<T, Error>) -> Self {
-        Self(Some(Phase::Ready(result)))
+        Self(Some(PendingState::Ready(result)))
     }
 
     /// Creates a handle of a request in flight, which `wait` completes.
     #[doc(hidden)]
     pub fn waiting(wait: Box<dyn Wait<T>>) -> Self {
-        Self(Some(Phase::Waiting(wait)))
+        Self(Some(PendingState::Waiting(wait)))
     }
 
     /// Blocks the thread until the response arrives, for at most a little more than the request
@@ -90,8 +90,8 @@ impl<T> Pending<T> {
     /// If the result was taken before, by [`Self::wait_timeout`] or by polling; and in a waker.
     pub fn wait(self) -> Result<T, Error> {
         match self.0.expect(TAKEN) {
-            Phase::Ready(result) => result,
-            Phase::Waiting(wait) => wait.wait(),
+            PendingState::Ready(result) => result,
+            PendingState::Waiting(wait) => wait.wait(),
         }
     }
 
@@ -120,8 +120,8 @@ impl<T> Pending<T> {
     /// As [`Self::wait`].
     pub fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         let result = match self.0.as_mut().expect(TAKEN) {
-            Phase::Waiting(wait) => wait.wait_timeout(timeout),
-            Phase::Ready(_) => self.take_ready(),
+            PendingState::Waiting(wait) => wait.wait_timeout(timeout),
+            PendingState::Ready(_) => self.take_ready(),
         };
         if result.is_some() {
             self.0 = None;
@@ -131,7 +131,7 @@ impl<T> Pending<T> {
 
     fn take_ready(&mut self) -> Option<Result<T, Error>> {
         match self.0.take() {
-            Some(Phase::Ready(result)) => Some(result),
+            Some(PendingState::Ready(result)) => Some(result),
             other => {
                 self.0 = other;
                 None
@@ -147,9 +147,9 @@ impl<A: 'static> Pending<A> {
         finish: impl FnOnce(A) -> Result<T, Error> + Send + 'static,
     ) -> Pending<T> {
         match self.0.expect(TAKEN) {
-            Phase::Ready(answer) => Pending::ready(answer.and_then(finish)),
-            Phase::Waiting(wait) => {
-                Pending::waiting(Box::new(Then { wait: Some(wait), finish: Some(finish) }))
+            PendingState::Ready(response) => Pending::ready(response.and_then(finish)),
+            PendingState::Waiting(wait) => {
+                Pending::waiting(Box::new(MappedWait { wait: Some(wait), finish: Some(finish) }))
             }
         }
     }
@@ -181,40 +181,40 @@ pub trait Wait<T>: Send {
 }
 
 /// A wait that converts its result with `finish`.
-struct Then<A, F> {
+struct MappedWait<A, F> {
     wait: Option<Box<dyn Wait<A>>>,
     finish: Option<F>,
 }
 
-impl<A, F> Then<A, F> {
+impl<A, F> MappedWait<A, F> {
     fn wait_mut(&mut self) -> &mut dyn Wait<A> {
         self.wait.as_deref_mut().expect(TAKEN)
     }
 
-    fn finish<T>(&mut self, answer: Result<A, Error>) -> Result<T, Error>
+    fn finish<T>(&mut self, response: Result<A, Error>) -> Result<T, Error>
     where
         F: FnOnce(A) -> Result<T, Error>,
     {
-        answer.and_then(self.finish.take().expect(TAKEN))
+        response.and_then(self.finish.take().expect(TAKEN))
     }
 }
 
-impl<A, F, T> Wait<T> for Then<A, F>
+impl<A, F, T> Wait<T> for MappedWait<A, F>
 where
     F: FnOnce(A) -> Result<T, Error> + Send,
 {
     fn wait(mut self: Box<Self>) -> Result<T, Error> {
-        let answer = self.wait.take().expect(TAKEN).wait();
-        self.finish(answer)
+        let response = self.wait.take().expect(TAKEN).wait();
+        self.finish(response)
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
-        let answer = self.wait_mut().wait_timeout(timeout)?;
-        Some(self.finish(answer))
+        let response = self.wait_mut().wait_timeout(timeout)?;
+        Some(self.finish(response))
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
-        self.wait_mut().poll(context).map(|answer| self.finish(answer))
+        self.wait_mut().poll(context).map(|response| self.finish(response))
     }
 }
 
@@ -225,8 +225,8 @@ impl<T> Pending<T> {
             return Poll::Ready(result);
         }
         let polled = match self.0.as_mut().expect(TAKEN) {
-            Phase::Waiting(wait) => wait.poll(context),
-            Phase::Ready(_) => Poll::Pending,
+            PendingState::Waiting(wait) => wait.poll(context),
+            PendingState::Ready(_) => Poll::Pending,
         };
         if polled.is_ready() {
             self.0 = None;

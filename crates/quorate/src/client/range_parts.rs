@@ -103,9 +103,9 @@ impl RangeParts {
 
     /// Prepares the request for the part after this one.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M114, M106))]
-    fn accept(&mut self, answer: Result<RangeResponse, Error>) -> Result<RangeResponse, Error> {
+    fn accept(&mut self, reply: Result<RangeResponse, Error>) -> Result<RangeResponse, Error> {
         self.pending = None;
-        let mut response = answer.inspect_err(|_| self.ended = true)?;
+        let mut response = reply.inspect_err(|_| self.ended = true)?;
         let request = &mut self.range.request;
         if request.count_only {
             self.ended = true;
@@ -175,8 +175,8 @@ impl Iterator for RangeParts {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.pending()?;
-        let answer = self.pending.take()?.wait();
-        Some(self.accept(answer))
+        let response = self.pending.take()?.wait();
+        Some(self.accept(response))
     }
 }
 
@@ -204,8 +204,8 @@ impl RangeParts {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<RangeResponse, Error>>> {
         let Some(pending) = self.pending() else { return Poll::Ready(None) };
-        let answer = ready!(pending.poll_result(context));
-        Poll::Ready(Some(self.accept(answer)))
+        let response = ready!(pending.poll_result(context));
+        Poll::Ready(Some(self.accept(response)))
     }
 
     /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.

@@ -50,7 +50,7 @@ pub struct Range {
     pub(crate) request: RangeRequest,
     /// The minimum revision of the member's own state, for a read from that state.
     pub(crate) at_least: Option<i64>,
-    /// Whether a leader may answer under its leader lease.
+    /// Whether a leader may respond under its leader lease.
     pub(crate) by_clock: bool,
     pub(crate) is_counted: bool,
     /// How stale the result may be, unless the request is `serializable`.
@@ -266,9 +266,9 @@ impl Range {
     }
 
     /// Allows a lease read: a leader that heard from a quorum within the last half of an election
-    /// timeout answers immediately, without contacting other members. (This is Raft's leader lease;
-    /// it has nothing to do with the leases on keys.) On followers, and once in half an election
-    /// timeout on the leader, the read is an ordinary one, with a round trip to a quorum.
+    /// timeout responds immediately, without contacting other members. (This is Raft's leader
+    /// lease; it has nothing to do with the leases on keys.) On followers, and once in half an
+    /// election timeout on the leader, the read is an ordinary one, with a round trip to a quorum.
     ///
     /// The read is linearizable, as it is without this option, **provided that clocks keep their
     /// rates**: no member's clock may run at twice the speed of another member's or faster, or stop
@@ -299,7 +299,7 @@ impl Range {
 
     /// Accepts a result that may lack the writes of the last `staleness`, but none before.
     ///
-    /// The member answers from its own state if a quorum has confirmed such a read within that
+    /// The member responds from its own state if a quorum has confirmed such a read within that
     /// time, and asks a quorum otherwise. So about one read in each period waits, and a member that
     /// is cut off fails instead of serving older data. In a transaction this has no effect.
     ///

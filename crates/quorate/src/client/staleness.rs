@@ -12,12 +12,12 @@ use crate::client::pending::Pending;
 /// The start of the last read that a quorum has confirmed, shared by the handles of one member. The
 /// member's state has every write that was acknowledged before that time.
 #[derive(Debug, Default)]
-pub(super) struct Confirmed {
+pub(super) struct LastQuorumRead {
     /// Nanoseconds plus one; 0 before the first confirmation.
     at: AtomicU64,
 }
 
-impl Confirmed {
+impl LastQuorumRead {
     fn age(&self, now: Instant) -> Option<Duration> {
         let at = self.at.load(Ordering::Acquire).checked_sub(1)?;
         Some(Duration::from_nanos(now.as_nanos().saturating_sub(at)))

@@ -167,16 +167,16 @@ impl Txn {
         let (promise, pending) = client.runtime().promise();
         let sender = client.clone();
         in_background(&client, async move {
-            let answer = match reached.await {
+            let response = match reached.await {
                 Ok(_) => {
                     let left = deadline.saturating_since(sender.now());
                     sender.with_timeout(left).txn_with(request).await
                 }
                 Err(error) => Err(error),
             };
-            promise(answer.map(Response::from));
+            promise(response.map(Response::from));
         });
-        pending.then(|answer| Ok(answer.into_command().expect("a request is answered in kind")))
+        pending.then(|response| Ok(response.into_command().expect("a request is answered in kind")))
     }
 }
 

@@ -266,8 +266,8 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
         watcher.then(|watcher| Ok(Changes::new(watcher.into_events(), reader)))
     }
 
-    fn reader(&self) -> Reader<E> {
-        Reader { prefix: self.prefix.len(), encoding: self.encoding.clone() }
+    fn reader(&self) -> ValueDecoder<E> {
+        ValueDecoder { prefix: self.prefix.len(), encoding: self.encoding.clone() }
     }
 }
 
@@ -309,13 +309,13 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
 
 /// Decodes stored values.
 #[derive(Clone)]
-struct Reader<E> {
+struct ValueDecoder<E> {
     /// The length of the prefix in bytes.
     prefix: usize,
     encoding: E,
 }
 
-impl<E: Encoding> Reader<E> {
+impl<E: Encoding> ValueDecoder<E> {
     fn name(&self, key: &Bytes, revision: i64) -> Result<String, Error> {
         String::from_utf8(key[self.prefix..].to_vec())
             .map_err(|cause| malformed(key.clone(), revision, cause.into()))

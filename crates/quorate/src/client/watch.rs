@@ -8,8 +8,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::WatchAnswer;
 use quorate_kv_api::WatchQuery;
+use quorate_kv_api::WatchUpdate;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Event, ResponseHeader};
 
@@ -54,8 +54,8 @@ impl Client {
             return Pending::ready(Err(refused.into()));
         }
         let client = self.clone();
-        let place = match self.backend.watch(Some(&watch.span())) {
-            Ok(place) => place,
+        let permit = match self.backend.watch(Some(&watch.span())) {
+            Ok(permit) => permit,
             Err(refused) => return Pending::ready(Err(refused.into())),
         };
         let first = match watch.start() {
@@ -63,7 +63,7 @@ impl Client {
             None => self.range(Range::header_only()).then(|now| Ok(now.header.revision + 1)),
         };
         if self.backend.caller().is_application() {
-            return first.then(move |first| Ok(Watcher::new(client, place, &watch, first)));
+            return first.then(move |first| Ok(Watcher::new(client, permit, &watch, first)));
         }
         Pending::steps(self.runtime(), async move {
             let first = first.await?;
@@ -73,7 +73,7 @@ impl Client {
                 client.catch_up().await?;
                 probe().await?;
             }
-            Ok(Watcher::new(client, place, &watch, first))
+            Ok(Watcher::new(client, permit, &watch, first))
         })
     }
 }
@@ -138,7 +138,7 @@ impl WatchResponse {
 pub struct Watcher {
     client: Client,
     /// Held only to be dropped with the watch.
-    _place: WatchPermit,
+    _permit: WatchPermit,
     query: WatchQuery,
     progress_interval: Option<Duration>,
     /// The request for the next events, if it is in flight.
@@ -150,10 +150,10 @@ pub struct Watcher {
 
 impl Watcher {
     /// Creates a watch that starts at `revision`.
-    pub(crate) fn new(client: Client, place: WatchPermit, watch: &Watch, revision: i64) -> Self {
+    pub(crate) fn new(client: Client, permit: WatchPermit, watch: &Watch, revision: i64) -> Self {
         Self {
             client,
-            _place: place,
+            _permit: permit,
             query: watch.query(revision),
             progress_interval: watch.progress_interval,
             pending: None,
@@ -200,8 +200,8 @@ impl Watcher {
         let deadline = self.client.now() + timeout;
         loop {
             let left = deadline.saturating_since(self.client.now());
-            let answer = self.pending()?.wait_timeout(left)?;
-            if let Some(response) = self.accept(answer) {
+            let reply = self.pending()?.wait_timeout(left)?;
+            if let Some(response) = self.accept(reply) {
                 return Some(response);
             }
         }
@@ -233,7 +233,7 @@ impl Watcher {
         let pending =
             self.client.backend.query(Query::WatchNow(self.query.clone()), self.client.timeout);
         pending.then(move |response| {
-            let Response::Watch(WatchAnswer { batch, .. }) = response else {
+            let Response::Watch(WatchUpdate { batch, .. }) = response else {
                 unreachable!("a request is answered in kind")
             };
             let is_done = batch.events.is_empty() && from <= batch.revision + 1;
@@ -291,10 +291,10 @@ impl Watcher {
     }
 
     /// Accepts a response; `None` if there is nothing to deliver.
-    fn accept(&mut self, answer: Result<Response, Error>) -> Option<Result<WatchResponse, Error>> {
+    fn accept(&mut self, reply: Result<Response, Error>) -> Option<Result<WatchResponse, Error>> {
         self.pending = None;
-        let WatchAnswer { header, batch } = match answer {
-            Ok(Response::Watch(answer)) => answer,
+        let WatchUpdate { header, batch } = match reply {
+            Ok(Response::Watch(reply)) => reply,
             Ok(_) => unreachable!("a request is answered in kind"),
             Err(error) if error.is_repairing() => return None,
             Err(error) => {
@@ -319,8 +319,8 @@ impl Iterator for Watcher {
         }
         loop {
             self.pending()?;
-            let answer = self.pending.take()?.wait();
-            if let Some(response) = self.accept(answer) {
+            let reply = self.pending.take()?.wait();
+            if let Some(response) = self.accept(reply) {
                 return Some(response);
             }
         }
@@ -355,8 +355,8 @@ impl Watcher {
         }
         loop {
             let Some(pending) = self.pending() else { return Poll::Ready(None) };
-            let answer = ready!(Pin::new(pending).poll(context));
-            if let Some(response) = self.accept(answer) {
+            let reply = ready!(Pin::new(pending).poll(context));
+            if let Some(response) = self.accept(reply) {
                 return Poll::Ready(Some(response));
             }
         }

@@ -22,6 +22,13 @@ use crate::client::{Client, IN_KIND};
 use crate::status::{Consensus, Status};
 
 impl Client {
+    /// The former name of [`Self::v2`].
+    #[deprecated(since = "0.1.2", note = "use `v2`")]
+    #[must_use]
+    pub fn tree(&self) -> crate::v2::V2Store {
+        self.v2()
+    }
+
     /// Creates a handle to the member behind `seam`, with a request timeout.
     #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `Node::client`")]

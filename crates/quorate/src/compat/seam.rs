@@ -8,10 +8,10 @@ use quorate_kv_api::protocol::{self, Query};
 use quorate_kv_api::{
     AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandResponse, Constraint, KeySpan,
     KvError, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits,
-    NativeCommand, RangeResponse, ResponseHeader, StoreHash, TreeNews, TreeRead, TreeWait,
-    TxnRequest, WatchQuery,
+    NativeCommand, RangeResponse, ResponseHeader, StoreHash, TxnRequest, V2Read, V2Update, V2Wait,
+    WatchQuery,
 };
-pub use quorate_kv_api::{Read, WatchAnswer};
+pub use quorate_kv_api::{Read, WatchUpdate};
 use quorate_mvcc::{NativeQuery, NativeResponse, Operation};
 use quorate_types::Instant;
 pub use quorate_types::Task;
@@ -43,6 +43,10 @@ pub type HousekeeperConfig = MaintenanceConfig;
 /// The former name of [`MaintenanceWork`].
 #[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceWork`")]
 pub type Chores = MaintenanceWork;
+
+/// The former name of [`WatchUpdate`].
+#[deprecated(since = "0.1.2", note = "use `WatchUpdate`")]
+pub type WatchAnswer = WatchUpdate;
 
 /// The former name of [`WatchPermit`].
 #[deprecated(since = "0.1.1", note = "use `WatchPermit`")]
@@ -76,9 +80,9 @@ pub enum Request {
     /// Waits until the member has removed the data that was compacted up to a revision.
     Swept(i64),
     /// A read of the v2 store, which has the same response as a command about it.
-    Tree(TreeRead),
+    Tree(V2Read),
     /// The next event of the v2 store. If there is none within the timeout, the response has none.
-    TreeWait(TreeWait),
+    TreeWait(V2Wait),
 }
 
 impl Request {
@@ -94,8 +98,8 @@ impl Request {
             Self::Alarms | Self::Members => Operation::Inspect,
             Self::Write(_) | Self::Hash(_) | Self::Swept(_) => Operation::Administer,
             Self::Watch(query) | Self::WatchNow(query) => Operation::Watch(&query.span),
-            Self::Tree(TreeRead { path, recursive, .. })
-            | Self::TreeWait(TreeWait { path, recursive, .. }) => {
+            Self::Tree(V2Read { path, recursive, .. })
+            | Self::TreeWait(V2Wait { path, recursive, .. }) => {
                 Operation::Nodes { path, recursive: *recursive }
             }
         }
@@ -117,9 +121,9 @@ pub enum Response {
     /// All leases.
     Leases(LeaseLeasesResponse),
     /// The response to a watch.
-    Watch(WatchAnswer),
+    Watch(WatchUpdate),
     /// The response to a wait for an event of the v2 store.
-    TreeNews(TreeNews),
+    TreeNews(V2Update),
     /// The awaited condition holds.
     Done,
 }
@@ -132,7 +136,7 @@ impl Response {
             Self::Range(range) => Some(&range.header),
             Self::LeaseTimeToLive(found) => Some(&found.header),
             Self::Leases(leases) => Some(&leases.header),
-            Self::Watch(answer) => Some(&answer.header),
+            Self::Watch(reply) => Some(&reply.header),
             Self::Hash(_) | Self::TreeNews(_) | Self::Done => None,
         }
     }
@@ -144,7 +148,7 @@ impl Response {
             Self::Range(range) => Some(&mut range.header),
             Self::LeaseTimeToLive(found) => Some(&mut found.header),
             Self::Leases(leases) => Some(&mut leases.header),
-            Self::Watch(answer) => Some(&mut answer.header),
+            Self::Watch(reply) => Some(&mut reply.header),
             Self::Hash(_) | Self::TreeNews(_) | Self::Done => None,
         }
     }
@@ -351,8 +355,8 @@ impl TryFrom<Request> for Query {
             Request::Members => Self::Members,
             Request::Watch(query) => Self::Watch(query),
             Request::WatchNow(query) => Self::WatchNow(query),
-            Request::Tree(read) => Self::Tree(read),
-            Request::TreeWait(wait) => Self::TreeWait(wait),
+            Request::Tree(read) => Self::V2(read),
+            Request::TreeWait(wait) => Self::V2Wait(wait),
         })
     }
 }
@@ -373,8 +377,8 @@ impl TryFrom<Query> for Request {
             Query::Members => Self::Members,
             Query::Watch(query) => Self::Watch(query),
             Query::WatchNow(query) => Self::WatchNow(query),
-            Query::Tree(read) => Self::Tree(read),
-            Query::TreeWait(wait) => Self::TreeWait(wait),
+            Query::V2(read) => Self::Tree(read),
+            Query::V2Wait(wait) => Self::TreeWait(wait),
             other => return Err(other),
         })
     }
@@ -391,7 +395,7 @@ impl Response {
             protocol::Response::LeaseTimeToLive(found) => Self::LeaseTimeToLive(found),
             protocol::Response::Leases(leases) => Self::Leases(leases),
             protocol::Response::Watch(batch) => Self::Watch(batch),
-            protocol::Response::TreeNews(news) => Self::TreeNews(news),
+            protocol::Response::V2Update(news) => Self::TreeNews(news),
             _ => Self::Done,
         }
     }
@@ -404,7 +408,7 @@ impl Response {
             Self::LeaseTimeToLive(found) => protocol::Response::LeaseTimeToLive(found),
             Self::Leases(leases) => protocol::Response::Leases(leases),
             Self::Watch(batch) => protocol::Response::Watch(batch),
-            Self::TreeNews(news) => protocol::Response::TreeNews(news),
+            Self::TreeNews(news) => protocol::Response::V2Update(news),
             Self::Done => protocol::Response::Done,
         }
     }

@@ -140,12 +140,18 @@ impl Maintenance {
         &mut self,
         now: Instant,
         leadership: Leadership,
-        survey: Option<&HealthReport>,
+        report: Option<&HealthReport>,
     ) -> Result<MaintenanceWork, StoreError> {
-        let MaintenanceOutput { commands, next, has_swept, has_looked_at_leases, hashing } =
-            self.advance(now, leadership, survey)?;
+        let MaintenanceOutput { commands, next, has_collected, has_looked_at_leases, hashing } =
+            self.advance(now, leadership, report)?;
         let commands = commands.into_iter().map(Into::into).collect();
-        Ok(MaintenanceWork { commands, next, has_swept, has_looked_at_leases, hashing })
+        Ok(MaintenanceWork {
+            commands,
+            next,
+            has_swept: has_collected,
+            has_looked_at_leases,
+            hashing,
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_kv_api::Limits;
-use quorate_mvcc::TreeHistory;
+use quorate_mvcc::V2History;
 use quorate_transport::tcp::{Security, TcpTuning};
 #[cfg(feature = "tls")]
 use quorate_transport::tcp::{Tls, TlsConfig};
@@ -38,13 +38,13 @@ use crate::config::maintenance::AutoCompaction;
 /// ```
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Written::deserialize(deserializer)?.read().map_err(D::Error::custom)
+        ConfigFile::deserialize(deserializer)?.read().map_err(D::Error::custom)
     }
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct ConfigFile {
     data: PathBuf,
     name: Option<String>,
     cluster: Option<WrittenCluster>,
@@ -79,7 +79,8 @@ struct Written {
     lease_checkpoint_interval: Option<Time>,
     hash_check_interval: Option<Time>,
     scrub_interval: Option<Time>,
-    tree_history: Option<WrittenHistory>,
+    #[serde(rename = "tree_history")]
+    v2_history: Option<WrittenHistory>,
     tcp: Option<WrittenTcp>,
 }
 
@@ -167,7 +168,7 @@ table!(WrittenLimits for Limits {
     watches_max: u32 => same,
 });
 
-table!(WrittenHistory for TreeHistory {
+table!(WrittenHistory for V2History {
     events_max: u64 => same,
     size_max: Size => bytes,
 });
@@ -250,7 +251,7 @@ macro_rules! set {
     };
 }
 
-impl Written {
+impl ConfigFile {
     fn read(self) -> Result<Config, &'static str> {
         if self.join.is_some() && self.rejoin.is_some() {
             return Err("`join` and `rejoin` are mutually exclusive");
@@ -289,7 +290,7 @@ impl Written {
             config = config.keep_history(duration.0, size.0);
         }
         set!(config, written, WrittenLimits::read => limits);
-        set!(config, written, WrittenHistory::read => tree_history);
+        set!(config, written, WrittenHistory::read => v2_history);
         set!(config, written, WrittenTcp::read => tcp);
         Ok(config)
     }

@@ -9,13 +9,13 @@ use quorate_types::MemberId;
 
 use crate::address;
 use crate::config::cluster::Cluster;
-use crate::config::identity::{Beginning, Identity};
+use crate::config::identity::{Identity, MemberOrigin};
 use crate::config::{Config, Network, check_name, within, wrong};
 use crate::error::{ConfigError, OpenError};
 
 /// How a member joins a cluster; see [`Config::join`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Join {
+pub(crate) struct JoinSettings {
     /// The address of any member of the cluster.
     pub via: String,
     /// Whether it stays a learner. Default: no.
@@ -25,7 +25,7 @@ pub(crate) struct Join {
     pub takes_over: bool,
 }
 
-impl Join {
+impl JoinSettings {
     /// Joins through the member at this address.
     pub(crate) fn via(address: String) -> Self {
         Self { via: address, only_listens: false, takes_over: false }
@@ -43,7 +43,9 @@ impl Config {
     /// otherwise have changed: the replicated state takes precedence over it.
     pub(crate) fn check_identity(&self, found: &Identity, path: &Path) -> Result<(), OpenError> {
         let is_same_token = match (&self.cluster, &found.beginning) {
-            (Some(described), Beginning::Founded(founded)) => described.token == founded.token,
+            (Some(described), MemberOrigin::Bootstrap(bootstrapped)) => {
+                described.token == bootstrapped.token
+            }
             _ => true,
         };
         if is_same_token && found.name == self.name {

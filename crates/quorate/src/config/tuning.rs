@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_kv_api::Limits;
-use quorate_mvcc::TreeHistory;
+use quorate_mvcc::V2History;
 use quorate_transport::tcp::TcpTuning;
 use quorate_types::ByteSize;
 
@@ -290,17 +290,17 @@ impl Config {
         self
     }
 
-    /// Sets how much event history of the [tree](crate::Client::tree) is kept for its watchers.
+    /// Sets how much event history of the [v2 store](crate::Client::v2) is kept for its watchers.
     /// Must be equal on all members.
     ///
     /// ```
-    /// use quorate::settings::TreeHistory;
-    /// let history = TreeHistory { events_max: 10_000, ..TreeHistory::default() };
-    /// assert!(quorate::Config::new("data").tree_history(history).validate().is_ok());
+    /// use quorate::settings::V2History;
+    /// let history = V2History { events_max: 10_000, ..V2History::default() };
+    /// assert!(quorate::Config::new("data").v2_history(history).validate().is_ok());
     /// ```
     #[must_use]
-    pub fn tree_history(mut self, tree_history: TreeHistory) -> Self {
-        self.tree_history = tree_history;
+    pub fn v2_history(mut self, v2_history: V2History) -> Self {
+        self.v2_history = v2_history;
         self
     }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use quorate_discovery::{Discovery, DiscoveryError, Newcomer, Registration};
+use quorate_discovery::{Discovery, DiscoveryError, JoiningMember, Registration};
 
 use crate::address;
 use crate::config::Config;
@@ -29,26 +29,26 @@ impl HeldData {
         let Some(discovery) = &config.discovery else { return Ok(None) };
         let cluster = find(discovery, config, self)?;
         config.validate_cluster(&cluster)?;
-        Ok(Identity::founding(&config.name, cluster))
+        Ok(Identity::bootstrap(&config.name, cluster))
     }
 }
 
 fn find(
     discovery: &Discovery,
     config: &Config,
-    place: &HeldData,
+    folder: &HeldData,
 ) -> Result<Cluster, DiscoveryError> {
     let token = discovery.cluster_token();
     let urls = config.own_urls();
     let own = Cluster::new(token).member(&config.name, urls.join(","));
-    let newcomer = Newcomer {
+    let joiner = JoiningMember {
         name: &config.name,
         urls: &urls,
         id: own.member_id(&config.name).map(|id| id.to_string()).unwrap_or_default(),
         size_max: MEMBERS_MAX,
-        registration: &mut Note(place),
+        registration: &mut DiscoveryNote(folder),
     };
-    let members = discovery.find(newcomer)?;
+    let members = discovery.find(joiner)?;
     let found = Cluster::parse(&members).map_err(|error| {
         let detail = error.to_string();
         DiscoveryError::InvalidMembers { members, detail }
@@ -57,9 +57,9 @@ fn find(
 }
 
 /// The record of a registration in the data of the member.
-struct Note<'a>(&'a HeldData);
+struct DiscoveryNote<'a>(&'a HeldData);
 
-impl Registration for Note<'_> {
+impl Registration for DiscoveryNote<'_> {
     fn is_begun(&mut self, id: &str) -> bool {
         match self.0 {
             #[cfg(feature = "durable")]

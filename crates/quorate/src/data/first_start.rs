@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_transport::tcp::runs_other_cluster;
 
-use crate::address::{self, are_same_places};
+use crate::address::{self, are_same_addresses};
 use crate::config::identity::Identity;
 use crate::config::{Config, Network, wrong};
 use crate::data::{HeldData, join};
@@ -29,7 +29,7 @@ impl Config {
         let (Some(cluster), Network::Tcp(security)) = (&self.cluster, &self.network) else {
             return Ok(());
         };
-        let identity = self.founding_identity();
+        let identity = self.bootstrap_identity();
         let ids = (identity.cluster_id, identity.member_id);
         let foreign: Vec<&str> = std::thread::scope(|scope| {
             let mut probes = Vec::new();
@@ -53,26 +53,26 @@ impl Config {
     /// Returns the identity of a member that is opened for the first time with this valid
     /// configuration: of a bootstrap member, or of a member that has just joined an existing
     /// cluster.
-    pub(crate) fn new_identity(&self, place: &HeldData) -> Result<Identity, OpenError> {
-        if let Some(identity) = place.discover(self)? {
+    pub(crate) fn new_identity(&self, folder: &HeldData) -> Result<Identity, OpenError> {
+        if let Some(identity) = folder.discover(self)? {
             return Ok(identity);
         }
         if let Some(via) = &self.join {
             return join::ask(self, via);
         }
         self.check_advertised()?;
-        Ok(self.founding_identity())
+        Ok(self.bootstrap_identity())
     }
 
-    fn founding_identity(&self) -> Identity {
+    fn bootstrap_identity(&self) -> Identity {
         let cluster = self.described_cluster();
-        Identity::founding(&self.name, cluster).expect("a valid cluster has this member")
+        Identity::bootstrap(&self.name, cluster).expect("a valid cluster has this member")
     }
 
     /// Rejects a cluster in which the other members would look for this one at a wrong address.
     fn check_advertised(&self) -> Result<(), ConfigError> {
         match (&self.address, self.described_address()) {
-            (Some(own), Some(described)) if !are_same_places(own, described) => {
+            (Some(own), Some(described)) if !are_same_addresses(own, described) => {
                 let expected = format!("{described:?} as in `cluster`");
                 Err(wrong("address", format!("{own:?}"), expected))
             }

@@ -19,7 +19,7 @@ use crate::config::identity::Identity;
 use crate::config::seal::{Seal, check_seal, check_seal_for_repair};
 use crate::data::identity_file::IdentityFile;
 use crate::data::lost_state::is_alone;
-use crate::data::ownership::{Handover, Owner};
+use crate::data::ownership::{FolderOwner, OwnerGuard};
 use crate::data::peers_file::PeersFile;
 use crate::data::{HeldData, OpenData};
 use crate::error::OpenError;
@@ -27,14 +27,14 @@ use crate::ids::draw_data_id;
 
 /// Opens the data of a member in the folder `path`, or creates them there.
 pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> {
-    let (path, place) = hold(path, None)?;
+    let (path, folder) = hold(path, None)?;
     check_seal(read_seal(&path)?, &path)?;
     let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
     let identified = || -> Result<_, OpenError> {
-        Ok((IdentityFile::correct(&path)?, identify(config, &place)?))
+        Ok((IdentityFile::correct(&path)?, identify(config, &folder)?))
     };
     let (corrected, (identity, owner)) = with_loans(&*disk, identified)?;
-    let mut data = open_stores(config, place, identity, owner, disk)?;
+    let mut data = open_stores(config, folder, identity, owner, disk)?;
     corrected.into_iter().for_each(|repair| data.note(repair));
     Ok(data)
 }
@@ -60,7 +60,7 @@ fn with_loans<T, E: Into<OpenError>>(
 /// Moves a damaged state aside, unless the member is alone. It is kept until a good one has
 /// replaced it. Returns the configuration that creates a new state with the same engine.
 pub(super) fn set_aside(config: &Config, path: &Path) -> Result<Option<Config>, OpenError> {
-    let (path, _place) = hold(path, None)?;
+    let (path, _held) = hold(path, None)?;
     if is_alone(config) {
         return Ok(None);
     }
@@ -84,7 +84,7 @@ pub(crate) fn open_for_repair(config: &Config, path: &Path) -> Result<OpenData, 
     if IdentityFile::load(path)?.is_none() {
         return Err(OpenError::NoData { path: path.to_owned() });
     }
-    let (path, place) = hold_for_owner(path)?;
+    let (path, folder) = hold_for_owner(path)?;
     check_seal_for_repair(read_seal(&path)?, &path)?;
     let found = IdentityFile::load(&path)?;
     let found = found.ok_or_else(|| OpenError::NoData { path: path.clone() })?;
@@ -94,8 +94,8 @@ pub(crate) fn open_for_repair(config: &Config, path: &Path) -> Result<OpenData, 
     // A repair of a full disk gets the whole reserve.
     reserve.take()?;
     let disk = reserve.into_disk()?;
-    let (identity, owner) = identify(config, &place)?;
-    open_stores(config, place, identity, owner, disk)
+    let (identity, owner) = identify(config, &folder)?;
+    open_stores(config, folder, identity, owner, disk)
 }
 
 /// Returns the member to which the folder belongs, and the reason why no member may open it.
@@ -112,7 +112,7 @@ pub(crate) fn begin_restore(
     path: &Path,
     identity: Identity,
 ) -> Result<OpenData, OpenError> {
-    let (path, place) = hold_for_owner(path)?;
+    let (path, folder) = hold_for_owner(path)?;
     if read_seal(&path)? == Some(Seal::Restore) {
         remove_data(&path)?;
     }
@@ -120,12 +120,12 @@ pub(crate) fn begin_restore(
         return Err(OpenError::DataExists { path });
     }
     sync_ancestors(&path)?;
-    place.seal(Some(Seal::Restore))?;
+    folder.seal(Some(Seal::Restore))?;
     let owner = LogOwner { data_id: draw_data_id(), watermark: path.join("WATERMARK") };
     owner.found()?;
-    place.give_to(identity.clone(), owner.data_id)?;
+    folder.give_to(identity.clone(), owner.data_id)?;
     let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
-    open_stores(config, place, identity, owner, disk)
+    open_stores(config, folder, identity, owner, disk)
 }
 
 /// Opens the data of an interrupted restore in the folder `path`; `None` if it has no data.
@@ -133,7 +133,7 @@ pub(crate) fn resume_restore(config: &Config, path: &Path) -> Result<Option<Open
     if IdentityFile::load(path)?.is_none() {
         return Ok(None);
     }
-    let (path, place) = hold_for_owner(path)?;
+    let (path, folder) = hold_for_owner(path)?;
     if read_seal(&path)? != Some(Seal::Restore) {
         return Err(OpenError::DataExists { path });
     }
@@ -146,7 +146,7 @@ pub(crate) fn resume_restore(config: &Config, path: &Path) -> Result<Option<Open
     }
     let owner = LogOwner { data_id, watermark: path.join("WATERMARK") };
     let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
-    open_stores(config, place, identity, owner, disk).map(Some)
+    open_stores(config, folder, identity, owner, disk).map(Some)
 }
 
 /// Locks the data folder of a stopped member, to convert its state. Returns its path, its id and
@@ -158,38 +158,38 @@ pub(crate) fn hold_for_conversion(
     if IdentityFile::load(path)?.is_none() {
         return Err(no_data());
     }
-    let (path, place) = hold_for_owner(path)?;
+    let (path, folder) = hold_for_owner(path)?;
     let seal = read_seal(&path)?;
     check_seal(seal.filter(|seal| *seal != Seal::Conversion), &path)?;
     let found = IdentityFile::load(&path)?.ok_or_else(no_data)?;
     // Folders without an id are of the first version; opening the member gives them one.
     let data_id = found.data_id.ok_or_else(no_data)?;
-    Ok((path, data_id, seal, place))
+    Ok((path, data_id, seal, folder))
 }
 
 /// Locks a folder for a tool. If root runs it, new files are given to the owner of the data.
 fn hold_for_owner(path: &Path) -> Result<(PathBuf, HeldData), OpenError> {
-    hold(path, Owner::of(path))
+    hold(path, FolderOwner::of(path))
 }
 
 /// Locks a folder, which is created if it does not exist. Returns its absolute path, which stays
 /// valid when the process changes its working directory.
-fn hold(path: &Path, owner: Option<Owner>) -> Result<(PathBuf, HeldData), OpenError> {
+fn hold(path: &Path, owner: Option<FolderOwner>) -> Result<(PathBuf, HeldData), OpenError> {
     let path = absolute(path).map_err(|error| StorageError::io("find", path, error))?;
     create_folder(&path)?;
     let lock = lock_file(&path.join("LOCK"))?;
-    let handover = owner.map(|owner| Handover::begin(&path, owner));
+    let handover = owner.map(|owner| OwnerGuard::begin(&path, owner));
     Ok((path.clone(), HeldData::Folder { path, _handover: handover, _lock: lock }))
 }
 
 fn open_stores(
     config: &Config,
-    place: HeldData,
+    folder: HeldData,
     identity: Identity,
     owner: LogOwner,
     disk: Arc<dyn Disk>,
 ) -> Result<OpenData, OpenError> {
-    let path = place.path();
+    let path = folder.path();
     let data_id = owner.data_id;
     let state = path.join("state");
     let kind = Engine::choose(config, &state, PeersFile::load(&path).map(|file| file.engine))?;
@@ -210,7 +210,16 @@ fn open_stores(
     repairs.iter().for_each(crate::data::repairs::log);
     let log = Box::new(log.on_disk(disk.clone()));
     let quota_default = kind.default_quota();
-    Ok(OpenData { identity, data_id, engine, log, place, disk: Some(disk), quota_default, repairs })
+    Ok(OpenData {
+        identity,
+        data_id,
+        engine,
+        log,
+        folder,
+        disk: Some(disk),
+        quota_default,
+        repairs,
+    })
 }
 
 /// Durably records the reason why no member may open the folder, or removes it.
@@ -256,15 +265,15 @@ fn remove_file(path: &Path) -> Result<(), StorageError> {
 
 /// Returns the member to which the folder belongs: as recorded, or as configured if the folder is
 /// new.
-fn identify(config: &Config, place: &HeldData) -> Result<(Identity, LogOwner), OpenError> {
-    let folder = &place.path();
+fn identify(config: &Config, held: &HeldData) -> Result<(Identity, LogOwner), OpenError> {
+    let folder = &held.path();
     let found = IdentityFile::load(folder)?;
     let identity = match &found {
         Some(file) => file.identity.clone(),
         None => {
             refuse_orphans(folder)?;
             sync_ancestors(folder)?;
-            config.new_identity(place)?
+            config.new_identity(held)?
         }
     };
     config.check_identity(&identity, folder)?;

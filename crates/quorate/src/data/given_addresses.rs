@@ -29,8 +29,8 @@ use quorate_transport::events::defer;
 use quorate_types::MemberId;
 use tracing::{Level, info, warn};
 
-use crate::address::{self, are_same_places};
-use crate::config::identity::{Beginning, Identity};
+use crate::address::{self, are_same_addresses};
+use crate::config::identity::{Identity, MemberOrigin};
 use crate::config::{Config, Network};
 use crate::data::HeldData;
 
@@ -40,7 +40,7 @@ pub struct GivenAddresses {
     member: MemberId,
     /// The addresses of the other members, by name. Several are separated by commas.
     others: BTreeMap<String, String>,
-    own: Mutex<Own>,
+    own: Mutex<AddressState>,
     /// The names of the members seen so far, by id. The state forgets that of a removed member,
     /// which may have a vote for a little longer.
     names: Mutex<BTreeMap<u64, String>>,
@@ -48,7 +48,7 @@ pub struct GivenAddresses {
 
 /// The state of the member's own address.
 #[derive(Debug)]
-enum Own {
+enum AddressState {
     /// The address in the state applies.
     Settled,
     /// The configured address has to be published.
@@ -65,29 +65,34 @@ impl GivenAddresses {
         others: BTreeMap<String, String>,
         moved_to: Option<String>,
     ) -> Self {
-        let own = Mutex::new(moved_to.map_or(Own::Settled, Own::New));
+        let own = Mutex::new(moved_to.map_or(AddressState::Settled, AddressState::New));
         Self { member, others, own, names: Mutex::default() }
     }
 
     /// Returns the addresses in the configuration of a member that is being opened.
-    pub(crate) fn at_opening(config: &Config, identity: &Identity, place: &HeldData) -> Self {
+    pub(crate) fn at_opening(config: &Config, identity: &Identity, folder: &HeldData) -> Self {
         let described = config.cluster.iter().chain(&config.members_at);
         let others = described.flat_map(|cluster| &cluster.members);
         let others = others.filter(|(name, address)| **name != config.name && !address.is_empty());
         let others = others.map(|(name, address)| (name.clone(), address.clone())).collect();
         let own = config.given_address().filter(|_| !matches!(config.network, Network::None));
-        let moved_to = own.filter(|own| is_new(own, identity, place)).map(str::to_owned);
+        let moved_to = own.filter(|own| is_new(own, identity, folder)).map(str::to_owned);
         Self::new(identity.member_id, others, moved_to)
     }
 
     /// Returns the addresses at which a member that is being opened looks for its original.
-    pub(crate) fn own(&self, config: &Config, identity: &Identity, place: &HeldData) -> OwnAddress {
+    pub(crate) fn own(
+        &self,
+        config: &Config,
+        identity: &Identity,
+        folder: &HeldData,
+    ) -> OwnAddress {
         if !matches!(config.network, Network::Tcp(_) | Network::Hub(_)) {
             // The transport may carry no contact requests.
             return OwnAddress::default();
         }
-        let former = matches!(*self.own.lock(), Own::New(_)).then(|| {
-            let former = place.advertised().or(identity.own_address().map(str::to_owned));
+        let former = matches!(*self.own.lock(), AddressState::New(_)).then(|| {
+            let former = folder.advertised().or(identity.own_address().map(str::to_owned));
             address::for_tcp(&former.unwrap_or_default())
         });
         OwnAddress { present: address::for_tcp(config.given_address().unwrap_or_default()), former }
@@ -111,7 +116,7 @@ impl GivenAddresses {
         let known = peer_urls.join(",");
         if id == self.member.get() {
             return match &*self.own.lock() {
-                Own::New(address) => address.clone(),
+                AddressState::New(address) => address.clone(),
                 _ => known,
             };
         }
@@ -132,9 +137,9 @@ impl GivenAddresses {
             return recorded;
         }
         let mut peers = identity.peers();
-        for founder in identity.founders() {
-            if let Some(peer) = peers.iter_mut().find(|peer| peer.member.get() == founder.id) {
-                peer.address = address::for_tcp(&self.of(&founder));
+        for member in identity.bootstrap_members() {
+            if let Some(peer) = peers.iter_mut().find(|peer| peer.member.get() == member.id) {
+                peer.address = address::for_tcp(&self.of(&member));
             }
         }
         peers
@@ -142,7 +147,7 @@ impl GivenAddresses {
 
     /// Adds this member to `contacts` if it has a new address that is not published yet.
     pub fn with_own(&self, mut contacts: Vec<PeerAddress>) -> Vec<PeerAddress> {
-        if let Own::New(address) = &*self.own.lock() {
+        if let AddressState::New(address) = &*self.own.lock() {
             contacts.push(PeerAddress { member: self.member, address: address::for_tcp(address) });
         }
         contacts
@@ -150,13 +155,13 @@ impl GivenAddresses {
 
     /// Logs the configured names that no member has.
     pub(crate) fn warn_of_unknown(&self, members: &Members, identity: &Identity) {
-        if !members.are_kept() && matches!(identity.beginning, Beginning::Joined { .. }) {
+        if !members.are_kept() && matches!(identity.beginning, MemberOrigin::Joined { .. }) {
             return;
         }
-        let founders = identity.founders();
+        let bootstrap_ids = identity.bootstrap_members();
         let is_known = |name: &String| match members.are_kept() {
             true => members.list().any(|member| member.name == *name),
-            false => founders.iter().any(|founder| founder.name == *name),
+            false => bootstrap_ids.iter().any(|voter| voter.name == *name),
         };
         for (name, address) in self.others.iter().filter(|(name, _)| !is_known(name)) {
             let name = name.clone();
@@ -171,10 +176,10 @@ impl GivenAddresses {
     /// otherwise all could restart with the former address, and this member would not correct it.
     pub(crate) fn look(&self, members: &Members) {
         let mut own = self.own.lock();
-        if let (Own::New(address), Some(known)) = (&*own, members.get(self.member.get()))
+        if let (AddressState::New(address), Some(known)) = (&*own, members.get(self.member.get()))
             && are_same(&known.peer_urls, address)
         {
-            *own = Own::Published(address.clone());
+            *own = AddressState::Published(address.clone());
         }
     }
 
@@ -185,7 +190,7 @@ impl GivenAddresses {
     /// exchange their addresses would wait for each other.
     pub(crate) fn publication(&self, members: &Members) -> Option<Command> {
         let own = self.own.lock();
-        let Own::New(address) = &*own else { return None };
+        let AddressState::New(address) = &*own else { return None };
         let known = members.get(self.member.get())?;
         let mut others = members.list().filter(|other| other.id != known.id);
         let is_taken =
@@ -205,9 +210,9 @@ impl GivenAddresses {
     pub fn take_published(&self) -> Option<String> {
         let mut own = self.own.lock();
         match &*own {
-            Own::Published(address) => {
+            AddressState::Published(address) => {
                 let address = address.clone();
-                *own = Own::Settled;
+                *own = AddressState::Settled;
                 Some(address)
             }
             _ => None,
@@ -215,40 +220,40 @@ impl GivenAddresses {
     }
 
     /// Records the member's own address in its data as soon as the state has it.
-    pub(crate) fn remember(&self, place: &HeldData) {
+    pub(crate) fn remember(&self, folder: &HeldData) {
         if let Some(address) = self.take_published() {
-            remember(place, &address);
+            remember(folder, &address);
             defer(Level::INFO, move || info!(address, "published the new address of this member"));
         }
     }
 }
 
 /// Returns whether the member's own address differs from the previously configured one.
-fn is_new(given: &str, identity: &Identity, place: &HeldData) -> bool {
+fn is_new(given: &str, identity: &Identity, folder: &HeldData) -> bool {
     let is_same = |before: &str| same_form(given) == same_form(before);
-    if let Some(before) = place.advertised() {
+    if let Some(before) = folder.advertised() {
         return !is_same(&before);
     }
     if let Some(before) = identity.own_address() {
-        return !is_same(before) && !are_same_places(given, before);
+        return !is_same(before) && !are_same_addresses(given, before);
     }
     // The member joined its cluster with an earlier version, which did not record the address.
-    remember(place, given);
+    remember(folder, given);
     false
 }
 
 /// Records the previously configured address. If that fails, the address is published again after
 /// the next opening.
-fn remember(place: &HeldData, address: &str) {
-    if let Err(error) = place.note_advertised(address) {
+fn remember(folder: &HeldData, address: &str) {
+    if let Err(error) = folder.note_advertised(address) {
         defer(Level::WARN, move || warn!(%error, "cannot record the address of this member"));
     }
 }
 
 /// Records the address with which the member entered its cluster, before that identity is replaced.
-pub(crate) fn keep_first(place: &HeldData, identity: &Identity) {
-    if let (None, Some(first)) = (place.advertised(), identity.own_address()) {
-        remember(place, first);
+pub(crate) fn keep_first(folder: &HeldData, identity: &Identity) {
+    if let (None, Some(first)) = (folder.advertised(), identity.own_address()) {
+        remember(folder, first);
     }
 }
 

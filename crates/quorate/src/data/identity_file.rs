@@ -11,7 +11,7 @@ use quorate_transport::PeerAddress;
 use quorate_types::{ClusterId, DataId, MemberId};
 
 use crate::config::cluster::Cluster;
-use crate::config::identity::{Beginning, Identity, Predecessor};
+use crate::config::identity::{Identity, MemberOrigin, Predecessor};
 use crate::error::OpenError;
 
 /// The content of the file.
@@ -29,9 +29,9 @@ impl IdentityFile {
         // The file of a bootstrap member is readable by earlier versions of Quorate that know how
         // its ids are derived.
         let version = match &identity.beginning {
-            Beginning::Founded(cluster) if cluster.has_several_addresses() => FORMAT_VERSION,
-            Beginning::Founded(_) => VERSION_OF_FOUNDERS,
-            Beginning::Joined { .. } => VERSION_OF_JOINED,
+            MemberOrigin::Bootstrap(cluster) if cluster.has_several_addresses() => FORMAT_VERSION,
+            MemberOrigin::Bootstrap(_) => BOOTSTRAP_VERSION,
+            MemberOrigin::Joined { .. } => VERSION_OF_JOINED,
         };
         let mut text = format!("{HEADER} {version}\n");
         text += &format!("cluster {}\n", identity.cluster_id);
@@ -41,15 +41,15 @@ impl IdentityFile {
         }
         text += &format!("name {}\n", identity.name);
         match &identity.beginning {
-            Beginning::Founded(cluster) => {
+            MemberOrigin::Bootstrap(cluster) => {
                 text += &format!("token {}\n", cluster.token);
                 for (name, address) in &cluster.members {
                     text += &format!("peer {address} {name}\n");
                 }
             }
-            Beginning::Joined { founders, contacts, predecessor } => {
-                for founder in founders {
-                    text += &format!("founder {founder}\n");
+            MemberOrigin::Joined { bootstrap_ids, contacts, predecessor } => {
+                for voter in bootstrap_ids {
+                    text += &format!("founder {voter}\n");
                 }
                 for PeerAddress { member, address } in contacts {
                     text += &format!("contact {member} {address}\n");
@@ -88,10 +88,10 @@ impl IdentityFile {
         if sum != format!("crc32c {:08x}\n", crc32c::crc32c(body.as_bytes())) {
             return Err(corrupt(body.len(), "checksum mismatch").into());
         }
-        let lines = Lines(body);
+        let lines = IdentityLines(body);
         let identity = match version {
             VERSION_OF_JOINED => lines.joined(),
-            _ => lines.founded(),
+            _ => lines.bootstrapped(),
         };
         let identity = identity.map_err(|detail| corrupt(0, detail))?;
         let data_id = match lines.id("data ") {
@@ -135,9 +135,9 @@ impl IdentityFile {
 }
 
 /// The lines of the file, each of which begins with its key.
-struct Lines<'a>(&'a str);
+struct IdentityLines<'a>(&'a str);
 
-impl<'a> Lines<'a> {
+impl<'a> IdentityLines<'a> {
     fn all(&self, key: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
         self.0.lines().filter_map(move |line| line.strip_prefix(key))
     }
@@ -151,7 +151,7 @@ impl<'a> Lines<'a> {
         self.one(key).and_then(read_id)
     }
 
-    fn founded(&self) -> Result<Identity, &'static str> {
+    fn bootstrapped(&self) -> Result<Identity, &'static str> {
         let mut cluster = Cluster::new(self.one("token ")?);
         for peer in self.all("peer ") {
             let (address, name) = peer.split_once(' ').ok_or(MISSING)?;
@@ -160,7 +160,7 @@ impl<'a> Lines<'a> {
         if cluster.ambiguous.is_some() {
             return Err("duplicate member name");
         }
-        let identity = Identity::founding(self.one("name ")?, cluster).ok_or(MISSING)?;
+        let identity = Identity::bootstrap(self.one("name ")?, cluster).ok_or(MISSING)?;
         if self.one("member ")? != identity.member_id.to_string() {
             return Err("the member id does not match the name and the cluster");
         }
@@ -168,7 +168,7 @@ impl<'a> Lines<'a> {
     }
 
     fn joined(&self) -> Result<Identity, &'static str> {
-        let founders: Result<Vec<MemberId>, _> =
+        let bootstrap_ids: Result<Vec<MemberId>, _> =
             self.all("founder ").map(|id| read_id(id).map(MemberId::new)).collect();
         let contacts: Result<Vec<PeerAddress>, _> = self.all("contact ").map(contact).collect();
         let predecessor = match (self.all(FORCED).next(), self.all(RESTORED).next()) {
@@ -180,7 +180,11 @@ impl<'a> Lines<'a> {
             name: self.one("name ")?.to_owned(),
             cluster_id: ClusterId::new(self.id("cluster ")?),
             member_id: MemberId::new(self.id("member ")?),
-            beginning: Beginning::Joined { founders: founders?, contacts: contacts?, predecessor },
+            beginning: MemberOrigin::Joined {
+                bootstrap_ids: bootstrap_ids?,
+                contacts: contacts?,
+                predecessor,
+            },
         })
     }
 }
@@ -207,7 +211,7 @@ const HEADER: &str = "quorate identity";
 /// The newest version, for bootstrap members of which some have several addresses.
 const FORMAT_VERSION: u32 = 4;
 const VERSION_OF_JOINED: u32 = 3;
-const VERSION_OF_FOUNDERS: u32 = 2;
+const BOOTSTRAP_VERSION: u32 = 2;
 const VERSION_WITHOUT_DATA_ID: u32 = 1;
 
 #[cfg(test)]
@@ -218,7 +222,7 @@ mod tests {
 
     fn file() -> IdentityFile {
         let cluster = Cluster::new("orders").member("a", "h1:1").member("b c", "h2:1");
-        let identity = Identity::founding("b c", cluster).expect("one of them");
+        let identity = Identity::bootstrap("b c", cluster).expect("one of them");
         IdentityFile { identity, data_id: Some(DataId::new(0xda7a)) }
     }
 
@@ -237,7 +241,7 @@ mod tests {
     #[test]
     fn several_addresses_need_their_own_format_version() {
         let cluster = Cluster::new("orders").member("a", "h2:1,h1:1").member("b", "h3:1");
-        let identity = Identity::founding("a", cluster).expect("one of them");
+        let identity = Identity::bootstrap("a", cluster).expect("one of them");
         let file = IdentityFile { identity, data_id: Some(DataId::new(0xda7a)) };
         let text = file.to_text();
         assert!(text.starts_with("quorate identity 4\n"), "{text}");
@@ -252,8 +256,8 @@ mod tests {
             name: "late".to_owned(),
             cluster_id: ClusterId::new(5),
             member_id: MemberId::new(6),
-            beginning: Beginning::Joined {
-                founders: vec![MemberId::new(1), MemberId::new(2)],
+            beginning: MemberOrigin::Joined {
+                bootstrap_ids: vec![MemberId::new(1), MemberId::new(2)],
                 contacts: vec![contact],
                 predecessor: None,
             },
@@ -267,12 +271,12 @@ mod tests {
     #[test]
     fn forced_cluster_is_recorded() {
         let alone = |predecessor| {
-            let identity = Identity::founding("a", Cluster::new("orders").member("a", "h1:1"));
+            let identity = Identity::bootstrap("a", Cluster::new("orders").member("a", "h1:1"));
             let mut identity = identity.expect("one of them").succeeding(predecessor);
             let file = IdentityFile { identity: identity.clone(), data_id: Some(DataId::new(7)) };
             let text = file.to_text();
             assert_eq!(IdentityFile::from_text(&text, Path::new("x")).expect("own text"), file);
-            let Beginning::Joined { predecessor, .. } = &mut identity.beginning else {
+            let MemberOrigin::Joined { predecessor, .. } = &mut identity.beginning else {
                 panic!("it has a predecessor")
             };
             *predecessor = None;

@@ -9,8 +9,8 @@ use quorate_transport::{PeerAddress, TransportError, tcp};
 use quorate_types::{ClusterId, MemberId};
 
 use crate::address;
-use crate::config::first_start::Join;
-use crate::config::identity::{Beginning, Identity};
+use crate::config::first_start::JoinSettings;
+use crate::config::identity::{Identity, MemberOrigin};
 use crate::config::{Config, Network};
 use crate::error::OpenError;
 
@@ -34,14 +34,14 @@ pub(crate) struct JoinRequest {
 
 /// The response to a join request.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct JoinAnswer {
+pub(crate) struct JoinResponse {
     #[prost(fixed64, tag = "1")]
     pub(crate) cluster: u64,
     #[prost(fixed64, tag = "2")]
     pub(crate) member: u64,
     /// The voters before the first entry of the log.
     #[prost(fixed64, repeated, tag = "3")]
-    pub(crate) founders: Vec<u64>,
+    pub(crate) bootstrap_ids: Vec<u64>,
     #[prost(message, repeated, tag = "4")]
     pub(crate) contacts: Vec<JoinContact>,
 }
@@ -58,7 +58,7 @@ pub(crate) struct JoinContact {
 }
 
 /// Sends the join request, and blocks until the response.
-pub(crate) fn ask(config: &Config, join: &Join) -> Result<Identity, OpenError> {
+pub(crate) fn ask(config: &Config, join: &JoinSettings) -> Result<Identity, OpenError> {
     let (address, more_addresses) = split(address::each(&config.own_address()));
     let request = JoinRequest {
         name: config.name.clone(),
@@ -69,22 +69,25 @@ pub(crate) fn ask(config: &Config, join: &Join) -> Result<Identity, OpenError> {
     };
     let request: Bytes = request.encode_to_vec().into();
     let refused = |source| OpenError::NotTakenIn { via: join.via.clone(), cause: source };
-    let answer = match &config.network {
-        Network::Hub(hub) => hub.introduce(&join.via, request, TIMEOUT),
+    let response = match &config.network {
+        Network::Hub(hub) => hub.contact(&join.via, request, TIMEOUT),
         Network::Tcp(security) => {
-            tcp::introduce(&address::for_tcp(&join.via), request, security, TIMEOUT)
+            tcp::contact(&address::for_tcp(&join.via), request, security, TIMEOUT)
         }
         Network::None | Network::Custom(_) => Err(TransportError::Stopped),
     };
-    let answer = answer.map_err(refused)?;
+    let response = response.map_err(refused)?;
     let malformed = || {
         let detail = "malformed join response".to_owned();
         refused(TransportError::Refused { address: join.via.clone(), reason: detail })
     };
-    JoinAnswer::decode(answer).ok().and_then(|answer| answer.identity(config)).ok_or_else(malformed)
+    JoinResponse::decode(response)
+        .ok()
+        .and_then(|response| response.identity(config))
+        .ok_or_else(malformed)
 }
 
-impl JoinAnswer {
+impl JoinResponse {
     fn identity(self, config: &Config) -> Option<Identity> {
         let contacts = self.contacts.into_iter().filter(|contact| contact.member != self.member);
         let contacts: Option<Vec<PeerAddress>> = contacts
@@ -99,14 +102,14 @@ impl JoinAnswer {
         let own = PeerAddress { member: member_id, address: config.own_address() };
         let mut contacts = contacts?;
         contacts.push(own);
-        let founders: Option<Vec<MemberId>> =
-            self.founders.into_iter().map(MemberId::from_u64).collect();
+        let bootstrap_ids: Option<Vec<MemberId>> =
+            self.bootstrap_ids.into_iter().map(MemberId::from_u64).collect();
         Some(Identity {
             name: config.name.clone(),
             cluster_id: ClusterId::from_u64(self.cluster)?,
             member_id,
-            beginning: Beginning::Joined {
-                founders: founders.filter(|founders| !founders.is_empty())?,
+            beginning: MemberOrigin::Joined {
+                bootstrap_ids: bootstrap_ids.filter(|bootstrap_ids| !bootstrap_ids.is_empty())?,
                 contacts,
                 predecessor: None,
             },

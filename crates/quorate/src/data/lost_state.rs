@@ -36,7 +36,7 @@ impl OpenData {
                 (Self::open_both(&config)?, Some(damage))
             }
         };
-        let path = data.place.path().join("state");
+        let path = data.folder.path().join("state");
         let start = data.log.state().start;
         let is_lost = store.applied().index < start.index;
         if is_lost && is_alone(config) {
@@ -48,12 +48,12 @@ impl OpenData {
             store.reader().mark_as_lost(&damage.unwrap_or_else(missing));
         } else if let Some(damage) = damage {
             // The log has every entry.
-            data.note(replacement_of(&damage, &data.place));
+            data.note(replacement_of(&damage, &data.folder));
         } else if is_missing && data.log.state().last > start.index {
             data.note(Repair::new(path, "it is missing", Remedy::StateReplaced));
         }
-        let store = store.answering_only(data.identity.member_id);
-        Ok((data, store.with_tree_history(config.tree_history)))
+        let store = store.responding_only(data.identity.member_id);
+        Ok((data, store.with_v2_history(config.v2_history)))
     }
 
     fn open_both(config: &Config) -> Result<(Self, Store), OpenError> {
@@ -104,8 +104,8 @@ fn is_state_missing(config: &Config) -> bool {
 }
 
 /// Describes the repair of a state with this damage.
-pub(crate) fn replacement_of(damage: &StoreError, place: &HeldData) -> Repair {
-    let path = damaged_file(damage).map_or_else(|| place.path().join("state"), Into::into);
+pub(crate) fn replacement_of(damage: &StoreError, folder: &HeldData) -> Repair {
+    let path = damaged_file(damage).map_or_else(|| folder.path().join("state"), Into::into);
     Repair::new(path, damage.to_string(), Remedy::StateReplaced)
 }
 

@@ -37,11 +37,11 @@ mod tests {
             assert_eq!(load(folder, "NOTE").as_deref(), Some(text));
         }
         let whole = std::fs::read(folder.join("NOTE")).expect("readable");
-        for place in 0..whole.len() {
+        for index in 0..whole.len() {
             let mut damaged = whole.clone();
-            damaged[place] ^= 1;
+            damaged[index] ^= 1;
             std::fs::write(folder.join("NOTE"), damaged).expect("writable");
-            assert_eq!(load(folder, "NOTE"), None, "byte {place}");
+            assert_eq!(load(folder, "NOTE"), None, "byte {index}");
         }
         for damaged in ["", "1 ", "1 http://10.0.0.1:2380 00000000\n", "2 a 1"] {
             std::fs::write(folder.join("NOTE"), damaged).expect("writable");

@@ -15,19 +15,19 @@ use super::folder::is_of_member;
 
 /// The user that a data folder belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Owner {
+pub(crate) struct FolderOwner {
     user: Uid,
     group: Gid,
 }
 
 /// Gives root's files in a data folder to its owner: when it is created, and when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Handover {
+pub(crate) struct OwnerGuard {
     path: PathBuf,
-    owner: Owner,
+    owner: FolderOwner,
 }
 
-impl Owner {
+impl FolderOwner {
     /// Returns the owner if it is another user, and this process is root. `LOCK` is the one file
     /// that is never replaced. The folder itself may be the root of a volume, and belong to root.
     pub(crate) fn of(path: &Path) -> Option<Self> {
@@ -80,9 +80,9 @@ impl Owner {
     }
 }
 
-impl Handover {
+impl OwnerGuard {
     /// Hands over a new `LOCK`, and what a killed command has left. The folder must be locked.
-    pub(crate) fn begin(path: &Path, owner: Owner) -> Self {
+    pub(crate) fn begin(path: &Path, owner: FolderOwner) -> Self {
         let handover = Self { path: path.to_owned(), owner };
         handover.run();
         handover
@@ -98,7 +98,7 @@ impl Handover {
     }
 }
 
-impl Drop for Handover {
+impl Drop for OwnerGuard {
     fn drop(&mut self) {
         self.run();
     }

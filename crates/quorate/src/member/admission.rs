@@ -14,21 +14,21 @@ use quorate_types::Instant;
 
 /// The load of limited prefixes on one member.
 #[derive(Debug, Default)]
-pub struct PrefixAdmission(Mutex<Loads>);
+pub struct PrefixAdmission(Mutex<PrefixLoads>);
 
 #[derive(Debug, Default)]
-struct Loads {
+struct PrefixLoads {
     /// The prefixes of the last request.
     prefixes: Arc<LimitedPrefixes>,
     /// In the order of `prefixes`.
-    loads: Vec<Load>,
+    loads: Vec<PrefixLoad>,
     /// For each prefix, a counter that its watches share. It does not depend on `prefixes`, because
     /// a request with an outdated list may overtake one with the current list.
     watches: BTreeMap<Bytes, Arc<()>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Load {
+struct PrefixLoad {
     /// The time at which the accepted writes would have ended at their rate.
     busy_until: Instant,
 }
@@ -37,7 +37,7 @@ struct Load {
 #[derive(Debug)]
 pub struct Rates<'a> {
     prefixes: &'a Arc<LimitedPrefixes>,
-    /// The place of one with its rate. Most requests have no other, and allocate nothing.
+    /// The index of one with its rate. Most requests have no other, and allocate nothing.
     first: Option<(usize, u64)>,
     others: Vec<(usize, u64)>,
 }
@@ -66,11 +66,11 @@ impl<'a> Rates<'a> {
     }
 
     fn add(&mut self, key: &[u8]) {
-        for place in self.prefixes.covering(key) {
-            if let Some(rate) = self.prefixes.at(place).1.writes_per_second_max
-                && *self.first.get_or_insert((place, rate)) != (place, rate)
+        for index in self.prefixes.covering(key) {
+            if let Some(rate) = self.prefixes.at(index).1.writes_per_second_max
+                && *self.first.get_or_insert((index, rate)) != (index, rate)
             {
-                self.others.push((place, rate));
+                self.others.push((index, rate));
             }
         }
     }
@@ -96,14 +96,14 @@ impl PrefixAdmission {
     pub fn admit_write(&self, rates: &Rates<'_>, now: Instant) -> Result<(), KvError> {
         let mut state = self.0.lock();
         let loads = state.of(rates.prefixes);
-        for (place, rate) in rates.first.iter().chain(&rates.others) {
-            if loads[*place].after_write(*rate, now).is_none() {
-                let (prefix, _) = rates.prefixes.at(*place);
+        for (index, rate) in rates.first.iter().chain(&rates.others) {
+            if loads[*index].after_write(*rate, now).is_none() {
+                let (prefix, _) = rates.prefixes.at(*index);
                 return Err(exceeded(prefix, LimitKind::WritesPerSecond, *rate));
             }
         }
-        for (place, rate) in rates.first.iter().chain(&rates.others) {
-            loads[*place].busy_until = loads[*place].after_write(*rate, now).unwrap_or(now);
+        for (index, rate) in rates.first.iter().chain(&rates.others) {
+            loads[*index].busy_until = loads[*index].after_write(*rate, now).unwrap_or(now);
         }
         Ok(())
     }
@@ -124,8 +124,8 @@ impl PrefixAdmission {
         // This drops unused counters if the prefixes have changed.
         state.of(prefixes);
         let mut held = Vec::new();
-        for place in prefixes.covering(first) {
-            let (prefix, limits) = prefixes.at(place);
+        for index in prefixes.covering(first) {
+            let (prefix, limits) = prefixes.at(index);
             let counter = state.watches.entry(prefix.clone()).or_default();
             let running = Arc::strong_count(counter) as u64 - 1;
             if let Some(limit) = limits.watches_max.filter(|limit| running >= *limit) {
@@ -137,13 +137,13 @@ impl PrefixAdmission {
     }
 }
 
-impl Loads {
+impl PrefixLoads {
     /// Returns the loads in the order of `prefixes`. A prefix keeps its load when others change.
-    fn of(&mut self, prefixes: &Arc<LimitedPrefixes>) -> &mut [Load] {
+    fn of(&mut self, prefixes: &Arc<LimitedPrefixes>) -> &mut [PrefixLoad] {
         if !Arc::ptr_eq(&self.prefixes, prefixes) {
-            let load = |place| {
-                let earlier = self.prefixes.place(&prefixes.at(place).0);
-                earlier.map(|place| self.loads[place]).unwrap_or_default()
+            let load = |index| {
+                let earlier = self.prefixes.index_of(&prefixes.at(index).0);
+                earlier.map(|index| self.loads[index]).unwrap_or_default()
             };
             self.loads = (0..prefixes.count()).map(load).collect();
             self.prefixes = prefixes.clone();
@@ -153,7 +153,7 @@ impl Loads {
     }
 }
 
-impl Load {
+impl PrefixLoad {
     /// Returns `busy_until` after one more write; `None` if that is too much.
     fn after_write(&self, rate: u64, now: Instant) -> Option<Instant> {
         let start = self.busy_until.max(now).as_nanos();
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_burst_is_followed_by_the_rate() {
-        let mut load = Load::default();
+        let mut load = PrefixLoad::default();
         let mut admitted = |rate, millis: u64| {
             let now = Instant::from_nanos(millis * 1_000_000);
             let write =

@@ -13,12 +13,12 @@ use tracing::{Level, debug, enabled, info};
 /// The subscribers of a member's audit.
 #[derive(Default)]
 pub(crate) struct AuditLog {
-    queues: Mutex<Vec<Weak<Mutex<Queue>>>>,
+    queues: Mutex<Vec<Weak<Mutex<AuditQueue>>>>,
 }
 
 /// The records that one subscriber has not taken yet.
 #[derive(Default)]
-pub(crate) struct Queue {
+pub(crate) struct AuditQueue {
     records: VecDeque<AuditRecord>,
     size: usize,
     /// The number of records that were dropped before the first one.
@@ -27,7 +27,7 @@ pub(crate) struct Queue {
 }
 
 impl AuditLog {
-    pub(crate) fn subscribe(&self) -> Arc<Mutex<Queue>> {
+    pub(crate) fn subscribe(&self) -> Arc<Mutex<AuditQueue>> {
         let queue = Arc::default();
         let mut queues = self.queues.lock();
         queues.retain(|queue| queue.strong_count() > 0);
@@ -60,7 +60,7 @@ impl AuditLog {
     }
 }
 
-impl Queue {
+impl AuditQueue {
     /// Adds records, and returns the signal of a waiting subscriber.
     fn extend(&mut self, records: &[AuditRecord]) -> Option<Arc<Signal>> {
         for record in records {

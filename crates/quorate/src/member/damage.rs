@@ -12,7 +12,7 @@ use quorate_storage::StorageError;
 use crate::client::pending::Pending;
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::parked::{Attempt, Parked};
+use crate::member::parked::{LongPoll, PollResult};
 
 /// Passes the failures that the threads of consensus meet to the store.
 pub(crate) struct StoreDamage(pub(crate) Reader);
@@ -83,18 +83,18 @@ impl Member {
         let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
             let reader = match member.stop_error().map_or_else(|| member.reader(), Err) {
                 Ok(reader) => reader,
-                Err(stopped) => return Attempt::Ended(Err(stopped)),
+                Err(stopped) => return PollResult::Ended(Err(stopped)),
             };
             // Only the end of the repair ends this wait. It is registered first, not to miss that.
             let signal = signal.clone();
             let wake = Box::new(move || signal.fire());
             drop(std::mem::replace(&mut subscription, reader.wait_for(NEVER, wake)));
             match reader.check_intact() {
-                Err(_) if !is_over => Attempt::Waiting,
-                checked => Attempt::Ended(checked.map_err(Error::Store)),
+                Err(_) if !is_over => PollResult::Waiting,
+                checked => PollResult::Ended(checked.map_err(Error::Store)),
             }
         };
-        Pending::waiting(Box::new(Parked::new(self.clone(), timeout, attempt)))
+        Pending::waiting(Box::new(LongPoll::new(self.clone(), timeout, attempt)))
     }
 }
 

@@ -28,20 +28,20 @@ fn start(own: &Arc<Timers>) -> Result<Arc<Timers>, StartError> {
 /// Creates timers for another thread, which stop with `own`.
 pub(crate) fn beside(own: &Timers) -> Arc<Timers> {
     let timers = Arc::new(own.beside());
-    own.spawn(Box::new(Stop(timers.clone())));
+    own.spawn(Box::new(StopTask(timers.clone())));
     timers
 }
 
 /// A task that does nothing except being dropped when the member stops.
-struct Stop(Arc<Timers>);
+struct StopTask(Arc<Timers>);
 
-impl Task for Stop {
+impl Task for StopTask {
     fn step(&mut self, _: Instant) -> Option<Instant> {
         Some(Instant::MAX)
     }
 }
 
-impl Drop for Stop {
+impl Drop for StopTask {
     fn drop(&mut self) {
         self.0.stop();
     }

@@ -10,15 +10,15 @@ use crate::member::audit_log::AuditLog;
 
 /// The caller of a backend, and where its refusals are recorded. That of the application is empty.
 #[derive(Clone, Default)]
-pub(crate) struct Gate(Option<Arc<(Caller, Arc<AuditLog>)>>);
+pub(crate) struct AuthGate(Option<Arc<(Caller, Arc<AuditLog>)>>);
 
 /// A gate with the request that must pass it.
 #[derive(Clone, Default)]
-pub(crate) struct Guard(Option<(Gate, Box<Query>)>);
+pub(crate) struct GatedRequest(Option<(AuthGate, Box<Query>)>);
 
 type Outcome<T> = Result<T, RequestError>;
 
-impl Gate {
+impl AuthGate {
     pub(crate) fn new(caller: Caller, audit: Arc<AuditLog>) -> Self {
         Self(Some(Arc::new((caller, audit))))
     }
@@ -27,8 +27,8 @@ impl Gate {
         self.0.as_deref().map_or(Caller::application(), |(caller, _)| caller)
     }
 
-    pub(crate) fn guard(&self, query: &Query) -> Guard {
-        Guard(self.0.is_some().then(|| (self.clone(), Box::new(query.clone()))))
+    pub(crate) fn guard(&self, query: &Query) -> GatedRequest {
+        GatedRequest(self.0.is_some().then(|| (self.clone(), Box::new(query.clone()))))
     }
 
     /// Calls `read` if the caller may carry out `operation`; see [`Reader::authorized`].
@@ -56,7 +56,7 @@ impl Gate {
     }
 }
 
-impl Guard {
+impl GatedRequest {
     /// Calls `read` if the caller may make the request.
     pub(crate) fn pass<T>(&self, reader: &Reader, read: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
         match &self.0 {

@@ -11,7 +11,7 @@ use quorate_types::MemberId;
 use crate::address;
 use crate::client::Client;
 use crate::client::members::NewMember;
-use crate::data::join::{JoinAnswer, JoinContact, JoinRequest, TIMEOUT, joined, split};
+use crate::data::join::{JoinContact, JoinRequest, JoinResponse, TIMEOUT, joined, split};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::requests::MemberBackend;
@@ -30,20 +30,20 @@ pub(crate) fn join_handler(member: &Arc<Member>) -> JoinHandler {
             let (address, more_addresses) = split(address::each(&addresses));
             JoinContact { member: known.id, address, more_addresses }
         });
-        let founders = member.reader().map_err(|error| error.to_string())?.members();
-        let answer = JoinAnswer {
+        let bootstrap_ids = member.reader().map_err(|error| error.to_string())?.members();
+        let response = JoinResponse {
             cluster: member.cluster_id.get(),
             member: id,
-            founders: founders.founders().to_vec(),
+            bootstrap_ids: bootstrap_ids.bootstrap_members().to_vec(),
             contacts: contacts.collect(),
         };
-        Ok(answer.encode_to_vec().into())
+        Ok(response.encode_to_vec().into())
     })
 }
 
 /// Rejects new members that could not reach this one over TCP, because they would wait forever.
 fn check_reachable(member: &Member, client: &Client) -> Result<(), String> {
-    let until = client.now() + FOUNDED_WITHIN;
+    let until = client.now() + BOOTSTRAP_TIMEOUT;
     while member.tcp.is_some() && client.now() < until {
         let reader = member.reader().map_err(|error| error.to_string())?;
         let members = reader.members();
@@ -57,7 +57,7 @@ fn check_reachable(member: &Member, client: &Client) -> Result<(), String> {
             Some(_) => return Ok(()),
             None => drop(reader),
         }
-        client.after(FOUNDED_POLL_INTERVAL).wait().map_err(|error| error.to_string())?;
+        client.after(BOOTSTRAP_POLL_INTERVAL).wait().map_err(|error| error.to_string())?;
     }
     Ok(())
 }
@@ -76,13 +76,13 @@ fn reason(error: &Error) -> String {
 /// Adds the member, with retries: a new cluster needs a moment until its members can change, and
 /// members that were just opened may be publishing their addresses.
 fn take_in_soon(client: &Client, request: &JoinRequest) -> Result<(u64, MembersResponse), Error> {
-    let until = client.now() + FOUNDED_WITHIN;
+    let until = client.now() + BOOTSTRAP_TIMEOUT;
     loop {
         match take_in(client, request.clone()) {
             Err(Error::Refused(KvError::MembersNotKept | KvError::MembersChanged))
                 if client.now() < until =>
             {
-                client.after(FOUNDED_POLL_INTERVAL).wait()?;
+                client.after(BOOTSTRAP_POLL_INTERVAL).wait()?;
             }
             done => return done,
         }
@@ -134,12 +134,12 @@ fn has_not_begun(client: &Client, member: &MemberRecord) -> Result<bool, Error> 
     }
     let consensus = client.status().wait()?.consensus.map_err(Error::Stopped)?;
     let id = MemberId::from_u64(member.id);
-    let is_heard = id.zip(consensus.survey).is_some_and(|(id, survey)| survey.get(id).is_some());
+    let is_heard = id.zip(consensus.survey).is_some_and(|(id, report)| report.get(id).is_some());
     Ok(!is_heard)
 }
 
 /// Longer than bootstrap members that all run this version need to record their cluster.
-const FOUNDED_WITHIN: Duration = Duration::from_secs(5);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often to check whether they have.
-const FOUNDED_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(20);

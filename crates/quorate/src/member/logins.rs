@@ -8,7 +8,7 @@ use quorate_mvcc::{AuditOutcome, AuditRecord, AuthState, Operation};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::member::gate::Gate;
+use crate::member::gate::AuthGate;
 use crate::member::operator::Operator;
 
 /// The passwords and tokens that a member knows.
@@ -52,7 +52,7 @@ impl Logins<'_> {
             return Ok(());
         }
         client.catch_up().await?;
-        let gate = Gate::new(caller.clone(), member.audit.clone());
+        let gate = AuthGate::new(caller.clone(), member.audit.clone());
         Ok(gate.pass(&*member.reader()?, operation, || Ok(()))?)
     }
 

@@ -15,10 +15,10 @@ use quorate_types::Instant;
 use crate::client::pending::Wait;
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::open_store::{Loan, Work};
+use crate::member::open_store::{OpenRead, Work};
 
 /// Begins a read of the current state.
-pub(crate) type Begin = Box<dyn FnOnce(&Reader) -> Result<Work, RequestError> + Send>;
+pub(crate) type BeginRead = Box<dyn FnOnce(&Reader) -> Result<Work, RequestError> + Send>;
 
 /// The approximate number of records in one step, which takes a few milliseconds.
 pub(crate) const STEP_RECORDS: usize = 2_000;
@@ -28,34 +28,34 @@ pub(crate) const STEP_RECORDS: usize = 2_000;
 pub(crate) const YIELDING_PART: u32 = 4;
 
 /// A read in steps, which run on the thread or task that waits for it.
-pub(crate) struct Stepped {
+pub(crate) struct SteppedRead {
     member: Arc<Member>,
-    stage: Stage,
+    stage: ReadStage,
     deadline: Instant,
 }
 
-enum Stage {
+enum ReadStage {
     /// Waits until the read may start.
-    Asking(Completion<Result<(), ProposeError>>, Begin),
+    Asking(Completion<Result<(), ProposeError>>, BeginRead),
     /// The read may start.
-    Permitted(Begin),
-    Working(Loan<Work>),
+    Permitted(BeginRead),
+    Working(OpenRead<Work>),
     Ended,
 }
 
-impl Stepped {
+impl SteppedRead {
     /// Creates a read that begins once `permission` has completed, or immediately if there is none,
     /// and fails after `timeout`.
     pub(crate) fn new(
         member: Arc<Member>,
         permission: Option<Completion<Result<(), ProposeError>>>,
         timeout: Duration,
-        begin: Begin,
+        begin: BeginRead,
     ) -> Self {
         let deadline = member.driver.now() + timeout;
         let stage = match permission {
-            Some(permission) => Stage::Asking(permission, begin),
-            None => Stage::Permitted(begin),
+            Some(permission) => ReadStage::Asking(permission, begin),
+            None => ReadStage::Permitted(begin),
         };
         Self { member, stage, deadline }
     }
@@ -64,7 +64,7 @@ impl Stepped {
     /// one.
     fn step(&mut self) -> Option<Result<Response, Error>> {
         let result = self.try_step().transpose()?;
-        self.stage = Stage::Ended;
+        self.stage = ReadStage::Ended;
         Some(result)
     }
 
@@ -72,38 +72,38 @@ impl Stepped {
         if let Some(stopped) = self.member.stop_error() {
             return Err(stopped);
         }
-        let response = match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Permitted(begin) => {
+        let response = match std::mem::replace(&mut self.stage, ReadStage::Ended) {
+            ReadStage::Permitted(begin) => {
                 let reader = self.member.reader()?;
                 let mut work = begin(&reader).map_err(|error| self.member.read_error(error))?;
                 let response = work().map_err(|error| self.member.read_error(error))?;
                 if response.is_none() {
-                    self.stage = Stage::Working(self.member.store.lend(work));
+                    self.stage = ReadStage::Working(self.member.store.lend(work));
                 }
                 response
             }
-            Stage::Working(loan) => {
+            ReadStage::Working(loan) => {
                 if self.member.driver.now() >= self.deadline {
                     return Err(Error::TimedOut);
                 }
                 let step = loan.step(|work| work()).ok_or_else(|| self.member.stopped())?;
                 let response = step.map_err(|error| self.member.read_error(error))?;
                 if response.is_none() {
-                    self.stage = Stage::Working(loan);
+                    self.stage = ReadStage::Working(loan);
                 }
                 response
             }
-            Stage::Asking(..) | Stage::Ended => None,
+            ReadStage::Asking(..) | ReadStage::Ended => None,
         };
         Ok(response.map(|response| self.member.signed(response)))
     }
 
     /// Accepts the result of the permission.
-    fn permit<E>(&mut self, answer: Result<Result<(), ProposeError>, E>) -> Result<(), Error> {
-        let stage = std::mem::replace(&mut self.stage, Stage::Ended);
-        match (answer, stage) {
-            (Ok(Ok(())), Stage::Asking(_, begin)) => {
-                self.stage = Stage::Permitted(begin);
+    fn permit<E>(&mut self, response: Result<Result<(), ProposeError>, E>) -> Result<(), Error> {
+        let stage = std::mem::replace(&mut self.stage, ReadStage::Ended);
+        match (response, stage) {
+            (Ok(Ok(())), ReadStage::Asking(_, begin)) => {
+                self.stage = ReadStage::Permitted(begin);
                 Ok(())
             }
             (Ok(Err(cause)), _) => Err(cause.into()),
@@ -112,11 +112,11 @@ impl Stepped {
     }
 }
 
-impl Wait<Response> for Stepped {
+impl Wait<Response> for SteppedRead {
     fn wait(mut self: Box<Self>) -> Result<Response, Error> {
-        if let Stage::Asking(permission, _) = &mut self.stage {
-            let answer = permission.wait();
-            self.permit(answer)?;
+        if let ReadStage::Asking(permission, _) = &mut self.stage {
+            let response = permission.wait();
+            self.permit(response)?;
         }
         loop {
             if let Some(result) = self.step() {
@@ -127,9 +127,9 @@ impl Wait<Response> for Stepped {
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
         let until = self.member.driver.now() + timeout;
-        if let Stage::Asking(permission, _) = &mut self.stage {
-            let answer = permission.wait_timeout(timeout)?;
-            if let Err(refused) = self.permit(answer) {
+        if let ReadStage::Asking(permission, _) = &mut self.stage {
+            let response = permission.wait_timeout(timeout)?;
+            if let Err(refused) = self.permit(response) {
                 return Some(Err(refused));
             }
         }
@@ -144,11 +144,11 @@ impl Wait<Response> for Stepped {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
-        if let Stage::Asking(permission, _) = &mut self.stage {
-            let Poll::Ready(answer) = Pin::new(permission).poll(context) else {
+        if let ReadStage::Asking(permission, _) = &mut self.stage {
+            let Poll::Ready(response) = Pin::new(permission).poll(context) else {
                 return Poll::Pending;
             };
-            self.permit(answer)?;
+            self.permit(response)?;
         }
         match self.step() {
             Some(result) => Poll::Ready(result),

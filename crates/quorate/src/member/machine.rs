@@ -25,23 +25,23 @@ use crate::member::damage::StoreDamage;
 use crate::member::maintenance::growth::GrowthSignal;
 use crate::member::maintenance::membership::registration;
 use crate::member::renewals;
-use crate::member::room::Room;
+use crate::member::room::DiskSpace;
 use crate::member::staging::{IncomingSnapshot, SnapshotStager};
-use crate::member::tokens::Tokens;
+use crate::member::tokens::TokenStore;
 
 /// Connects two crates that do not depend on each other: the store and consensus.
 pub struct StoreMachine {
     store: Store,
     outcomes: Vec<CommandOutcome>,
     /// The members in the store, and the form in which consensus gets them.
-    roster: Option<(Arc<Members>, Arc<TargetMembership>)>,
+    target: Option<(Arc<Members>, Arc<TargetMembership>)>,
     bootstrap: Option<BootstrapCommand>,
     /// The configured addresses of members, in addition to those in the store.
     given: Option<Arc<GivenAddresses>>,
     pub(crate) audit: Arc<AuditLog>,
-    pub(crate) tokens: Arc<Tokens>,
+    pub(crate) tokens: Arc<TokenStore>,
     pub(crate) growth: Arc<GrowthSignal>,
-    room: Arc<Room>,
+    room: Arc<DiskSpace>,
 }
 
 impl std::fmt::Debug for StoreMachine {
@@ -54,11 +54,11 @@ impl StoreMachine {
     /// Creates the state machine of a store.
     pub fn new(store: Store) -> Self {
         let outcomes = Vec::new();
-        let roster = None;
+        let target = None;
         let mut machine = Self {
             store,
             outcomes,
-            roster,
+            target,
             bootstrap: None,
             given: None,
             audit: Arc::default(),
@@ -74,8 +74,8 @@ impl StoreMachine {
     /// member joined later.
     #[must_use]
     pub fn bootstrapping(self, members: Vec<Member>) -> Self {
-        let command = move |told: &[BootstrapMember]| {
-            registration(&members, told).map(|command| command.to_payload())
+        let command = move |reported: &[BootstrapMember]| {
+            registration(&members, reported).map(|command| command.to_payload())
         };
         Self { bootstrap: Some(Arc::new(command)), ..self }
     }
@@ -83,7 +83,7 @@ impl StoreMachine {
     /// Adds configured addresses to those in the store.
     #[must_use]
     pub fn with_given_addresses(mut self, given: Arc<GivenAddresses>) -> Self {
-        (self.given, self.roster) = (Some(given), None);
+        (self.given, self.target) = (Some(given), None);
         self.look_at_members();
         self
     }
@@ -91,18 +91,18 @@ impl StoreMachine {
     /// Makes flushes and snapshots respect the room on the disk. Not for applications.
     #[doc(hidden)]
     #[must_use]
-    pub fn within(self, room: Arc<Room>) -> Self {
+    pub fn within(self, room: Arc<DiskSpace>) -> Self {
         Self { room, ..self }
     }
 
-    /// Updates the roster if the members have changed.
+    /// Updates the target membership if the members have changed.
     fn look_at_members(&mut self) {
         let members = self.store.reader().members();
-        let is_known = self.roster.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, &members));
+        let is_known = self.target.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, &members));
         if !is_known && members.are_kept() {
             self.given.iter().for_each(|given| given.look(&members));
-            let roster = Arc::new(roster_of(&members, self.given.as_deref()));
-            self.roster = Some((members, roster));
+            let target = Arc::new(target_of(&members, self.given.as_deref()));
+            self.target = Some((members, target));
         }
     }
 
@@ -133,7 +133,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn roster(&self) -> Option<Arc<TargetMembership>> {
-        self.roster.as_ref().map(|(_, roster)| roster.clone())
+        self.target.as_ref().map(|(_, target)| target.clone())
     }
 
     fn bootstrap(&self) -> Option<BootstrapCommand> {
@@ -169,7 +169,7 @@ impl StateMachine for StoreMachine {
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
         let reader = self.store.snapshot().map_err(MachineError::new)?;
-        Ok(Box::new(Source(reader)))
+        Ok(Box::new(StoreSnapshot(reader)))
     }
 
     fn stager(&self) -> Arc<dyn Stager> {
@@ -211,7 +211,7 @@ fn is_quick(command: &Command) -> bool {
     match command {
         Command::Put(_) | Command::LeaseGrant(_) | Command::LeaseKeepAlive(_) => true,
         Command::DeleteRange(delete) => delete.range_end.is_empty(),
-        Command::Tree(request) => !request.recursive && !request.is_dir,
+        Command::V2(request) => !request.recursive && !request.is_dir,
         Command::Txn(txn) => {
             txn.compare.len() + txn.success.len() + txn.failure.len() <= QUICK_PARTS_MAX
                 && txn.compare.iter().all(|compare| compare.range_end.is_empty())
@@ -225,12 +225,12 @@ fn is_quick(command: &Command) -> bool {
 const QUICK_PARTS_MAX: usize = 4;
 
 /// Converts the members into the form that consensus uses.
-fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembership {
-    let origin = |data_id: u64, life: u64, birth: u64| {
-        Some(Origin { data: DataId::from_u64(data_id)?, life, birth })
+fn target_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembership {
+    let origin = |data_id: u64, incarnation: u64, boot_id: u64| {
+        Some(Origin { data: DataId::from_u64(data_id)?, life: incarnation, birth: boot_id })
     };
     let listed = members.list().filter_map(|member| {
-        let origin = origin(member.data_id, member.life, member.birth);
+        let origin = origin(member.data_id, member.incarnation(), member.boot_id());
         let id = MemberId::from_u64(member.id)?;
         let address = given.map_or_else(|| member.peer_urls.join(","), |given| given.of(member));
         let address = address::for_tcp(&address);
@@ -241,7 +241,7 @@ fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembers
         let urls = &removed.peer_urls;
         let address = || given.map_or_else(|| urls.join(","), |it| it.of_removed(removed.id, urls));
         let address = removed.is_told.then(|| address::for_tcp(&address()));
-        let origin = origin(removed.data_id, removed.life, removed.birth);
+        let origin = origin(removed.data_id, removed.incarnation(), removed.boot_id());
         Some(RemovedPeer { id, address, origin })
     });
     TargetMembership {
@@ -251,7 +251,7 @@ fn roster_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembers
     }
 }
 
-struct EngineHandle(Arc<dyn Engine>, Arc<Room>);
+struct EngineHandle(Arc<dyn Engine>, Arc<DiskSpace>);
 
 impl Flusher for EngineHandle {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M59))]
@@ -273,9 +273,9 @@ impl Flusher for EngineHandle {
     }
 }
 
-struct Source(SnapshotReader);
+struct StoreSnapshot(SnapshotReader);
 
-impl SnapshotSource for Source {
+impl SnapshotSource for StoreSnapshot {
     fn position(&self) -> LogPosition {
         self.0.position()
     }

@@ -32,10 +32,10 @@ use crate::member::Member;
 use crate::member::maintenance::auto_compaction::{Compactor, REVISIONS_INTERVAL};
 use crate::member::maintenance::certificate::ExpiryWatch;
 use crate::member::maintenance::damage_alarm::DamageAlarm;
-use crate::member::maintenance::hash_check::Comparer;
+use crate::member::maintenance::hash_check::HashChecker;
 use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
-use crate::member::maintenance::replacement::Replacement;
+use crate::member::maintenance::replacement::VoterReplacer;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::monitoring::problems::{LoggedAlarms, LoggedDisagreements};
 use crate::member::monitoring::resources::ResourceMeter;
@@ -48,15 +48,15 @@ pub struct Maintenance {
     reader: Reader,
     /// Measure the time to live of leases and of the nodes of the v2 store.
     lessors: [Lessor; 2],
-    sweeper: GarbageCollector,
-    sweep_records_max: usize,
+    collector: GarbageCollector,
+    gc_records_max: usize,
     compactor: Compactor,
     /// The time of the next check of the leases.
     next_lease_tick: Instant,
-    comparer: Comparer,
+    comparer: HashChecker,
     damage_alarm: DamageAlarm,
     membership: Option<MembershipMaintenance>,
-    replacement: Option<Replacement>,
+    replacement: Option<VoterReplacer>,
     /// It needs the time of day, so only the thread of a member calls it.
     history: Option<HistoryMaintenance>,
     /// It needs the disk, so the thread of a member calls it on its own.
@@ -98,7 +98,7 @@ pub struct MaintenanceOutput {
     pub next: Instant,
     /// Whether garbage collection after a compaction has just finished. The removed data takes
     /// space until the state is flushed.
-    pub has_swept: bool,
+    pub has_collected: bool,
     /// Whether leases were checked. The time to live of leases that are new or were renewed counts
     /// from now.
     pub has_looked_at_leases: bool,
@@ -110,7 +110,7 @@ pub struct MaintenanceOutput {
 impl MaintenanceOutput {
     fn none_until(next: Instant) -> Self {
         let commands = Vec::new();
-        Self { commands, next, has_swept: false, has_looked_at_leases: false, hashing: None }
+        Self { commands, next, has_collected: false, has_looked_at_leases: false, hashing: None }
     }
 }
 
@@ -124,12 +124,12 @@ impl Maintenance {
         Self {
             reader: store.reader(),
             lessors,
-            sweeper: store.sweeper(),
-            sweep_records_max: config.sweep_records_max,
+            collector: store.garbage_collector(),
+            gc_records_max: config.sweep_records_max,
             compactor: Compactor::new(config.auto_compaction, config.revisions_interval),
             next_lease_tick: Instant::ZERO,
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
-            comparer: Comparer::new(store.reader(), config.member, config.hash_check_interval),
+            comparer: HashChecker::new(store.reader(), config.member, config.hash_check_interval),
             membership: None,
             replacement: None,
             history: None,
@@ -153,7 +153,7 @@ impl Maintenance {
             },
             auto_compaction: config.auto_compaction,
             revisions_interval: REVISIONS_INTERVAL,
-            sweep_records_max: SWEEP_RECORDS_MAX,
+            sweep_records_max: GC_RECORDS_MAX,
             member,
             hash_check_interval: config.hash_check_interval,
         };
@@ -185,10 +185,10 @@ impl Maintenance {
     /// Adds the replacement of voters that have not responded for `after`.
     #[must_use]
     pub fn replacing_dead_members(self, after: Option<Duration>) -> Self {
-        Self { replacement: after.map(Replacement::new), ..self }
+        Self { replacement: after.map(VoterReplacer::new), ..self }
     }
 
-    /// Carries out the work that is due. `survey` is the latest health report of the leader.
+    /// Carries out the work that is due. `report` is the latest health report of the leader.
     ///
     /// # Errors
     ///
@@ -198,7 +198,7 @@ impl Maintenance {
         &mut self,
         now: Instant,
         leadership: Leadership,
-        survey: Option<&HealthReport>,
+        report: Option<&HealthReport>,
     ) -> Result<MaintenanceOutput, StoreError> {
         if self.reader.check_intact().is_err() {
             self.comparer.cancel();
@@ -221,13 +221,13 @@ impl Maintenance {
         commands.extend(compaction_up_to(&self.reader, target)?.map(Command::from));
         if let Some(replacement) = self.replacement.as_mut().filter(|_| has_looked_at_leases) {
             let members = self.reader.members();
-            commands.extend(replacement.step(now, leadership.leads, &members, survey));
+            commands.extend(replacement.step(now, leadership.leads, &members, report));
         }
         commands.extend(self.damage_alarm.step(now));
         if leadership.leads {
-            self.comparer.await_deciders(now, survey);
+            self.comparer.await_deciders(now, report);
             commands.extend(self.damage_alarm.clear_for_removed(now));
-            commands.extend(self.comparer.end_dispute(now, survey));
+            commands.extend(self.comparer.end_dispute(now, report));
         }
         // Hashes and garbage collection would meet known damage again and again.
         let is_damaged = self.reader.damage().is_some();
@@ -238,18 +238,18 @@ impl Maintenance {
         };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
         if let Some(keeper) = &mut self.membership {
-            next = next.min(keeper.step(now, leadership.leads, survey, &mut commands));
+            next = next.min(keeper.step(now, leadership.leads, report, &mut commands));
         }
-        let before = self.sweeper.swept();
-        let is_sweeping = self.paused_until.is_none()
+        let before = self.collector.collected();
+        let is_collecting = self.paused_until.is_none()
             && !is_damaged
-            && self.sweeper.step(self.sweep_records_max)?;
-        if is_sweeping {
-            next = next.min(now + SWEEP_PAUSE);
+            && self.collector.step(self.gc_records_max)?;
+        if is_collecting {
+            next = next.min(now + GC_PAUSE);
         }
-        let has_swept = !is_sweeping && self.sweeper.swept() > before;
+        let has_collected = !is_collecting && self.collector.collected() > before;
         let hashing = self.comparer.progress();
-        Ok(MaintenanceOutput { commands, next, has_swept, has_looked_at_leases, hashing })
+        Ok(MaintenanceOutput { commands, next, has_collected, has_looked_at_leases, hashing })
     }
 }
 
@@ -286,37 +286,37 @@ pub(crate) fn run(
     member: &Arc<Member>,
     mut maintenance: Maintenance,
     mut scrubber: Scrubber,
-    place: &HeldData,
+    folder: &HeldData,
 ) -> Result<(), StopCause> {
     let driver = &member.driver;
     let timers = &member.housekeeping;
-    let mut told_alarms = LoggedAlarms::default();
+    let mut logged_alarms = LoggedAlarms::default();
     let mut disagreements = LoggedDisagreements::default();
-    let mut yielding = yielding::Yielding::default();
+    let mut yielding = yielding::GcThrottle::default();
     let mut certificate = ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
-    let mut backup = NotedBackup::open(&member.repairs, place);
+    let mut backup = NotedBackup::open(&member.repairs, folder);
     while driver.stop_cause().is_none() {
         let now = driver.now();
         // From here on, a nudge ends the next wait.
         timers.run_due(now);
-        let known = maintenance.reader.life();
+        let known = maintenance.reader.incarnation();
         let own = driver.incarnation();
         if known > own {
             return Err(StopCause::DataLost { known, own });
         }
-        told_alarms.look(member);
+        logged_alarms.look(member);
         disagreements.look(member);
         certificate.look(member, now);
         resources.look(member, now);
-        member.given.remember(place);
+        member.given.remember(folder);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
-        backup.look(&member.repairs, place);
-        if scrubber.look(member, place, now) {
+        backup.look(&member.repairs, folder);
+        if scrubber.look(member, folder, now) {
             repair.scrub();
         }
-        let is_intact = repair.look(member, &maintenance.reader, place);
+        let is_intact = repair.look(member, &maintenance.reader, folder);
         let next = match work_on_state(member, &mut maintenance, is_intact, now) {
             Ok(next) => next,
             Err(failure) => member.survive(failure).map(|()| now + DAMAGE_PAUSE)?,
@@ -325,8 +325,8 @@ pub(crate) fn run(
             break;
         }
     }
-    backup.look(&member.repairs, place);
-    scrubber.finish(member, place);
+    backup.look(&member.repairs, folder);
+    scrubber.finish(member, folder);
     Ok(())
 }
 
@@ -354,7 +354,7 @@ fn work_on_state(
     if let Some(replacement) = &maintenance.replacement {
         *member.members_down.lock() = replacement.problems().to_vec();
     }
-    if work.has_swept && member.is_short_of_space() {
+    if work.has_collected && member.is_short_of_space() {
         // The result is ignored: a failed flush stops the member.
         let _abandoned = driver.flush();
     }
@@ -371,10 +371,10 @@ const LEASE_BURST_PAUSE: Duration = Duration::from_millis(50);
 
 /// The number of history records that one step of garbage collection examines, which takes a
 /// millisecond or two.
-const SWEEP_RECORDS_MAX: usize = 1_000;
+const GC_RECORDS_MAX: usize = 1_000;
 
 /// The pause between two steps of garbage collection, which leaves disk bandwidth to other work.
-const SWEEP_PAUSE: Duration = Duration::from_millis(1);
+const GC_PAUSE: Duration = Duration::from_millis(1);
 
 /// The timeout of commands proposed by the background maintenance.
 const CHORE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -35,10 +35,10 @@ use crate::member::monitoring::problems::Problem;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
 use crate::member::operator::Operator;
-use crate::member::repairs::Repairs;
+use crate::member::repairs::RepairLog;
 use crate::member::requests::MemberBackend;
-use crate::member::room::Room;
-use crate::member::shutdown::{self, Owner};
+use crate::member::room::DiskSpace;
+use crate::member::shutdown::{self, StopHandle};
 use crate::member::space_quota::SpaceQuota;
 
 /// A member of a cluster, running in this process. Dropping it stops the member.
@@ -65,7 +65,7 @@ use crate::member::space_quota::SpaceQuota;
 pub struct Node {
     /// Implements every method that does not own the member.
     pub(crate) operator: Operator,
-    owner: Owner,
+    owner: StopHandle,
 }
 
 impl Node {
@@ -100,16 +100,16 @@ impl Node {
         config.validate()?;
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
-        let OpenData { identity, data_id, log, place, disk, quota_default, .. } = data;
-        let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &place));
+        let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
+        let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &folder));
         let reader = store.reader();
         given.warn_of_unknown(&reader.members(), &identity);
-        let peers = given.first_peers(&identity, place.peers().filter(|_| is_lost(&reader)));
+        let peers = given.first_peers(&identity, folder.peers().filter(|_| is_lost(&reader)));
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
-        let (birth, room) = (draw_number(), Arc::new(Room::on(disk)));
+        let (boot_id, room) = (draw_number(), Arc::new(DiskSpace::on(disk)));
         let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, space_quota);
-        let machine = StoreMachine::new(store).bootstrapping(identity.founders());
+        let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
@@ -122,13 +122,13 @@ impl Node {
             initial_membership: identity.membership(),
             contacts: given.with_own(peers),
             via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
-            seed: birth,
+            seed: boot_id,
             tuning: config.tuning_on(room.disk.as_deref()),
         };
-        let address = given.own(&config, &identity, &place);
+        let address = given.own(&config, &identity, &folder);
         let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
-        let facts = facts(&config, &identity, data_id, driver.incarnation(), birth);
+        let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
         let member = Arc::new(Member {
             name: identity.name.clone(),
@@ -144,7 +144,7 @@ impl Node {
             tcp,
             given,
             store: OpenStore::new(reader),
-            repairs: Repairs::of_opening(data.repairs),
+            repairs: RepairLog::of_opening(data.repairs),
             audit,
             tokens,
             recent_size: Mutex::default(),
@@ -156,12 +156,12 @@ impl Node {
             watches: AtomicU32::new(0),
             admission: PrefixAdmission::default(),
             members_down: Mutex::default(),
-            birth,
+            boot_id,
             uniques: AtomicU64::new(0),
         });
         growth.connect(&maintenance, &member.housekeeping);
         member.driver.receive_strangers(join::join_handler(&member));
-        let owner = shutdown::start(member.clone(), maintenance, scrubber, place)?;
+        let owner = shutdown::start(member.clone(), maintenance, scrubber, folder)?;
         let client = MemberBackend::client(&member, config.request_timeout);
         Ok(Self { operator: Operator { member, client }, owner })
     }
@@ -325,7 +325,7 @@ impl std::fmt::Debug for Node {
 }
 
 /// The transport to the other members; for TCP also in its own type, which has statistics.
-type Ways = (Arc<dyn Transport>, Option<Arc<TcpTransport>>);
+type Transports = (Arc<dyn Transport>, Option<Arc<TcpTransport>>);
 
 fn is_lost(state: &Reader) -> bool {
     state.check_intact().is_err()
@@ -351,7 +351,7 @@ fn open_transport(
     identity: &Identity,
     members: &Members,
     peers: &[PeerAddress],
-) -> Result<Ways, OpenError> {
+) -> Result<Transports, OpenError> {
     let own = &own_address(config, identity, members);
     let cluster = identity.cluster_id;
     let member = identity.member_id;
@@ -375,16 +375,22 @@ fn open_transport(
 }
 
 /// Returns what the member announces to its cluster about itself and the bootstrap members.
-fn facts(config: &Config, identity: &Identity, data: DataId, life: u64, birth: u64) -> MemberFacts {
+fn facts(
+    config: &Config,
+    identity: &Identity,
+    data: DataId,
+    incarnation: u64,
+    boot_id: u64,
+) -> MemberFacts {
     let own = MemberRecord {
         id: identity.member_id.get(),
         name: identity.name.clone(),
         client_urls: config.client_urls.clone(),
         data_id: data.get(),
-        life,
-        birth,
+        life: incarnation,
+        birth: boot_id,
         version: COMMANDS_VERSION,
         ..MemberRecord::default()
     };
-    MemberFacts { own, founders: identity.founders() }
+    MemberFacts { own, founders: identity.bootstrap_members() }
 }

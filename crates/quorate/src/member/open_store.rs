@@ -19,22 +19,22 @@ pub(crate) struct OpenStore {
     reader: RecursiveRwLock<Option<Reader>>,
     /// Set first, so that new readers cannot delay closing forever.
     is_closing: AtomicBool,
-    loans: Arc<Mutex<Loans>>,
+    loans: Arc<Mutex<OpenReads>>,
 }
 
 /// Reads that hold the state between two steps, by number.
 #[derive(Default)]
-struct Loans {
-    works: BTreeMap<u64, Arc<dyn Lent>>,
+struct OpenReads {
+    works: BTreeMap<u64, Arc<dyn ReadHolder>>,
     count: u64,
 }
 
 /// A holder of the state.
-trait Lent: Send + Sync {
+trait ReadHolder: Send + Sync {
     fn take_away(&self);
 }
 
-impl<W: Send> Lent for Mutex<Option<W>> {
+impl<W: Send> ReadHolder for Mutex<Option<W>> {
     fn take_away(&self) {
         let taken = self.lock().take();
         drop(taken);
@@ -57,13 +57,13 @@ impl OpenStore {
 
     /// Keeps a read between two steps. The read may never continue, so it is cancelled when the
     /// state is closed. Call this while holding the state.
-    pub(crate) fn lend<W: Send + 'static>(&self, work: W) -> Loan<W> {
+    pub(crate) fn lend<W: Send + 'static>(&self, work: W) -> OpenRead<W> {
         let mut loans = self.loans.lock();
         loans.count += 1;
         let number = loans.count;
         let work = Arc::new(Mutex::new(Some(work)));
         loans.works.insert(number, work.clone());
-        Loan { loans: self.loans.clone(), number, work }
+        OpenRead { loans: self.loans.clone(), number, work }
     }
 
     /// Closes the state once there are no more readers.
@@ -77,20 +77,20 @@ impl OpenStore {
 }
 
 /// A read between two steps. Dropping it cancels the read.
-pub(crate) struct Loan<W> {
-    loans: Arc<Mutex<Loans>>,
+pub(crate) struct OpenRead<W> {
+    loans: Arc<Mutex<OpenReads>>,
     number: u64,
     work: Arc<Mutex<Option<W>>>,
 }
 
-impl<W> Loan<W> {
+impl<W> OpenRead<W> {
     /// Carries out the next step; `None` if the state was closed.
     pub(crate) fn step<R>(&self, step: impl FnOnce(&mut W) -> R) -> Option<R> {
         self.work.lock().as_mut().map(step)
     }
 }
 
-impl<W> Drop for Loan<W> {
+impl<W> Drop for OpenRead<W> {
     fn drop(&mut self) {
         let work = self.loans.lock().works.remove(&self.number);
         drop(work);

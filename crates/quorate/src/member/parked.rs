@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::member::Member;
 
 /// The result of an attempt to complete a waiting request.
-pub(crate) enum Attempt<T> {
+pub(crate) enum PollResult<T> {
     /// The request has completed.
     Ended(Result<T, Error>),
     /// The request continues to wait, and has registered its waker.
@@ -24,7 +24,7 @@ pub(crate) enum Attempt<T> {
 
 /// A request that waits. `attempt` runs when the request is first polled, each time it is woken,
 /// and at its deadline at the latest.
-pub(crate) struct Parked<F> {
+pub(crate) struct LongPoll<F> {
     member: Arc<Member>,
     attempt: F,
     signal: Arc<Signal>,
@@ -34,7 +34,7 @@ pub(crate) struct Parked<F> {
     deadline: Instant,
 }
 
-impl<F> Parked<F> {
+impl<F> LongPoll<F> {
     /// Creates a wait of at most `timeout`. `attempt` is passed whether the time is over, and must
     /// complete then.
     pub(crate) fn new(member: Arc<Member>, timeout: Duration, attempt: F) -> Self {
@@ -45,13 +45,13 @@ impl<F> Parked<F> {
 
     fn attempt<T>(&mut self) -> Option<Result<T, Error>>
     where
-        F: FnMut(&Member, &Arc<Signal>, bool) -> Attempt<T>,
+        F: FnMut(&Member, &Arc<Signal>, bool) -> PollResult<T>,
     {
         let is_over = self.member.driver.now() >= self.deadline;
         match (self.attempt)(&self.member, &self.signal, is_over) {
-            Attempt::Ended(result) => Some(result),
-            Attempt::Again => None,
-            Attempt::Waiting => {
+            PollResult::Ended(result) => Some(result),
+            PollResult::Again => None,
+            PollResult::Waiting => {
                 self.is_registered = true;
                 let timers = &self.member.timers;
                 let signal = &self.signal;
@@ -63,7 +63,7 @@ impl<F> Parked<F> {
 
     fn wait_until<T>(&mut self, deadline: Deadline) -> Option<Result<T, Error>>
     where
-        F: FnMut(&Member, &Arc<Signal>, bool) -> Attempt<T>,
+        F: FnMut(&Member, &Arc<Signal>, bool) -> PollResult<T>,
     {
         loop {
             if !self.is_registered
@@ -85,9 +85,9 @@ impl<F> Parked<F> {
     }
 }
 
-impl<T, F> Wait<T> for Parked<F>
+impl<T, F> Wait<T> for LongPoll<F>
 where
-    F: FnMut(&Member, &Arc<Signal>, bool) -> Attempt<T> + Send,
+    F: FnMut(&Member, &Arc<Signal>, bool) -> PollResult<T> + Send,
 {
     fn wait(mut self: Box<Self>) -> Result<T, Error> {
         self.wait_until(Deadline::NEVER).expect("there is no time limit")

@@ -14,29 +14,29 @@ use crate::data::last_backup::BackupInfo;
 use crate::data::repairs::{damaged_file, log};
 use crate::data::{HeldData, last_backup};
 use crate::member::Member;
-use crate::member::maintenance::scrubber::Scrubbing;
+use crate::member::maintenance::scrubber::ScrubProgress;
 use crate::member::monitoring::metrics::Metrics;
 use crate::member::monitoring::metrics::page::Page;
 use crate::member::monitoring::problems::Problem;
 
 /// The repairs since a member was opened. A handle: clones share one record.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Repairs(Arc<Mutex<Record>>);
+pub(crate) struct RepairLog(Arc<Mutex<RepairHistory>>);
 
 #[derive(Default, Debug)]
-struct Record {
+struct RepairHistory {
     count: u64,
     /// The newest repairs with their times, oldest first.
     newest: VecDeque<(Instant, Repair)>,
     /// The repairs that are complete once a snapshot has replaced the state.
     begun: Vec<Repair>,
-    scrubbing: Scrubbing,
+    scrubbing: ScrubProgress,
     last_backup: Option<BackupInfo>,
     /// Whether the state is damaged, and no other member replaces it.
     needs_backup: bool,
 }
 
-impl Record {
+impl RepairHistory {
     fn add(&mut self, repair: Repair) {
         self.count += 1;
         if self.newest.len() == KEPT_MAX {
@@ -46,7 +46,7 @@ impl Record {
     }
 }
 
-impl Repairs {
+impl RepairLog {
     /// Creates the record with the repairs of the opening.
     pub(crate) fn of_opening(logged: Vec<Repair>) -> Self {
         let repairs = Self::default();
@@ -71,7 +71,7 @@ impl Repairs {
         }
     }
 
-    pub(crate) fn scrubbing(&self) -> MappedMutexGuard<'_, Scrubbing> {
+    pub(crate) fn scrubbing(&self) -> MappedMutexGuard<'_, ScrubProgress> {
         MutexGuard::map(self.0.lock(), |record| &mut record.scrubbing)
     }
 
@@ -121,17 +121,17 @@ pub(crate) struct NotedBackup(Option<BackupInfo>);
 
 impl NotedBackup {
     /// Reads the note, and records its backup.
-    pub(crate) fn open(repairs: &Repairs, place: &HeldData) -> Self {
-        let noted = last_backup::load(place);
+    pub(crate) fn open(repairs: &RepairLog, index: &HeldData) -> Self {
+        let noted = last_backup::load(index);
         noted.iter().for_each(|backup| repairs.note_backup(backup));
         Self(noted)
     }
 
     /// Writes the note if the member has made a newer backup.
-    pub(crate) fn look(&mut self, repairs: &Repairs, place: &HeldData) {
+    pub(crate) fn look(&mut self, repairs: &RepairLog, index: &HeldData) {
         let newest = repairs.last_backup();
         if newest != self.0
-            && let Some(Err(error)) = newest.as_ref().map(|it| last_backup::save(place, it))
+            && let Some(Err(error)) = newest.as_ref().map(|it| last_backup::save(index, it))
         {
             defer(Level::WARN, move || warn!(%error, "cannot record the backup"));
         }

@@ -27,17 +27,17 @@ use crate::client::backend::{Backend, WatchPermit, is_local_txn};
 use crate::client::pending::{Pending, Wait};
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::gate::{Gate, Guard};
-use crate::member::long_reads::{STEP_RECORDS, Stepped, YIELDING_PART};
+use crate::member::gate::{AuthGate, GatedRequest};
+use crate::member::long_reads::{STEP_RECORDS, SteppedRead, YIELDING_PART};
 use crate::member::open_store::Work;
-use crate::member::parked::{Attempt, Parked};
+use crate::member::parked::{LongPoll, PollResult};
 use crate::status::{Consensus, Status};
 
 /// A reference to a member, which requests in flight can hold.
 #[derive(Clone)]
 pub(crate) struct MemberBackend {
     member: Arc<Member>,
-    gate: Gate,
+    gate: AuthGate,
 }
 
 impl Backend for MemberBackend {
@@ -66,15 +66,15 @@ impl Backend for MemberBackend {
             let now = member.driver.probe();
             let has_changed = seen != (now.leader, now.membership, now.survey);
             if has_changed || is_over || member.stop_error().is_some() {
-                return Attempt::Ended(Ok(member.status()));
+                return PollResult::Ended(Ok(member.status()));
             }
-            Attempt::Waiting
+            PollResult::Waiting
         };
-        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+        Pending::waiting(Box::new(LongPoll::new(self.member.clone(), timeout, attempt)))
     }
 
     fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
-        let gate = Gate::new(self.caller().narrowed(constraint), self.member.audit.clone());
+        let gate = AuthGate::new(self.caller().narrowed(constraint), self.member.audit.clone());
         Arc::new(Self { member: self.member.clone(), gate })
     }
 
@@ -94,11 +94,11 @@ impl Backend for MemberBackend {
 impl MemberBackend {
     /// Returns a handle of the application.
     pub(crate) fn client(member: &Arc<Member>, timeout: Duration) -> Client {
-        let backend = Arc::new(Self { member: member.clone(), gate: Gate::default() });
+        let backend = Arc::new(Self { member: member.clone(), gate: AuthGate::default() });
         Client::over(backend.clone(), backend, timeout)
     }
 
-    /// Answers a query from the member's own state, once that is confirmed or cannot be.
+    /// Serves a query from the member's own state, once that is confirmed or cannot be.
     fn known(&self, mut query: Query, timeout: Duration) -> Pending<Response> {
         if let Query::Range(read) = &mut query {
             read.range.serializable = true;
@@ -138,11 +138,11 @@ impl MemberBackend {
         let mut asked = self.member.driver.read(client.timeout());
         loop {
             let mut pause = client.after(LEADER_POLL_INTERVAL);
-            let answered = poll_fn(|context| match Pin::new(&mut asked).poll(context) {
-                Poll::Ready(answer) => Poll::Ready(Some(answer)),
+            let result = poll_fn(|context| match Pin::new(&mut asked).poll(context) {
+                Poll::Ready(response) => Poll::Ready(Some(response)),
                 Poll::Pending => pause.poll_result(context).map(|_| None),
             });
-            match answered.await {
+            match result.await {
                 Some(Ok(Ok(()))) => return Ok(true),
                 Some(Ok(Err(ProposeError::TimedOut))) => return Ok(false),
                 Some(Ok(Err(cause))) => return Err(cause.into()),
@@ -157,7 +157,7 @@ impl MemberBackend {
     fn query_with(&self, usual: Freshness, query: Query, timeout: Duration) -> Pending<Response> {
         // A range checks its caller itself, which saves a copy of the most frequent query.
         let guard = if matches!(query, Query::Range(_)) {
-            Guard::default()
+            GatedRequest::default()
         } else {
             self.gate.guard(&query)
         };
@@ -195,24 +195,24 @@ impl MemberBackend {
             }),
             Query::Watch(query) => self.next_events(guard, query, timeout),
             Query::WatchNow(query) => self.watch_now(guard, query, timeout),
-            Query::GarbageCollection(revision) => self.swept(guard, revision, timeout),
-            Query::Tree(read) => {
+            Query::GarbageCollection(revision) => self.collected(guard, revision, timeout),
+            Query::V2(read) => {
                 let member = self.member.clone();
                 let freshness = Freshness::local_if(read.serializable, usual);
                 self.stepped(freshness, timeout, move |reader| {
                     let now = member.driver.now();
-                    let mut reading = guard.pass(reader, || reader.tree_reading(&read, now))?;
+                    let mut reading = guard.pass(reader, || reader.v2_reading(&read, now))?;
                     Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::from)))
                 })
             }
-            Query::TreeWait(wait) => self.tree_wait(guard, wait, timeout),
+            Query::V2Wait(wait) => self.v2_wait(guard, wait, timeout),
         }
     }
 
     /// Hashes the store in steps, which yield to writes.
     fn hash(
         &self,
-        guard: Guard,
+        guard: GatedRequest,
         freshness: Freshness,
         revision: i64,
         timeout: Duration,
@@ -275,7 +275,7 @@ impl MemberBackend {
     }
 
     /// Requests the confirmation of a read; `None` if it needs none.
-    fn ask(&self, freshness: Freshness, timeout: Duration) -> Option<Confirmation> {
+    fn ask(&self, freshness: Freshness, timeout: Duration) -> Option<ReadBarrier> {
         match freshness {
             Freshness::Quorum => Some(self.member.driver.read(timeout)),
             Freshness::Clock => Some(self.member.driver.read_by_clock(timeout)),
@@ -326,7 +326,12 @@ impl MemberBackend {
     {
         let confirmation = self.ask(freshness, timeout);
         let begin = Box::new(|reader: &Reader| begin(reader).map(|work| Box::new(work) as Work));
-        Pending::waiting(Box::new(Stepped::new(self.member.clone(), confirmation, timeout, begin)))
+        Pending::waiting(Box::new(SteppedRead::new(
+            self.member.clone(),
+            confirmation,
+            timeout,
+            begin,
+        )))
     }
 
     fn pending<A: Send + 'static>(
@@ -334,13 +339,13 @@ impl MemberBackend {
         completion: Completion<Result<A, ProposeError>>,
         finish: impl FnOnce(&Member, A) -> Result<Response, Error> + Send + 'static,
     ) -> Pending<Response> {
-        let step = Step { completion, finish: Some(finish), member: self.member.clone() };
+        let step = ConsensusStep { completion, finish: Some(finish), member: self.member.clone() };
         Pending::waiting(Box::new(step))
     }
 }
 
 /// A wait for the confirmation of a read.
-type Confirmation = Completion<Result<(), ProposeError>>;
+type ReadBarrier = Completion<Result<(), ProposeError>>;
 
 /// What must confirm that a read is current.
 #[derive(Clone, Copy)]
@@ -388,46 +393,46 @@ impl Drop for WatchSlot {
 }
 
 /// A result `A` of consensus, and the function that converts it into the response.
-struct Step<A, F> {
+struct ConsensusStep<A, F> {
     completion: Completion<Result<A, ProposeError>>,
     finish: Option<F>,
     member: Arc<Member>,
 }
 
-impl<A, F> Step<A, F>
+impl<A, F> ConsensusStep<A, F>
 where
     F: FnOnce(&Member, A) -> Result<Response, Error>,
 {
     fn finish(
         &mut self,
-        answer: Result<Result<A, ProposeError>, Abandoned>,
+        response: Result<Result<A, ProposeError>, Abandoned>,
     ) -> Result<Response, Error> {
         let finish = self.finish.take().expect("an answer comes once");
-        match answer {
-            Ok(Ok(answer)) => finish(&self.member, answer),
+        match response {
+            Ok(Ok(response)) => finish(&self.member, response),
             Ok(Err(cause)) => Err(cause.into()),
             Err(Abandoned) => Err(self.member.stopped()),
         }
     }
 }
 
-impl<A, F> Wait<Response> for Step<A, F>
+impl<A, F> Wait<Response> for ConsensusStep<A, F>
 where
     A: Send,
     F: FnOnce(&Member, A) -> Result<Response, Error> + Send,
 {
     fn wait(mut self: Box<Self>) -> Result<Response, Error> {
-        let answer = self.completion.wait();
-        self.finish(answer)
+        let response = self.completion.wait();
+        self.finish(response)
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
-        let answer = self.completion.wait_timeout(timeout)?;
-        Some(self.finish(answer))
+        let response = self.completion.wait_timeout(timeout)?;
+        Some(self.finish(response))
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
-        Pin::new(&mut self.completion).poll(context).map(|answer| self.finish(answer))
+        Pin::new(&mut self.completion).poll(context).map(|response| self.finish(response))
     }
 }
 

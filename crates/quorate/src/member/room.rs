@@ -20,10 +20,10 @@ use crate::member::space_quota::SpaceQuota;
 /// What the threads of a member know about its space. It reads no clock. Not for applications.
 #[doc(hidden)]
 #[derive(Default)]
-pub struct Room {
+pub struct DiskSpace {
     /// `None` for data in memory.
     pub(crate) disk: Option<Arc<dyn Disk>>,
-    pub(crate) measured: Mutex<Measured>,
+    pub(crate) measured: Mutex<SpaceSample>,
     pub(crate) history_share: Mutex<super::maintenance::space::HistoryShare>,
     /// Whether a flush waits for room.
     is_flush_waiting: AtomicBool,
@@ -33,9 +33,9 @@ pub struct Room {
     pub(crate) lacks_for_snapshot: AtomicBool,
 }
 
-impl std::fmt::Debug for Room {
+impl std::fmt::Debug for DiskSpace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Room").finish_non_exhaustive()
+        f.debug_struct("DiskSpace").finish_non_exhaustive()
     }
 }
 
@@ -55,7 +55,7 @@ pub struct RoomReports {
 
 /// The last measurement.
 #[derive(Default)]
-pub(crate) struct Measured {
+pub(crate) struct SpaceSample {
     pub(crate) own: DiskRoom,
     /// The bytes of commands that fit on this disk and on those of all voters that take part;
     /// `None` without a disk.
@@ -77,7 +77,7 @@ pub(crate) struct Measured {
     growth: VecDeque<(Instant, i64, u64)>,
 }
 
-impl Measured {
+impl SpaceSample {
     /// Returns the bytes of commands that may be proposed.
     pub(crate) fn bytes(&self) -> Option<u64> {
         self.common.map(|bytes| if self.is_exhausted { 0 } else { bytes })
@@ -94,9 +94,9 @@ impl Measured {
     /// Estimates the bytes of the commands between a revision and the last sample.
     fn written_since(&self, revision: i64) -> u64 {
         let Some(&(_, head, total)) = self.growth.back() else { return 0 };
-        let place = self.growth.partition_point(|(_, sampled, _)| *sampled < revision);
-        let Some(&(_, after, size)) = self.growth.get(place) else { return 0 };
-        let (_, before, size_before) = self.growth[place.saturating_sub(1)];
+        let index = self.growth.partition_point(|(_, sampled, _)| *sampled < revision);
+        let Some(&(_, after, size)) = self.growth.get(index) else { return 0 };
+        let (_, before, size_before) = self.growth[index.saturating_sub(1)];
         let each = (size - size_before) / after.abs_diff(before).max(1);
         let from = revision.max(before);
         total - size + each * after.abs_diff(from) + head.abs_diff(from) * REVISION_OVERHEAD
@@ -114,7 +114,7 @@ impl Measured {
     }
 }
 
-impl Room {
+impl DiskSpace {
     /// Creates the room of a member on `disk`, or in memory.
     pub fn on(disk: Option<Arc<dyn Disk>>) -> Self {
         Self { disk, ..Self::default() }
@@ -157,7 +157,7 @@ impl Room {
         let mut least = (bytes, reports.member);
         let mut with_learners = bytes;
         for used in reports.resources.iter().filter(|it| it.member != reports.member) {
-            let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
+            let report = probe.survey.as_ref().and_then(|health| health.get(used.member));
             let is_alive = report.is_some_and(|it| it.silent < 2 * reports.election_timeout);
             match used.room.filter(|_| is_alive) {
                 Some(room) if room.is_exhausted => exhausted.push(used.member),
@@ -282,7 +282,7 @@ impl Member {
         if own.is_exhausted && self.driver.leadership().leads {
             let probe = self.driver.probe();
             let successor = self.driver.resources().into_iter().find(|used| {
-                let report = probe.survey.as_ref().and_then(|survey| survey.get(used.member));
+                let report = probe.survey.as_ref().and_then(|health| health.get(used.member));
                 used.member != self.member_id
                     && used.room.is_some_and(|room| room.bytes > 0)
                     && report.is_some_and(|it| it.silent < self.election_timeout)

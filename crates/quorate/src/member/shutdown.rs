@@ -20,33 +20,33 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::maintenance::{self, Maintenance};
-use crate::member::room::Room;
+use crate::member::room::DiskSpace;
 
 /// The request to stop a member.
-struct Order {
+struct StopRequest {
     /// Whether the state is flushed first.
     flushes: bool,
     done: Completer<Result<(), StopCause>>,
 }
 
 /// The owner's handle to stop a member. Dropping it closes the member.
-pub(crate) struct Owner(Option<Completer<Order>>, Arc<Room>);
+pub(crate) struct StopHandle(Option<Completer<StopRequest>>, Arc<DiskSpace>);
 
 /// Starts the thread. It holds the data folder until the member has stopped.
 pub(crate) fn start(
     member: Arc<Member>,
     maintenance: Maintenance,
     scrubber: Scrubber,
-    place: HeldData,
-) -> Result<Owner, StartError> {
-    let (order, mut ordered) = completion::<Order>();
+    folder: HeldData,
+) -> Result<StopHandle, StartError> {
+    let (order, mut ordered) = completion::<StopRequest>();
     // Tasks renew leases, so they must not wait for the disk as the maintenance does.
     let tasks = spawn("quorate-timers", Duty::Background, member.driver.timers_body())?;
     let room = member.room.clone();
     let body = move || {
-        member.driver.guard(THREAD, || maintenance::run(&member, maintenance, scrubber, &place));
+        member.driver.guard(THREAD, || maintenance::run(&member, maintenance, scrubber, &folder));
         if member.driver.stop_cause().is_some_and(|cause| cause.is_data_lost())
-            && let Err(error) = place.seal(Some(Seal::Refused))
+            && let Err(error) = folder.seal(Some(Seal::Refused))
         {
             defer(
                 Level::WARN,
@@ -54,7 +54,7 @@ pub(crate) fn start(
             );
         }
         // A member that has failed keeps its folder until its owner has seen the cause.
-        let Ok(Order { flushes, done }) = ordered.wait() else { return };
+        let Ok(StopRequest { flushes, done }) = ordered.wait() else { return };
         let ended = if flushes {
             member.driver.stop()
         } else {
@@ -64,30 +64,30 @@ pub(crate) fn start(
         // Panics of tasks were caught inside the thread.
         let _joined = tasks.join();
         member.store.close();
-        drop((member, place));
+        drop((member, folder));
         quorate_transport::events::flush(EVENTS_TIMEOUT);
         done.complete(ended);
     };
     spawn(THREAD, Duty::Background, body)?;
     room.allow_waits(true);
-    Ok(Owner(Some(order), room))
+    Ok(StopHandle(Some(order), room))
 }
 
-impl Owner {
+impl StopHandle {
     /// Closes the member as soon as it has stopped. Call this once.
-    pub(crate) fn end(&mut self, flushes: bool) -> Option<Ending> {
+    pub(crate) fn end(&mut self, flushes: bool) -> Option<Shutdown> {
         let order = self.0.take()?;
         self.1.allow_waits(false);
         let (done, ended) = completion();
-        order.complete(Order { flushes, done });
-        Some(Ending(ended))
+        order.complete(StopRequest { flushes, done });
+        Some(Shutdown(ended))
     }
 }
 
 /// A member that is stopping. It completes when the data folder is released.
-pub(crate) struct Ending(Completion<Result<(), StopCause>>);
+pub(crate) struct Shutdown(Completion<Result<(), StopCause>>);
 
-impl Ending {
+impl Shutdown {
     fn finish(result: Result<Result<(), StopCause>, Abandoned>) -> Result<(), Error> {
         let message = "the shutdown was interrupted".to_owned();
         let panicked = |Abandoned| StopCause::Panic { thread: THREAD, message };
@@ -95,7 +95,7 @@ impl Ending {
     }
 }
 
-impl Wait<()> for Ending {
+impl Wait<()> for Shutdown {
     fn wait(mut self: Box<Self>) -> Result<(), Error> {
         Self::finish(self.0.wait())
     }

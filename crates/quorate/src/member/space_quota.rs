@@ -132,7 +132,7 @@ impl SpaceQuota {
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M259))]
 fn check_share(reader: &Reader, key: &[u8], room: u64) -> Result<(), RequestError> {
     let Some(prefixes) = reader.limited_prefixes() else { return Ok(()) };
-    for (prefix, limits) in prefixes.covering(key).map(|place| prefixes.at(place)) {
+    for (prefix, limits) in prefixes.covering(key).map(|index| prefixes.at(index)) {
         let is_bounded = limits.keys_max.is_some() || limits.bytes_max.is_some();
         let limit = room.max(limits.bytes_max.unwrap_or(0));
         if is_bounded && reader.usage(prefix)?.is_some_and(|usage| usage.old_bytes > limit) {

@@ -15,14 +15,14 @@ use quorate_storage::space::{fits, is_full};
 use quorate_storage::{Engine, StorageError};
 use quorate_types::{LogPosition, SnapshotPart};
 
-use crate::member::room::Room;
+use crate::member::room::DiskSpace;
 
 /// Begins the snapshots of one member.
 #[derive(Clone)]
 pub(super) struct SnapshotStager {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) reader: Reader,
-    pub(super) room: Arc<Room>,
+    pub(super) room: Arc<DiskSpace>,
 }
 
 /// A snapshot that is being received.

@@ -8,22 +8,22 @@ use quorate_kv_api::{Api, Credentials, Login, Secret};
 
 /// Tokens by their hash, so the time of a lookup says nothing about a token.
 #[derive(Default)]
-pub(crate) struct Tokens(Mutex<Table>);
+pub(crate) struct TokenStore(Mutex<TokenTable>);
 
 #[derive(Default)]
-struct Table {
-    tokens: HashMap<Secret, Token>,
+struct TokenTable {
+    tokens: HashMap<Secret, TokenEntry>,
     /// The number of tokens at which expired ones are removed next.
     clean_at: usize,
 }
 
-struct Token {
+struct TokenEntry {
     credentials: Credentials,
     ttl: Duration,
     used: Instant,
 }
 
-impl Tokens {
+impl TokenStore {
     /// Adds the token of a login, unless that is an old entry of the log. `unix_time` is the time
     /// since 1970.
     pub(crate) fn add(&self, login: Login, now: Instant, unix_time: Duration) {
@@ -36,7 +36,7 @@ impl Tokens {
             table.clean(now);
         }
         let credentials = Credentials::password(Api::V3, login.user, login.verified_at);
-        table.tokens.insert(login.digest, Token { credentials, ttl, used: now });
+        table.tokens.insert(login.digest, TokenEntry { credentials, ttl, used: now });
     }
 
     /// Returns the credentials of a token, and restarts its time to live.
@@ -48,7 +48,7 @@ impl Tokens {
     }
 }
 
-impl Table {
+impl TokenTable {
     /// Removes expired tokens, and the least recently used ones beyond the limit.
     fn clean(&mut self, now: Instant) {
         self.tokens.retain(|_, token| token.is_alive(now));
@@ -61,7 +61,7 @@ impl Table {
     }
 }
 
-impl Token {
+impl TokenEntry {
     fn is_alive(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.used) < self.ttl
     }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn token_expires_only_without_use() {
-        let tokens = Tokens::default();
+        let tokens = TokenStore::default();
         let start = Instant::now();
         tokens.add(login(1), start, SECOND);
         let alive = [9, 18, 28].map(|at| tokens.renew(&login(1).digest, start + at * SECOND));
@@ -91,14 +91,14 @@ mod tests {
 
     #[test]
     fn replay_of_the_log_revives_no_expired_token() {
-        let tokens = Tokens::default();
+        let tokens = TokenStore::default();
         tokens.add(login(1), Instant::now(), 10 * SECOND);
         assert_eq!(tokens.renew(&login(1).digest, Instant::now()), None);
     }
 
     #[test]
     fn flood_of_logins_is_bounded_and_keeps_the_token_in_use() {
-        let tokens = Tokens::default();
+        let tokens = TokenStore::default();
         let mut now = Instant::now();
         for number in 0..3 * TOKENS_MAX {
             now += Duration::from_micros(1);

@@ -28,7 +28,7 @@ pub use comparing::{Comparison, Found, Holding, compare};
 #[cfg(feature = "durable")]
 pub use converting::convert_engine;
 #[doc(hidden)]
-pub use forcing::force_new_cluster_in_place;
+pub use forcing::force_new_cluster_here;
 pub use forcing::{ForcedCluster, Forcing, detach_copy, force_new_cluster, force_new_cluster_once};
 #[doc(hidden)]
 pub use inspecting::Inspection;

@@ -14,13 +14,13 @@ use crate::config::identity::Identity;
 /// so that their members do not accept each other.
 pub(crate) fn identity(name: &str, cluster: Cluster, difference: &str) -> Option<Identity> {
     let token = format!("{} {difference}", cluster.token);
-    Identity::founding(name, Cluster { token, ..cluster })
+    Identity::bootstrap(name, Cluster { token, ..cluster })
 }
 
 /// Returns the description of the new cluster for the state.
 pub(crate) fn new_cluster(identity: &Identity, revision_bump: u64) -> NewCluster {
     let membership: Bytes = identity.membership().encode();
-    NewCluster { members: identity.founders(), membership, revision_bump }
+    NewCluster { members: identity.bootstrap_members(), membership, revision_bump }
 }
 
 /// Durably starts the log after the state. At this point, nothing was acknowledged yet.

@@ -7,19 +7,19 @@ use quorate::api::PutRequest;
 use quorate::backup::{self, BackupError, Options, Restore};
 use quorate::{ByteSize, Config, KeyValue, MemoryData, Node, Range, put};
 
-use crate::{ANSWERED, open};
+use crate::{RESPONDS, open};
 
 /// Returns the backup of a small store with everything that a store can have.
 fn small() -> Vec<u8> {
     let node = open();
-    let lease = node.lease_grant(600).wait().expect(ANSWERED).id;
+    let lease = node.lease_grant(600).wait().expect(RESPONDS).id;
     for i in 0..5 {
-        node.put(format!("k{i}"), "v").wait().expect(ANSWERED);
+        node.put(format!("k{i}"), "v").wait().expect(RESPONDS);
     }
     let leased = PutRequest { lease, ..PutRequest::new("leased", "v") };
-    node.put_with(leased).wait().expect(ANSWERED);
-    node.delete("k0").wait().expect(ANSWERED);
-    node.compact(3).wait().expect(ANSWERED);
+    node.put_with(leased).wait().expect(RESPONDS);
+    node.delete("k0").wait().expect(RESPONDS);
+    node.compact(3).wait().expect(RESPONDS);
     let mut file = Vec::new();
     node.backup(&mut file).expect("memory takes everything");
     file
@@ -55,17 +55,17 @@ fn trailing_checksum_of_etcd_clients_is_ignored() {
 #[test]
 fn every_flipped_bit_is_detected() {
     let file = small();
-    for place in 0..file.len() {
+    for offset in 0..file.len() {
         for bit in 0..8 {
             let mut damaged = file.clone();
-            damaged[place] ^= 1 << bit;
+            damaged[offset] ^= 1 << bit;
             let error = backup::verify(&damaged[..]).expect_err("it is damaged");
-            let is_known = match place {
+            let is_known = match offset {
                 0..8 => matches!(error, BackupError::NoBackup),
                 8..12 => !matches!(error, BackupError::NoBackup),
                 _ => matches!(error, BackupError::Damaged { .. } | BackupError::CutOff { .. }),
             };
-            assert!(is_known, "byte {place}, bit {bit}: {error}");
+            assert!(is_known, "byte {offset}, bit {bit}: {error}");
         }
     }
 }
@@ -86,7 +86,7 @@ fn backup_is_consistent_during_writes() {
     let node = open();
     let share = |a: i64| {
         let txn = node.txn().then(put("a", a.to_string())).then(put("b", (1_000 - a).to_string()));
-        txn.commit().wait().expect(ANSWERED)
+        txn.commit().wait().expect(RESPONDS)
     };
     share(500);
     let ends = AtomicBool::new(false);
@@ -103,7 +103,7 @@ fn backup_is_consistent_during_writes() {
             let config = Config::in_memory(&data);
             assert_eq!(backup::restore(&file[..], &config, &Restore::default()).unwrap(), info);
             let restored = Node::open(config).unwrap();
-            let found = restored.range(Range::all()).wait().expect(ANSWERED);
+            let found = restored.range(Range::all()).wait().expect(RESPONDS);
             let amount = |kv: &KeyValue| str::from_utf8(&kv.value).unwrap().parse::<i64>().unwrap();
             let sum: i64 = found.kvs.iter().map(amount).sum();
             assert_eq!((sum, found.kvs[0].mod_revision), (1_000, info.revision));
@@ -113,12 +113,12 @@ fn backup_is_consistent_during_writes() {
 }
 
 /// Accepts `room` bytes, then calls `then`.
-struct Narrow<F> {
+struct LimitedWriter<F> {
     room: usize,
     then: F,
 }
 
-impl<F: FnMut() -> io::Result<usize>> Write for Narrow<F> {
+impl<F: FnMut() -> io::Result<usize>> Write for LimitedWriter<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.room == 0 {
             return (self.then)();
@@ -136,33 +136,33 @@ impl<F: FnMut() -> io::Result<usize>> Write for Narrow<F> {
 #[test]
 fn failing_writer_only_aborts_the_backup() {
     let node = open();
-    node.put("k", "v".repeat(2_000)).wait().expect(ANSWERED);
+    node.put("k", "v".repeat(2_000)).wait().expect(RESPONDS);
     for room in [0, 10, 100, 1_500] {
         let full = || Err(io::ErrorKind::StorageFull.into());
-        let error = node.backup(Narrow { room, then: full }).unwrap_err();
+        let error = node.backup(LimitedWriter { room, then: full }).unwrap_err();
         assert!(
             matches!(error, BackupError::Write { offset, .. } if offset <= room as u64),
             "{error}"
         );
         assert!(error.is_retryable());
     }
-    node.put("k", "again").wait().expect(ANSWERED);
+    node.put("k", "again").wait().expect(RESPONDS);
 }
 
 #[test]
 fn closing_a_member_aborts_its_backups() {
     let node = open();
     for i in 0..50 {
-        node.put(format!("k{i}"), "v".repeat(100_000)).wait().expect(ANSWERED);
+        node.put(format!("k{i}"), "v".repeat(100_000)).wait().expect(RESPONDS);
     }
     let source = node.backup_source();
     let (began, begins) = std::sync::mpsc::channel();
     let (goes_on, waits) = std::sync::mpsc::channel::<()>();
     let writing = std::thread::spawn(move || {
-        let mut told = Some(began);
+        let mut received = Some(began);
         let options = Options::new().progress(|done, of| {
             assert!(done <= of);
-            if let Some(began) = told.take() {
+            if let Some(began) = received.take() {
                 began.send(()).unwrap();
                 waits.recv().unwrap();
             }
@@ -179,7 +179,7 @@ fn closing_a_member_aborts_its_backups() {
 #[test]
 fn backup_respects_its_rate_limit() {
     let node = open();
-    node.put("k", "v".repeat(20_000)).wait().expect(ANSWERED);
+    node.put("k", "v".repeat(20_000)).wait().expect(RESPONDS);
     let begun = node.now();
     let mut last = (0, 0);
     let options = Options::new().rate_max(ByteSize::kib(100));
@@ -191,9 +191,9 @@ fn backup_respects_its_rate_limit() {
 }
 
 /// Closes a member in its first write.
-struct Closing(Option<Node>);
+struct ClosingWriter(Option<Node>);
 
-impl Write for Closing {
+impl Write for ClosingWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(node) = self.0.take() {
             let closed = node.close().wait_timeout(std::time::Duration::from_secs(30));
@@ -210,6 +210,6 @@ impl Write for Closing {
 #[test]
 fn member_closes_while_a_backup_blocks_in_its_first_write() {
     let node = open();
-    let written = node.backup_source().write(Closing(Some(node)), Options::new());
+    let written = node.backup_source().write(ClosingWriter(Some(node)), Options::new());
     assert!(matches!(written, Err(BackupError::Stopped(_))), "{written:?}");
 }

@@ -88,7 +88,7 @@ fn a_member_without_a_quorum_serves_nothing_staler_than_allowed() {
     drop((b, c));
     let second = Duration::from_secs(1);
     eventually(|| (cached.age() > 2 * second).then_some(()));
-    let impatient = a.with_timeout(second / 10);
-    assert!(cached.get("k").is_some() && impatient.get(within(hour)).wait().unwrap().is_some());
-    assert!(matches!(impatient.get(within(second)).wait(), Err(Error::TimedOut)));
+    let hurried = a.with_timeout(second / 10);
+    assert!(cached.get("k").is_some() && hurried.get(within(hour)).wait().unwrap().is_some());
+    assert!(matches!(hurried.get(within(second)).wait(), Err(Error::TimedOut)));
 }

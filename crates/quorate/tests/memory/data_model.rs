@@ -149,7 +149,7 @@ fn watches_deliver_every_change_in_order() {
     let node = open();
     node.put("a", "before").wait().unwrap();
     let mut now = node.watch(Watch::all().prev_kv()).wait().unwrap();
-    let mut past = node.watch(Watch::key("a").from_revision(1)).wait().unwrap();
+    let mut history = node.watch(Watch::key("a").from_revision(1)).wait().unwrap();
     let mut puts = node.watch(Watch::prefix("a").without_deletes()).wait().unwrap();
     node.txn().then(quorate::put("a", "1")).then(quorate::put("b", "2")).commit().wait().unwrap();
     let first = now.next().unwrap().unwrap();
@@ -159,7 +159,7 @@ fn watches_deliver_every_change_in_order() {
     let second = now.next().unwrap().unwrap();
     assert!(second.events[0].is_delete());
     let revisions: Vec<i64> =
-        past.events().take(3).map(|event| event.unwrap().revision()).collect();
+        history.events().take(3).map(|event| event.unwrap().revision()).collect();
     assert_eq!(revisions, [2, 3, 4]);
     assert_eq!(puts.events().next().unwrap().unwrap().revision(), 3);
     assert!(puts.next_timeout(Duration::from_millis(5)).is_none());

@@ -10,7 +10,7 @@ use quorate::limits::PrefixLimits;
 use quorate::recipes::{Delivery, RecipeError};
 use quorate::{Client, Error, Event, put};
 
-use crate::{ANSWERED, eventually, open, open_three, refusal};
+use crate::{RESPONDS, eventually, open, open_three, refusal};
 
 /// Runs a delivery until it has handled `count` changes, and returns their keys.
 pub(crate) fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {
@@ -29,7 +29,7 @@ pub(crate) fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Erro
 }
 
 pub(crate) fn compact(client: &Client) -> Result<(), Error> {
-    client.compact(client.revision_at(At::Now).wait().expect(ANSWERED)).wait().map(drop)
+    client.compact(client.revision_at(At::Now).wait().expect(RESPONDS)).wait().map(drop)
 }
 
 #[test]
@@ -99,8 +99,8 @@ fn the_pause_after_a_failed_call_doubles() {
     };
     delivery.run(handler).wait().unwrap();
     let calls: Vec<Instant> = calls.iter().collect();
-    for (place, factor) in [1, 2, 4, 8].into_iter().enumerate() {
-        assert!(calls[place + 1] - calls[place] >= pause * factor, "{calls:?}");
+    for (index, factor) in [1, 2, 4, 8].into_iter().enumerate() {
+        assert!(calls[index + 1] - calls[index] >= pause * factor, "{calls:?}");
     }
 }
 

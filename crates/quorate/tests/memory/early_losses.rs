@@ -11,20 +11,20 @@ use crate::OPENED;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// Members that can be reopened with or without their data.
-struct Place {
+struct TestCluster {
     hub: Hub,
     cluster: Cluster,
     data: [MemoryData; 3],
 }
 
-impl Place {
+impl TestCluster {
     fn new() -> Self {
         let data = [(); 3].map(|()| MemoryData::new());
         Self { hub: Hub::new(), cluster: Cluster::of_names("early", NAMES), data }
     }
 
-    fn open(&self, place: usize) -> Node {
-        let config = Config::in_memory(&self.data[place]).named(NAMES[place]);
+    fn open(&self, slot: usize) -> Node {
+        let config = Config::in_memory(&self.data[slot]).named(NAMES[slot]);
         let config = config
             .cluster(self.cluster.clone())
             .in_process(&self.hub)
@@ -35,7 +35,7 @@ impl Place {
 
     /// Opens all members and kills them as soon as each one has written something.
     fn begin(&self) {
-        let nodes = [0, 1, 2].map(|place| self.open(place));
+        let nodes = [0, 1, 2].map(|slot| self.open(slot));
         for (name, node) in NAMES.iter().zip(&nodes) {
             node.put(format!("before/{name}"), "v").wait().expect("all members are there");
         }
@@ -46,10 +46,10 @@ impl Place {
 #[test]
 fn new_write_of_a_member_without_data_is_not_a_duplicate() {
     for _ in 0..5 {
-        let mut place = Place::new();
-        place.begin();
-        place.data[2] = MemoryData::new();
-        let nodes = [2, 0, 1].map(|index| place.open(index));
+        let mut cluster = TestCluster::new();
+        cluster.begin();
+        cluster.data[2] = MemoryData::new();
+        let nodes = [2, 0, 1].map(|index| cluster.open(index));
         if nodes[0].put("after", "v").wait().is_ok() {
             let found = nodes[1].get("after").wait().expect("two members are there");
             assert!(found.is_some(), "the write was acknowledged");
@@ -59,9 +59,9 @@ fn new_write_of_a_member_without_data_is_not_a_duplicate() {
 
 #[test]
 fn data_folders_are_recorded_before_the_first_write() {
-    let place = Place::new();
+    let cluster = TestCluster::new();
     // The third member never starts.
-    let nodes = [0, 1].map(|index| place.open(index));
+    let nodes = [0, 1].map(|index| cluster.open(index));
     nodes[0].put("first", "v").wait().expect("two of three members are there");
     let members = nodes[0].members().wait().expect("they are there").members;
     for node in &nodes {
@@ -74,14 +74,14 @@ fn data_folders_are_recorded_before_the_first_write() {
 
 #[test]
 fn last_member_with_data_stops_with_a_cause() {
-    let mut place = Place::new();
-    place.begin();
+    let mut cluster = TestCluster::new();
+    cluster.begin();
     for lost in [1, 2] {
-        place.data[lost] = MemoryData::new();
+        cluster.data[lost] = MemoryData::new();
     }
-    let others = [1, 2].map(|index| place.open(index));
+    let others = [1, 2].map(|index| cluster.open(index));
     others[0].put("new", "v").wait().expect("a majority is there");
-    let kept = place.open(0);
+    let kept = cluster.open(0);
     let begun = Instant::now();
     let cause = loop {
         match kept.with_timeout(Duration::from_millis(100)).get("before/a").wait() {
@@ -94,6 +94,6 @@ fn last_member_with_data_stops_with_a_cause() {
     assert!(cause.to_string().contains("a majority of the members lost its data"), "{cause}");
     // Its data can still be opened, because they may be the only copy.
     drop(kept);
-    place.open(0);
+    cluster.open(0);
     others[1].put("and", "on").wait().expect("a majority is there");
 }

@@ -119,29 +119,29 @@ fn leader_transfers_leadership_before_it_closes() {
 }
 
 /// A runtime that counts the tasks of a member.
-struct Counting {
+struct TaskCounter {
     member: Arc<dyn Runtime>,
     tasks: Arc<AtomicUsize>,
 }
 
-struct Counted {
+struct CountedTask {
     task: Box<dyn Task>,
     tasks: Arc<AtomicUsize>,
 }
 
-impl Task for Counted {
+impl Task for CountedTask {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         self.task.step(now)
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedTask {
     fn drop(&mut self) {
         self.tasks.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Runtime for Counting {
+impl Runtime for TaskCounter {
     fn now(&self) -> Instant {
         self.member.now()
     }
@@ -152,7 +152,7 @@ impl Runtime for Counting {
 
     fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
         self.tasks.fetch_add(1, Ordering::Relaxed);
-        self.member.spawn(kind, Box::new(Counted { task, tasks: self.tasks.clone() }))
+        self.member.spawn(kind, Box::new(CountedTask { task, tasks: self.tasks.clone() }))
     }
 
     fn wait(
@@ -180,7 +180,7 @@ impl Runtime for Counting {
 fn dropped_handles_leave_no_tasks() {
     let node = open();
     let tasks = Arc::new(AtomicUsize::new(0));
-    let runtime = Counting { member: node.runtime(), tasks: tasks.clone() };
+    let runtime = TaskCounter { member: node.runtime(), tasks: tasks.clone() };
     let client = Client::over(node.backend().clone(), Arc::new(runtime), Duration::from_secs(5));
     let lease = client.lease_grant(1_000_000).wait().unwrap().id;
     let config = quorate::recipes::LiveConfig::from_text(&client, "k", 1).wait().unwrap();

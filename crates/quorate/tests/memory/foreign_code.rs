@@ -12,12 +12,12 @@ use quorate::backend::TaskKind;
 use quorate::{Client, Config, Instant, MemoryData, Node, Watch};
 use quorate_types::Task;
 
-use crate::{ANSWERED, attempts, open, open_three};
+use crate::{RESPONDS, attempts, open, open_three};
 
 /// A waker that runs an action once.
-struct Once(Mutex<Option<Box<dyn FnOnce() + Send>>>);
+struct OnceWaker(Mutex<Option<Box<dyn FnOnce() + Send>>>);
 
-impl Wake for Once {
+impl Wake for OnceWaker {
     fn wake(self: Arc<Self>) {
         let action = self.0.lock().take();
         if let Some(action) = action {
@@ -27,7 +27,7 @@ impl Wake for Once {
 }
 
 fn waker(action: impl FnOnce() + Send + 'static) -> Waker {
-    Waker::from(Arc::new(Once(Mutex::new(Some(Box::new(action))))))
+    Waker::from(Arc::new(OnceWaker(Mutex::new(Some(Box::new(action))))))
 }
 
 /// The threads of a member on which application code can run.
@@ -45,9 +45,9 @@ enum At {
 
 const EVERYWHERE: [At; 4] = [At::Consensus, At::Apply, At::Timers, At::Task];
 
-struct Act(Option<Box<dyn FnOnce() + Send>>);
+struct ActionTask(Option<Box<dyn FnOnce() + Send>>);
 
-impl Task for Act {
+impl Task for ActionTask {
     fn step(&mut self, _now: Instant) -> Option<Instant> {
         self.0.take().expect("it is stepped once")();
         None
@@ -59,7 +59,7 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
     let (ran, runs) = mpsc::channel();
     let action = move || {
         // This is sent even if the action panics.
-        let _ran = Told(ran);
+        let _ran = DropSignal(ran);
         action();
     };
     match at {
@@ -72,16 +72,16 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
                 let _other = client.delete("absent");
                 let mut deletion = client.delete("absent");
                 if Pin::new(&mut deletion).poll(context).is_pending() {
-                    return runs.recv().expect(TOLD);
+                    return runs.recv().expect(SIGNALS_DROP);
                 }
             }
         }
         At::Apply => {
-            let mut watcher = client.watch(Watch::key("k")).wait().expect(ANSWERED);
+            let mut watcher = client.watch(Watch::key("k")).wait().expect(RESPONDS);
             let polled = Pin::new(&mut watcher).poll_next(&mut Context::from_waker(&waker(action)));
             assert!(polled.is_pending());
             let _put = client.put("k", "v");
-            runs.recv().expect(TOLD);
+            runs.recv().expect(SIGNALS_DROP);
         }
         At::Timers => {
             let waker = waker(action);
@@ -90,21 +90,24 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
                 // Repeated if the timer fires before it is polled.
                 let mut after = client.after(Duration::from_millis(20));
                 if Pin::new(&mut after).poll(context).is_pending() {
-                    return runs.recv().expect(TOLD);
+                    return runs.recv().expect(SIGNALS_DROP);
                 }
             }
             panic!("no timer was pending");
         }
         At::Task => {
-            client.runtime().spawn(TaskKind::Own, Box::new(Act(Some(Box::new(action))))).detach();
-            runs.recv().expect(TOLD);
+            client
+                .runtime()
+                .spawn(TaskKind::Own, Box::new(ActionTask(Some(Box::new(action)))))
+                .detach();
+            runs.recv().expect(SIGNALS_DROP);
         }
     }
 }
 
-struct Told(Sender<()>);
+struct DropSignal(Sender<()>);
 
-impl Drop for Told {
+impl Drop for DropSignal {
     fn drop(&mut self) {
         self.0.send(()).expect("the test waits for it");
     }
@@ -115,7 +118,7 @@ fn panics_of_application_code_do_not_stop_a_member() {
     let node = open();
     for at in EVERYWHERE {
         run_at(&node, at, || panic_any("a bug of the application"));
-        node.put("k", "v").wait().expect(ANSWERED);
+        node.put("k", "v").wait().expect(RESPONDS);
         let status = node.status().wait().unwrap();
         assert!(status.consensus.is_ok(), "{at:?}: {status:?}");
     }
@@ -139,7 +142,7 @@ fn member_can_be_dropped_on_its_own_threads() {
 #[test]
 fn blocked_member_has_a_status() {
     let node = open();
-    node.put("k", "v").wait().expect(ANSWERED);
+    node.put("k", "v").wait().expect(RESPONDS);
     let (release, held): (Sender<()>, Receiver<()>) = mpsc::channel();
     let (begun, begins) = mpsc::channel();
     let client = node.client();
@@ -187,7 +190,7 @@ fn single_reader_runs_the_read_on_its_own_thread() {
     for _ in 0..1_000 {
         let mut read = node.get("k");
         match read.wait_timeout(Duration::ZERO) {
-            Some(answer) => there += i32::from(answer.unwrap().is_some()),
+            Some(response) => there += i32::from(response.unwrap().is_some()),
             None => drop(read.wait().unwrap()),
         }
     }
@@ -196,4 +199,4 @@ fn single_reader_runs_the_read_on_its_own_thread() {
 }
 
 /// What the tests expect of an action that was run.
-const TOLD: &str = "it tells when it is dropped";
+const SIGNALS_DROP: &str = "it tells when it is dropped";

@@ -128,8 +128,8 @@ fn read_options_apply_in_transactions() {
     let new = || range(Range::key("k").at_least(revision));
     let txns: [TxnOp; 2] = [new(), nested(behind.txn().or_else(new()))];
     for read in txns {
-        let answer = behind.txn().then(read).commit().wait();
-        assert!(matches!(answer, Err(Error::TimedOut)), "{answer:?}");
+        let response = behind.txn().then(read).commit().wait();
+        assert!(matches!(response, Err(Error::TimedOut)), "{response:?}");
     }
     hub.heal();
     let waits = nodes[2].txn().then(new()).commit().wait().unwrap();

@@ -10,10 +10,10 @@ use quorate::limits::PrefixLimits;
 use quorate::settings::AutoCompaction;
 use quorate::{ByteSize, Client, Config, MemoryData, Node, Range, Watch, put};
 
-use crate::{ANSWERED, OPENED, eventually, open, open_three, refusal};
+use crate::{OPENED, RESPONDS, eventually, open, open_three, refusal};
 
 fn write(client: &Client, key: &str, value: &str) -> i64 {
-    client.put(key.to_owned(), value.to_owned()).wait().expect(ANSWERED).header.revision
+    client.put(key.to_owned(), value.to_owned()).wait().expect(RESPONDS).header.revision
 }
 
 /// Returns each change as `key: before -> after`.
@@ -24,17 +24,17 @@ fn lines(history: History) -> Vec<String> {
     let line = |it: Change| {
         format!("{}: {} -> {}", it.key.escape_ascii(), text(it.before), text(it.after))
     };
-    history.map(|change| line(change.expect(ANSWERED))).collect()
+    history.map(|change| line(change.expect(RESPONDS))).collect()
 }
 
 fn time_of(client: &Client, revision: i64) -> SystemTime {
-    eventually(|| client.history("").after(revision - 1).next()?.expect(ANSWERED).time)
+    eventually(|| client.history("").after(revision - 1).next()?.expect(RESPONDS).time)
 }
 
 fn add_user(node: &Node, name: &str) -> Client {
     let auth = node.auth();
-    auth.add_user(name, None).wait().expect(ANSWERED);
-    auth.grant_role(name, "root").wait().expect(ANSWERED);
+    auth.add_user(name, None).wait().expect(RESPONDS);
+    auth.grant_role(name, "root").wait().expect(RESPONDS);
     node.as_user(name)
 }
 

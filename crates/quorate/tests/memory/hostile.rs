@@ -21,14 +21,14 @@ struct Scene {
     cluster: Cluster,
     nodes: [Node; 2],
     hostile: Arc<dyn Transport>,
-    heard: Arc<Heard>,
+    heard: Arc<MessageLog>,
 }
 
 /// The messages that the hostile member has received.
 #[derive(Default)]
-struct Heard(Mutex<Vec<Bytes>>);
+struct MessageLog(Mutex<Vec<Bytes>>);
 
-impl Inbox for Heard {
+impl Inbox for MessageLog {
     fn message(&self, _from: MemberId, message: Bytes) {
         let mut heard = self.0.lock();
         if heard.len() < HEARD_MAX {
@@ -65,7 +65,7 @@ impl Scene {
         let scene_id = cluster.id().expect("it has members");
         let member = cluster.member_id(NAMES[2]).expect("it is a member");
         let hostile = hub.join(scene_id, member, nodes.each_ref().map(|node| node.member_id()));
-        let heard = Arc::new(Heard::default());
+        let heard = Arc::new(MessageLog::default());
         hostile.start(heard.clone()).expect("the address is free");
         let scene = Self { hub, cluster, nodes, hostile, heard };
         // Everything that two members send to a silent third one.
@@ -134,7 +134,7 @@ fn unknown_peer_has_no_effect() {
     let members = scene.nodes.each_ref().map(|node| node.member_id());
     let id = scene.cluster.id().expect("it has members");
     let transport = scene.hub.join(id, stranger, members);
-    transport.start(Arc::new(Heard::default())).expect("the address is free");
+    transport.start(Arc::new(MessageLog::default())).expect("the address is free");
     let mut random = SplitMix64::new(1);
     let elections = scene.elections();
     for round in 0..20 {

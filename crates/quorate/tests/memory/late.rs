@@ -23,7 +23,7 @@ const SHORT: Duration = Duration::from_millis(30);
 enum Fate {
     Pass,
     /// It is applied, but its response is lost.
-    LoseAnswer,
+    LoseResponse,
     /// The caller gets an unknown outcome; the transaction is applied later, or never.
     Postpone,
     /// It is applied later, and the response arrives then.
@@ -31,17 +31,17 @@ enum Fate {
 }
 
 /// Decides the fate of each transaction.
-type Chooser = Box<dyn FnMut(&TxnRequest) -> Fate + Send>;
+type FatePicker = Box<dyn FnMut(&TxnRequest) -> Fate + Send>;
 
 /// A member with unreliable transactions.
-struct Unreliable {
+struct FlakyBackend {
     member: Client,
-    fate: Shared<Chooser>,
+    fate: Shared<FatePicker>,
     kept: Shared<Vec<(Command, Option<ResponsePromise>)>>,
     before_watch: Shared<Option<Box<dyn FnOnce() + Send>>>,
 }
 
-impl Unreliable {
+impl FlakyBackend {
     fn of(node: &Node) -> (Arc<Self>, Client) {
         let unreliable = Arc::new(Self {
             member: node.client(),
@@ -74,7 +74,7 @@ impl Unreliable {
     }
 }
 
-impl Backend for Unreliable {
+impl Backend for FlakyBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         let fate = match &command {
             Command::Txn(txn) => (self.fate.lock())(txn),
@@ -82,7 +82,7 @@ impl Backend for Unreliable {
         };
         match fate {
             Fate::Pass => self.member.backend().submit(command, timeout),
-            Fate::LoseAnswer => {
+            Fate::LoseResponse => {
                 self.member.backend().submit(command, timeout).wait().expect("it is carried out");
                 Pending::ready(Err(Error::OutcomeUnknown))
             }
@@ -135,7 +135,7 @@ impl Backend for Unreliable {
 #[test]
 fn late_deletion_does_not_release_a_new_lock() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let lock = Mutex::new(&Session::open(&client, 10).wait().unwrap(), "lock");
     let first = lock.lock().wait().unwrap();
     unreliable.next([Fate::Hold]);
@@ -161,13 +161,13 @@ fn late_deletion_does_not_release_a_new_lock() {
 #[test]
 fn lock_is_released_after_a_lost_response() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let session = Session::open(&client, 10).wait().unwrap();
     let other = Session::open(&node, 10).wait().unwrap();
-    unreliable.next([Fate::LoseAnswer]);
+    unreliable.next([Fate::LoseResponse]);
     assert!(Mutex::new(&session, "lock").lock().wait().unwrap_err().is_outcome_unknown());
     drop(Mutex::new(&other, "lock").lock().wait().unwrap());
-    unreliable.next([Fate::LoseAnswer, Fate::LoseAnswer]);
+    unreliable.next([Fate::LoseResponse, Fate::LoseResponse]);
     assert!(RwLock::new(&session, "both").write().wait().unwrap_err().is_outcome_unknown());
     drop(RwLock::new(&other, "both").write().wait().unwrap());
     // A lock that is given up before its key exists.
@@ -180,7 +180,7 @@ fn lock_is_released_after_a_lost_response() {
 #[test]
 fn waiters_survive_a_compaction() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let other = Session::open(&node, 10).wait().unwrap();
     let held = Mutex::new(&other, "lock").lock().wait().unwrap();
     let writer = node.client();
@@ -201,9 +201,9 @@ fn waiters_survive_a_compaction() {
 #[test]
 fn item_is_added_once_after_a_lost_response() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let queue = Queue::new(&client, "queue");
-    unreliable.next([Fate::LoseAnswer]);
+    unreliable.next([Fate::LoseResponse]);
     queue.add("one").wait().unwrap();
     assert_eq!(queue.count().wait().unwrap(), 1);
     assert_eq!(queue.take().wait().unwrap(), "one");
@@ -213,7 +213,7 @@ fn item_is_added_once_after_a_lost_response() {
     *unreliable.fate.lock() = Box::new(move |_| {
         count += 1;
         match count {
-            1 => Fate::LoseAnswer,
+            1 => Fate::LoseResponse,
             2 => {
                 assert_eq!(taker.take().wait().unwrap(), "two");
                 Fate::Pass
@@ -224,7 +224,7 @@ fn item_is_added_once_after_a_lost_response() {
     queue.add("two").wait().unwrap();
     assert_eq!(queue.count().wait().unwrap(), 0);
     // The item was not added, and the caller learns that it never will be.
-    unreliable.next([Fate::Postpone, Fate::LoseAnswer]);
+    unreliable.next([Fate::Postpone, Fate::LoseResponse]);
     assert!(matches!(queue.add("three").wait(), Err(Error::TimedOut)));
     assert_eq!(unreliable.kept(), 1);
     unreliable.deliver();
@@ -234,14 +234,14 @@ fn item_is_added_once_after_a_lost_response() {
 #[test]
 fn outcome_remains_unknown_after_a_compaction() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let queue = Queue::new(&client, "queue");
     let writer = node.client();
     let mut count = 0;
     *unreliable.fate.lock() = Box::new(move |_| {
         count += 1;
         match count {
-            1 => Fate::LoseAnswer,
+            1 => Fate::LoseResponse,
             2 => {
                 let revision = writer.put("x", "").wait().unwrap().header.revision;
                 let compaction = CompactionRequest { revision, physical: true };
@@ -258,12 +258,12 @@ fn outcome_remains_unknown_after_a_compaction() {
 #[test]
 fn item_is_taken_once_after_a_lost_response() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let queue = Queue::new(&client, "queue");
     for item in ["one", "two", "three"] {
         queue.add(item).wait().unwrap();
     }
-    unreliable.next([Fate::LoseAnswer]);
+    unreliable.next([Fate::LoseResponse]);
     assert_eq!(queue.take().wait().unwrap(), "one");
     unreliable.next([Fate::Postpone]);
     assert_eq!(queue.take().wait().unwrap(), "two");
@@ -287,7 +287,7 @@ fn item_is_taken_once_after_a_lost_response() {
 #[test]
 fn abandoned_attempt_takes_no_item_later() {
     let node = open();
-    let (unreliable, client) = Unreliable::of(&node);
+    let (unreliable, client) = FlakyBackend::of(&node);
     let queue = PriorityQueue::new(&client, "queue");
     queue.add(5, "five").wait().unwrap();
     let other = PriorityQueue::new(&node, "queue");

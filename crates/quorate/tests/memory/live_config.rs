@@ -5,21 +5,21 @@ use std::time::Duration;
 use quorate::recipes::{LiveConfig, LiveState, RecipeError};
 use quorate::{Error, Node};
 
-use crate::{ANSWERED, open};
+use crate::{RESPONDS, open};
 
 fn put(node: &Node, value: &str) -> i64 {
-    node.put("size", value.to_owned()).wait().expect(ANSWERED).header.revision
+    node.put("size", value.to_owned()).wait().expect(RESPONDS).header.revision
 }
 
 fn live(node: &Node) -> LiveConfig<u32> {
-    LiveConfig::from_text(node, "size", 7).wait().expect(ANSWERED)
+    LiveConfig::from_text(node, "size", 7).wait().expect(RESPONDS)
 }
 
 /// Waits until the state has this revision.
 fn until(config: &LiveConfig<u32>, revision: i64) -> LiveState<u32> {
     let mut state = config.state();
     while state.revision < revision {
-        state = config.changed(state.revision).wait().expect(ANSWERED);
+        state = config.changed(state.revision).wait().expect(RESPONDS);
     }
     assert_eq!(state.revision, revision);
     state

@@ -31,7 +31,7 @@ fn lock_is_held_by_one_session_at_a_time() {
 #[test]
 fn partitioned_member_does_not_confirm_a_lost_lock() {
     let (hub, nodes) = open_three();
-    let [first, second] = [0, 1].map(|place| Session::open(&nodes[place], 300).wait().unwrap());
+    let [first, second] = [0, 1].map(|slot| Session::open(&nodes[slot], 300).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let cut_off = nodes[0].client().with_timeout(Duration::from_millis(300));
     assert!(nodes[0].txn().when(guard.held()).commit().wait().unwrap().succeeded);
@@ -39,8 +39,8 @@ fn partitioned_member_does_not_confirm_a_lost_lock() {
     nodes[1].lease_revoke(first.lease()).wait().unwrap();
     let next = Mutex::new(&second, "lock").lock().wait().unwrap();
     assert!(next.token() > guard.token());
-    let answer = cut_off.txn().when(guard.held()).commit().wait();
-    assert!(matches!(answer, Err(Error::TimedOut)), "{answer:?}");
+    let response = cut_off.txn().when(guard.held()).commit().wait();
+    assert!(matches!(response, Err(Error::TimedOut)), "{response:?}");
     let local = cut_off.txn().when(guard.held()).then(Range::key(guard.key().to_owned()).local());
     assert!(local.commit().wait().unwrap().succeeded, "reads that may be stale still are");
     hub.heal();
@@ -86,14 +86,15 @@ fn candidates_lead_in_order() {
     let leads = election.campaign(&first, "a").wait().unwrap();
     let short = Duration::from_millis(20);
     assert!(election.campaign_timeout(&second, "b", short).wait().unwrap().is_none());
-    let mut told = || String::from_utf8(observer.next().unwrap().unwrap().value.to_vec()).unwrap();
-    assert_eq!(told(), "a");
+    let mut received =
+        || String::from_utf8(observer.next().unwrap().unwrap().value.to_vec()).unwrap();
+    assert_eq!(received(), "a");
     leads.proclaim("a2").wait().unwrap();
-    assert_eq!(told(), "a2");
+    assert_eq!(received(), "a2");
     let token = leads.token();
     leads.resign().wait().unwrap();
     let leads = election.campaign(&second, "b").wait().unwrap();
-    assert_eq!(told(), "b");
+    assert_eq!(received(), "b");
     assert!(leads.token() > token);
     node.delete(leads.key().to_owned()).wait().unwrap();
     let error = leads.proclaim("b2").wait();

@@ -9,11 +9,11 @@ use quorate_types::SplitMix64;
 use crate::{OPENED, attempts, eventually};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const SERVED: &str = "a quorum runs";
 
 fn config(hub: &Hub, data: &MemoryData, name: &str) -> Config {
-    let config = Config::in_memory(data).named(name).in_process(hub).request_timeout(PATIENCE);
+    let config = Config::in_memory(data).named(name).in_process(hub).request_timeout(TIMEOUT);
     config.cluster(Cluster::of_names("long", NAMES)).heartbeat_interval(Duration::from_millis(10))
 }
 
@@ -61,8 +61,8 @@ fn renewals_pass_a_large_deletion_at_every_member() {
 fn member_that_waits_for_a_snapshot_renews_leases() {
     let hub = Hub::new();
     let data = NAMES.map(|_| MemoryData::new());
-    let open = |place: usize| {
-        let config = config(&hub, &data[place], NAMES[place]).log_keep_entries(0);
+    let open = |slot: usize| {
+        let config = config(&hub, &data[slot], NAMES[slot]).log_keep_entries(0);
         // The snapshot takes two minutes.
         let config = config.snapshot_rate_max(ByteSize::kib(128));
         Node::open(config.flush_after_size(ByteSize::kib(64))).expect(OPENED)

@@ -12,7 +12,7 @@ use quorate::api::{TxnRequest, prefix_end};
 use quorate::settings::Limits;
 use quorate::{Client, Config, Error, MemoryData, Node, Pending, Range, Watch, put, range};
 
-use crate::ANSWERED;
+use crate::RESPONDS;
 
 /// Counts how often it is woken.
 #[derive(Default)]
@@ -28,10 +28,10 @@ impl Wake for Turns {
 fn open_with(keys: usize) -> Node {
     let mut config = Config::in_memory(&MemoryData::new());
     config = config.limits(Limits { txn_ops_max: 10_000, ..Limits::default() });
-    let node = Node::open(config).expect(ANSWERED);
+    let node = Node::open(config).expect(RESPONDS);
     let success = (0..keys).map(|i| put(format!("key/{i:06}"), "v").into()).collect();
     let txn = TxnRequest { success, ..TxnRequest::default() };
-    node.client().txn_with(txn).wait().expect(ANSWERED);
+    node.client().txn_with(txn).wait().expect(RESPONDS);
     node
 }
 
@@ -43,7 +43,7 @@ fn turns<T: Unpin>(mut pending: Pending<T>) -> (u32, T) {
     loop {
         let woken = turns.0.load(Ordering::SeqCst);
         if let Poll::Ready(result) = Pin::new(&mut pending).poll(&mut context) {
-            return (woken, result.expect(ANSWERED));
+            return (woken, result.expect(RESPONDS));
         }
         // It waits for nothing, so it requests the next poll immediately.
         assert_eq!(turns.0.load(Ordering::SeqCst), woken + 1);

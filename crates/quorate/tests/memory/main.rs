@@ -3,6 +3,7 @@
 mod backups;
 mod barriers;
 mod cached;
+mod compat;
 mod data_model;
 mod dead_members;
 mod deliveries;
@@ -29,7 +30,6 @@ mod prefix_limits;
 mod queues;
 mod quota;
 mod registry;
-mod released_seam;
 mod repairs;
 mod restores;
 #[cfg(feature = "tls")]
@@ -94,5 +94,5 @@ fn refusal<T: std::fmt::Debug>(result: Result<T, quorate::Error>) -> quorate::er
 }
 
 /// The expectations of the tests' helpers.
-const ANSWERED: &str = "a member alone answers what a test asks";
+const RESPONDS: &str = "a member alone answers what a test asks";
 const OPENED: &str = "a member can be opened in memory";

@@ -11,11 +11,11 @@ use quorate::{Client, Cluster, Config, Error, MemberId, MemoryData, Node, OpenEr
 use crate::{OPENED, attempts, eventually};
 
 /// The hub of one cluster.
-struct Place {
+struct TestHub {
     hub: Hub,
 }
 
-impl Place {
+impl TestHub {
     fn new() -> Self {
         Self { hub: Hub::new() }
     }
@@ -70,8 +70,8 @@ fn voters(members: &[quorate::members::Member]) -> usize {
 
 #[test]
 fn cluster_grows_to_five_members_without_losing_writes() {
-    let place = Place::new();
-    let mut nodes = place.found(&["a"]);
+    let cluster = TestHub::new();
+    let mut nodes = cluster.found(&["a"]);
     let client = nodes[0].client();
     let ends = AtomicBool::new(false);
     let written = std::thread::scope(|scope| {
@@ -84,7 +84,7 @@ fn cluster_grows_to_five_members_without_losing_writes() {
             written
         });
         for name in ["b", "c", "d", "e"] {
-            nodes.push(place.join(name, "a"));
+            nodes.push(cluster.join(name, "a"));
             let expected = nodes.len();
             until(&nodes[0], |members| voters(members) == expected);
         }
@@ -103,12 +103,12 @@ fn cluster_grows_to_five_members_without_losing_writes() {
 
 #[test]
 fn removed_member_stops_with_a_cause() {
-    let place = Place::new();
-    let nodes = place.found(&["a", "b", "c"]);
+    let cluster = TestHub::new();
+    let nodes = cluster.found(&["a", "b", "c"]);
     let leader = nodes[0].leader_changes().find_map(|leader| leader.member).unwrap();
-    let place_of = |id: MemberId| nodes.iter().position(|node| node.member_id() == id).unwrap();
-    let gone = place_of(leader);
-    let staying = (place_of(leader) + 1) % 3;
+    let slot_of = |id: MemberId| nodes.iter().position(|node| node.member_id() == id).unwrap();
+    let gone = slot_of(leader);
+    let staying = (slot_of(leader) + 1) % 3;
     remove(&nodes[staying], leader);
     let cause = nodes[gone].on_stop().wait().unwrap();
     assert!(cause.to_string().contains("consensus"), "{cause}");
@@ -124,8 +124,8 @@ fn removed_member_stops_with_a_cause() {
 /// As a script does that replaces machines and removes one at the moment when another one crashes.
 #[test]
 fn no_member_is_removed_right_after_another_one_crashed() {
-    let place = Place::new();
-    let mut nodes = place.found(&["a", "b", "c"]);
+    let cluster = TestHub::new();
+    let mut nodes = cluster.found(&["a", "b", "c"]);
     let leader = nodes[0].leader_changes().find_map(|leader| leader.member).unwrap();
     let follower = nodes.iter().position(|node| node.member_id() != leader).unwrap();
     let gone = nodes.remove(follower);
@@ -149,10 +149,10 @@ fn no_member_is_removed_right_after_another_one_crashed() {
 /// recorded.
 #[test]
 fn empty_disk_never_gets_the_vote_of_a_bootstrap_member() {
-    let place = Place::new();
+    let site = TestHub::new();
     let cluster = Cluster::of_names("members", ["a", "b", "c"]);
     let open = |name: &str| {
-        Node::open(place.config(name, &MemoryData::new()).cluster(cluster.clone())).expect(OPENED)
+        Node::open(site.config(name, &MemoryData::new()).cluster(cluster.clone())).expect(OPENED)
     };
     // A single member cannot register.
     let killed = open("c");
@@ -161,17 +161,17 @@ fn empty_disk_never_gets_the_vote_of_a_bootstrap_member() {
     let nodes = ["a", "b"].map(open);
     let is_lost = |member: &quorate::members::Member| member.id == lost.get();
     until(&nodes[0], |members| members.iter().any(|it| is_lost(it) && it.data_id == 0));
-    let refused = Node::open(place.config("c", &MemoryData::new()).join("a")).unwrap_err();
+    let refused = Node::open(site.config("c", &MemoryData::new()).join("a")).unwrap_err();
     assert!(refused.to_string().contains("rejoin"), "{refused}");
-    let back = Node::open(place.config("c", &MemoryData::new()).rejoin("a")).unwrap();
+    let back = Node::open(site.config("c", &MemoryData::new()).rejoin("a")).unwrap();
     assert_ne!(back.member_id(), lost);
     until(&nodes[0], |members| voters(members) == 3 && !members.iter().any(is_lost));
 }
 
 #[test]
 fn concurrent_membership_changes_conflict() {
-    let place = Place::new();
-    let nodes = place.found(&["a", "b", "c", "d", "e"]);
+    let cluster = TestHub::new();
+    let nodes = cluster.found(&["a", "b", "c", "d", "e"]);
     let removed = [nodes[3].member_id(), nodes[4].member_id()];
     let results = std::thread::scope(|scope| {
         let one = scope.spawn(|| nodes[0].remove_member(removed[0]).wait());
@@ -187,15 +187,15 @@ fn concurrent_membership_changes_conflict() {
 
 #[test]
 fn member_without_its_data_is_rejected_and_rejoins_with_a_new_id() {
-    let place = Place::new();
-    let mut nodes = place.found(&["a", "b", "c"]);
+    let site = TestHub::new();
+    let mut nodes = site.found(&["a", "b", "c"]);
     until(&nodes[0], |members| members.iter().all(|member| member.data_id != 0));
     nodes[0].put("kept", "v").wait().unwrap();
     let lost = nodes.pop().unwrap();
     let id = lost.member_id();
     lost.kill();
     let cluster = Cluster::of_names("members", ["a", "b", "c"]);
-    let config = place.config("c", &MemoryData::new()).cluster(cluster);
+    let config = site.config("c", &MemoryData::new()).cluster(cluster);
     let wiped = Node::open(config.clone()).unwrap();
     let cause = format!("{:?}", wiped.on_stop().wait().unwrap());
     assert!(["DataLost", "LogLost"].iter().any(|lost| cause.contains(lost)), "{cause}");
@@ -204,11 +204,11 @@ fn member_without_its_data_is_rejected_and_rejoins_with_a_new_id() {
     let again = Node::open(config).unwrap_err();
     assert!(matches!(again, OpenError::Refused { .. }), "{again}");
     let data = MemoryData::new();
-    let back = Node::open(place.config("c", &data).rejoin("a")).unwrap();
+    let back = Node::open(site.config("c", &data).rejoin("a")).unwrap();
     assert_ne!(back.member_id(), id);
     assert!(back.get("kept").wait().unwrap().is_some());
     until(&nodes[0], |members| members.len() == 3 && voters(members) == 3);
-    let again = place.config("c", &data);
+    let again = site.config("c", &data);
     let back_id = back.member_id();
     back.close().wait().unwrap();
     assert_eq!(Node::open(again).unwrap().member_id(), back_id, "it stays who it is");
@@ -216,12 +216,12 @@ fn member_without_its_data_is_rejected_and_rejoins_with_a_new_id() {
 
 #[test]
 fn replacement_takes_over_when_it_has_caught_up() {
-    let place = Place::new();
-    let nodes = place.found(&["a", "b", "c"]);
+    let cluster = TestHub::new();
+    let nodes = cluster.found(&["a", "b", "c"]);
     let old = nodes[2].member_id();
     let changed = nodes[0].change_members([MemberChange::Replace(old, NewMember::at("d"))]);
     assert_eq!(voters(&changed.wait().unwrap().members), 3);
-    let new = place.join("d", "b");
+    let new = cluster.join("d", "b");
     until(&nodes[0], |members| voters(members) == 3 && members.len() == 3);
     let members = nodes[1].members().wait().unwrap().members;
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
@@ -232,20 +232,20 @@ fn replacement_takes_over_when_it_has_caught_up() {
 /// One member was offline while the others changed, and the members that knew both sides are gone.
 #[test]
 fn members_that_never_met_elect_a_leader() {
-    let place = Place::new();
+    let site = TestHub::new();
     let data = MemoryData::new();
     let cluster = Cluster::of_names("members", ["a", "b", "c"]);
     let open = |name: &str, data: &MemoryData| {
-        Node::open(place.config(name, data).cluster(cluster.clone())).expect(OPENED)
+        Node::open(site.config(name, data).cluster(cluster.clone())).expect(OPENED)
     };
     let a = open("a", &data);
     let b = open("b", &MemoryData::new());
     let c = open("c", &MemoryData::new());
-    let is_told = |member: &quorate::members::Member| member.data_id != 0;
-    until(&a, |members| members.len() == 3 && members.iter().all(is_told));
+    let is_reported = |member: &quorate::members::Member| member.data_id != 0;
+    until(&a, |members| members.len() == 3 && members.iter().all(is_reported));
     a.close().wait().expect("it closes in order");
-    let d = place.join("d", "b");
-    let e = place.join("e", "b");
+    let d = site.join("d", "b");
+    let e = site.join("e", "b");
     until(&d, |members| voters(members) == 5);
     for gone in [b, c] {
         let id = gone.member_id();
@@ -264,16 +264,16 @@ fn members_that_never_met_elect_a_leader() {
 
 #[test]
 fn removed_member_cannot_return_with_its_id() {
-    let place = Place::new();
-    let mut nodes = place.found(&["a", "b"]);
+    let cluster = TestHub::new();
+    let mut nodes = cluster.found(&["a", "b"]);
     let data = MemoryData::new();
-    let third = Node::open(place.config("c", &data).join("a")).unwrap();
+    let third = Node::open(cluster.config("c", &data).join("a")).unwrap();
     until(&nodes[0], |members| voters(members) == 3);
     let id = third.member_id();
     remove(&nodes[0], id);
     third.on_stop().wait().unwrap();
     drop(third);
-    let again = Node::open(place.config("c", &data)).unwrap();
+    let again = Node::open(cluster.config("c", &data)).unwrap();
     assert_eq!(again.member_id(), id);
     let cause = format!("{:?}", again.on_stop().wait().unwrap());
     assert!(cause.contains("Removed"), "{cause}");
@@ -283,27 +283,27 @@ fn removed_member_cannot_return_with_its_id() {
 
 #[test]
 fn address_is_unique_and_join_requests_are_idempotent() {
-    let place = Place::new();
-    let nodes = place.found(&["a"]);
+    let cluster = TestHub::new();
+    let nodes = cluster.found(&["a"]);
     let added = nodes[0].add_member(NewMember::at("b").named("b")).wait().unwrap();
     let again = nodes[0].add_member(NewMember::at("b")).wait();
     let refused = matches!(again, Err(Error::Refused(KvError::PeerAddressExists { .. })));
     assert!(refused, "{again:?}");
     // A member that was added before gets its record.
-    let second = place.join("b", "a");
+    let second = cluster.join("b", "a");
     assert_eq!(second.member_id().get(), added.id);
     until(&nodes[0], |members| voters(members) == 2);
 }
 
 #[test]
 fn client_urls_are_published_and_updated() {
-    let place = Place::new();
+    let site = TestHub::new();
     let data = MemoryData::new();
     let cluster = Cluster::of_names("members", ["a", "b"]);
-    let _other = Node::open(place.config("b", &MemoryData::new()).cluster(cluster.clone()));
+    let _other = Node::open(site.config("b", &MemoryData::new()).cluster(cluster.clone()));
     for url in ["http://10.0.0.1:2379", "http://10.0.0.9:2379"] {
         let config =
-            place.config("a", &data).cluster(cluster.clone()).client_urls(vec![url.to_owned()]);
+            site.config("a", &data).cluster(cluster.clone()).client_urls(vec![url.to_owned()]);
         let node = Node::open(config).expect(OPENED);
         until(&node, |members| members.iter().any(|member| member.client_urls == [url]));
     }

@@ -15,9 +15,9 @@ use crate::{attempts, eventually};
 /// Everything that was logged in this process.
 static EVENTS: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-struct Written;
+struct LogWriter;
 
-impl io::Write for Written {
+impl io::Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         EVENTS.lock().expect("no writer panics").extend_from_slice(bytes);
         Ok(bytes.len())
@@ -31,12 +31,13 @@ impl io::Write for Written {
 /// Collects logs from now on, of all members of the process.
 fn listen() {
     static LISTENS: OnceLock<()> = OnceLock::new();
-    LISTENS
-        .get_or_init(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| Written).init());
+    LISTENS.get_or_init(|| {
+        tracing_subscriber::fmt().with_ansi(false).with_writer(|| LogWriter).init()
+    });
 }
 
 /// Returns the log lines of a member that contain `what`.
-fn told(node: &Node, what: &str) -> Vec<String> {
+fn log_lines(node: &Node, what: &str) -> Vec<String> {
     quorate_transport::events::flush(Duration::from_secs(60));
     let events = String::from_utf8_lossy(&EVENTS.lock().expect("no writer panics")).into_owned();
     let member = format!("member={}", node.member_id());
@@ -65,8 +66,8 @@ fn lost_leader_is_logged_with_the_cause() {
     let mut nodes = three("lost-leader");
     nodes[0].put("k", "v").wait().expect("a majority answers");
     let first = nodes[0].leader_changes().find_map(|leader| leader.member).expect("it runs");
-    let place = nodes.iter().position(|node| node.member_id() == first).expect("it is one of them");
-    let leader = nodes.remove(place);
+    let slot = nodes.iter().position(|node| node.member_id() == first).expect("it is one of them");
+    let leader = nodes.remove(slot);
     let mut changes = nodes[0].leader_changes();
     assert_eq!(changes.next().and_then(|now| now.member), Some(first));
     leader.kill();
@@ -74,15 +75,15 @@ fn lost_leader_is_logged_with_the_cause() {
     let next = next.expect("the others go on");
     let next = nodes.iter().find(|node| node.member_id() == next).expect("it is one of them");
     next.put("k", "w").wait().expect("two of three are left");
-    let roles = told(next, "role or leader changed");
+    let roles = log_lines(next, "role or leader changed");
     for (role, cause) in [
         ("Candidate", "it received nothing from a leader for an election timeout"),
         ("Leader", "a quorum voted for it"),
     ] {
-        let is_told = |line: &String| line.contains(role) && line.contains(cause);
-        assert!(roles.iter().any(is_told), "{role} because {cause} in {roles:#?}");
+        let is_reported = |line: &String| line.contains(role) && line.contains(cause);
+        assert!(roles.iter().any(is_reported), "{role} because {cause} in {roles:#?}");
     }
-    assert!(!told(next, "raft: ").is_empty() || cfg!(not(debug_assertions)));
+    assert!(!log_lines(next, "raft: ").is_empty() || cfg!(not(debug_assertions)));
 }
 
 #[test]
@@ -123,7 +124,7 @@ fn metrics_count_the_work_and_are_rendered_for_prometheus() {
     nodes[0].get("k1").wait().expect("a majority answers");
     let watch = nodes[0].watch(quorate::Watch::key("k1")).wait().expect("it is allowed");
     let metrics = nodes[0].metrics();
-    assert_eq!((metrics.answered("Put"), metrics.answered("read")), (20, 1 + 1));
+    assert_eq!((metrics.successes("Put"), metrics.successes("read")), (20, 1 + 1));
     // The member's own commands count, too: its publication, and time marks if it leads.
     let own = metrics.work.answered.iter().filter(|(kind, _)| !["Put", "read"].contains(kind));
     let own: u64 = own.map(|(_, count)| count).sum();
@@ -175,16 +176,16 @@ fn slow_requests_are_logged_with_their_phases() {
             drop(node.put(format!("k{number}"), vec![b'x'; 10_000]));
         }
         node.put("k", secret).wait().expect("it is answered");
-        if told(&node, "slow request").iter().any(is_put) {
+        if log_lines(&node, "slow request").iter().any(is_put) {
             break;
         }
         // A request of the member itself was slow first, and only one a second is logged.
         node.sleep(Duration::from_secs(1));
     }
-    let slow = told(&node, "slow request");
+    let slow = log_lines(&node, "slow request");
     assert!(slow.iter().any(is_put), "{slow:#?}");
     assert!(slow.len() as u64 <= 5.max(begun.elapsed().as_secs() + 1), "{slow:#?}");
-    assert!(told(&node, secret).is_empty());
+    assert!(log_lines(&node, secret).is_empty());
 }
 
 /// Prometheus rejects a whole page because of one duplicate line.
@@ -217,7 +218,7 @@ fn prometheus_page_has_no_duplicate_lines() {
 fn long_running_work_reports_its_progress() {
     let config = Config::in_memory(&MemoryData::new()).hash_check_interval(Duration::from_secs(1));
     let node = Node::open(config.request_timeout(Duration::from_secs(120))).expect("it opens");
-    let mut sweeps = false;
+    let mut collects = false;
     let mut hashes = false;
     // The work may begin and end while this thread does not run. Then there is new work.
     for () in attempts() {
@@ -229,7 +230,7 @@ fn long_running_work_reports_its_progress() {
         for _ in 0..5_000 {
             for progress in node.status().wait().expect("it runs").progress {
                 let (done, target) = match progress {
-                    Progress::Sweeping { swept, target } => (swept, target),
+                    Progress::Sweeping { swept: collected, target } => (collected, target),
                     // This check began during the puts.
                     Progress::Hashing { hashed, target } if hashed <= target && target < newest => {
                         continue;
@@ -238,16 +239,16 @@ fn long_running_work_reports_its_progress() {
                     _ => continue,
                 };
                 assert!(done <= target && target == newest, "{progress:?}");
-                sweeps |= matches!(progress, Progress::Sweeping { .. });
+                collects |= matches!(progress, Progress::Sweeping { .. });
                 hashes |= matches!(progress, Progress::Hashing { .. });
             }
-            if sweeps && hashes {
+            if collects && hashes {
                 return;
             }
             node.sleep(Duration::from_millis(1));
         }
     }
-    panic!("sweeping was told: {sweeps}, hashing: {hashes}");
+    panic!("sweeping was told: {collects}, hashing: {hashes}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use quorate::settings::Limits;
 use quorate::{Client, Error, KeyValue, Node, Range, Watch, mod_revision, put, value, version};
 use quorate_kv_api::protocol::Response;
 
-use crate::{ANSWERED, open};
+use crate::{RESPONDS, open};
 
 /// A request that is sent both in a namespace and to a separate store.
 #[derive(Clone, Debug)]
@@ -121,7 +121,7 @@ fn call() -> impl Strategy<Value = Call> {
 }
 
 /// Sends a request, and describes the response without what differs between clusters.
-fn answer(client: &Client, call: &Call) -> String {
+fn respond(client: &Client, call: &Call) -> String {
     let response = match call.clone() {
         Call::Put(request) => client.put_with(request).wait().map(Response::from),
         Call::Delete(request) => client.delete_with(request).wait().map(Response::from),
@@ -144,7 +144,7 @@ fn answer(client: &Client, call: &Call) -> String {
         Call::LeaseKeys => {
             return format!(
                 "{:?}",
-                client.lease_time_to_live(LEASE, true).wait().expect(ANSWERED).keys
+                client.lease_time_to_live(LEASE, true).wait().expect(RESPONDS).keys
             );
         }
     };
@@ -158,7 +158,7 @@ fn answer(client: &Client, call: &Call) -> String {
 }
 
 fn all(client: &Client) -> Vec<KeyValue> {
-    client.range(Range::all()).wait().expect(ANSWERED).kvs
+    client.range(Range::all()).wait().expect(RESPONDS).kvs
 }
 
 /// Keys around a prefix, including those next to its ends and the prefix itself.
@@ -178,22 +178,22 @@ fn pair(prefix: &[u8]) -> (Node, Node) {
     let shared = open();
     let own = open();
     for node in [&shared, &own] {
-        node.lease_grant_with(LeaseGrantRequest { ttl: 1_000, id: LEASE }).wait().expect(ANSWERED);
+        node.lease_grant_with(LeaseGrantRequest { ttl: 1_000, id: LEASE }).wait().expect(RESPONDS);
     }
     for (i, key) in surroundings(prefix).into_iter().enumerate() {
         let lease = if i % 2 == 0 { LEASE } else { 0 };
-        shared.put_with(PutRequest { lease, ..PutRequest::new(key, "1") }).wait().expect(ANSWERED);
+        shared.put_with(PutRequest { lease, ..PutRequest::new(key, "1") }).wait().expect(RESPONDS);
     }
-    let revision = |node: &Node| node.range(Range::all()).wait().expect(ANSWERED).header.revision;
+    let revision = |node: &Node| node.range(Range::all()).wait().expect(RESPONDS).header.revision;
     while revision(&shared) < BASE {
-        shared.put(prefix.to_vec(), "last").wait().expect(ANSWERED);
+        shared.put(prefix.to_vec(), "last").wait().expect(RESPONDS);
     }
     while revision(&own) < BASE - 1 {
-        own.put("x", "1").wait().expect(ANSWERED);
+        own.put("x", "1").wait().expect(RESPONDS);
     }
-    own.delete("x").wait().expect(ANSWERED);
+    own.delete("x").wait().expect(RESPONDS);
     for node in [&shared, &own] {
-        node.compact(BASE).wait().expect(ANSWERED);
+        node.compact(BASE).wait().expect(RESPONDS);
     }
     (shared, own)
 }
@@ -216,7 +216,7 @@ proptest! {
         let inside = shared.namespaced(outer).namespaced(inner);
         let around = outside(&shared, prefix);
         for call in &calls {
-            prop_assert_eq!(answer(&inside, call), answer(&own, call), "{:?}", call);
+            prop_assert_eq!(respond(&inside, call), respond(&own, call), "{:?}", call);
         }
         prop_assert_eq!(outside(&shared, prefix), around);
         prop_assert_eq!(all(&inside), all(&own));

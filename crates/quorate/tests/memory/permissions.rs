@@ -10,17 +10,17 @@ use quorate::{
     Client, Config, Error, MemoryData, Node, Range, Watch, delete, nested, put, version,
 };
 
-use crate::{ANSWERED, open, open_three};
+use crate::{RESPONDS, open, open_three};
 
 /// Adds a user with one role for each permission, and returns its handle.
 fn user(node: &Client, name: &str, permissions: &[Permission]) -> Client {
     let auth = node.auth();
-    auth.add_user(name, None).wait().expect(ANSWERED);
+    auth.add_user(name, None).wait().expect(RESPONDS);
     for (number, permission) in permissions.iter().enumerate() {
         let role = format!("{name}{number}");
-        auth.add_role(&role).wait().expect(ANSWERED);
-        auth.grant(&role, permission.clone()).wait().expect(ANSWERED);
-        auth.grant_role(name, &role).wait().expect(ANSWERED);
+        auth.add_role(&role).wait().expect(RESPONDS);
+        auth.grant(&role, permission.clone()).wait().expect(RESPONDS);
+        auth.grant_role(name, &role).wait().expect(RESPONDS);
     }
     node.as_user(name)
 }
@@ -193,7 +193,7 @@ fn restricted_handle_cannot_widen_itself_or_administer() {
         assert_eq!(refused(wider.auth().disable().wait()), AuthError::NotRoot);
         assert_eq!(refused(wider.auth().users().wait()), AuthError::NotRoot);
     }
-    assert_eq!(refused(node.restricted_to("", Read).tree().get("/").wait()), AuthError::NotRoot);
+    assert_eq!(refused(node.restricted_to("", Read).v2().get("/").wait()), AuthError::NotRoot);
     let unknown = refused(node.as_user("").members().wait());
     assert_eq!(unknown, AuthError::UnknownCaller { user: String::new() });
 }
@@ -202,8 +202,8 @@ fn enable(node: &Client) {
     assert_eq!(refused(node.auth().enable().wait()), AuthError::NoRootUser);
     user(node, "root", &[]);
     assert_eq!(refused(node.auth().enable().wait()), AuthError::NoRootRole);
-    node.auth().grant_role("root", "root").wait().expect(ANSWERED);
-    node.auth().enable().wait().expect(ANSWERED);
+    node.auth().grant_role("root", "root").wait().expect(RESPONDS);
+    node.auth().enable().wait().expect(RESPONDS);
 }
 
 #[test]

@@ -5,10 +5,10 @@ use quorate::error::KvError;
 use quorate::limits::{LimitKind, PrefixLimits};
 use quorate::{Client, Config, MemoryData, Node, Watch, delete, put};
 
-use crate::{ANSWERED, OPENED, eventually, open, open_three, refusal};
+use crate::{OPENED, RESPONDS, eventually, open, open_three, refusal};
 
 fn used(client: &Client, prefix: &'static str) -> (u64, u64) {
-    let usage = client.usage(prefix).wait().expect(ANSWERED).expect("the prefix is counted");
+    let usage = client.usage(prefix).wait().expect(RESPONDS).expect("the prefix is counted");
     (usage.keys, usage.bytes)
 }
 
@@ -102,7 +102,7 @@ fn a_transaction_is_one_write_for_each_of_its_prefixes() {
 }
 
 #[test]
-fn a_watch_returns_its_place_when_it_ends() {
+fn a_watch_returns_its_permit_when_it_ends() {
     let node = open();
     node.set_limits("w/", PrefixLimits::default().watches(1)).wait().unwrap();
     let first = node.namespaced("w/").watch(Watch::all()).wait().unwrap();

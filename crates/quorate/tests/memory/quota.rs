@@ -10,7 +10,7 @@ use quorate::recipes::{Delivery, Queue};
 use quorate::{ByteSize, Client, Config, Error, MemoryData, Node};
 
 use crate::deliveries::{compact, take};
-use crate::{ANSWERED, eventually, refusal};
+use crate::{RESPONDS, eventually, refusal};
 
 const VALUE_SIZE: usize = 10_000;
 
@@ -31,7 +31,7 @@ fn fill(client: &Client, key: &str) -> KvError {
 
 fn wait_for_alarm(node: &Node) {
     let is_full = |alarm: &quorate::api::AlarmMember| alarm.alarm == AlarmType::NoSpace as i32;
-    eventually(|| node.alarms().wait().expect(ANSWERED).alarms.iter().any(is_full).then_some(()));
+    eventually(|| node.alarms().wait().expect(RESPONDS).alarms.iter().any(is_full).then_some(()));
 }
 
 #[test]

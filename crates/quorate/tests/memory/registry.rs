@@ -6,19 +6,19 @@ use quorate::recipes::{
 };
 use quorate::{Client, Error, Node};
 
-use crate::{ANSWERED, open};
+use crate::{RESPONDS, open};
 
 fn session(client: &Client) -> Session {
-    Session::open(client, 10).wait().expect(ANSWERED)
+    Session::open(client, 10).wait().expect(RESPONDS)
 }
 
 fn register(session: &Session, name: &str, address: &str) -> Registration {
     let instance = Instance::new(name, address);
-    ServiceRegistry::new("s").register(session, "web", &instance).wait().expect(ANSWERED)
+    ServiceRegistry::new("s").register(session, "web", &instance).wait().expect(RESPONDS)
 }
 
 fn next(changes: &mut Instances) -> InstanceChange {
-    changes.next().expect(ANSWERED).expect(ANSWERED)
+    changes.next().expect(RESPONDS).expect(RESPONDS)
 }
 
 fn recipe_error<T: std::fmt::Debug>(result: Result<T, Error>) -> RecipeError {
@@ -29,7 +29,7 @@ fn recipe_error<T: std::fmt::Debug>(result: Result<T, Error>) -> RecipeError {
 }
 
 fn names(node: &Node) -> Vec<String> {
-    let instances = ServiceRegistry::new("s").instances(node, "web").wait().expect(ANSWERED);
+    let instances = ServiceRegistry::new("s").instances(node, "web").wait().expect(RESPONDS);
     instances.into_iter().map(|instance| instance.name).collect()
 }
 

@@ -8,7 +8,7 @@ use quorate::error::KvError;
 use quorate::hub::Hub;
 use quorate::{Cluster, Config, MemoryData, Node, OpenError, Range, Watch};
 
-use crate::{ANSWERED, OPENED, open, open_three};
+use crate::{OPENED, RESPONDS, open, open_three};
 
 const NAMES: [&str; 3] = ["x", "y", "z"];
 
@@ -37,7 +37,7 @@ fn config(hub: &Hub, token: &str, name: &str, data: &MemoryData) -> Config {
 }
 
 /// Returns the first events after a revision.
-fn told(node: &Node, from: i64) -> Result<WatchResponse, quorate::Error> {
+fn received(node: &Node, from: i64) -> Result<WatchResponse, quorate::Error> {
     let mut watcher = node.watch(Watch::prefix("k").from_revision(from)).wait()?;
     watcher.next().expect("a watch does not end without a word")
 }
@@ -45,57 +45,57 @@ fn told(node: &Node, from: i64) -> Result<WatchResponse, quorate::Error> {
 #[test]
 fn restore_keeps_everything_except_the_old_membership() {
     let node = open();
-    let lease = node.lease_grant(600).wait().expect(ANSWERED).id;
+    let lease = node.lease_grant(600).wait().expect(RESPONDS).id;
     for i in 0..10 {
-        node.put(format!("k{i}"), format!("{i}")).wait().expect(ANSWERED);
+        node.put(format!("k{i}"), format!("{i}")).wait().expect(RESPONDS);
     }
     let leased = PutRequest { lease, ..PutRequest::new("leased", "v") };
-    node.put_with(leased).wait().expect(ANSWERED);
-    node.lease_keep_alive(lease).wait().expect(ANSWERED);
-    node.compact(5).wait().expect(ANSWERED);
-    node.delete("k3").wait().expect(ANSWERED);
-    node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().expect(ANSWERED);
+    node.put_with(leased).wait().expect(RESPONDS);
+    node.lease_keep_alive(lease).wait().expect(RESPONDS);
+    node.compact(5).wait().expect(RESPONDS);
+    node.delete("k3").wait().expect(RESPONDS);
+    node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().expect(RESPONDS);
     let file = backup_of(&node);
-    let hash = node.hash(0).wait().expect(ANSWERED);
+    let hash = node.hash(0).wait().expect(RESPONDS);
 
     let restored = restore_alone(&file, &Restore::default());
     assert_ne!(restored.cluster_id(), node.cluster_id());
     assert_ne!(restored.member_id(), node.member_id());
-    assert_eq!(restored.hash(0).wait().expect(ANSWERED), hash);
+    assert_eq!(restored.hash(0).wait().expect(RESPONDS), hash);
     assert_eq!(restored.range(Range::prefix("k").revision(7)).wait().unwrap().kvs.len(), 6);
     let compacted = restored.range(Range::prefix("k").revision(4)).wait().unwrap_err();
     assert!(compacted.to_string().contains("compacted"), "{compacted}");
-    assert!(restored.alarms().wait().expect(ANSWERED).alarms.is_empty());
-    let left = restored.lease_time_to_live(lease, true).wait().expect(ANSWERED);
+    assert!(restored.alarms().wait().expect(RESPONDS).alarms.is_empty());
+    let left = restored.lease_time_to_live(lease, true).wait().expect(RESPONDS);
     assert!(left.ttl > 590 && left.keys.len() == 1, "{left:?}");
-    restored.lease_keep_alive(lease).wait().expect(ANSWERED);
-    restored.lease_revoke(lease).wait().expect(ANSWERED);
-    assert!(restored.get("leased").wait().expect(ANSWERED).is_none());
-    let watched = told(&restored, 6).unwrap();
+    restored.lease_keep_alive(lease).wait().expect(RESPONDS);
+    restored.lease_revoke(lease).wait().expect(RESPONDS);
+    assert!(restored.get("leased").wait().expect(RESPONDS).is_none());
+    let watched = received(&restored, 6).unwrap();
     assert_eq!(watched.events[0].kv.mod_revision, 6);
 }
 
 #[test]
 fn watchers_with_later_revisions_get_a_compaction_error() {
     let node = open();
-    node.put("k", "kept").wait().expect(ANSWERED);
+    node.put("k", "kept").wait().expect(RESPONDS);
     let file = backup_of(&node);
     for _ in 0..20 {
-        node.put("k", "lost").wait().expect(ANSWERED);
+        node.put("k", "lost").wait().expect(RESPONDS);
     }
-    let seen = node.get("k").wait().expect(ANSWERED).unwrap().mod_revision;
+    let seen = node.get("k").wait().expect(RESPONDS).unwrap().mod_revision;
     let restored = restore_alone(&file, &Restore { bump_revision: 22 });
-    let refused = told(&restored, seen + 1).unwrap_err();
+    let refused = received(&restored, seen + 1).unwrap_err();
     assert!(matches!(refused, quorate::Error::Refused(KvError::Compacted { .. })), "{refused}");
-    assert_eq!(&restored.get("k").wait().expect(ANSWERED).unwrap().value[..], b"kept");
-    let put = restored.put("k", "new").wait().expect(ANSWERED);
+    assert_eq!(&restored.get("k").wait().expect(RESPONDS).unwrap().value[..], b"kept");
+    let put = restored.put("k", "new").wait().expect(RESPONDS);
     assert!(put.header.revision > seen + 1);
     restored
         .compact_with(quorate::api::CompactionRequest { revision: 25, physical: true })
         .wait()
         .unwrap();
     let again = restore_alone(&backup_of(&restored), &Restore::default());
-    assert_eq!(&again.get("k").wait().expect(ANSWERED).unwrap().value[..], b"new");
+    assert_eq!(&again.get("k").wait().expect(RESPONDS).unwrap().value[..], b"new");
     let data = MemoryData::new();
     let far = Restore { bump_revision: u64::MAX };
     let refused = backup::restore(&file[..], &Config::in_memory(&data), &far).unwrap_err();
@@ -106,7 +106,7 @@ fn watchers_with_later_revisions_get_a_compaction_error() {
 fn three_members_restore_one_file_and_form_a_cluster() {
     let (_hub, nodes) = open_three();
     for i in 0..100 {
-        nodes[i % 3].put(format!("k{i}"), "v").wait().expect(ANSWERED);
+        nodes[i % 3].put(format!("k{i}"), "v").wait().expect(RESPONDS);
     }
     let file = backup_of(&nodes[1]);
     let revision = backup::verify(&file[..]).unwrap().revision;
@@ -117,12 +117,12 @@ fn three_members_restore_one_file_and_form_a_cluster() {
         backup::restore(&file[..], &config, &Restore::default()).unwrap();
         Node::open(config).unwrap()
     });
-    let put = restored[2].put("after", "it").wait().expect(ANSWERED);
+    let put = restored[2].put("after", "it").wait().expect(RESPONDS);
     assert_eq!(put.header.revision, revision + 1);
-    let hash = restored[0].hash(revision + 1).wait().expect(ANSWERED);
+    let hash = restored[0].hash(revision + 1).wait().expect(RESPONDS);
     for node in &restored {
-        assert!(node.get("after").wait().expect(ANSWERED).is_some());
-        assert_eq!(node.hash(revision + 1).wait().expect(ANSWERED), hash);
+        assert!(node.get("after").wait().expect(RESPONDS).is_some());
+        assert_eq!(node.hash(revision + 1).wait().expect(RESPONDS), hash);
         let mut names: Vec<String> =
             node.members().wait().unwrap().members.into_iter().map(|member| member.name).collect();
         names.sort();
@@ -132,21 +132,21 @@ fn three_members_restore_one_file_and_form_a_cluster() {
     let late = MemoryData::new();
     let late = Config::in_memory(&late).named("late").join("x").in_process(&hub);
     let late = Node::open(late).unwrap();
-    assert_eq!(late.hash(revision + 1).wait().expect(ANSWERED), hash);
+    assert_eq!(late.hash(revision + 1).wait().expect(RESPONDS), hash);
     // They can be reopened like any other member.
     restored.into_iter().for_each(|node| node.close().wait().unwrap());
     drop(late);
     let again = configs.map(|config| Node::open(config).unwrap());
-    assert!(again[0].get("after").wait().expect(ANSWERED).is_some());
+    assert!(again[0].get("after").wait().expect(RESPONDS).is_some());
 }
 
 /// Members with different states must never be in the same cluster.
 #[test]
 fn different_restores_create_different_clusters() {
     let node = open();
-    node.put("k", "1").wait().expect(ANSWERED);
+    node.put("k", "1").wait().expect(RESPONDS);
     let first = backup_of(&node);
-    node.put("k", "2").wait().expect(ANSWERED);
+    node.put("k", "2").wait().expect(RESPONDS);
     let second = backup_of(&node);
     let hub = Hub::new();
     let restored = |file: &[u8], token, bump_revision| {
@@ -168,7 +168,7 @@ fn different_restores_create_different_clusters() {
 #[test]
 fn existing_data_are_kept_and_interrupted_restores_repeated() {
     let node = open();
-    node.put("k", "v").wait().expect(ANSWERED);
+    node.put("k", "v").wait().expect(RESPONDS);
     let file = backup_of(&node);
     let data = MemoryData::new();
     let config = Config::in_memory(&data);
@@ -178,7 +178,7 @@ fn existing_data_are_kept_and_interrupted_restores_repeated() {
     assert!(matches!(refused, OpenError::Unfinished { .. }), "{refused}");
     assert!(refused.to_string().ends_with("restore was interrupted, repeat it"), "{refused}");
     backup::restore(&file[..], &config, &Restore::default()).unwrap();
-    assert!(Node::open(config.clone()).unwrap().get("k").wait().expect(ANSWERED).is_some());
+    assert!(Node::open(config.clone()).unwrap().get("k").wait().expect(RESPONDS).is_some());
 
     let refused = backup::restore(&file[..], &config, &Restore::default()).unwrap_err();
     assert!(matches!(refused, BackupError::Open(OpenError::DataExists { .. })), "{refused}");
@@ -192,7 +192,7 @@ fn existing_data_are_kept_and_interrupted_restores_repeated() {
 #[test]
 fn empty_store_can_be_restored() {
     let restored = restore_alone(&backup_of(&open()), &Restore::default());
-    assert_eq!(restored.put("k", "v").wait().expect(ANSWERED).header.revision, 2);
+    assert_eq!(restored.put("k", "v").wait().expect(RESPONDS).header.revision, 2);
 }
 
 #[test]

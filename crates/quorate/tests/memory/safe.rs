@@ -17,12 +17,12 @@ fn open(config: impl Fn(&str) -> Config) -> (Node, String) {
 #[test]
 fn members_without_the_secret_cannot_join() {
     let secret = || Security::shared_secret("nobody guesses this, or does he?");
-    let founding = MemoryData::new();
-    let (founder, via) = open(|address| {
+    let bootstrap = MemoryData::new();
+    let (member, via) = open(|address| {
         let cluster = Cluster::new("safe").member("a", address);
-        Config::in_memory(&founding).named("a").cluster(cluster).over_tcp(secret())
+        Config::in_memory(&bootstrap).named("a").cluster(cluster).over_tcp(secret())
     });
-    founder.put("k", "v").wait().expect("written");
+    member.put("k", "v").wait().expect("written");
     let joining = |security: Security| {
         let data = MemoryData::new();
         let plain = |address: &str| address.replace("https://", "");
@@ -44,12 +44,12 @@ fn members_without_the_secret_cannot_join() {
         assert_eq!(*found, fault);
     }
     // Bootstrap members are recorded a moment after the first start.
-    founder.member_changes().find(|members| members.len() == 1).expect("it runs");
+    member.member_changes().find(|members| members.len() == 1).expect("it runs");
 
     let data = MemoryData::new();
     let (second, _) =
         open(|own| Config::in_memory(&data).named("b").at(own).join(&via).over_tcp(secret()));
     let read = second.range(Range::all()).wait().expect("read through the founder");
     assert_eq!(read.count, 1);
-    founder.member_changes().find(|members| members.len() == 2).expect("it runs");
+    member.member_changes().find(|members| members.len() == 2).expect("it runs");
 }

@@ -150,12 +150,12 @@ fn permits_are_released_with_their_session() {
 
 /// Counts how many threads are inside at the same time.
 #[derive(Default)]
-struct Crowd {
+struct ThreadCounter {
     inside: AtomicI64,
     most: AtomicI64,
 }
 
-impl Crowd {
+impl ThreadCounter {
     fn enter(&self) -> i64 {
         let inside = self.inside.fetch_add(1, Ordering::SeqCst) + 1;
         self.most.fetch_max(inside, Ordering::SeqCst);
@@ -170,9 +170,9 @@ impl Crowd {
 #[test]
 fn members_share_locks() {
     let (_hub, nodes) = open_three();
-    let readers = Arc::new(Crowd::default());
-    let writers = Arc::new(Crowd::default());
-    let permits = Arc::new(Crowd::default());
+    let readers = Arc::new(ThreadCounter::default());
+    let writers = Arc::new(ThreadCounter::default());
+    let permits = Arc::new(ThreadCounter::default());
     let threads: Vec<_> = (0..6)
         .map(|i| {
             let session = Session::open(&nodes[i % 3], 10).wait().unwrap();

@@ -31,7 +31,7 @@ struct BrittleSink {
     left: usize,
     begun: Instant,
     /// Its index among all streams.
-    place: usize,
+    index: usize,
     streams: Streams,
 }
 
@@ -58,7 +58,7 @@ impl Transport for Brittle {
             inner,
             left: if breaks { SIZE / 2 } else { usize::MAX },
             begun: Instant::now(),
-            place: streams.len() - 1,
+            index: streams.len() - 1,
             streams: self.streams.clone(),
         }))
     }
@@ -85,7 +85,7 @@ impl io::Write for BrittleSink {
 
 impl BulkSink for BrittleSink {
     fn finish(self: Box<Self>) -> Result<(), TransportError> {
-        self.streams.lock().expect("no panic")[self.place].1 = self.begun.elapsed();
+        self.streams.lock().expect("no panic")[self.index].1 = self.begun.elapsed();
         self.inner.finish()
     }
 }
@@ -123,7 +123,7 @@ fn bring_back(breaks: bool, rate_max: Option<ByteSize>) -> Vec<(u64, Duration)> 
         Node::open(config).expect("the member opens")
     };
     let data = NAMES.map(|_| MemoryData::new());
-    let mut nodes: Vec<Node> = (0..3).map(|place| open(NAMES[place], &data[place])).collect();
+    let mut nodes: Vec<Node> = (0..3).map(|index| open(NAMES[index], &data[index])).collect();
     nodes[0].put("first", "v").wait().expect("written");
     nodes.remove(2).kill();
     for number in 0..SIZE / 10_000 {

@@ -4,11 +4,11 @@ use quorate::error::KvError;
 use quorate::recipes::{RecipeError, Transaction, transact, transact_up_to};
 use quorate::{Client, Error, Node, Range};
 
-use crate::{ANSWERED, open};
+use crate::{RESPONDS, open};
 
 fn number(tx: &mut Transaction, key: &str) -> Result<i64, Error> {
     let found = tx.get(key.to_owned())?;
-    Ok(found.map_or(0, |text| std::str::from_utf8(&text).expect(ANSWERED).parse().expect(ANSWERED)))
+    Ok(found.map_or(0, |text| std::str::from_utf8(&text).expect(RESPONDS).parse().expect(RESPONDS)))
 }
 
 /// Moves an amount if the balance suffices. Returns whether it did.
@@ -23,7 +23,7 @@ fn transfer(client: &Client, from: &str, to: &str, amount: i64) -> bool {
         tx.put(to.to_owned(), (right + amount).to_string());
         Ok(true)
     });
-    moved.expect(ANSWERED).value
+    moved.expect(RESPONDS).value
 }
 
 fn conflict(attempts: u32) -> RecipeError {
@@ -84,7 +84,7 @@ fn interrupted(
     });
     match result {
         Ok(done) => {
-            let written = node.get("result").wait().expect(ANSWERED).expect(ANSWERED);
+            let written = node.get("result").wait().expect(RESPONDS).expect(RESPONDS);
             assert_eq!(written.mod_revision, done.revision);
             true
         }

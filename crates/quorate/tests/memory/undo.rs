@@ -10,29 +10,29 @@ use quorate::recipes::{
 use quorate::{Client, Range, put};
 
 use crate::deliveries::take;
-use crate::{ANSWERED, eventually, open};
+use crate::{RESPONDS, eventually, open};
 
 fn now(client: &Client) -> i64 {
-    client.revision_at(At::Now).wait().expect(ANSWERED)
+    client.revision_at(At::Now).wait().expect(RESPONDS)
 }
 
 fn session(client: &Client) -> Session {
-    Session::open(client, 600).wait().expect(ANSWERED)
+    Session::open(client, 600).wait().expect(RESPONDS)
 }
 
 /// Lets one session hold a lock while another one waits, and both finish. Returns the locks, and
 /// the revision at which both had a key.
 fn finished_contest(client: &Client) -> ([Mutex; 2], i64) {
     let locks = [(); 2].map(|()| Mutex::new(&session(client), "q/lock"));
-    let first = locks[0].lock().wait().expect(ANSWERED);
+    let first = locks[0].lock().wait().expect(RESPONDS);
     let mut second = locks[1].lock();
     eventually(|| {
         assert!(second.wait_timeout(Duration::from_millis(1)).is_none());
-        (client.list(Range::prefix("q/")).wait().expect(ANSWERED).len() == 2).then_some(())
+        (client.list(Range::prefix("q/")).wait().expect(RESPONDS).len() == 2).then_some(())
     });
     let revision = now(client);
-    first.unlock().wait().expect(ANSWERED);
-    second.wait().expect(ANSWERED).unlock().wait().expect(ANSWERED);
+    first.unlock().wait().expect(RESPONDS);
+    second.wait().expect(RESPONDS).unlock().wait().expect(RESPONDS);
     (locks, revision)
 }
 

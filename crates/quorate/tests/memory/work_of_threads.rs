@@ -6,12 +6,12 @@ use std::task::{Context, Wake, Waker};
 
 use quorate::{Client, Watch, put};
 
-use crate::{ANSWERED, attempts, open};
+use crate::{RESPONDS, attempts, open};
 
 /// Reports the name of the thread that wakes it.
-struct Witness(Sender<String>);
+struct ThreadProbe(Sender<String>);
 
-impl Wake for Witness {
+impl Wake for ThreadProbe {
     fn wake(self: Arc<Self>) {
         let _ended = self.0.send(std::thread::current().name().unwrap_or_default().to_owned());
     }
@@ -19,9 +19,9 @@ impl Wake for Witness {
 
 /// Returns the thread that applies a change of the key `k0`, which is the one that wakes watchers.
 fn applying_thread(node: &Client, change: impl FnOnce()) -> String {
-    let mut watcher = node.watch(Watch::key("k0")).wait().expect(ANSWERED);
+    let mut watcher = node.watch(Watch::key("k0")).wait().expect(RESPONDS);
     let (sender, names) = channel();
-    let waker = Waker::from(Arc::new(Witness(sender)));
+    let waker = Waker::from(Arc::new(ThreadProbe(sender)));
     assert!(watcher.poll_next(&mut Context::from_waker(&waker)).is_pending());
     change();
     names.recv().expect("the watcher is woken")

@@ -50,8 +50,8 @@ impl CoreConfig {
     pub(super) fn sender(&self) -> Option<Sender> {
         self.data.map(|data| Sender {
             data: data.get(),
-            life: self.incarnation,
-            birth: self.seed,
+            incarnation: self.incarnation,
+            boot_id: self.seed,
             version: self.version,
             changed: 0,
         })

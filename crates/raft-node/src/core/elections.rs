@@ -21,7 +21,7 @@ use super::Core;
 
 /// This member's part in the election in flight.
 #[derive(Default)]
-pub(super) struct Election {
+pub(super) struct ElectionState {
     /// The append with the newest term and vote, and its start, until it is durable.
     writing: Option<(u64, Instant)>,
     /// Until then, other members may be writing their votes.
@@ -31,7 +31,7 @@ pub(super) struct Election {
     candidacy: Option<(u64, BTreeSet<u64>)>,
 }
 
-impl Election {
+impl ElectionState {
     /// Notes that append `number` has a new term or vote.
     pub(super) fn begin_write(&mut self, number: u64, now: Instant) {
         self.writing = Some((number, now));

@@ -84,7 +84,7 @@ pub enum CoreError {
          make the copy a cluster of its own with `quorate detach-copy`, or delete it"
     )]
     Copy {
-        /// The member that has answered; the same id as this member's if it is the original.
+        /// The member that has responded; the same id as this member's if it is the original.
         witness: MemberId,
     },
     /// This member has just created a cluster, but a member of its list belongs to an older one.

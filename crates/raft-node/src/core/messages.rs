@@ -37,8 +37,8 @@ impl<T, R> Core<T, R> {
         };
         // Handled before the sender is checked: two members that reject each other would otherwise
         // exchange such notices forever.
-        if let PeerBody::Dismissal(dismissal) = body {
-            return self.on_dismissal(from, dismissal);
+        if let PeerBody::RemovalNotice(notice) = body {
+            return self.on_removal_notice(from, notice);
         }
         if self.heeds(from, sender, now) {
             self.on_body(from, body, now)?;
@@ -90,16 +90,16 @@ impl<T, R> Core<T, R> {
                     self.transfer_to(to);
                 }
             }
-            PeerBody::ViewPart(part) => self.on_picture_part(from, &part, now),
-            PeerBody::PictureQuestion(name) => self.on_picture_question(from, name, now),
+            PeerBody::ViewPart(part) => self.on_view_part(from, &part, now),
+            PeerBody::ViewQuestion(name) => self.on_view_question(from, name, now),
             PeerBody::SnapshotRequest(request) => self.on_snapshot_request(from, request, now),
             PeerBody::EarlyResponses(batch) => self.on_early_responses(from, batch, now),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),
-            PeerBody::Dismissal(_) => unreachable!("it is handled before"),
-            PeerBody::HealthReport(survey) => self.on_health_report(from, &survey, now),
+            PeerBody::RemovalNotice(_) => unreachable!("it is handled before"),
+            PeerBody::HealthReport(report) => self.on_health_report(from, &report, now),
             PeerBody::HealthReportRequest(HealthReportRequest {}) => self.report_health_soon(now),
-            PeerBody::Resources(told) => self.on_resources(from, told),
-            PeerBody::Clock(told) => self.on_clock(from, told, now),
+            PeerBody::Resources(received) => self.on_resources(from, received),
+            PeerBody::Clock(received) => self.on_clock(from, received, now),
         }
         Ok(())
     }
@@ -130,16 +130,16 @@ impl<T, R> Core<T, R> {
             Verdict::Refuse(reason) => self.refuse(reason),
             Verdict::RefuseCommitted(reason) => {
                 self.refuse(reason);
-                self.tell_end_of_log(from);
+                self.report_end_of_log(from);
             }
             Verdict::Accept => {
                 if kind == MessageType::MsgHeartbeatResponse && term == self.raw.raft.term {
-                    self.note_answer(from, &message.context, now);
+                    self.note_response(from, &message.context, now);
                 }
                 if kind == MessageType::MsgHeartbeat {
                     message.commit = check::proven_commit(&message, &self.raw);
                 }
-                self.note_probe_answer(&message);
+                self.note_probe_response(&message);
                 self.skip_known_entries(&mut message);
                 self.postpone_entries(&mut message);
                 self.withhold_commit(&mut message);

@@ -40,30 +40,32 @@ pub use self::error::CoreError;
 pub use self::health::observations::Observations;
 pub use self::health::report::{HealthReport, MemberReport};
 pub use self::health::resources::{DiskRoom, MemberResources};
-use self::log::probes::Probes;
+use self::log::probes::ProbeTable;
 pub use self::membership::copies::OwnAddress;
-pub use self::membership::rivals::Conflict;
+pub use self::membership::rivals::RivalClaim;
 pub use self::outputs::{
-    Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundIntroduction, Outputs,
-    Probe, ProposeError, Role, SnapshotEnd, SnapshotOrder,
+    Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundContact, Outputs, Probe,
+    ProposeError, Role, SnapshotEnd, SnapshotOrder,
 };
 pub use self::proposals::IsUrgent;
+#[expect(deprecated, reason = "the released paths")]
+pub use crate::compat::{OutboundIntroduction, Survey, Surveyed};
 
-use self::elections::Election;
+use self::elections::ElectionState;
 use self::elections::horizon::TermHorizon;
-use self::elections::role_change::{Hints, Standing};
-use self::elections::transfers::Transfers;
-use self::health::observations::Clocks;
+use self::elections::role_change::{RoleHints, RoleState};
+use self::elections::transfers::TransferState;
+use self::health::observations::PeerClocks;
 use self::health::resources::Resources;
 use self::health::round_trips::RoundTrips;
-use self::log::appends::Appends;
-use self::log::fetches::Fetches;
-use self::log::flushes::Flushes;
+use self::log::appends::AppendQueue;
+use self::log::fetches::FetchTable;
+use self::log::flushes::FlushSchedule;
 use self::log::retention::Retention;
 pub(crate) use self::log::tail::Tail;
 use self::membership::bootstrap::Bootstrap;
-use self::membership::contact_requests::Introductions;
-use self::membership::copies::Copies;
+use self::membership::contact_requests::ContactState;
+use self::membership::copies::CopyDetector;
 use self::membership::known_change::KnownChange;
 use self::membership::lost_majority::RefusedLeader;
 use self::membership::peers::Peers;
@@ -73,22 +75,14 @@ use self::membership::rivals::Rivals;
 use self::opening::{first_hard_state, first_number, raft_config};
 use self::proposals::Proposals;
 use self::proposals::early_responses::EarlyResponses;
-use self::proposals::forwarded::Forwarded;
-use self::proposals::pace::Pace;
-use self::reads::Reads;
-use self::reads::lease::Promises;
-use self::repair::Repairs;
+use self::proposals::forwarded::ForwardedSet;
+use self::proposals::pace::ProposalPacer;
+use self::reads::ReadQueue;
+use self::reads::lease::LeaderLease;
+use self::repair::RepairState;
 use self::snapshots::SnapshotTransfers;
 use crate::membership::Membership;
 use crate::wire::PeerBody;
-
-/// The former name of [`HealthReport`].
-#[deprecated(since = "0.1.1", note = "use `HealthReport`")]
-pub type Survey = HealthReport;
-
-/// The former name of [`MemberReport`].
-#[deprecated(since = "0.1.1", note = "use `MemberReport`")]
-pub type Surveyed = MemberReport;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].
 pub struct Recovered {
@@ -116,48 +110,48 @@ pub struct Core<T, R> {
     horizon: TermHorizon,
     proposals: Proposals<T>,
     bootstrap: Bootstrap,
-    forwarded: Forwarded,
+    forwarded: ForwardedSet,
     early: EarlyResponses<R>,
-    pace: Pace,
+    pace: ProposalPacer,
     /// The member that issued the last proposed command, urgent ones aside.
     last_turn: MemberId,
     /// When forwarded commands without a response are sent again.
     next_resend: Instant,
-    reads: Reads<T>,
-    promises: Promises,
-    election: Election,
-    transfers: Transfers,
-    probes: Probes,
-    appends: Appends,
+    reads: ReadQueue<T>,
+    promises: LeaderLease,
+    election: ElectionState,
+    transfers: TransferState,
+    probes: ProbeTable,
+    appends: AppendQueue,
     /// The hard state most recently handed to the log.
     noted: HardState,
     snapshots: SnapshotTransfers,
-    repairs: Repairs,
+    repairs: RepairState,
     retention: Retention,
     /// The last entry applied.
     applied: LogPosition,
-    flushes: Flushes,
-    fetches: Fetches,
+    flushes: FlushSchedule,
+    fetches: FetchTable,
     /// The followers that were recently sent a message beyond their limit, and when.
     sent_beyond_limit: Vec<(u64, Instant)>,
     /// Term, role and leader at the last call of [`Self::notice_leadership`].
-    standing: Standing,
-    hints: Hints,
+    standing: RoleState,
+    hints: RoleHints,
     round_trips: RoundTrips,
     resources: Resources,
     peers: Peers,
     refused_leader: Option<RefusedLeader>,
-    introductions: Introductions,
-    copies: Copies,
+    contacting: ContactState,
+    copies: CopyDetector,
     rivals: Rivals,
-    clocks: Clocks,
+    clocks: PeerClocks,
     reconfiguration: Reconfiguration,
     quorum_check: QuorumCheck,
     known_change: KnownChange,
     /// The current membership, shared with status and metrics.
     membership_shown: Arc<Membership>,
     /// The latest health report, made by the leader.
-    survey: Option<Arc<HealthReport>>,
+    health_report: Option<Arc<HealthReport>>,
     /// When this member makes the next health report, if it leads.
     next_health_report: Instant,
     /// When this member next asks its peers whether it is still a member, if it hears from no
@@ -177,8 +171,8 @@ impl<T, R> Core<T, R> {
     pub fn open(config: CoreConfig, found: Recovered, now: Instant) -> Result<Self, CoreError> {
         let sender = config.sender();
         let CoreConfig { member, incarnation, initial_membership, .. } = config;
-        let CoreConfig { cluster, contacts, via, roster, seed, tuning, .. } = config;
-        let (hard_state, repairs) = Repairs::open(first_hard_state(&found)?, &found, now);
+        let CoreConfig { cluster, contacts, via, roster: target, seed, tuning, .. } = config;
+        let (hard_state, repairs) = RepairState::open(first_hard_state(&found)?, &found, now);
         let membership = found.membership.unwrap_or(initial_membership);
         let term = hard_state.term;
         let mut tail = found.tail;
@@ -198,40 +192,40 @@ impl<T, R> Core<T, R> {
             raw,
             proposals: Proposals::new(member, incarnation, first),
             bootstrap: Bootstrap::default(),
-            forwarded: Forwarded::default(),
+            forwarded: ForwardedSet::default(),
             early: EarlyResponses::new(),
-            pace: Pace::new(&tuning),
+            pace: ProposalPacer::new(&tuning),
             last_turn: member,
             next_resend: now,
-            reads: Reads::new(first),
-            promises: Promises::new(lived_before && !alone, now, &tuning),
-            election: Election::default(),
-            transfers: Transfers::default(),
-            probes: Probes::default(),
-            appends: Appends::new(term),
+            reads: ReadQueue::new(first),
+            promises: LeaderLease::new(lived_before && !alone, now, &tuning),
+            election: ElectionState::default(),
+            transfers: TransferState::default(),
+            probes: ProbeTable::default(),
+            appends: AppendQueue::new(term),
             noted: found.log.hard_state,
             snapshots: SnapshotTransfers::new(first),
             repairs,
             retention: Retention::default(),
             applied: found.applied,
-            flushes: Flushes::new(found.applied.index),
-            fetches: Fetches::default(),
+            flushes: FlushSchedule::new(found.applied.index),
+            fetches: FetchTable::default(),
             sent_beyond_limit: Vec::new(),
-            standing: Standing::NONE,
-            hints: Hints::default(),
+            standing: RoleState::NONE,
+            hints: RoleHints::default(),
             round_trips: RoundTrips::default(),
             resources: Resources::default(),
-            peers: Peers::new(member, sender, roster, contacts, is_new),
+            peers: Peers::new(member, sender, target, contacts, is_new),
             refused_leader: None,
-            introductions: Introductions::new(cluster, via, is_new, now, &tuning),
-            copies: Copies::default(),
+            contacting: ContactState::new(cluster, via, is_new, now, &tuning),
+            copies: CopyDetector::default(),
             rivals: Rivals::new(is_new && membership.has_voter(member), now),
-            clocks: Clocks::default(),
+            clocks: PeerClocks::default(),
             reconfiguration: Reconfiguration::new(now),
             quorum_check: QuorumCheck::default(),
             known_change: KnownChange::default(),
             membership_shown: Arc::new(membership),
-            survey: None,
+            health_report: None,
             next_health_report: now,
             next_question: now + tuning.election_timeout * 2,
             counters: Counters::default(),
@@ -280,8 +274,8 @@ impl<T, R> Core<T, R> {
                 self.reads.add(ticket, deadline, by_clock);
             }
             Input::Appended { number } => self.on_appended(number, now),
-            Input::Applied { position, responses, roster } => {
-                self.learn_members(roster)?;
+            Input::Applied { position, responses, roster: target } => {
+                self.learn_members(target)?;
                 self.on_applied(position, responses, now)?;
             }
             Input::Flushed { position } => self.on_flushed(position),
@@ -292,7 +286,7 @@ impl<T, R> Core<T, R> {
             }
             Input::SnapshotSent { to, end } => self.on_snapshot_sent(to, end, now),
             Input::SnapshotOffered { id, from, head } => {
-                let reply = self.answer_offer(from, head, now)?;
+                let reply = self.decide_offer(from, head, now)?;
                 self.outputs.offers.push((id, reply));
             }
             Input::SnapshotBroken { id, from, part } => {
@@ -301,12 +295,14 @@ impl<T, R> Core<T, R> {
             Input::SnapshotStaged { id, from, head, position } => {
                 self.on_snapshot_staged(id, from, head, position, now)?;
             }
-            Input::Installed { position, roster, applied } => {
-                self.learn_members(roster)?;
+            Input::Installed { position, roster: target, applied } => {
+                self.learn_members(target)?;
                 self.on_installed(position);
-                self.end_answered_elsewhere(applied);
+                self.end_applied_elsewhere(applied);
             }
-            Input::Answered { to, answer } => self.on_answered(to, answer, now)?,
+            Input::Answered { to, answer: response } => {
+                self.on_contact_response(to, response, now)?
+            }
             Input::Unreachable { peer } => self.raw.report_unreachable(peer.get()),
             Input::TransferLeader { to } => self.on_transfer_leader(to),
         }
@@ -354,7 +350,7 @@ impl<T, R> Core<T, R> {
         self.raw.mut_store().shrink(self.tuning.log_cache_size.bytes());
         self.report_health(now);
         self.ask_if_forgotten(now);
-        self.introduce_itself(now);
+        self.contact_peers(now);
         self.forget_conflicts(now);
         self.serve_peers(now);
         self.outputs.deadline = Some(self.next_deadline(now));
@@ -388,7 +384,7 @@ impl<T, R> Core<T, R> {
             log_size: ByteSize::new(self.raw.store().kept().size()),
             members,
             membership: self.membership_shown.clone(),
-            survey: self.survey.clone(),
+            survey: self.health_report.clone(),
             commands_pending: self.proposals.pending_count(),
             writing_since: self.appends.oldest(),
             counters: self.counters,
@@ -473,9 +469,9 @@ impl<T, R> Core<T, R> {
         }
     }
 
-    fn standing_now(&self) -> Standing {
+    fn standing_now(&self) -> RoleState {
         let raft = &self.raw.raft;
-        Standing { term: raft.term, state: raft.state, leader: raft.leader_id }
+        RoleState { term: raft.term, state: raft.state, leader: raft.leader_id }
     }
 
     /// Reacts to a new term, role or leader since the last call.
@@ -492,7 +488,7 @@ impl<T, R> Core<T, R> {
         self.counters.elections_won += u64::from(is_elected);
         self.outputs.role_changes.extend(change);
         self.round_trips.clear();
-        self.resources.forget_told();
+        self.resources.forget_reports();
         self.known_change.forget_entry();
         self.quorum_check = QuorumCheck::default();
         self.reads.restart();
@@ -501,7 +497,7 @@ impl<T, R> Core<T, R> {
         if !self.leads() {
             self.forwarded.clear();
             self.retention.release_all();
-            self.give_up_snapshots(Repairs::is_requested_by);
+            self.give_up_snapshots(RepairState::is_requested_by);
             self.fetches.clear();
             self.raw.mut_store().forget_fetched();
         }

@@ -46,8 +46,8 @@ impl<T, R> Core<T, R> {
     pub(super) fn confirm_unasked(&mut self, now: Instant) {
         let context = self.reads.start_round(now);
         let index = LogIndex::new(self.raw.raft.raft_log.committed);
-        for (to, answer) in self.reads.confirm_round(context, index) {
-            self.send(to, PeerBody::ReadIndexResponse(answer));
+        for (to, response) in self.reads.confirm_round(context, index) {
+            self.send(to, PeerBody::ReadIndexResponse(response));
         }
     }
 
@@ -59,9 +59,9 @@ impl<T, R> Core<T, R> {
     }
 
     /// M151: leaves it to the followers to send the contact list to silent peers.
-    pub(super) fn tell_unless_leader(&mut self, now: Instant) {
+    pub(super) fn notify_unless_leader(&mut self, now: Instant) {
         if !self.leads() {
-            self.tell_silent_peers(now);
+            self.notify_silent_peers(now);
         }
     }
 
@@ -84,8 +84,8 @@ impl<T, R> Core<T, R> {
 
     /// M41c: counts a heartbeat response as an acknowledgement of everything sent to that member.
     pub(super) fn count_heartbeat(&mut self, from: MemberId, message: &Message) {
-        let answers = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
-        if !answers || !self.leads() || message.term != self.raw.raft.term {
+        let responses = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
+        if !responses || !self.leads() || message.term != self.raw.raft.term {
             return;
         }
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(from.get()) {

@@ -135,7 +135,7 @@ pub enum Input<T, R> {
     },
     /// A peer responded to a contact request.
     Answered {
-        /// From [`OutboundIntroduction::to`].
+        /// From [`OutboundContact::to`].
         to: Option<MemberId>,
         /// The received bytes.
         answer: Bytes,
@@ -161,7 +161,7 @@ pub struct Outputs<T, R> {
     /// Send at once, in order.
     pub messages: Vec<Outbound>,
     /// Send to peers that may not know this member. Responses are reported by [`Input::Answered`].
-    pub introductions: Vec<OutboundIntroduction>,
+    pub introductions: Vec<OutboundContact>,
     /// Write to the log, in order. Each append is reported by [`Input::Appended`]; several may
     /// share a sync.
     pub appends: Vec<Append>,
@@ -224,7 +224,7 @@ impl<T, R> Default for Outputs<T, R> {
 /// A contact request: a message to a peer that may not know this member; see
 /// `Transport::introduce`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct OutboundIntroduction {
+pub struct OutboundContact {
     /// The intended receiver, if known.
     pub to: Option<MemberId>,
     /// The receiver's address in the transport's format.

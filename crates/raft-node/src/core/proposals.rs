@@ -28,11 +28,11 @@ pub(super) struct Proposals<T> {
     next_sequence: u64,
     pub(super) is_urgent: IsUrgent,
     /// The commands without a response, by sequence.
-    pending: BTreeMap<u64, Proposal<T>>,
+    pending: BTreeMap<u64, OpenProposal<T>>,
     /// Number and size of the urgent commands in `pending`, and of the others. Each kind has limits
     /// of its own, so that neither takes the room of the other.
-    urgent_load: Load,
-    load: Load,
+    urgent_load: ProposalLoad,
+    load: ProposalLoad,
     /// The sequences of urgent commands to be proposed or forwarded.
     urgent_queue: BTreeSet<u64>,
     /// The sequences of other commands to be proposed or forwarded.
@@ -45,13 +45,13 @@ pub(super) struct Proposals<T> {
 
 /// Commands that wait for a response.
 #[derive(Clone, Copy, Default)]
-struct Load {
+struct ProposalLoad {
     count: usize,
     /// Payload bytes.
     size: u64,
 }
 
-struct Proposal<T> {
+struct OpenProposal<T> {
     ticket: T,
     payload: Bytes,
     is_urgent: bool,
@@ -65,7 +65,7 @@ struct Proposal<T> {
     logged: bool,
 }
 
-impl<T> Proposal<T> {
+impl<T> OpenProposal<T> {
     /// Returns how much it contributes to [`Proposals::sent_size`].
     fn sent_size(&self) -> u64 {
         let counts = !self.is_urgent && self.sent.is_some() && !self.logged;
@@ -82,8 +82,8 @@ impl<T> Proposals<T> {
             next_sequence: first_sequence,
             is_urgent: |_| false,
             pending: BTreeMap::new(),
-            urgent_load: Load::default(),
-            load: Load::default(),
+            urgent_load: ProposalLoad::default(),
+            load: ProposalLoad::default(),
             urgent_queue: BTreeSet::new(),
             queue: BTreeSet::new(),
             sent_size: 0,
@@ -113,19 +113,20 @@ impl<T> Proposals<T> {
         }
         let sequence = self.next_sequence;
         self.next_sequence += 1;
-        *load = Load { count: load.count + 1, size };
+        *load = ProposalLoad { count: load.count + 1, size };
         queue.insert(sequence);
         self.deadlines.insert((deadline, sequence), ());
         let sent = None;
         let sent_count = 0;
         let logged = false;
-        let pending = Proposal { ticket, payload, is_urgent, deadline, sent, sent_count, logged };
+        let pending =
+            OpenProposal { ticket, payload, is_urgent, deadline, sent, sent_count, logged };
         self.pending.insert(sequence, pending);
         Ok(())
     }
 
     /// Removes a command from all queues.
-    fn remove(&mut self, sequence: u64) -> Option<Proposal<T>> {
+    fn remove(&mut self, sequence: u64) -> Option<OpenProposal<T>> {
         let removed = self.pending.remove(&sequence)?;
         let (load, queue) = match removed.is_urgent {
             true => (&mut self.urgent_load, &mut self.urgent_queue),
@@ -145,7 +146,7 @@ impl<T> Proposals<T> {
 
     /// Assigns an id to a command of this member itself, which needs no response and is proposed at
     /// once.
-    pub(super) fn name_unanswered(&mut self, payload: Bytes) -> WireCommand {
+    pub(super) fn name_internal(&mut self, payload: Bytes) -> WireCommand {
         let floor = self.floor();
         let sequence = self.next_sequence;
         self.next_sequence += 1;
@@ -220,7 +221,7 @@ impl<T> Proposals<T> {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M21))]
-    fn queue_again(&mut self, choose: impl Fn(&Proposal<T>) -> bool) {
+    fn queue_again(&mut self, choose: impl Fn(&OpenProposal<T>) -> bool) {
         let mut again = Vec::new();
         for (sequence, pending) in &mut self.pending {
             if pending.sent.is_some() && choose(pending) {
@@ -265,8 +266,8 @@ impl<T> Proposals<T> {
     /// Removes an applied command and returns its ticket, if its caller is still waiting.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M74, M22, M101))]
     pub(super) fn finish(&mut self, id: CommandId) -> Option<T> {
-        let this_life = id.incarnation == self.incarnation;
-        if id.origin != self.member || !this_life {
+        let is_current = id.incarnation == self.incarnation;
+        if id.origin != self.member || !is_current {
             return None;
         }
         let pending = self.remove(id.sequence);

@@ -18,15 +18,15 @@ use super::CoreError;
 use crate::wire::{ReadIndexRequest, ReadIndexResponse};
 
 /// All reads of this member that are not served yet.
-pub(super) struct Reads<T> {
+pub(super) struct ReadQueue<T> {
     /// Distinguishes the requests of this incarnation from those of earlier ones.
     incarnation: u64,
     /// Reads that are not yet part of a round or request.
-    waiting: Vec<Read<T>>,
+    waiting: Vec<PendingRead<T>>,
     /// Requests of followers that are not yet part of a round.
     remote: VecDeque<(MemberId, ReadIndexRequest)>,
     /// Rounds of this leader that no quorum has confirmed yet, by context.
-    rounds: BTreeMap<u64, Round<T>>,
+    rounds: BTreeMap<u64, ReadRound<T>>,
     next_context: u64,
     /// The requests that this follower has sent to the leader, oldest first, each with the reads
     /// that it was the first to cover. None is without reads.
@@ -37,21 +37,21 @@ pub(super) struct Reads<T> {
     /// The start of the newest round that a quorum has confirmed in this term.
     last_confirmed: Option<Instant>,
     /// Reads that may be served once the index is applied.
-    confirmed: BTreeMap<LogIndex, Vec<Read<T>>>,
+    confirmed: BTreeMap<LogIndex, Vec<PendingRead<T>>>,
     /// No read expires before this time. It may be earlier than the first deadline, never later.
     earliest: Instant,
 }
 
-struct Read<T> {
+struct PendingRead<T> {
     ticket: T,
     deadline: Instant,
     /// Whether the leader lease is sufficient for this read.
     by_clock: bool,
 }
 
-struct Round<T> {
+struct ReadRound<T> {
     sent: Instant,
-    local: Vec<Read<T>>,
+    local: Vec<PendingRead<T>>,
     remote: Vec<(MemberId, ReadIndexRequest)>,
 }
 
@@ -59,10 +59,10 @@ struct ReadRequest<T> {
     id: u64,
     /// This member's commit index when it sent the request.
     committed: LogIndex,
-    reads: Vec<Read<T>>,
+    reads: Vec<PendingRead<T>>,
 }
 
-impl<T> Reads<T> {
+impl<T> ReadQueue<T> {
     pub(super) fn new(incarnation: u64) -> Self {
         Self {
             incarnation,
@@ -82,7 +82,7 @@ impl<T> Reads<T> {
     /// Adds a caller's read. With `by_clock` it may be served under the leader lease.
     pub(super) fn add(&mut self, ticket: T, deadline: Instant, by_clock: bool) {
         self.earliest = self.earliest.min(deadline);
-        self.waiting.push(Read { ticket, deadline, by_clock });
+        self.waiting.push(PendingRead { ticket, deadline, by_clock });
     }
 
     /// Adds a follower's request. If `requests_max` are already waiting, drops the oldest one,
@@ -114,7 +114,7 @@ impl<T> Reads<T> {
         self.next_context += 1;
         let local = std::mem::take(&mut self.waiting);
         let remote = self.remote.drain(..).collect();
-        self.rounds.insert(context, Round { sent: now, local, remote });
+        self.rounds.insert(context, ReadRound { sent: now, local, remote });
         context
     }
 
@@ -128,11 +128,11 @@ impl<T> Reads<T> {
         let Some(round) = self.rounds.remove(&context) else { return Vec::new() };
         self.last_confirmed = self.last_confirmed.max(Some(round.sent));
         self.confirmed.entry(index).or_default().extend(round.local);
-        let answer = |(to, request): (MemberId, ReadIndexRequest)| {
+        let response = |(to, request): (MemberId, ReadIndexRequest)| {
             let ReadIndexRequest { incarnation, id } = request;
             (to, ReadIndexResponse { incarnation, id, index: index.get() })
         };
-        round.remote.into_iter().map(answer).collect()
+        round.remote.into_iter().map(response).collect()
     }
 
     /// Returns the start of the newest round that a quorum has confirmed in this term.
@@ -248,7 +248,7 @@ impl<T> Reads<T> {
             return expired;
         }
         let mut earliest = Instant::MAX;
-        let mut sift = |reads: &mut Vec<Read<T>>| {
+        let mut sift = |reads: &mut Vec<PendingRead<T>>| {
             expired.extend(reads.extract_if(.., |read| read.deadline <= now).map(|r| r.ticket));
             let first = reads.iter().map(|read| read.deadline).min();
             earliest = earliest.min(first.unwrap_or(Instant::MAX));
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn contexts_never_repeat_even_after_a_restart() {
-        let mut reads = Reads::new(1);
+        let mut reads = ReadQueue::new(1);
         reads.add("a", LATE, false);
         assert_eq!(reads.start_round(NOW), 1);
         reads.restart();
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_response_confirms_the_reads_that_arrived_before_its_request() {
-        let mut reads = Reads::new(2);
+        let mut reads = ReadQueue::new(2);
         reads.add("a", LATE, false);
         let first = reads.next_request(NOW, Instant::ZERO, NONE).expect("a read waits");
         assert_eq!(reads.next_request(NOW, Instant::ZERO, NONE), None);
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_leader_with_a_lower_commit_index_proves_data_loss() {
-        let mut reads = Reads::new(1);
+        let mut reads = ReadQueue::new(1);
         for (index, is_possible) in [(10, true), (9, true), (8, false)] {
             reads.add("a", LATE, false);
             let committed = LogIndex::new(9);
@@ -328,18 +328,18 @@ mod tests {
 
     #[test]
     fn above_the_limit_the_oldest_request_is_dropped() {
-        let mut reads = Reads::<()>::new(1);
+        let mut reads = ReadQueue::<()>::new(1);
         let request = |id| ReadIndexRequest { incarnation: 1, id };
         let dropped = [1, 2, 3].map(|id| reads.add_remote(MemberId::new(id), request(id), 2));
         assert_eq!(dropped, [false, false, true]);
         let context = reads.start_round(NOW);
-        let answers = reads.confirm_round(context, LogIndex::new(9));
-        assert_eq!(answers.iter().map(|(_, answer)| answer.id).collect::<Vec<_>>(), [2, 3]);
+        let responses = reads.confirm_round(context, LogIndex::new(9));
+        assert_eq!(responses.iter().map(|(_, response)| response.id).collect::<Vec<_>>(), [2, 3]);
     }
 
     #[test]
     fn reads_expire_in_every_stage() {
-        let mut reads = Reads::new(1);
+        let mut reads = ReadQueue::new(1);
         reads.add("confirmed", LATE, false);
         let context = reads.start_round(NOW);
         reads.confirm_round(context, LogIndex::new(9));

@@ -86,9 +86,9 @@ impl<T, R> Core<T, R> {
             let context = u64::from_be_bytes(context.expect("contexts are our own"));
             let committed = self.raw.raft.raft_log.committed;
             assert!(state.index <= committed, "a read of {} after {committed}", state.index);
-            let answers = self.reads.confirm_round(context, LogIndex::new(state.index));
-            for (to, answer) in answers {
-                self.send(to, PeerBody::ReadIndexResponse(answer));
+            let responses = self.reads.confirm_round(context, LogIndex::new(state.index));
+            for (to, response) in responses {
+                self.send(to, PeerBody::ReadIndexResponse(response));
             }
         }
     }
@@ -104,7 +104,7 @@ impl<T, R> Core<T, R> {
     ) {
         let number = ready.number();
         messages.extend(ready.take_persisted_messages());
-        self.answer_heartbeats(&mut messages);
+        self.respond_to_heartbeats(&mut messages);
         let then_send: Vec<_> = messages.into_iter().filter_map(|m| self.outbound(m)).collect();
         let mut batch = LogBatch::default();
         if !ready.snapshot().is_empty() {
@@ -144,13 +144,13 @@ impl<T, R> Core<T, R> {
     /// Sends heartbeat responses at once, even while earlier entries are being written. Such a
     /// response acknowledges no entry. It only confirms that this member follows the leader in a
     /// term that is durable here. Linearizable reads of the whole cluster wait for it.
-    fn answer_heartbeats(&mut self, messages: &mut Vec<eraftpb::Message>) {
-        let answers = messages.extract_if(.., |message| {
+    fn respond_to_heartbeats(&mut self, messages: &mut Vec<eraftpb::Message>) {
+        let responses = messages.extract_if(.., |message| {
             message.get_msg_type() == MessageType::MsgHeartbeatResponse
                 && self.appends.is_durable(message.term)
         });
-        let answers: Vec<_> = answers.collect();
-        self.send_all(answers);
+        let responses: Vec<_> = responses.collect();
+        self.send_all(responses);
     }
 
     /// Starts to replace the state with the staged snapshot of a ready; returns the new start of
@@ -171,7 +171,7 @@ impl<T, R> Core<T, R> {
         self.applied = position;
         self.counters.snapshots_installed += 1;
         self.flushes.restart(position.index);
-        self.dismiss_removed();
+        self.notify_all_removed();
         if !self.end_repair(position) {
             let held = self.appends.release();
             self.outputs.appends.extend(held);

@@ -20,7 +20,7 @@ use quorate_types::{Instant, LogIndex, LogPosition, MemberId, Term};
 use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType, Snapshot};
 
-use self::stranded::Stranding;
+use self::stranded::StrandedState;
 use super::outputs::Install;
 use super::{Core, Recovered};
 use crate::core::membership::reconfiguration::surely_committed;
@@ -30,19 +30,19 @@ use crate::wire::{PeerBody, PeerMessage, SnapshotRequest, ViewPart};
 
 /// The repair of this member's state, and its part in the repairs of its peers.
 #[derive(Default)]
-pub(super) struct Repairs {
+pub(super) struct RepairState {
     /// Set while the own state is damaged.
-    own: Option<Repair>,
+    own: Option<OwnRepair>,
     /// The last entry of the log that is committed without the `raft` crate knowing it.
     withheld: u64,
     /// The peers that need a snapshot, and when they last asked for it.
     requests: BTreeMap<MemberId, Instant>,
     /// The requests that were not served yet.
     new_requests: Vec<MemberId>,
-    stranding: Stranding,
+    stranding: StrandedState,
 }
 
-struct Repair {
+struct OwnRepair {
     /// False if the member was opened without its state.
     knows_membership: bool,
     /// The time since which no snapshot has been arriving. It selects the peer to ask.
@@ -65,7 +65,7 @@ struct StagedState {
     is_installing: bool,
 }
 
-impl Repairs {
+impl RepairState {
     /// Begins the repair if a member is opened without its state. Also returns the hard state for
     /// the `raft` crate.
     pub(super) fn open(
@@ -89,7 +89,7 @@ impl Repairs {
     }
 
     fn begin(&mut self, knows_membership: bool, now: Instant) {
-        self.own = Some(Repair {
+        self.own = Some(OwnRepair {
             knows_membership,
             waits_since: now,
             next_request: now,
@@ -255,8 +255,8 @@ impl<T, R> Core<T, R> {
         peers.retain(|peer| *peer != self.member && !self.peers.is_older_than(*peer, SINCE));
         peers.sort_unstable_by_key(|peer| (Some(*peer) != self.leader(), *peer));
         peers.dedup();
-        let place = turn.checked_rem(peers.len() as u128)?;
-        peers.get(usize::try_from(place).ok()?).copied()
+        let slot = turn.checked_rem(peers.len() as u128)?;
+        peers.get(usize::try_from(slot).ok()?).copied()
     }
 
     /// Decodes the header of a snapshot. Returns it, and the part that is not sent, if the snapshot
@@ -305,7 +305,7 @@ impl<T, R> Core<T, R> {
     /// Ends the repair, if there is one, after a snapshot was installed. Returns whether that has
     /// left the log as it was.
     pub(super) fn end_repair(&mut self, position: LogPosition) -> bool {
-        self.repairs.stranding = Stranding::default();
+        self.repairs.stranding = StrandedState::default();
         let Some(staged) = self.repairs.own.take().and_then(|repair| repair.staged) else {
             return false;
         };

@@ -125,8 +125,8 @@ impl<T, R> Core<T, R> {
                 let index = LogIndex::new(self.raw.raft.raft_log.committed);
                 self.counters.reads_by_clock += self.reads.confirm_by_clock(index);
             }
-            let answers = self.raw.raft.commit_to_current_term();
-            if self.reads.wants_round() && answers {
+            let responses = self.raw.raft.commit_to_current_term();
+            if self.reads.wants_round() && responses {
                 let context = self.reads.start_round(now);
                 self.raw.read_index(context.to_be_bytes().to_vec());
                 self.after_raft();

@@ -9,25 +9,25 @@ use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
 use super::outputs::{OfferReply, ProposeError, SnapshotEnd, SnapshotOrder};
-use super::repair::Repairs;
+use super::repair::RepairState;
 use super::{Core, CoreError};
 use crate::core::messages::check::Verdict;
 use crate::core::messages::{check, convert};
-use crate::core::snapshots::open::{Heard, OpenSnapshots};
-use crate::core::snapshots::received::Parts;
+use crate::core::snapshots::open::{OpenSnapshots, PartOutcome};
+use crate::core::snapshots::received::SnapshotParts;
 use crate::membership::Membership;
 use crate::wire::{PeerBody, PeerMessage, RaftMessage, ViewName, ViewPart};
 
 /// The state of all snapshot transfers.
 pub(super) struct SnapshotTransfers {
     pub(super) outgoing: OpenSnapshots,
-    pub(super) incoming: Parts,
+    pub(super) incoming: SnapshotParts,
 }
 
 impl SnapshotTransfers {
     /// Creates the state without transfers for a new incarnation of the member.
     pub(super) fn new(incarnation: u64) -> Self {
-        Self { outgoing: OpenSnapshots::new(incarnation), incoming: Parts::default() }
+        Self { outgoing: OpenSnapshots::new(incarnation), incoming: SnapshotParts::default() }
     }
 }
 
@@ -40,7 +40,7 @@ impl<T, R> Core<T, R> {
         let open = wanted.open.into_iter().map(|to| SnapshotOrder::Open { to });
         self.outputs.snapshots.extend(open);
         for (to, name) in wanted.ask {
-            self.send(to, PeerBody::PictureQuestion(name));
+            self.send(to, PeerBody::ViewQuestion(name));
         }
         let start = self.raw.store().start().index;
         let progress = self.raw.raft.prs();
@@ -63,7 +63,7 @@ impl<T, R> Core<T, R> {
 
     /// Gives up the snapshots of all peers but those that `keeps` selects. The next leader opens
     /// its own.
-    pub(super) fn give_up_snapshots(&mut self, keeps: fn(&Repairs, MemberId) -> bool) {
+    pub(super) fn give_up_snapshots(&mut self, keeps: fn(&RepairState, MemberId) -> bool) {
         let closed = self.snapshots.outgoing.give_up_all(|peer| keeps(&self.repairs, peer));
         self.close_snapshots(closed);
     }
@@ -164,13 +164,13 @@ impl<T, R> Core<T, R> {
     }
 
     /// Handles a peer's report of how much of a snapshot it has.
-    pub(super) fn on_picture_part(&mut self, from: MemberId, part: &ViewPart, now: Instant) {
+    pub(super) fn on_view_part(&mut self, from: MemberId, part: &ViewPart, now: Instant) {
         let pause_max = self.tuning.snapshot_pause_max;
         match self.snapshots.outgoing.hear(from, part, now, pause_max) {
-            Heard::GoOn(head) if self.may_send_to(from) => self.offer_snapshot(from, head),
+            PartOutcome::GoOn(head) if self.may_send_to(from) => self.offer_snapshot(from, head),
             // A member that no longer leads gives up all snapshots shortly.
-            Heard::Nothing | Heard::GoOn(_) => {}
-            Heard::GivenUp => self.close_snapshots(vec![from]),
+            PartOutcome::Nothing | PartOutcome::GoOn(_) => {}
+            PartOutcome::GivenUp => self.close_snapshots(vec![from]),
         }
     }
 }
@@ -180,7 +180,7 @@ impl<T, R> Core<T, R> {
     /// Decides whether to receive a snapshot with this header: its sender must be a possible
     /// leader, and it must contain entries that this member lacks. A leader that only does not know
     /// this member's log gets a response with its last index.
-    pub(super) fn answer_offer(
+    pub(super) fn decide_offer(
         &mut self,
         from: MemberId,
         head: Bytes,
@@ -197,7 +197,7 @@ impl<T, R> Core<T, R> {
             }
             return Ok(self.accept_offer(from, self.raw.raft.term, after, now));
         }
-        if self.is_obsolete_answer(from, &head) {
+        if self.is_obsolete_response(from, &head) {
             self.note_better_copy(from);
             return Ok(OfferReply::Refuse);
         }
@@ -249,7 +249,7 @@ impl<T, R> Core<T, R> {
         if reply != OfferReply::Refuse
             && let Some(after) = after
         {
-            // This tells the sender that it can resume the snapshot if the stream breaks.
+            // This notifies the sender that it can resume the snapshot if the stream breaks.
             self.send(from, PeerBody::ViewPart(after));
         }
         reply
@@ -257,7 +257,7 @@ impl<T, R> Core<T, R> {
 
     /// Whether a snapshot was sent on request, and must not reach the `raft` crate: the state needs
     /// no repair any more, or the crate would take the sender for the leader.
-    fn is_obsolete_answer(&self, from: MemberId, head: &Bytes) -> bool {
+    fn is_obsolete_response(&self, from: MemberId, head: &Bytes) -> bool {
         let Ok((PeerBody::Raft(wire), _)) = PeerMessage::from_bytes(head.clone()) else {
             return false;
         };
@@ -298,8 +298,8 @@ impl<T, R> Core<T, R> {
         self.outputs.discard.extend(discarded);
     }
 
-    /// Answers a peer that asks how much of a snapshot this member has.
-    pub(super) fn on_picture_question(&mut self, from: MemberId, name: ViewName, now: Instant) {
+    /// Responds to a peer that asks how much of a snapshot this member has.
+    pub(super) fn on_view_question(&mut self, from: MemberId, name: ViewName, now: Instant) {
         if let Some(part) = self.snapshots.incoming.held(from, &name)
             && !self.puts_off_snapshots(now)
         {
@@ -323,7 +323,7 @@ impl<T, R> Core<T, R> {
         };
         let free = !self.snapshots.incoming.has_staged() && !self.appends.replacing();
         let repairing = self.repairing_head(from, &head, now).filter(fits);
-        if repairing.is_some() || self.is_obsolete_answer(from, &head) {
+        if repairing.is_some() || self.is_obsolete_response(from, &head) {
             match repairing.filter(|_| free) {
                 Some((message, _)) => self.stage_for_repair(id, message),
                 None => self.outputs.discard.push(id),
@@ -359,7 +359,7 @@ impl<T, R> Core<T, R> {
     /// Ends the commands that a snapshot has applied. Their responses were produced on other
     /// members and are lost.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M122))]
-    pub(super) fn end_answered_elsewhere(&mut self, applied: Vec<CommandId>) {
+    pub(super) fn end_applied_elsewhere(&mut self, applied: Vec<CommandId>) {
         for id in applied {
             if let Some(ticket) = self.proposals.finish(id) {
                 self.outputs.answers.push((ticket, Err(ProposeError::AnswerLost)));

@@ -12,7 +12,7 @@ use super::sync::{Condvar, Mutex, MutexGuard};
 use super::threads::Duty;
 
 /// The work of an [`Actor`].
-pub(super) trait Work<J> {
+pub(super) trait ActorWork<J> {
     /// Does what is due, and processes all `jobs` in order. Returns when something is due next, or
     /// `None` at the end.
     fn work(&mut self, jobs: &mut VecDeque<J>) -> Result<Option<Deadline>, StopCause>;
@@ -108,7 +108,7 @@ impl<W: ?Sized, J> Actor<W, J> {
     }
 }
 
-impl<W: Work<J> + ?Sized, J> Actor<W, J> {
+impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
     /// Runs the body of the actor's thread. Returns the worker when it has finished or failed. Jobs
     /// that are still waiting are left to [`Self::close`].
     pub(super) fn run(&self, work: Box<W>) -> Box<W> {
@@ -147,7 +147,7 @@ impl<W: Work<J> + ?Sized, J> Actor<W, J> {
         let is_free = state.idle.is_some() && state.jobs.is_empty() && !state.has_ended;
         state.is_attended |= is_free;
         drop(state);
-        let _attention = is_free.then(|| Attention { actor: self });
+        let _attention = is_free.then(|| WorkerGuard { actor: self });
         cause();
     }
 
@@ -198,11 +198,11 @@ impl<W: Work<J> + ?Sized, J> Actor<W, J> {
 }
 
 /// Marks a thread that will process new jobs when this is dropped.
-struct Attention<'a, W: Work<J> + ?Sized, J> {
+struct WorkerGuard<'a, W: ActorWork<J> + ?Sized, J> {
     actor: &'a Actor<W, J>,
 }
 
-impl<W: Work<J> + ?Sized, J> Drop for Attention<'_, W, J> {
+impl<W: ActorWork<J> + ?Sized, J> Drop for WorkerGuard<'_, W, J> {
     fn drop(&mut self) {
         let mut state = self.actor.state.lock();
         // The actor's thread may have started to run the worker by itself.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quorate_types::{ByteSize, MemberId};
 
 /// Callers that wait for a response, wherever in the member their requests are.
-pub(super) struct Callers {
+pub(super) struct CallerLimit {
     count: AtomicUsize,
     /// Callers that have not taken their response, even if it is available.
     expecting: AtomicUsize,
@@ -18,7 +18,7 @@ pub(super) struct Callers {
     size_max: u64,
 }
 
-impl Callers {
+impl CallerLimit {
     /// Creates a limit of `count_max` callers with `size_max` bytes of payload together. A single
     /// request may be larger.
     pub(super) fn new(count_max: usize, size_max: u64) -> Arc<Self> {
@@ -34,9 +34,9 @@ impl Callers {
     }
 
     /// Counts a caller that expects a response, until the returned value is dropped.
-    pub(super) fn expect_answer(self: &Arc<Self>) -> Expectation {
+    pub(super) fn expect_response(self: &Arc<Self>) -> CallerGuard {
         self.expecting.fetch_add(1, Ordering::Relaxed);
-        Expectation(self.clone())
+        CallerGuard(self.clone())
     }
 
     /// Whether only the latest caller expects a response: there is no other caller, and this one
@@ -46,32 +46,32 @@ impl Callers {
     }
 
     /// Admits a request with `size` bytes of payload; `None` if a limit is reached.
-    pub(super) fn enter(self: &Arc<Self>, size: usize) -> Option<Admission> {
+    pub(super) fn enter(self: &Arc<Self>, size: usize) -> Option<CallPermit> {
         let size = size as u64;
-        let place = Admission { callers: self.clone(), size };
+        let permit = CallPermit { callers: self.clone(), size };
         let before = self.count.fetch_add(1, Ordering::Relaxed);
         let size_before = self.size.fetch_add(size, Ordering::Relaxed);
         let fits = size_before == 0 || size_before + size <= self.size_max;
-        (before < self.count_max && fits).then_some(place)
+        (before < self.count_max && fits).then_some(permit)
     }
 }
 
 /// Counts one caller that expects a response.
-pub(super) struct Expectation(Arc<Callers>);
+pub(super) struct CallerGuard(Arc<CallerLimit>);
 
-impl Drop for Expectation {
+impl Drop for CallerGuard {
     fn drop(&mut self) {
         self.0.expecting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// The place of an admitted request. Dropping it frees the place.
-pub(super) struct Admission {
-    callers: Arc<Callers>,
+/// The permit of an admitted request. Dropping it frees the permit.
+pub(super) struct CallPermit {
+    callers: Arc<CallerLimit>,
     size: u64,
 }
 
-impl Drop for Admission {
+impl Drop for CallPermit {
     fn drop(&mut self) {
         self.callers.count.fetch_sub(1, Ordering::Relaxed);
         self.callers.size.fetch_sub(self.size, Ordering::Relaxed);
@@ -97,7 +97,7 @@ impl Backlog {
         fits
     }
 
-    /// Frees the place of a message that the core has taken.
+    /// Frees the permit of a message that the core has taken.
     pub(super) fn leave(&self, from: MemberId, size: usize) {
         let mut sizes = self.sizes.lock();
         let held = sizes.get_mut(&from).expect("it entered");
@@ -118,24 +118,24 @@ mod tests {
 
     #[test]
     fn callers_are_limited_by_number_and_size() {
-        let callers = Callers::new(3, 100);
+        let callers = CallerLimit::new(3, 100);
         let large = callers.enter(1_000).expect("one may have more than the bound");
         assert!(callers.enter(1).is_none());
         drop(large);
-        let places: Vec<_> = [60, 40, 0, 0].map(|size| callers.enter(size)).into();
-        let taken: Vec<_> = places.iter().map(Option::is_some).collect();
+        let permits: Vec<_> = [60, 40, 0, 0].map(|size| callers.enter(size)).into();
+        let taken: Vec<_> = permits.iter().map(Option::is_some).collect();
         assert_eq!(taken, [true, true, true, false]);
-        drop(places);
+        drop(permits);
         assert_eq!(callers.count.load(Ordering::Relaxed), 0);
         assert_eq!(callers.size.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn callers_with_responses_not_taken_count() {
-        let callers = Callers::new(3, 100);
-        let first = callers.expect_answer();
+        let callers = CallerLimit::new(3, 100);
+        let first = callers.expect_response();
         assert!(callers.are_few());
-        let second = callers.expect_answer();
+        let second = callers.expect_response();
         assert!(!callers.are_few());
         drop(first);
         assert!(callers.are_few());

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use quorate_storage::LogEntry;
 use quorate_types::{CommittedEntry, LogPosition, MemberId};
 
-use super::actor::{Actor, Work};
+use super::actor::{Actor, ActorWork};
 use super::clock::Deadline;
 use super::completion::Completer;
-use super::damage::Damage;
-use super::mailbox::{Event, Mailbox};
+use super::damage::DamageReporter;
+use super::mailbox::{CoreEvent, Mailbox};
 use super::monitor::Monitor;
 use super::snapshot::SnapshotExchange;
 use super::stop::StopCause;
@@ -32,7 +32,7 @@ pub(super) enum ApplyJob {
 }
 
 /// The actor that runs the state machine.
-pub(super) type Applying = Actor<dyn Work<ApplyJob> + Send, ApplyJob>;
+pub(super) type ApplyActor = Actor<dyn ActorWork<ApplyJob> + Send, ApplyJob>;
 
 /// Owns the state machine.
 pub(super) struct Applier<M: StateMachine> {
@@ -43,13 +43,13 @@ pub(super) struct Applier<M: StateMachine> {
     /// Entries that will be applied together.
     run: Vec<CommittedEntry>,
     /// The members that were last reported to consensus.
-    told: Option<Arc<TargetMembership>>,
-    damage: Damage<M::Response>,
+    reported: Option<Arc<TargetMembership>>,
+    damage: DamageReporter<M::Response>,
     /// Whether consensus knows that the state waits for its repair.
     is_damaged: bool,
 }
 
-impl<M: StateMachine> Work<ApplyJob> for Applier<M> {
+impl<M: StateMachine> ActorWork<ApplyJob> for Applier<M> {
     /// Applies all queued entries as one change of the state.
     fn work(&mut self, jobs: &mut VecDeque<ApplyJob>) -> Result<Option<Deadline>, StopCause> {
         let _relayed = self.monitor.relay.take_over();
@@ -94,9 +94,9 @@ impl<M: StateMachine> Applier<M> {
         monitor: Monitor,
         is_damaged: bool,
     ) -> Self {
-        let told = machine.roster();
-        let damage = Damage::of(&machine, &reports);
-        Self { machine, snapshots, reports, monitor, run: Vec::new(), told, damage, is_damaged }
+        let reported = machine.roster();
+        let damage = DamageReporter::of(&machine, &reports);
+        Self { machine, snapshots, reports, monitor, run: Vec::new(), reported, damage, is_damaged }
     }
 
     /// Notifies consensus if the state waits for its repair. Only this thread does, so that the
@@ -104,7 +104,7 @@ impl<M: StateMachine> Applier<M> {
     fn report_damage(&mut self) {
         if !self.is_damaged && self.damage.awaits_repair() {
             self.is_damaged = true;
-            self.reports.send(Event::StateDamaged { is_usable: self.damage.is_usable() });
+            self.reports.send(CoreEvent::StateDamaged { is_usable: self.damage.is_usable() });
         }
     }
 
@@ -131,8 +131,8 @@ impl<M: StateMachine> Applier<M> {
         }
         self.monitor.applied(begun, self.run.len());
         self.run.clear();
-        let are_few = responses.len() <= ANSWERS_HERE_MAX;
-        let applied = Event::Input(Input::Applied { position, responses, roster: self.news() });
+        let are_few = responses.len() <= INLINE_RESPONSES_MAX;
+        let applied = CoreEvent::Input(Input::Applied { position, responses, roster: self.news() });
         if are_few {
             self.reports.hand_over(applied);
         } else {
@@ -150,8 +150,8 @@ impl<M: StateMachine> Applier<M> {
         self.run.clear();
         assert_eq!(self.machine.applied(), position, "the installed state has another position");
         let applied = awaited.into_iter().filter(|id| self.machine.is_over(*id)).collect();
-        let roster = self.news();
-        self.reports.report(Input::Installed { position, roster, applied });
+        let target = self.news();
+        self.reports.report(Input::Installed { position, roster: target, applied });
         Ok(())
     }
 
@@ -173,12 +173,12 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns the recorded members if they have changed since the last report.
     fn news(&mut self) -> Option<Arc<TargetMembership>> {
-        let roster = self.machine.roster()?;
-        if self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &roster)) {
+        let target = self.machine.roster()?;
+        if self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, &target)) {
             return None;
         }
-        self.told = Some(roster.clone());
-        Some(roster)
+        self.reported = Some(target.clone());
+        Some(target)
     }
 }
 
@@ -216,7 +216,7 @@ pub(super) fn run_flush<R>(
     flusher: &dyn Flusher,
     jobs: &Receiver<FlushJob>,
     reports: &Mailbox<R>,
-    damage: &Damage<R>,
+    damage: &DamageReporter<R>,
 ) -> Result<(), StopCause> {
     let mut reported = 0;
     let mut report_size = || {
@@ -258,7 +258,7 @@ pub(super) const THREAD: &str = "quorate-apply";
 const RUN_SIZE_MAX: usize = 4 << 20;
 /// The most callers that the state machine's thread notifies itself. More of them would delay the
 /// next change.
-const ANSWERS_HERE_MAX: usize = 4;
+const INLINE_RESPONSES_MAX: usize = 4;
 
 /// The most bytes and commands that the log thread applies itself after writing them.
 const SHORT_SIZE_MAX: usize = 16 << 10;

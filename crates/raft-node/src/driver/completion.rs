@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use super::admission::Expectation;
+use super::admission::CallerGuard;
 use super::clock::Deadline;
 use super::relay::wake;
 use super::sync::{Condvar, Mutex};
@@ -17,7 +17,7 @@ use super::threads::assert_may_wait;
 #[error("the member stopped before it responded")]
 pub struct Abandoned;
 
-struct Handoff<T> {
+struct CompletionCell<T> {
     state: Mutex<HandoffState<T>>,
     changed: Condvar,
 }
@@ -29,19 +29,19 @@ enum HandoffState<T> {
 }
 
 /// The sending half. Dropping it without a response sends [`Abandoned`].
-pub struct Completer<T>(Option<Arc<Handoff<T>>>);
+pub struct Completer<T>(Option<Arc<CompletionCell<T>>>);
 
 /// The receiving half: a `Future` for any runtime, or block with [`Self::wait`]. Dropping it ends
 /// the wait, not the request.
 pub struct Completion<T> {
-    shared: Arc<Handoff<T>>,
-    expectation: Option<Expectation>,
+    shared: Arc<CompletionCell<T>>,
+    expectation: Option<CallerGuard>,
 }
 
 /// Creates a connected pair.
 pub fn completion<T>() -> (Completer<T>, Completion<T>) {
     let state = Mutex::new(HandoffState::Waiting(None));
-    let shared = Arc::new(Handoff { state, changed: Condvar::new() });
+    let shared = Arc::new(CompletionCell { state, changed: Condvar::new() });
     (Completer(Some(shared.clone())), Completion { shared, expectation: None })
 }
 
@@ -62,7 +62,7 @@ impl<T> Drop for Completer<T> {
     }
 }
 
-impl<T> Handoff<T> {
+impl<T> CompletionCell<T> {
     fn finish(&self, result: Result<T, Abandoned>) {
         let mut state = self.state.lock();
         let before = std::mem::replace(&mut *state, HandoffState::Done(result));
@@ -83,7 +83,7 @@ impl<T> Completion<T> {
     }
 
     /// Keeps `expectation` for the lifetime of this completion.
-    pub(super) fn with(mut self, expectation: Expectation) -> Self {
+    pub(super) fn with(mut self, expectation: CallerGuard) -> Self {
         self.expectation = Some(expectation);
         self
     }

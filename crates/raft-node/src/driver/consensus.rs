@@ -8,12 +8,12 @@ use quorate_transport::Transport;
 use quorate_types::Instant;
 
 use super::Leadership;
-use super::actor::{Actor, Work};
+use super::actor::{Actor, ActorWork};
 use super::admission::Backlog;
-use super::apply::{self, ApplyJob, Applying, FlushJob};
+use super::apply::{self, ApplyActor, ApplyJob, FlushJob};
 use super::clock::Deadline;
 use super::log::LogJob;
-use super::mailbox::{Event, Ticket};
+use super::mailbox::{CoreEvent, Ticket};
 use super::monitor::Monitor;
 use super::relay::OpenRelay;
 use super::snapshot::SnapshotExchange;
@@ -21,10 +21,10 @@ use super::stop::{StopCause, StopSignal};
 use super::sync::Mutex;
 use super::sync::atomic::{AtomicU64, Ordering};
 use super::sync::channel::Sender;
-use crate::core::{Core, Fetch, Input, OutboundIntroduction, Outputs, Probe, SnapshotOrder};
+use crate::core::{Core, Fetch, Input, OutboundContact, Outputs, Probe, SnapshotOrder};
 
 /// The core, with connections to all threads that work for it.
-pub(super) struct Consensus<R> {
+pub(super) struct ConsensusLoop<R> {
     pub(super) core: Core<Ticket<R>, R>,
     pub(super) backlog: Arc<Backlog>,
     pub(super) monitor: Monitor,
@@ -35,23 +35,23 @@ pub(super) struct Consensus<R> {
     pub(super) leadership: Arc<AtomicU64>,
     /// The full status, published for handles.
     pub(super) published: Arc<Mutex<Probe>>,
-    pub(super) jobs: Jobs,
+    pub(super) jobs: JobSenders,
     pub(super) is_quick: fn(&[u8]) -> bool,
     /// When the core asked to be polled again.
     pub(super) due: Option<Instant>,
 }
 
 /// Connections to the other threads, which end when these are dropped.
-pub(super) struct Jobs {
+pub(super) struct JobSenders {
     pub(super) to_log: Sender<LogJob>,
-    pub(super) to_apply: Arc<Applying>,
+    pub(super) to_apply: Arc<ApplyActor>,
     pub(super) to_flush: Sender<FlushJob>,
     pub(super) to_fetch: Sender<Fetch>,
     pub(super) to_lookahead: Option<Sender<Vec<LogEntry>>>,
     pub(super) _relay: OpenRelay,
 }
 
-impl Drop for Jobs {
+impl Drop for JobSenders {
     fn drop(&mut self) {
         self.to_apply.send(ApplyJob::End);
     }
@@ -60,12 +60,12 @@ impl Drop for Jobs {
 /// Another thread has ended; it has set the cause.
 struct ThreadGone;
 
-impl<R: Send + 'static> Work<Event<R>> for Consensus<R> {
-    fn work(&mut self, events: &mut VecDeque<Event<R>>) -> Result<Option<Deadline>, StopCause> {
+impl<R: Send + 'static> ActorWork<CoreEvent<R>> for ConsensusLoop<R> {
+    fn work(&mut self, events: &mut VecDeque<CoreEvent<R>>) -> Result<Option<Deadline>, StopCause> {
         let _relayed = self.monitor.relay.take_over();
         loop {
             for event in events.drain(..events.len().min(EVENTS_BATCH_MAX)) {
-                if matches!(event, Event::Stop) {
+                if matches!(event, CoreEvent::Stop) {
                     return Ok(None);
                 }
                 self.take(event)?;
@@ -78,9 +78,9 @@ impl<R: Send + 'static> Work<Event<R>> for Consensus<R> {
     }
 }
 
-impl<R: Send + 'static> Consensus<R> {
-    /// Runs the body of the consensus thread, until it is told to stop or fails.
-    pub(super) fn run(self, actor: &Actor<Self, Event<R>>) -> Result<(), StopCause> {
+impl<R: Send + 'static> ConsensusLoop<R> {
+    /// Runs the body of the consensus thread, until it is asked to stop or fails.
+    pub(super) fn run(self, actor: &Actor<Self, CoreEvent<R>>) -> Result<(), StopCause> {
         let ended = actor.run(Box::new(self));
         ended.signal.set(StopCause::Closed);
         ended.signal.cause().iter().for_each(|cause| ended.monitor.logger.stopped(cause));
@@ -138,63 +138,63 @@ impl<R: Send + 'static> Consensus<R> {
         Ok(Some(due))
     }
 
-    fn take(&mut self, event: Event<R>) -> Result<(), StopCause> {
+    fn take(&mut self, event: CoreEvent<R>) -> Result<(), StopCause> {
         let input = match event {
-            Event::Message { from, message } => {
+            CoreEvent::Message { from, message } => {
                 self.backlog.leave(from, message.len());
                 Input::Message { from, message }
             }
-            Event::Introduced { request, completer } => {
-                completer.complete(self.core.introduced_at(request, self.monitor.clock.now()));
+            CoreEvent::Contact { request, completer } => {
+                completer.complete(self.core.on_contact_at(request, self.monitor.clock.now()));
                 return Ok(());
             }
-            Event::Input(input) => input,
-            Event::RequestHealthReport => {
+            CoreEvent::Input(input) => input,
+            CoreEvent::RequestHealthReport => {
                 self.core.request_health_report(self.monitor.clock.now());
                 return Ok(());
             }
-            Event::Resources(state, memory) => {
+            CoreEvent::Resources(state, memory) => {
                 self.core.set_resources(state, memory);
                 return Ok(());
             }
-            Event::Room(room, log_bytes) => {
+            CoreEvent::Room(room, log_bytes) => {
                 self.core.set_room(room, log_bytes);
                 return Ok(());
             }
-            Event::TimeOfDay(time, at) => {
+            CoreEvent::TimeOfDay(time, at) => {
                 self.core.set_time_of_day(time, at);
                 return Ok(());
             }
-            Event::Flush(done) => {
+            CoreEvent::Flush(done) => {
                 // If the flush thread has ended, the member stops, and dropping the job notifies
                 // its caller.
                 let _stopping = self.jobs.to_flush.send(FlushJob::Asked(done));
                 return Ok(());
             }
-            Event::DamageFound => {
+            CoreEvent::DamageFound => {
                 self.jobs.to_apply.send(ApplyJob::CheckDamage);
                 return Ok(());
             }
-            Event::StateDamaged { is_usable } => {
+            CoreEvent::StateDamaged { is_usable } => {
                 self.core.repair_state(self.monitor.clock.now());
                 if is_usable {
                     self.core.allow_stranding();
                 }
                 return Ok(());
             }
-            Event::LogDamaged => {
+            CoreEvent::LogDamaged => {
                 self.core.drop_damaged_log();
                 return Ok(());
             }
-            Event::SnapshotFailed => {
+            CoreEvent::SnapshotFailed => {
                 self.core.back_off_from_snapshots(self.monitor.clock.now());
                 return Ok(());
             }
-            Event::EarlyResponses(responses) => {
+            CoreEvent::EarlyResponses(responses) => {
                 self.core.respond_early(responses, self.monitor.clock.now());
                 return Ok(());
             }
-            Event::Stop => return Ok(()),
+            CoreEvent::Stop => return Ok(()),
         };
         self.core.handle(input, self.monitor.clock.now()).map_err(StopCause::Core)
     }
@@ -206,7 +206,7 @@ impl<R: Send + 'static> Consensus<R> {
         for outbound in outputs.messages {
             self.transport.send(outbound.to, outbound.message);
         }
-        for OutboundIntroduction { to, address, request } in outputs.introductions {
+        for OutboundContact { to, address, request } in outputs.introductions {
             self.transport.introduce(to, &address, request);
         }
         let jobs = &self.jobs;
@@ -254,7 +254,7 @@ impl<R: Send + 'static> Consensus<R> {
         if !outputs.answers.is_empty() || !outputs.readable.is_empty() {
             let monitor = &self.monitor;
             let now = self.monitor.clock.now();
-            outputs.answers.into_iter().for_each(|(to, result)| to.answer(result, monitor, now));
+            outputs.answers.into_iter().for_each(|(to, result)| to.respond(result, monitor, now));
             outputs.readable.into_iter().for_each(|ticket| ticket.permit(monitor, now));
         }
         // Observers come last, so that a slow one does not delay other work.

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use super::Driver;
-use super::mailbox::{Event, Mailbox};
+use super::mailbox::{CoreEvent, Mailbox};
 use crate::machine::{DamageHandler, MachineError, RepairOrder, StateMachine};
 
 /// Lets a thread begin the repair of the state instead of stopping the member.
-pub(super) struct Damage<R> {
+pub(super) struct DamageReporter<R> {
     handler: Option<Arc<dyn DamageHandler>>,
     mailbox: Mailbox<R>,
 }
 
-impl<R> Damage<R> {
+impl<R> DamageReporter<R> {
     /// Creates one for a state that is never repaired.
     pub(super) fn fatal(mailbox: &Mailbox<R>) -> Self {
         Self { handler: None, mailbox: mailbox.clone() }
@@ -41,7 +41,7 @@ impl<R> Damage<R> {
         if !self.handler.as_ref().is_some_and(|handler| handler.takes(&failure)) {
             return Err(failure);
         }
-        self.mailbox.send(Event::DamageFound);
+        self.mailbox.send(CoreEvent::DamageFound);
         Ok(())
     }
 }
@@ -50,12 +50,12 @@ impl<R: Send + 'static> Driver<R> {
     /// Begins the repair of the state if the state machine waits for one.
     #[doc(hidden)]
     pub fn check_damage(&self) {
-        self.mailbox.send(Event::DamageFound);
+        self.mailbox.send(CoreEvent::DamageFound);
     }
 
     /// See [`Core::drop_damaged_log`](crate::core::Core::drop_damaged_log).
     #[doc(hidden)]
     pub fn drop_damaged_log(&self) {
-        self.mailbox.send(Event::LogDamaged);
+        self.mailbox.send(CoreEvent::LogDamaged);
     }
 }

@@ -50,10 +50,10 @@ impl Histogram {
 
     /// Returns the current counts.
     pub fn read(&self) -> Durations {
-        let count = |place: usize| self.counts[place].load(Ordering::Relaxed);
-        let limit = |place: usize| Duration::from_nanos(FIRST_LIMIT << place);
+        let count = |slot: usize| self.counts[slot].load(Ordering::Relaxed);
+        let limit = |slot: usize| Duration::from_nanos(FIRST_LIMIT << slot);
         Durations {
-            buckets: (0..BUCKETS).map(|place| (limit(place), count(place))).collect(),
+            buckets: (0..BUCKETS).map(|slot| (limit(slot), count(slot))).collect(),
             longer: count(BUCKETS),
             sum: Duration::from_nanos(self.nanos()),
         }

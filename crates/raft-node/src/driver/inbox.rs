@@ -7,17 +7,17 @@ use quorate_transport::{BulkSource, Inbox, TransportError};
 use quorate_types::MemberId;
 
 use super::completion::completion;
-use super::mailbox::{Event, Mailbox};
-use super::metrics::Metrics;
+use super::mailbox::{CoreEvent, Mailbox};
+use super::metrics::LiveMetrics;
 use super::snapshot::SnapshotExchange;
 use crate::core::Input;
-use crate::wire::Introduction;
+use crate::wire::ContactMessage;
 
 /// Passes on what the transport delivers.
 pub(super) struct MemberInbox<R> {
     mailbox: Mailbox<R>,
     snapshots: Arc<SnapshotExchange<R>>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<LiveMetrics>,
     receptionist: Arc<OnceLock<JoinHandler>>,
 }
 
@@ -28,7 +28,7 @@ impl<R> MemberInbox<R> {
     pub(super) fn new(
         mailbox: Mailbox<R>,
         snapshots: Arc<SnapshotExchange<R>>,
-        metrics: Arc<Metrics>,
+        metrics: Arc<LiveMetrics>,
         receptionist: Arc<OnceLock<JoinHandler>>,
     ) -> Self {
         Self { mailbox, snapshots, metrics, receptionist }
@@ -56,11 +56,11 @@ impl<R: Send + 'static> Inbox for MemberInbox<R> {
     }
 
     fn introduced(&self, request: Bytes) -> Result<Bytes, String> {
-        if Introduction::is_one(&request) {
-            let (completer, mut answer) = completion();
-            self.mailbox.send(Event::Introduced { request, completer });
-            let answer = answer.wait().map_err(|_| "the member has stopped".to_owned())?;
-            return answer.map_err(str::to_owned);
+        if ContactMessage::is_one(&request) {
+            let (completer, mut response) = completion();
+            self.mailbox.send(CoreEvent::Contact { request, completer });
+            let response = response.wait().map_err(|_| "the member has stopped".to_owned())?;
+            return response.map_err(str::to_owned);
         }
         match self.receptionist.get() {
             Some(receptionist) => receptionist(request),
@@ -68,7 +68,7 @@ impl<R: Send + 'static> Inbox for MemberInbox<R> {
         }
     }
 
-    fn answered(&self, to: Option<MemberId>, answer: Bytes) {
-        self.mailbox.report(Input::Answered { to, answer });
+    fn answered(&self, to: Option<MemberId>, response: Bytes) {
+        self.mailbox.report(Input::Answered { to, answer: response });
     }
 }

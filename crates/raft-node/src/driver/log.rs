@@ -4,8 +4,8 @@ use quorate_storage::{LogReader, LogStore, StorageError};
 use quorate_transport::Transport;
 use quorate_types::LogPosition;
 
-use super::apply::Applying;
-use super::mailbox::{Event, Mailbox};
+use super::apply::ApplyActor;
+use super::mailbox::{CoreEvent, Mailbox};
 use super::monitor::Monitor;
 use super::stop::StopCause;
 use super::sync::channel::Receiver;
@@ -29,7 +29,7 @@ pub(super) fn run<R: Send + 'static>(
     jobs: &Receiver<LogJob>,
     transport: &dyn Transport,
     reports: &Mailbox<R>,
-    applying: &Applying,
+    applying: &ApplyActor,
     monitor: &Monitor,
 ) -> Result<(), StopCause> {
     while let Ok(first) = jobs.recv() {
@@ -50,7 +50,7 @@ pub(super) fn run<R: Send + 'static>(
         }
         let number = write(log.as_mut(), appends, transport, monitor).map_err(StopCause::Log)?;
         if let Some(number) = number {
-            let appended = Event::Input(Input::Appended { number });
+            let appended = CoreEvent::Input(Input::Appended { number });
             if !jobs.is_empty() {
                 // The next write comes first.
                 reports.send(appended);
@@ -79,8 +79,8 @@ fn write(
     };
     let last = writes.len().saturating_sub(1);
     let begun = monitor.clock.now();
-    for (place, batch) in writes.iter().enumerate() {
-        log.append(batch, sync && place == last)?;
+    for (slot, batch) in writes.iter().enumerate() {
+        log.append(batch, sync && slot == last)?;
     }
     let ends = writes.last().and_then(|batch| batch.entries.last());
     let last = log.state().last;
@@ -108,7 +108,7 @@ pub(super) fn run_fetch<R>(
             // The entries were purged meanwhile; the follower gets a snapshot.
             Err(StorageError::NoSuchEntry { .. }) => Vec::new(),
             Err(error) if error.corruption().is_some() => {
-                reports.send(Event::LogDamaged);
+                reports.send(CoreEvent::LogDamaged);
                 continue;
             }
             Err(error) => return Err(StopCause::Log(error)),

@@ -29,7 +29,7 @@ pub(super) struct Logger {
 }
 
 /// The time that a request took, and where it was spent.
-pub(super) struct Spent {
+pub(super) struct TimeSpent {
     pub(super) total: Duration,
     /// In log syncs of this member.
     pub(super) syncing: Duration,
@@ -46,7 +46,7 @@ impl Logger {
     pub(super) fn role(&self, change: &RoleChange) {
         let RoleChange { term, role, leader, cause } = *change;
         let member = self.member;
-        let leader = Named(leader);
+        let leader = MemberLabel(leader);
         defer(Level::INFO, move || {
             info!(%member, %term, ?role, %leader, %cause, "role or leader changed");
         });
@@ -69,10 +69,10 @@ impl Logger {
         took >= self.slow
     }
 
-    pub(super) fn slow_request(&self, what: &'static str, spent: &Spent, now: Instant) {
+    pub(super) fn slow_request(&self, what: &'static str, spent: &TimeSpent, now: Instant) {
         let Some(left_out) = self.requests.pass(now) else { return };
         let member = self.member;
-        let Spent { total, syncing, applying } = *spent;
+        let TimeSpent { total, syncing, applying } = *spent;
         defer(Level::WARN, move || {
             warn!(%member, what, ?total, ?syncing, ?applying, left_out, "slow request");
         });
@@ -161,9 +161,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A log sync or state change is slow if it takes this fraction of a slow request.
 const PARTS: u32 = 3;
 
-struct Named(Option<MemberId>);
+struct MemberLabel(Option<MemberId>);
 
-impl fmt::Display for Named {
+impl fmt::Display for MemberLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(member) => write!(f, "{member}"),
@@ -187,11 +187,11 @@ impl Drain for RaftLog {
         if level == Level::DEBUG && level > LevelFilter::current() {
             return Ok(());
         }
-        let mut text = Text(record.msg().to_string());
+        let mut text = LogText(record.msg().to_string());
         // Writing to memory does not fail.
         let _written = record.kv().serialize(record, &mut text);
         let member = self.member;
-        let Text(text) = text;
+        let LogText(text) = text;
         defer(level, move || match level {
             Level::DEBUG => debug!(%member, "raft: {text}"),
             _ => warn!(%member, "raft: {text}"),
@@ -209,9 +209,9 @@ fn level_of(level: slog::Level) -> Option<Level> {
     }
 }
 
-struct Text(String);
+struct LogText(String);
 
-impl Serializer for Text {
+impl Serializer for LogText {
     fn emit_arguments(&mut self, key: slog::Key, value: &fmt::Arguments<'_>) -> slog::Result {
         write!(self.0, ", {key} {value}")?;
         Ok(())
@@ -225,7 +225,10 @@ mod tests {
     #[test]
     fn debug_records_of_the_raft_crate_are_dropped() {
         use slog::Level::{Debug, Error, Info, Trace, Warning};
-        let told = [Trace, Debug, Info, Warning, Error].map(level_of);
-        assert_eq!(told, [None, None, Some(Level::DEBUG), Some(Level::WARN), Some(Level::WARN)]);
+        let reported = [Trace, Debug, Info, Warning, Error].map(level_of);
+        assert_eq!(
+            reported,
+            [None, None, Some(Level::DEBUG), Some(Level::WARN), Some(Level::WARN)]
+        );
     }
 }

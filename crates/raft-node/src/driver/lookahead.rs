@@ -3,7 +3,7 @@
 
 use quorate_storage::LogEntry;
 
-use super::mailbox::{Event, Ticket};
+use super::mailbox::{CoreEvent, Ticket};
 use super::sync::channel::{self, Sender};
 use super::{Driver, StartError, StopCause};
 use crate::core::Core;
@@ -28,7 +28,7 @@ impl<R: Send + 'static> Driver<R> {
                 let entries = entries.map_err(|detail| StopCause::CorruptEntry { detail })?;
                 let responses = lookahead.responses(&entries, clock.now());
                 if !responses.is_empty() {
-                    reports.send(Event::EarlyResponses(responses));
+                    reports.send(CoreEvent::EarlyResponses(responses));
                 }
             }
             Ok(())

@@ -7,21 +7,21 @@ use bytes::Bytes;
 use quorate_types::{ByteSize, CommandId, Instant, MemberId};
 
 use super::actor::Actor;
-use super::admission::{Admission, Backlog};
+use super::admission::{Backlog, CallPermit};
 use super::completion::Completer;
-use super::consensus::{Consensus, THREAD};
-use super::monitor::{Begun, Monitor};
+use super::consensus::{ConsensusLoop, THREAD};
+use super::monitor::{CallStart, Monitor};
 use super::stop::StopSignal;
 use crate::core::{Input, ProposeError};
 
 /// Everything that consensus receives.
-pub(super) enum Event<R> {
+pub(super) enum CoreEvent<R> {
     Message {
         from: MemberId,
         message: Bytes,
     },
     /// A contact request from a peer that waits for the response.
-    Introduced {
+    Contact {
         request: Bytes,
         completer: Completer<Result<Bytes, &'static str>>,
     },
@@ -53,16 +53,16 @@ pub(super) enum Event<R> {
     Stop,
 }
 
-/// A caller that waits for a response. Dropping the ticket tells the caller that the member
+/// A caller that waits for a response. Dropping the ticket notifies the caller that the member
 /// stopped.
 pub(super) struct Ticket<R> {
     /// Released before the response is sent, so that the caller can make its next request at once.
-    place: Admission,
-    reply: Reply<R>,
-    begun: Begun,
+    permit: CallPermit,
+    reply: Responder<R>,
+    begun: CallStart,
 }
 
-enum Reply<R> {
+enum Responder<R> {
     Command(Completer<Result<R, ProposeError>>),
     Read(Completer<Result<(), ProposeError>>),
 }
@@ -70,35 +70,35 @@ enum Reply<R> {
 impl<R> Ticket<R> {
     pub(super) fn command(
         completer: Completer<Result<R, ProposeError>>,
-        place: Admission,
-        begun: Begun,
+        permit: CallPermit,
+        begun: CallStart,
     ) -> Self {
-        Self { place, reply: Reply::Command(completer), begun }
+        Self { permit, reply: Responder::Command(completer), begun }
     }
 
     pub(super) fn read(
         completer: Completer<Result<(), ProposeError>>,
-        place: Admission,
-        begun: Begun,
+        permit: CallPermit,
+        begun: CallStart,
     ) -> Self {
-        Self { place, reply: Reply::Read(completer), begun }
+        Self { permit, reply: Responder::Read(completer), begun }
     }
 
     /// Sends the result of a command, or the error of a read.
-    pub(super) fn answer(self, result: Result<R, ProposeError>, monitor: &Monitor, now: Instant) {
+    pub(super) fn respond(self, result: Result<R, ProposeError>, monitor: &Monitor, now: Instant) {
         monitor.command_ended(&self.begun, result.is_ok(), now);
-        drop(self.place);
+        drop(self.permit);
         match self.reply {
-            Reply::Command(completer) => completer.complete(result),
-            Reply::Read(completer) => completer.complete(result.map(|_| ())),
+            Responder::Command(completer) => completer.complete(result),
+            Responder::Read(completer) => completer.complete(result.map(|_| ())),
         }
     }
 
-    /// Tells the caller that its read may be served.
+    /// Notifies the caller that its read may be served.
     pub(super) fn permit(self, monitor: &Monitor, now: Instant) {
         monitor.read_permitted(&self.begun, now);
-        drop(self.place);
-        if let Reply::Read(completer) = self.reply {
+        drop(self.permit);
+        if let Responder::Read(completer) = self.reply {
             completer.complete(Ok(()));
         }
     }
@@ -108,7 +108,7 @@ impl<R> Ticket<R> {
 /// number is limited elsewhere. Messages from a peer are dropped while too many of them are
 /// waiting.
 pub(super) struct Mailbox<R> {
-    consensus: Arc<Actor<Consensus<R>, Event<R>>>,
+    consensus: Arc<Actor<ConsensusLoop<R>, CoreEvent<R>>>,
     backlog: Arc<Backlog>,
 }
 
@@ -126,16 +126,16 @@ impl<R> Mailbox<R> {
 
     /// Queues an event for the consensus thread. If the member has stopped, the event is dropped,
     /// and with it any ticket, which notifies the caller.
-    pub(super) fn send(&self, event: Event<R>) {
+    pub(super) fn send(&self, event: CoreEvent<R>) {
         self.consensus.send(event);
     }
 
     pub(super) fn report(&self, input: Input<Ticket<R>, R>) {
-        self.send(Event::Input(input));
+        self.send(CoreEvent::Input(input));
     }
 
     pub(super) fn stop(&self) {
-        self.send(Event::Stop);
+        self.send(CoreEvent::Stop);
     }
 
     /// Returns the size of each peer's waiting messages.
@@ -144,7 +144,7 @@ impl<R> Mailbox<R> {
     }
 
     /// Returns the actor that processes the events.
-    pub(super) fn consensus(&self) -> &Arc<Actor<Consensus<R>, Event<R>>> {
+    pub(super) fn consensus(&self) -> &Arc<Actor<ConsensusLoop<R>, CoreEvent<R>>> {
         &self.consensus
     }
 }
@@ -152,13 +152,13 @@ impl<R> Mailbox<R> {
 impl<R: Send + 'static> Mailbox<R> {
     /// As [`Self::send`], for a thread that has nothing else to do: it processes the event itself
     /// if consensus is idle.
-    pub(super) fn hand_over(&self, event: Event<R>) {
+    pub(super) fn hand_over(&self, event: CoreEvent<R>) {
         self.consensus.hand_over(event);
     }
 
     pub(super) fn send_message(&self, from: MemberId, message: Bytes) {
         if self.backlog.enter(from, message.len()) {
-            self.hand_over(Event::Message { from, message });
+            self.hand_over(CoreEvent::Message { from, message });
         }
     }
 }

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use quorate_transport::{BulkSink, Inbox, PeerAddress, Transport, TransportError};
 use quorate_types::MemberId;
 
-use super::metrics::Metrics;
+use super::metrics::LiveMetrics;
 
 /// Counts the messages sent through another transport.
-pub(super) struct Metered {
+pub(super) struct MeteredTransport {
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<LiveMetrics>,
 }
 
-impl Transport for Metered {
+impl Transport for MeteredTransport {
     fn start(&self, inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
         self.transport.start(inbox)
     }

@@ -61,14 +61,14 @@ pub struct SnapshotProgress {
 
 /// The metrics while they are being collected.
 #[derive(Default)]
-pub(super) struct Metrics {
+pub(super) struct LiveMetrics {
     // Each of these is written by one thread, which other threads must not slow down.
     pub(super) log_syncs: CachePadded<Histogram>,
     pub(super) log_written: AtomicU64,
     pub(super) applies: CachePadded<Histogram>,
     pub(super) commands: CachePadded<Histogram>,
     pub(super) reads: Histogram,
-    answered: [(OnceLock<&'static str>, AtomicU64); KINDS_MAX],
+    successes: [(OnceLock<&'static str>, AtomicU64); KINDS_MAX],
     pub(super) requests_failed: AtomicU64,
     pub(super) leader_changes: AtomicU64,
     pub(super) heartbeats_late: AtomicU64,
@@ -78,12 +78,12 @@ pub(super) struct Metrics {
     last_transit: AtomicU64,
 }
 
-impl Metrics {
+impl LiveMetrics {
     /// Counts a successful request.
-    pub(super) fn answered(&self, what: &'static str) {
+    pub(super) fn count_success(&self, what: &'static str) {
         let is_meant =
             |(kind, _): &&(OnceLock<&'static str>, AtomicU64)| *kind.get_or_init(|| what) == what;
-        if let Some((_, count)) = self.answered.iter().find(is_meant) {
+        if let Some((_, count)) = self.successes.iter().find(is_meant) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -94,13 +94,13 @@ impl Metrics {
         peer: MemberId,
         is_outgoing: bool,
         size_max: Option<u64>,
-    ) -> Transit {
+    ) -> TransferMeter {
         let done = ByteSize::new(0);
         let size_max = size_max.map(ByteSize::new);
         let progress = SnapshotProgress { peer, is_outgoing, done, size_max, resumptions: 0 };
         let number = self.last_transit.fetch_add(1, Ordering::Relaxed) + 1;
         self.snapshots.lock().insert(number, progress);
-        Transit { metrics: self.clone(), number }
+        TransferMeter { metrics: self.clone(), number }
     }
 
     /// Returns at most one transfer to each peer and one from each: the part left of an older one
@@ -113,7 +113,7 @@ impl Metrics {
 
     pub(super) fn read(&self) -> DriverMetrics {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let answered = |(kind, number): &(OnceLock<&'static str>, AtomicU64)| {
+        let successes = |(kind, number): &(OnceLock<&'static str>, AtomicU64)| {
             Some((*kind.get()?, count(number)))
         };
         DriverMetrics {
@@ -122,7 +122,7 @@ impl Metrics {
             applies: self.applies.read(),
             commands: self.commands.read(),
             reads: self.reads.read(),
-            answered: self.answered.iter().filter_map(answered).collect(),
+            answered: self.successes.iter().filter_map(successes).collect(),
             requests_failed: count(&self.requests_failed),
             callers: 0,
             callers_size: ByteSize::new(0),
@@ -138,12 +138,12 @@ impl Metrics {
 const KINDS_MAX: usize = 24;
 
 /// A snapshot transfer.
-pub(super) struct Transit {
-    metrics: Arc<Metrics>,
+pub(super) struct TransferMeter {
+    metrics: Arc<LiveMetrics>,
     number: u64,
 }
 
-impl Transit {
+impl TransferMeter {
     /// Adds transferred bytes.
     pub(super) fn moved(&self, size: usize) {
         self.change(|progress| progress.done = ByteSize::new(progress.done.bytes() + size as u64));
@@ -171,7 +171,7 @@ impl Transit {
     }
 }
 
-impl Drop for Transit {
+impl Drop for TransferMeter {
     fn drop(&mut self) {
         self.metrics.snapshots.lock().remove(&self.number);
     }
@@ -183,9 +183,9 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_name_and_not_by_address() {
-        let metrics = Metrics::default();
+        let metrics = LiveMetrics::default();
         for _ in 0..2 * KINDS_MAX {
-            metrics.answered(Box::leak("Put".to_owned().into_boxed_str()));
+            metrics.count_success(Box::leak("Put".to_owned().into_boxed_str()));
         }
         assert_eq!(metrics.read().answered, [("Put", 2 * KINDS_MAX as u64)]);
     }

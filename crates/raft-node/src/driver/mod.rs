@@ -5,7 +5,7 @@
 //!                       ▲      ─▶ apply   the state machine; opens snapshots
 //!                       │      ─▶ flush   makes the state durable
 //!                       │      ─▶ fetch   reads old log entries for slow followers
-//!                       │      ─▶ ahead   answers renewals while the state machine is late
+//!                       │      ─▶ ahead   responses renewals while the state machine is late
 //!                       └──────────┴───── each reports back
 //! ```
 //!
@@ -66,10 +66,12 @@ pub use self::stop::StopCause;
 pub use self::threads::{Duty, contain, spawn};
 pub use self::timers::{Task, Timer, Timers};
 pub use self::traffic::{PeerMetrics, RoundTrips};
+#[expect(deprecated, reason = "the released paths")]
+pub use crate::compat::Receptionist;
 
-use self::admission::{Admission, Callers};
-use self::mailbox::{Event, Mailbox, Ticket};
-use self::monitor::{Begun, Monitor};
+use self::admission::{CallPermit, CallerLimit};
+use self::mailbox::{CoreEvent, Mailbox, Ticket};
+use self::monitor::{CallStart, Monitor};
 use self::stop::StopSignal;
 use self::sync::Mutex;
 use self::sync::atomic::{AtomicU64, Ordering};
@@ -77,19 +79,15 @@ use self::sync::thread::JoinHandle;
 use crate::core::{Input, IsUrgent, Probe, ProposeError};
 use crate::machine::Flusher;
 
-/// The former name of [`JoinHandler`].
-#[deprecated(since = "0.1.1", note = "use `JoinHandler`")]
-pub type Receptionist = JoinHandler;
-
 /// A running member. Dropping it stops the member.
 pub struct Driver<R: Send + 'static> {
     mailbox: Mailbox<R>,
     signal: StopSignal,
     clock: Clock,
-    callers: Arc<Callers>,
+    callers: Arc<CallerLimit>,
     is_urgent: IsUrgent,
     /// Callers of urgent commands, which have a limit of their own.
-    urgent_callers: Arc<Callers>,
+    urgent_callers: Arc<CallerLimit>,
     /// Taken when the member stops, so that handles do not keep its store open.
     flusher: Mutex<Option<Arc<dyn Flusher>>>,
     leadership: Arc<AtomicU64>,
@@ -114,7 +112,7 @@ impl<R: Send + 'static> Driver<R> {
         payload: Bytes,
         timeout: Duration,
     ) -> Completion<Result<R, ProposeError>> {
-        let begun = Begun { what, at: self.clock.now() };
+        let begun = CallStart { what, at: self.clock.now() };
         let deadline = begun.at + timeout;
         let callers = match (self.is_urgent)(&payload) {
             true => &self.urgent_callers,
@@ -123,13 +121,13 @@ impl<R: Send + 'static> Driver<R> {
         self.submit(
             begun,
             callers.enter(payload.len()),
-            |ticket| Event::Input(Input::Propose { ticket, payload, deadline }),
+            |ticket| CoreEvent::Input(Input::Propose { ticket, payload, deadline }),
             Ticket::command,
         )
     }
 
     /// Requests a linearizable read. When the completion succeeds, this member's applied state
-    /// contains everything that any caller was told before this call.
+    /// contains everything that was reported to any caller before this call.
     pub fn read(&self, timeout: Duration) -> Completion<Result<(), ProposeError>> {
         self.ask_to_read(timeout, false)
     }
@@ -160,34 +158,34 @@ impl<R: Send + 'static> Driver<R> {
         timeout: Duration,
         by_clock: bool,
     ) -> Completion<Result<(), ProposeError>> {
-        let begun = Begun { what: "read", at: self.clock.now() };
+        let begun = CallStart { what: "read", at: self.clock.now() };
         let is_current = self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
         if is_current && self.on_callers != Some(false) && self.signal.cause().is_none() {
             self.monitor.read_permitted(&begun, begun.at);
             return Completion::ready(Ok(()));
         }
         let deadline = begun.at + timeout;
-        let place = self.callers.enter(0);
+        let permit = self.callers.enter(0);
         self.submit(
             begun,
-            place,
-            |ticket| Event::Input(Input::Read { ticket, deadline, by_clock }),
+            permit,
+            |ticket| CoreEvent::Input(Input::Read { ticket, deadline, by_clock }),
             Ticket::read,
         )
     }
 
     fn submit<A>(
         &self,
-        begun: Begun,
-        place: Option<Admission>,
-        event: impl FnOnce(Ticket<R>) -> Event<R>,
-        ticket: impl FnOnce(Completer<Result<A, ProposeError>>, Admission, Begun) -> Ticket<R>,
+        begun: CallStart,
+        permit: Option<CallPermit>,
+        event: impl FnOnce(Ticket<R>) -> CoreEvent<R>,
+        ticket: impl FnOnce(Completer<Result<A, ProposeError>>, CallPermit, CallStart) -> Ticket<R>,
     ) -> Completion<Result<A, ProposeError>> {
         let (completer, completion) = completion();
-        let completion = completion.with(self.callers.expect_answer());
-        match place {
-            Some(place) => {
-                let event = event(ticket(completer, place, begun));
+        let completion = completion.with(self.callers.expect_response());
+        match permit {
+            Some(permit) => {
+                let event = event(ticket(completer, permit, begun));
                 // With many callers, each would run consensus for its own request only.
                 let is_alone = || self.monitor.decides_alone.load(Ordering::Relaxed);
                 if self.callers.are_few() && self.on_callers.unwrap_or_else(is_alone) {
@@ -204,8 +202,8 @@ impl<R: Send + 'static> Driver<R> {
         completion
     }
 
-    /// Returns the status of consensus. It includes everything that any caller was told. While
-    /// consensus is delayed, the status is that before the delay. Never blocks.
+    /// Returns the status of consensus. It includes everything that was reported to any caller.
+    /// While consensus is delayed, the status is that before the delay. Never blocks.
     pub fn probe(&self) -> Probe {
         self.published.lock().clone()
     }
@@ -312,13 +310,13 @@ impl<R: Send + 'static> Driver<R> {
     /// Asks the leader for a health report about all members at once; [`Probe::survey`] shows it a
     /// moment later. Without this call there is one every half second.
     pub fn request_health_report(&self) {
-        self.mailbox.send(Event::RequestHealthReport);
+        self.mailbox.send(CoreEvent::RequestHealthReport);
     }
 
     /// Makes the state durable now, in parallel to all other work. Completes when it is durable.
     pub fn flush(&self) -> Completion<()> {
         let (completer, completion) = completion();
-        self.mailbox.send(Event::Flush(completer));
+        self.mailbox.send(CoreEvent::Flush(completer));
         completion
     }
 
@@ -327,7 +325,7 @@ impl<R: Send + 'static> Driver<R> {
         self.signal.cause()
     }
 
-    /// Tells the member to stop, without waiting for that.
+    /// Asks the member to stop, without waiting for that.
     pub fn halt(&self) {
         self.signal.set(StopCause::Closed);
         self.mailbox.stop();

@@ -8,9 +8,9 @@ use std::time::Duration;
 use quorate_types::{Instant, MemberId, SnapshotPart};
 
 use super::clock::Clock;
-use super::logger::{Logger, Spent};
-use super::metrics::{Metrics, Transit};
-use super::relay::Relay;
+use super::logger::{Logger, TimeSpent};
+use super::metrics::{LiveMetrics, TransferMeter};
+use super::relay::WakeRelay;
 use super::signal::Signal;
 use super::sync::Mutex;
 use crate::core::{MemberResources, Observations, RoleChange};
@@ -19,17 +19,17 @@ use crate::core::{MemberResources, Observations, RoleChange};
 #[derive(Clone)]
 pub(super) struct Monitor {
     pub(super) clock: Clock,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<LiveMetrics>,
     pub(super) logger: Arc<Logger>,
     /// Whether this member is a quorum by itself.
     pub(super) decides_alone: Arc<AtomicBool>,
-    pub(super) relay: Arc<Relay>,
+    pub(super) relay: Arc<WakeRelay>,
     /// See [`Core::serves_reads_at_once`](crate::core::Core::serves_reads_at_once).
     pub(super) serves_reads_at_once: Arc<AtomicBool>,
     /// Signals that wait for a change of the member's role or leader.
-    pub(super) role_waiters: Arc<Waiters>,
+    pub(super) role_waiters: Arc<SignalList>,
     /// Signals that wait for a change of the leader, the membership or the health report.
-    pub(super) cluster_waiters: Arc<Waiters>,
+    pub(super) cluster_waiters: Arc<SignalList>,
     /// The resources in the last health report.
     pub(super) resources: Arc<Mutex<Vec<MemberResources>>>,
     /// What the core has seen of the other members.
@@ -37,7 +37,7 @@ pub(super) struct Monitor {
     /// The duration of the last log sync.
     pub(super) last_sync: Arc<Mutex<Duration>>,
     /// Samples in order of time.
-    samples: Arc<Mutex<VecDeque<Effort>>>,
+    samples: Arc<Mutex<VecDeque<WorkTime>>>,
     /// The time of the next sample in nanoseconds.
     next_sample: Arc<AtomicU64>,
     /// Since when the member has known no leader, in nanoseconds; [`LED`] while it knows one.
@@ -46,9 +46,9 @@ pub(super) struct Monitor {
 
 /// Signals to fire once, if they still exist then.
 #[derive(Default)]
-pub(super) struct Waiters(Mutex<Vec<Weak<Signal>>>);
+pub(super) struct SignalList(Mutex<Vec<Weak<Signal>>>);
 
-impl Waiters {
+impl SignalList {
     pub(super) fn add(&self, signal: &Arc<Signal>) {
         let mut waiting = self.0.lock();
         waiting.retain(|known| known.strong_count() > 0);
@@ -62,14 +62,14 @@ impl Waiters {
 }
 
 /// A caller's request and its start time.
-pub(super) struct Begun {
+pub(super) struct CallStart {
     pub(super) what: &'static str,
     pub(super) at: Instant,
 }
 
 /// The time that a member had spent in log syncs and state changes up to `at`, in nanoseconds.
 #[derive(Clone, Copy, Default)]
-struct Effort {
+struct WorkTime {
     at: Instant,
     syncing: u64,
     applying: u64,
@@ -82,7 +82,7 @@ impl Monitor {
         Self {
             clock,
             metrics: Arc::default(),
-            relay: Relay::new(decides_alone.clone()),
+            relay: WakeRelay::new(decides_alone.clone()),
             decides_alone,
             serves_reads_at_once: Arc::default(),
             logger,
@@ -97,10 +97,10 @@ impl Monitor {
         }
     }
 
-    fn effort(&self, at: Instant) -> Effort {
+    fn effort(&self, at: Instant) -> WorkTime {
         let syncing = self.metrics.log_syncs.nanos();
         let applying = self.metrics.applies.nanos();
-        Effort { at, syncing, applying }
+        WorkTime { at, syncing, applying }
     }
 
     /// Records from time to time how busy the member is, to find out later why a request was slow.
@@ -118,10 +118,10 @@ impl Monitor {
     }
 
     /// Records the end of a command.
-    pub(super) fn command_ended(&self, begun: &Begun, has_succeeded: bool, now: Instant) {
+    pub(super) fn command_ended(&self, begun: &CallStart, has_succeeded: bool, now: Instant) {
         if has_succeeded {
             self.metrics.commands.add(now.saturating_since(begun.at));
-            self.metrics.answered(begun.what);
+            self.metrics.count_success(begun.what);
         } else {
             self.metrics.requests_failed.fetch_add(1, Ordering::Relaxed);
         }
@@ -129,13 +129,13 @@ impl Monitor {
     }
 
     /// Records that a read may be served.
-    pub(super) fn read_permitted(&self, begun: &Begun, now: Instant) {
+    pub(super) fn read_permitted(&self, begun: &CallStart, now: Instant) {
         self.metrics.reads.add(now.saturating_since(begun.at));
-        self.metrics.answered(begun.what);
+        self.metrics.count_success(begun.what);
         self.look_at(begun, now);
     }
 
-    fn look_at(&self, begun: &Begun, now: Instant) {
+    fn look_at(&self, begun: &CallStart, now: Instant) {
         let total = now.saturating_since(begun.at);
         if self.logger.is_slow(total) {
             let before = self.effort_before(begun.at);
@@ -143,12 +143,12 @@ impl Monitor {
             let since = |nanos: u64, before: u64| Duration::from_nanos(nanos - before).min(total);
             let syncing = since(after.syncing, before.syncing);
             let applying = since(after.applying, before.applying);
-            self.logger.slow_request(begun.what, &Spent { total, syncing, applying }, now);
+            self.logger.slow_request(begun.what, &TimeSpent { total, syncing, applying }, now);
         }
     }
 
     /// Returns the last sample up to `at`, or else the oldest one.
-    fn effort_before(&self, at: Instant) -> Effort {
+    fn effort_before(&self, at: Instant) -> WorkTime {
         let samples = self.samples.lock();
         let later = samples.partition_point(|sample| sample.at <= at);
         samples.get(later.saturating_sub(1)).copied().unwrap_or_default()
@@ -195,11 +195,11 @@ impl Monitor {
     /// earlier. `transit` is that of the earlier stream, if it broke.
     pub(super) fn stream_begun(
         &self,
-        transit: Option<Transit>,
+        transit: Option<TransferMeter>,
         (peer, is_outgoing): (MemberId, bool),
         held: SnapshotPart,
         size_max: Option<u64>,
-    ) -> Transit {
+    ) -> TransferMeter {
         self.logger.snapshot_begun(peer, is_outgoing, held.size);
         let begin = || self.metrics.begin_snapshot(peer, is_outgoing, size_max);
         let transit = transit.unwrap_or_else(begin);

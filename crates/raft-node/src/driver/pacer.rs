@@ -9,54 +9,54 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use super::clock::Clock;
-use super::metrics::Metrics;
+use super::metrics::LiveMetrics;
 use super::monitor::Monitor;
 
 /// Says when a backup, a snapshot, a hash or a garbage collection should pause. It never pauses
 /// without writes, and always leaves the work an eighth of the time.
 pub struct Pacer {
     clock: Clock,
-    metrics: Arc<Metrics>,
-    schedule: Schedule,
+    metrics: Arc<LiveMetrics>,
+    schedule: PauseSchedule,
 }
 
 /// Numbers and total nanoseconds of commands, fsyncs and applies. A follower may have no commands
 /// of its own.
 #[derive(Clone, Copy, Default, PartialEq)]
-struct Writes([(f64, f64); 3]);
+struct WriteTotals([(f64, f64); 3]);
 
-struct Schedule {
+struct PauseSchedule {
     /// When the current burst of work began, or when the current pause ends.
     since: Instant,
     is_paused: bool,
     /// The totals at the start of the current burst or pause.
-    seen: Writes,
+    seen: WriteTotals,
     /// When a write was last seen.
     written: Option<Instant>,
-    in_bursts: Writes,
-    in_pauses: Writes,
+    in_bursts: WriteTotals,
+    in_pauses: WriteTotals,
 }
 
 impl Pacer {
     pub(super) fn new(monitor: &Monitor) -> Self {
-        let schedule = Schedule::new(monitor.clock.now(), Writes::of(&monitor.metrics));
+        let schedule = PauseSchedule::new(monitor.clock.now(), WriteTotals::of(&monitor.metrics));
         Self { clock: monitor.clock, metrics: monitor.metrics.clone(), schedule }
     }
 
     /// Returns the end of the pause that is due. Call it before each step of work, and again after
     /// each pause.
     pub fn paused_until(&mut self) -> Option<Instant> {
-        self.schedule.advance(self.clock.now(), Writes::of(&self.metrics))
+        self.schedule.advance(self.clock.now(), WriteTotals::of(&self.metrics))
     }
 }
 
-impl Schedule {
-    fn new(since: Instant, seen: Writes) -> Self {
-        let none = Writes::default();
+impl PauseSchedule {
+    fn new(since: Instant, seen: WriteTotals) -> Self {
+        let none = WriteTotals::default();
         Self { since, is_paused: false, seen, written: None, in_bursts: none, in_pauses: none }
     }
 
-    fn advance(&mut self, now: Instant, totals: Writes) -> Option<Instant> {
+    fn advance(&mut self, now: Instant, totals: WriteTotals) -> Option<Instant> {
         let end = if self.is_paused { self.since } else { self.since + BURST };
         if now >= end {
             let phase = if self.is_paused { &mut self.in_pauses } else { &mut self.in_bursts };
@@ -82,8 +82,8 @@ impl Schedule {
     }
 }
 
-impl Writes {
-    fn of(metrics: &Metrics) -> Self {
+impl WriteTotals {
+    fn of(metrics: &LiveMetrics) -> Self {
         let kinds = [&metrics.commands, &metrics.log_syncs, &metrics.applies];
         Self(kinds.map(|kind| (kind.count() as f64, kind.nanos() as f64)))
     }
@@ -129,8 +129,8 @@ mod tests {
 
     /// Returns the share of time in percent for work that multiplies the latency of writes.
     fn share(writes_a_millisecond: f64, slowdown: f64) -> u64 {
-        let mut totals = Writes::default();
-        let mut schedule = Schedule::new(Instant::ZERO, totals);
+        let mut totals = WriteTotals::default();
+        let mut schedule = PauseSchedule::new(Instant::ZERO, totals);
         let mut worked = 0;
         for millis in 0..100_000 {
             let now = Instant::ZERO + Duration::from_millis(millis);

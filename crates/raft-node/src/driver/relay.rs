@@ -14,23 +14,23 @@ use super::threads::contain;
 
 thread_local! {
     /// The relay of the member that this thread works for.
-    static RELAY: RefCell<Option<Arc<Relay>>> = const { RefCell::new(None) };
+    static RELAY: RefCell<Option<Arc<WakeRelay>>> = const { RefCell::new(None) };
 }
 
 /// The queue of a member's wakers. It holds at most one for each wait.
-pub(super) struct Relay {
+pub(super) struct WakeRelay {
     /// `None` while the thread does not run.
     sender: Mutex<Option<Sender<Waker>>>,
     decides_alone: Arc<AtomicBool>,
 }
 
 /// Restores the former relay of a thread when dropped.
-pub(super) struct Relayed(Option<Arc<Relay>>);
+pub(super) struct RelayGuard(Option<Arc<WakeRelay>>);
 
 /// Ends the thread of a relay when dropped.
-pub(super) struct OpenRelay(Arc<Relay>);
+pub(super) struct OpenRelay(Arc<WakeRelay>);
 
-impl Relay {
+impl WakeRelay {
     pub(super) fn new(decides_alone: Arc<AtomicBool>) -> Arc<Self> {
         Arc::new(Self { sender: Mutex::default(), decides_alone })
     }
@@ -43,8 +43,8 @@ impl Relay {
     }
 
     /// Takes the wakers of the calling thread until the result is dropped.
-    pub(super) fn take_over(self: &Arc<Self>) -> Relayed {
-        Relayed(RELAY.with(|relay| relay.replace(Some(self.clone()))))
+    pub(super) fn take_over(self: &Arc<Self>) -> RelayGuard {
+        RelayGuard(RELAY.with(|relay| relay.replace(Some(self.clone()))))
     }
 
     /// Queues a waker, or returns it if it must be called directly.
@@ -59,7 +59,7 @@ impl Relay {
     }
 }
 
-impl Drop for Relayed {
+impl Drop for RelayGuard {
     fn drop(&mut self) {
         RELAY.with(|relay| relay.replace(self.0.take()));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_types::ByteSize;
 
 use super::Driver;
-use super::mailbox::Event;
+use super::mailbox::CoreEvent;
 use crate::core::{DiskRoom, MemberResources, Observations};
 
 impl<R: Send + 'static> Driver<R> {
@@ -17,7 +17,7 @@ impl<R: Send + 'static> Driver<R> {
 
     /// See [`Core::set_resources`](crate::core::Core::set_resources).
     pub fn set_resources(&self, state: ByteSize, memory: Option<ByteSize>) {
-        self.mailbox.send(Event::Resources(state, memory));
+        self.mailbox.send(CoreEvent::Resources(state, memory));
     }
 
     /// See [`Core::resources`](crate::core::Core::resources). Never blocks.
@@ -29,7 +29,7 @@ impl<R: Send + 'static> Driver<R> {
     /// `log_bytes` of further entries.
     #[doc(hidden)]
     pub fn set_room(&self, room: DiskRoom, log_bytes: u64) {
-        self.mailbox.send(Event::Room(room, log_bytes));
+        self.mailbox.send(CoreEvent::Room(room, log_bytes));
     }
 
     /// Returns the bytes of the commands of this member's callers that have no response yet.
@@ -41,7 +41,7 @@ impl<R: Send + 'static> Driver<R> {
     /// Sets the time since 1970 that the member's clock shows now.
     #[doc(hidden)]
     pub fn set_time_of_day(&self, time: Duration) {
-        self.mailbox.send(Event::TimeOfDay(time, self.clock.now()));
+        self.mailbox.send(CoreEvent::TimeOfDay(time, self.clock.now()));
     }
 
     /// Returns what the member has seen of the others. Never blocks.

@@ -15,9 +15,9 @@ use quorate_types::{ByteSize, LogPosition, MemberId};
 
 use self::blocks::read_block;
 use super::completion::{Completer, completion};
-use super::damage::Damage;
-use super::mailbox::{Event, Mailbox};
-use super::metrics::Transit;
+use super::damage::DamageReporter;
+use super::mailbox::{CoreEvent, Mailbox};
+use super::metrics::TransferMeter;
 use super::monitor::Monitor;
 use super::sync::thread::JoinHandle;
 use super::sync::{Condvar, Mutex};
@@ -29,16 +29,16 @@ use crate::rate_limit::RateLimit;
 pub(super) struct SnapshotExchange<R> {
     stager: Arc<dyn Stager>,
     mailbox: Mailbox<R>,
-    shelf: Mutex<Shelf>,
+    shelf: Mutex<SnapshotTable>,
     /// Wakes the sender threads that wait for the rate limit, because a stream must end.
     ended: Condvar,
     monitor: Monitor,
-    damage: Damage<R>,
+    damage: DamageReporter<R>,
 }
 
 #[derive(Default)]
-struct Shelf {
-    opened: BTreeMap<MemberId, Opened>,
+struct SnapshotTable {
+    opened: BTreeMap<MemberId, PeerSnapshot>,
     /// Peers that a stream is being sent to, and whether it is still needed.
     sending: BTreeMap<MemberId, bool>,
     /// The rate limit for all streams together.
@@ -47,7 +47,7 @@ struct Shelf {
     senders: BTreeMap<MemberId, JoinHandle<()>>,
     /// Snapshots offered by peers that the core has not decided about.
     offers: BTreeMap<u64, Completer<OfferReply>>,
-    received: BTreeMap<u64, Received>,
+    received: BTreeMap<u64, InboundSnapshot>,
     /// The last id given to an offer or a received snapshot.
     last_id: u64,
     /// Whether the core has ended and makes no more decisions.
@@ -55,17 +55,17 @@ struct Shelf {
 }
 
 /// An open snapshot for a peer.
-struct Opened {
+struct PeerSnapshot {
     source: Box<dyn SnapshotSource>,
     /// Set when the first stream begins.
-    transit: Option<Transit>,
+    transit: Option<TransferMeter>,
 }
 
 /// A snapshot received from a peer, or a part of one.
-struct Received {
+struct InboundSnapshot {
     staged: Box<dyn Staged>,
     /// Set until the snapshot is complete.
-    transit: Option<Transit>,
+    transit: Option<TransferMeter>,
 }
 
 impl<R> SnapshotExchange<R> {
@@ -77,19 +77,19 @@ impl<R> SnapshotExchange<R> {
         rate_max: Option<ByteSize>,
     ) -> Self {
         let limit = rate_max.map(|rate| RateLimit::new(rate, monitor.clock.now()));
-        let shelf = Mutex::new(Shelf { limit, ..Shelf::default() });
-        let damage = Damage::fatal(&mailbox);
+        let shelf = Mutex::new(SnapshotTable { limit, ..SnapshotTable::default() });
+        let damage = DamageReporter::fatal(&mailbox);
         Self { stager, mailbox, shelf, ended: Condvar::new(), monitor, damage }
     }
 
     /// Lets the senders begin a repair when they find damage.
-    pub(super) fn with_damage(self, damage: Damage<R>) -> Self {
+    pub(super) fn with_damage(self, damage: DamageReporter<R>) -> Self {
         Self { damage, ..self }
     }
 
     /// Keeps an open snapshot until it was sent or is closed.
     pub(super) fn open(&self, to: MemberId, source: Box<dyn SnapshotSource>) {
-        let former = self.shelf.lock().opened.insert(to, Opened { source, transit: None });
+        let former = self.shelf.lock().opened.insert(to, PeerSnapshot { source, transit: None });
         drop(former);
     }
 
@@ -172,7 +172,7 @@ impl<R> SnapshotExchange<R> {
             Err(cause) => self.monitor.logger.snapshot_not_received(from, part.size, cause.clone()),
         }
         if received.is_none() {
-            self.mailbox.send(Event::SnapshotFailed);
+            self.mailbox.send(CoreEvent::SnapshotFailed);
         }
         let id = self.shelf.lock().keep(received);
         self.mailbox.report(match collected {
@@ -202,11 +202,11 @@ impl<R> SnapshotExchange<R> {
         &self,
         from: MemberId,
         source: &mut dyn BulkSource,
-        received: &mut Option<Received>,
+        received: &mut Option<InboundSnapshot>,
     ) -> Result<LogPosition, String> {
-        let Received { mut staged, transit } = match received.take() {
+        let InboundSnapshot { mut staged, transit } = match received.take() {
             Some(part) => part,
-            None => Received {
+            None => InboundSnapshot {
                 staged: self.stager.begin().map_err(|error| error.to_string())?,
                 transit: None,
             },
@@ -223,16 +223,16 @@ impl<R> SnapshotExchange<R> {
             }
         };
         if let Some(detail) = broken {
-            *received = Some(Received { staged, transit: Some(transit) });
+            *received = Some(InboundSnapshot { staged, transit: Some(transit) });
             return Err(detail);
         }
         let position = staged.finish().map_err(|error| error.to_string())?;
-        *received = Some(Received { staged, transit: None });
+        *received = Some(InboundSnapshot { staged, transit: None });
         Ok(position)
     }
 }
 
-impl Shelf {
+impl SnapshotTable {
     fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
@@ -244,7 +244,7 @@ impl Shelf {
     }
 
     /// Keeps what a stream has delivered until the core decides about it; returns its id.
-    fn keep(&mut self, received: Option<Received>) -> u64 {
+    fn keep(&mut self, received: Option<InboundSnapshot>) -> u64 {
         let id = self.next_id();
         if let Some(received) = received.filter(|_| !self.closed) {
             self.received.insert(id, received);

@@ -8,11 +8,11 @@ use quorate_transport::{PeerAddress, Transport, TransportError};
 use quorate_types::{ClusterId, DataId, MemberId};
 use thiserror::Error;
 
-use super::admission::Callers;
-use super::apply::{self, Applier, Applying};
-use super::damage::Damage;
+use super::admission::CallerLimit;
+use super::apply::{self, Applier, ApplyActor};
+use super::damage::DamageReporter;
 use super::mailbox::{Mailbox, Ticket};
-use super::metered::Metered;
+use super::metered::MeteredTransport;
 use super::monitor::Monitor;
 use super::relay::{self, OpenRelay};
 use super::snapshot::SnapshotExchange;
@@ -111,7 +111,7 @@ impl<R: Send + 'static> Driver<R> {
         let tuning = &config.tuning;
         let size_max = tuning.commands_pending_size_max.bytes();
         let count_max = tuning.commands_pending_max;
-        let callers = || Callers::new(count_max, size_max);
+        let callers = || CallerLimit::new(count_max, size_max);
         let monitor = Monitor::new(clock, config.member, config.slow_request);
         let signal = StopSignal::default();
         let mailbox = Mailbox::new(signal.clone());
@@ -121,7 +121,7 @@ impl<R: Send + 'static> Driver<R> {
             monitor.clone(),
             tuning.snapshot_rate_max,
         )
-        .with_damage(Damage::of(&machine, &mailbox));
+        .with_damage(DamageReporter::of(&machine, &mailbox));
         let core = CoreConfig {
             logger: Some(monitor.logger.raft_logger()),
             cluster: config.cluster,
@@ -159,7 +159,7 @@ impl<R: Send + 'static> Driver<R> {
             on_callers: None,
         };
         let metrics = driver.monitor.metrics.clone();
-        let transport = Arc::new(Metered { transport, metrics });
+        let transport = Arc::new(MeteredTransport { transport, metrics });
         driver.spawn_threads(core, log, machine, transport, Arc::new(snapshots))?;
         Ok(driver)
     }
@@ -174,13 +174,14 @@ impl<R: Send + 'static> Driver<R> {
     ) -> Result<(), StartError> {
         let monitor = || self.monitor.clone();
         let (to_log, log_jobs) = channel::unbounded();
-        let applying = Arc::new(Applying::new(apply::THREAD, self.signal.clone()));
+        let applying = Arc::new(ApplyActor::new(apply::THREAD, self.signal.clone()));
         let (to_flush, flush_jobs) = channel::unbounded();
         let (to_fetch, fetch_jobs) = channel::unbounded();
         let to_lookahead = self.spawn_lookahead(&mut core, &machine)?;
         let to_apply = applying.clone();
         let _relay = self.spawn_relay()?;
-        let jobs = consensus::Jobs { to_log, to_apply, to_flush, to_fetch, to_lookahead, _relay };
+        let jobs =
+            consensus::JobSenders { to_log, to_apply, to_flush, to_fetch, to_lookahead, _relay };
         let reader = log.reader();
         let mailbox = &self.mailbox;
         let is_quick = machine.is_quick();
@@ -193,7 +194,7 @@ impl<R: Send + 'static> Driver<R> {
         self.spawn("quorate-log", move || {
             log::run(log, &log_jobs, &*sends, &reports, &applies, &watch)
         })?;
-        let damage = Damage::of(&machine, mailbox);
+        let damage = DamageReporter::of(&machine, mailbox);
         let is_damaged = core.is_state_damaged();
         let applier =
             Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor(), is_damaged);
@@ -216,7 +217,7 @@ impl<R: Send + 'static> Driver<R> {
         ));
         transport.start(inbox).map_err(StartError::Transport)?;
         let started = transport.clone();
-        let consensus = consensus::Consensus {
+        let consensus = consensus::ConsensusLoop {
             core,
             backlog: self.mailbox.backlog().clone(),
             monitor: monitor(),

@@ -15,13 +15,13 @@ use super::threads::contain;
 /// [`Self::wait`]. Once they are stopped, no timer delays a wait any more.
 pub struct Timers {
     clock: Clock,
-    state: Mutex<Agenda>,
+    state: Mutex<TimerQueue>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Agenda {
-    agenda: BTreeMap<Key, Due>,
+struct TimerQueue {
+    agenda: BTreeMap<TimerKey, TimerAction>,
     /// When each task is due; `None` while it is being stepped.
     tasks: BTreeMap<u64, Option<Instant>>,
     /// The last number given to a timer or task.
@@ -34,9 +34,9 @@ struct Agenda {
 }
 
 /// A time and a unique number.
-type Key = (Instant, u64);
+type TimerKey = (Instant, u64);
 
-enum Due {
+enum TimerAction {
     Fire(Arc<Signal>),
     Step(Box<dyn Task>),
 }
@@ -66,7 +66,7 @@ impl Timers {
             drop(state);
             signal.fire();
         } else {
-            state.agenda.insert(key, Due::Fire(signal.clone()));
+            state.agenda.insert(key, TimerAction::Fire(signal.clone()));
             timers.look_at(at, state);
         }
         Timer { timers: timers.clone(), key }
@@ -82,7 +82,7 @@ impl Timers {
             return number;
         }
         state.tasks.insert(number, Some(Instant::ZERO));
-        state.agenda.insert((Instant::ZERO, number), Due::Step(task));
+        state.agenda.insert((Instant::ZERO, number), TimerAction::Step(task));
         self.look_at(Instant::ZERO, state);
         number
     }
@@ -111,13 +111,13 @@ impl Timers {
         self.changed.notify_all();
         for due in agenda.into_values() {
             match due {
-                Due::Fire(signal) => signal.fire(),
-                Due::Step(task) => discard(task),
+                TimerAction::Fire(signal) => signal.fire(),
+                TimerAction::Step(task) => discard(task),
             }
         }
     }
 
-    fn look_at(&self, at: Instant, mut state: MutexGuard<'_, Agenda>) {
+    fn look_at(&self, at: Instant, mut state: MutexGuard<'_, TimerQueue>) {
         if at < state.next_look {
             state.is_earlier = true;
             drop(state);
@@ -139,8 +139,8 @@ impl Timers {
         drop(state);
         for ((_, number), due) in due {
             match due {
-                Due::Fire(signal) => signal.fire(),
-                Due::Step(task) => self.step(number, task, now),
+                TimerAction::Fire(signal) => signal.fire(),
+                TimerAction::Step(task) => self.step(number, task, now),
             }
         }
         let state = self.state.lock();
@@ -153,7 +153,7 @@ impl Timers {
         match (next, state.tasks.get_mut(&number)) {
             (Some(next), Some(due)) => {
                 *due = Some(next);
-                state.agenda.insert((next, number), Due::Step(task));
+                state.agenda.insert((next, number), TimerAction::Step(task));
             }
             // The task has ended, or was withdrawn meanwhile.
             _ => {
@@ -179,7 +179,7 @@ impl Timers {
     }
 }
 
-impl Agenda {
+impl TimerQueue {
     fn next_number(&mut self) -> u64 {
         self.count += 1;
         self.count
@@ -194,7 +194,7 @@ fn discard(task: Box<dyn Task>) {
 /// An active timer. Dropping it cancels it.
 pub struct Timer {
     timers: Arc<Timers>,
-    key: Key,
+    key: TimerKey,
 }
 
 impl Drop for Timer {

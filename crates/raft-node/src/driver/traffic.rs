@@ -52,19 +52,19 @@ pub struct RoundTrips {
 
 /// The traffic metrics while they are being collected, by peer.
 #[derive(Default)]
-pub(super) struct Traffic(RwLock<BTreeMap<MemberId, Counts>>);
+pub(super) struct Traffic(RwLock<BTreeMap<MemberId, PeerCounters>>);
 
 #[derive(Default)]
-struct Counts {
-    sent: Messages,
-    received: Messages,
+struct PeerCounters {
+    sent: MessageCounter,
+    received: MessageCounter,
     unreachable: AtomicU64,
     round_trips: Mutex<RoundTrips>,
     round_trip_times: Histogram,
 }
 
 #[derive(Default)]
-struct Messages {
+struct MessageCounter {
     count: AtomicU64,
     size: AtomicU64,
 }
@@ -94,7 +94,7 @@ impl RoundTrips {
 }
 
 impl Traffic {
-    fn with(&self, peer: MemberId, count: impl FnOnce(&Counts)) {
+    fn with(&self, peer: MemberId, count: impl FnOnce(&PeerCounters)) {
         if let Some(counts) = self.0.read().get(&peer) {
             return count(counts);
         }
@@ -124,7 +124,7 @@ impl Traffic {
 
     pub(super) fn read(&self) -> Vec<PeerMetrics> {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let peer = |(peer, counts): (&MemberId, &Counts)| PeerMetrics {
+        let peer = |(peer, counts): (&MemberId, &PeerCounters)| PeerMetrics {
             peer: *peer,
             sent: ByteSize::new(count(&counts.sent.size)),
             messages_sent: count(&counts.sent.count),
@@ -138,7 +138,7 @@ impl Traffic {
     }
 }
 
-impl Messages {
+impl MessageCounter {
     fn add(&self, size: usize) {
         self.count.fetch_add(1, Ordering::Relaxed);
         self.size.fetch_add(size as u64, Ordering::Relaxed);

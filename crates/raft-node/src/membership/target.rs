@@ -55,8 +55,8 @@ pub struct Origin {
 impl TargetMembership {
     /// Returns the member with this id.
     pub fn get(&self, id: MemberId) -> Option<&TargetMember> {
-        let place = self.members.binary_search_by_key(&id, |member| member.id).ok()?;
-        Some(&self.members[place])
+        let slot = self.members.binary_search_by_key(&id, |member| member.id).ok()?;
+        Some(&self.members[slot])
     }
 
     /// Returns the known addresses of a current member, or of a removed one that is still notified.
@@ -91,11 +91,24 @@ impl TargetMembership {
 }
 
 impl Origin {
+    /// Returns the incarnation.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.life
+    }
+
+    /// Returns the boot id.
+    #[must_use]
+    pub fn boot_id(&self) -> u64 {
+        self.birth
+    }
+
     /// Whether a member last seen as `self` may return as `later`: the same incarnation, or a later
     /// one on the same folder.
     pub fn may_become(&self, later: &Self) -> bool {
         self.data == later.data
-            && (self.life < later.life || (self.life, self.birth) == (later.life, later.birth))
+            && (self.life < later.incarnation()
+                || (self.life, self.birth) == (later.incarnation(), later.boot_id()))
     }
 }
 
@@ -106,14 +119,14 @@ mod tests {
     #[test]
     fn new_folders_and_old_incarnations_are_detected() {
         let known = Origin { data: DataId::new(7), life: 3, birth: 33 };
-        for (data, life, birth, expected) in [
+        for (data, incarnation, boot_id, expected) in [
             (7, 3, 33, true),
             (7, 4, 1, true),
             (7, 3, 34, false),
             (7, 2, 33, false),
             (8, 9, 33, false),
         ] {
-            let later = Origin { data: DataId::new(data), life, birth };
+            let later = Origin { data: DataId::new(data), life: incarnation, birth: boot_id };
             assert_eq!(known.may_become(&later), expected, "{later:?}");
         }
     }

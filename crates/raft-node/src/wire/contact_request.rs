@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::{Contacts, Dismissal, Sender};
+use super::{Contacts, RemovalNotice, Sender};
 
 /// A request that a member sends to a peer that may not know it, or the response.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct Introduction {
+pub(crate) struct ContactMessage {
     /// The cluster id. Join requests have a string in this field, so the two kinds cannot be
     /// confused.
     #[prost(fixed64, tag = "1")]
@@ -25,13 +25,13 @@ pub(crate) struct Introduction {
     pub(crate) sender: Option<Sender>,
     /// The receiver must stop.
     #[prost(message, optional, tag = "6")]
-    pub(crate) dismissal: Option<Dismissal>,
+    pub(crate) removal: Option<RemovalNotice>,
     /// In requests: the member that is meant, or 0.
     #[prost(fixed64, tag = "7")]
     pub(crate) to: u64,
     /// Set while the sender has a new address and does not take part yet.
     #[prost(message, optional, tag = "8")]
-    pub(crate) arrival: Option<Arrival>,
+    pub(crate) arrival: Option<MoveClaim>,
     /// In responses to an arrival: for how many milliseconds the receiver has been silent.
     #[prost(uint64, optional, tag = "9")]
     pub(crate) silent: Option<u64>,
@@ -41,14 +41,14 @@ pub(crate) struct Introduction {
     /// In responses: the sender's boot id, if it is the member that was meant, but has other data
     /// or another cluster than the request names.
     #[prost(fixed64, optional, tag = "11")]
-    pub(crate) birth: Option<u64>,
+    pub(crate) boot_id: Option<u64>,
     #[prost(message, optional, tag = "12")]
     pub(crate) seniority: Option<Seniority>,
 }
 
 /// What a member with a new address says about itself.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct Arrival {
+pub(crate) struct MoveClaim {
     /// The last index of its log.
     #[prost(uint64, tag = "1")]
     pub(crate) last: u64,
@@ -70,9 +70,9 @@ pub(crate) struct Seniority {
     pub(crate) has_leader: bool,
 }
 
-impl Introduction {
-    /// Whether a request from an unknown peer is an [`Introduction`] rather than a join request.
+impl ContactMessage {
+    /// Whether a request from an unknown peer is a [`ContactMessage`] rather than a join request.
     pub(crate) fn is_one(request: &Bytes) -> bool {
-        Self::decode(request.clone()).is_ok_and(|introduction| introduction.cluster != 0)
+        Self::decode(request.clone()).is_ok_and(|message| message.cluster != 0)
     }
 }

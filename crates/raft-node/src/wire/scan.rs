@@ -6,11 +6,11 @@
 use prost::DecodeError;
 
 /// The length-delimited fields of one message: strings, bytes and messages. All others are skipped.
-pub(super) struct Fields<'a> {
+pub(super) struct FieldScanner<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldScanner<'a> {
     pub(super) fn of(message: &'a [u8]) -> Self {
         Self { rest: message }
     }
@@ -46,7 +46,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-impl<'a> Iterator for Fields<'a> {
+impl<'a> Iterator for FieldScanner<'a> {
     /// The number and content of a field; the error says what is wrong with the bytes.
     type Item = Result<(usize, &'a [u8]), String>;
 
@@ -72,7 +72,7 @@ mod tests {
     fn returns_length_delimited_fields_and_skips_others() {
         // 1: varint 300, 2: "ab", 3: fixed64, 2: "", 4: fixed32.
         let bytes = b"\x08\xac\x02\x12\x02ab\x19\0\0\0\0\0\0\0\0\x12\0\x25\0\0\0\0";
-        let fields: Result<Vec<_>, _> = Fields::of(bytes).collect();
+        let fields: Result<Vec<_>, _> = FieldScanner::of(bytes).collect();
         assert_eq!(fields, Ok(vec![(2, &b"ab"[..]), (2, &b""[..])]));
     }
 
@@ -81,7 +81,7 @@ mod tests {
         for bytes in
             [&b"\x12\x05ab"[..], b"\x13", b"\x19\0", b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"]
         {
-            let fields: Vec<_> = Fields::of(bytes).collect();
+            let fields: Vec<_> = FieldScanner::of(bytes).collect();
             assert!(matches!(fields[..], [Err(_)]), "{bytes:?}: {fields:?}");
         }
     }

@@ -26,7 +26,7 @@ fn a_leader_with_a_stalled_disk_steps_down_within_two_election_timeouts() {
     cluster.propose(leader, "goes on");
     cluster.read(other, "goes on too");
     cluster.settle();
-    assert_eq!(cluster.answers(leader), [Ok("goes on".to_owned())]);
+    assert_eq!(cluster.responses(leader), [Ok("goes on".to_owned())]);
     assert_eq!(cluster.readable(other), ["goes on too"]);
     cluster.release_disk(stalled);
     cluster.run_for(LONG);
@@ -46,7 +46,7 @@ fn a_single_member_with_a_stalled_disk_still_serves_reads() {
     assert_eq!(cluster.readable(0), ["read"]);
     cluster.release_disk(0);
     cluster.settle();
-    assert_eq!(cluster.answers(0), [Ok("hangs".to_owned())]);
+    assert_eq!(cluster.responses(0), [Ok("hangs".to_owned())]);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn reads_do_not_wait_for_the_disks_of_followers() {
     cluster.settle();
     cluster.read(leader, "read");
     cluster.settle();
-    assert!(cluster.answers(leader).is_empty(), "committed with one durable copy");
+    assert!(cluster.responses(leader).is_empty(), "committed with one durable copy");
     assert_eq!(cluster.readable(leader), ["read"]);
 }
 
@@ -98,7 +98,7 @@ fn a_follower_that_applies_nothing_accepts_a_limited_part_of_the_log() {
         cluster.propose(leader, &format!("{i:01000}"));
         cluster.step_time().expect("no member stops");
     }
-    assert_eq!(cluster.answers(leader).len(), 100);
+    assert_eq!(cluster.responses(leader).len(), 100);
     let held = cluster.probe(slow);
     assert!(held.log_last.get() < 20, "{held:?}");
     assert!(held.counters.appends_postponed > 0);
@@ -123,10 +123,10 @@ fn a_leader_that_applies_nothing_accepts_a_limited_number_of_commands() {
     }
     let held = cluster.probe(leader);
     assert!(held.log_last.get() < 20, "{held:?}");
-    assert_eq!(cluster.answers(leader).len(), 150, "the rest is told to come later");
+    assert_eq!(cluster.responses(leader).len(), 150, "the rest is told to come later");
     cluster.release_apply(leader);
     cluster.settle();
-    assert_eq!(cluster.answers(leader).len(), 200);
+    assert_eq!(cluster.responses(leader).len(), 200);
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn commands_in_the_leaders_log_are_not_sent_again_at_high_latency() {
     cluster.release_disk(follower);
     cluster.run_for(LONG);
     assert_eq!(cluster.applied(leader).len(), 20);
-    assert_eq!(cluster.answers(follower).len(), 20);
+    assert_eq!(cluster.responses(follower).len(), 20);
 }
 
 #[test]

@@ -68,10 +68,10 @@ fn the_lease_starts_when_heartbeats_are_sent_not_when_they_are_acknowledged() {
     cluster.read(leader, "asks");
     let heartbeats = cluster.take_messages(leader, follower);
     heartbeats.iter().for_each(|message| cluster.deliver(leader, follower, message));
-    let answers = cluster.take_messages(follower, leader);
+    let responses = cluster.take_messages(follower, leader);
     cluster.cut(leader);
     cluster.run_for(LEASE);
-    answers.iter().for_each(|message| cluster.deliver(follower, leader, message));
+    responses.iter().for_each(|message| cluster.deliver(follower, leader, message));
     assert_eq!(cluster.readable(leader), ["asks"]);
     cluster.read_by_clock(leader, "too late");
     assert_eq!(cluster.readable(leader), ["asks"]);

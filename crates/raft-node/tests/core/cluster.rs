@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_raft_node::core::{
-    Append, Core, CoreConfig, CoreError, Input, OfferReply, OutboundIntroduction, Outputs, Probe,
+    Append, Core, CoreConfig, CoreError, Input, OfferReply, OutboundContact, Outputs, Probe,
     ProposeError, Role, Tuning,
 };
 use quorate_raft_node::{Membership, recover};
@@ -26,7 +26,7 @@ use quorate_transport::PeerAddress;
 use quorate_types::{ByteSize, ClusterId, DataId, Instant, LogIndex, LogPosition, MemberId};
 
 use self::state::State;
-use self::streams::{Staged, Stream};
+use self::streams::{StagedContent, Stream};
 pub(crate) use self::transcript::Detail;
 use self::transcript::shown;
 
@@ -35,7 +35,7 @@ pub(crate) const LONG: Duration = Duration::from_secs(4);
 
 const STEP: Duration = Duration::from_millis(10);
 
-pub(crate) type Answer = Result<String, ProposeError>;
+pub(crate) type TestResponse = Result<String, ProposeError>;
 
 /// A member: its core, its disk, and a list of commands as its state machine.
 struct Member {
@@ -56,7 +56,7 @@ struct Member {
     to_apply: Vec<quorate_storage::LogEntry>,
     /// Entries that a slow state machine has not applied yet.
     unapplied: Option<Vec<quorate_storage::LogEntry>>,
-    answers: Vec<Answer>,
+    responses: Vec<TestResponse>,
     readable: Vec<String>,
     fetches: usize,
     /// The snapshot opened for each peer.
@@ -67,7 +67,7 @@ struct Member {
 
 /// A message sent by a member.
 #[derive(Clone, Debug)]
-pub(crate) struct Sent {
+pub(crate) struct SentMessage {
     pub(crate) from: usize,
     to: usize,
     pub(crate) message: Bytes,
@@ -78,22 +78,22 @@ pub(crate) struct Sent {
 pub(crate) struct Cluster {
     members: Vec<Member>,
     messages: BTreeMap<(usize, usize), VecDeque<Bytes>>,
-    staged: BTreeMap<u64, Staged>,
+    staged: BTreeMap<u64, StagedContent>,
     next_staged: u64,
     /// The headers of all snapshots sent.
     heads: Vec<Bytes>,
     /// Every message ever sent, including headers of snapshots.
-    sent: Vec<Sent>,
-    /// The place of the member that new members contact to join.
+    sent: Vec<SentMessage>,
+    /// The index of the member that new members contact to join.
     via: Option<usize>,
     /// Contact requests that have not been delivered.
-    introductions: Vec<(usize, OutboundIntroduction)>,
+    contact_requests: Vec<(usize, OutboundContact)>,
     away: BTreeSet<usize>,
     /// Members with a stopped clock, and when it was stopped.
     frozen: BTreeMap<usize, Instant>,
     now: Instant,
     /// The number of bootstrap members.
-    founders: u64,
+    bootstrap_count: u64,
     tuning: Tuning,
     snapshot_time: Duration,
     streams: Vec<Stream>,
@@ -138,11 +138,11 @@ impl Cluster {
             heads: Vec::new(),
             sent: Vec::new(),
             via: None,
-            introductions: Vec::new(),
+            contact_requests: Vec::new(),
             away: BTreeSet::new(),
             frozen: BTreeMap::new(),
             now: Instant::ZERO,
-            founders: count,
+            bootstrap_count: count,
             tuning,
             snapshot_time: Duration::ZERO,
             streams: Vec::new(),
@@ -166,7 +166,7 @@ impl Cluster {
         mut log: MemoryLog,
         flushed: State,
         (id, data): (u64, u64),
-        founders: u64,
+        bootstrap_count: u64,
     ) -> Member {
         let found = recover(&mut log, flushed.position, &flushed.membership, &self.tuning);
         let found = found.expect("a sound log");
@@ -177,10 +177,10 @@ impl Cluster {
             cluster: ClusterId::new(1),
             member: MemberId::new(id),
             incarnation,
-            initial_membership: Membership::of_voters((1..=founders).map(MemberId::new)),
-            via: self.via.map(|place| place.to_string()),
-            contacts: (1..id).filter(|_| id > founders).map(contact).collect(),
-            roster: flushed.roster(),
+            initial_membership: Membership::of_voters((1..=bootstrap_count).map(MemberId::new)),
+            via: self.via.map(|slot| slot.to_string()),
+            contacts: (1..id).filter(|_| id > bootstrap_count).map(contact).collect(),
+            roster: flushed.target_membership(),
             data: Some(DataId::new(data)),
             version: 1,
             seed: id + 100 * (incarnation - 1),
@@ -200,7 +200,7 @@ impl Cluster {
             held: None,
             to_apply: Vec::new(),
             unapplied: None,
-            answers: Vec::new(),
+            responses: Vec::new(),
             readable: Vec::new(),
             fetches: 0,
             opened: BTreeMap::new(),
@@ -297,7 +297,7 @@ impl Cluster {
         let data = self.members[member].data + 1_000;
         let log = MemoryLog::new();
         let state = State::default();
-        self.members[member] = self.open_with(log, state, (id, data), self.founders);
+        self.members[member] = self.open_with(log, state, (id, data), self.bootstrap_count);
     }
 
     /// Restarts the member with its log and its flushed state.
@@ -306,7 +306,7 @@ impl Cluster {
         let flushed = std::mem::take(&mut self.members[member].flushed);
         self.staged.retain(|_, staged| staged.to != member);
         let name = (self.members[member].id.get(), self.members[member].data);
-        self.members[member] = self.open_with(log, flushed, name, self.founders);
+        self.members[member] = self.open_with(log, flushed, name, self.bootstrap_count);
     }
 
     pub(crate) fn copy_log(&self, member: usize) -> MemoryLog {
@@ -332,7 +332,7 @@ impl Cluster {
     /// Starts a new member, which knows the bootstrap members and its contacts.
     pub(crate) fn join(&mut self) -> usize {
         let id = self.members.len() as u64 + 1;
-        let member = self.open(id, self.founders);
+        let member = self.open(id, self.bootstrap_count);
         self.members.push(member);
         self.members.len() - 1
     }
@@ -349,8 +349,8 @@ impl Cluster {
         self.members[member].stopped.as_ref()
     }
 
-    pub(crate) fn answers(&self, member: usize) -> Vec<Answer> {
-        self.members[member].answers.clone()
+    pub(crate) fn responses(&self, member: usize) -> Vec<TestResponse> {
+        self.members[member].responses.clone()
     }
 
     pub(crate) fn readable(&self, member: usize) -> Vec<String> {
@@ -374,7 +374,7 @@ impl Cluster {
         sent.map(|sent| sent.message.len()).sum()
     }
 
-    pub(crate) fn sent(&self) -> &[Sent] {
+    pub(crate) fn sent(&self) -> &[SentMessage] {
         &self.sent
     }
 
@@ -437,7 +437,7 @@ impl Cluster {
             let to = stream.to;
             self.deliver_snapshot(stream).map_err(|error| (to, error))?;
         }
-        self.carry_introductions()?;
+        self.carry_contact_requests()?;
         self.exchange()
     }
 
@@ -452,13 +452,13 @@ impl Cluster {
                 continue;
             }
             let from = self.members[from].id;
-            self.input_or_dismissal(to, Input::Message { from, message })?;
+            self.input_or_removal(to, Input::Message { from, message })?;
         }
         Ok(())
     }
 
     /// Passes an input to a member, which may stop because it was removed or lost its data.
-    fn input_or_dismissal(
+    fn input_or_removal(
         &mut self,
         to: usize,
         input: Input<String, String>,
@@ -516,9 +516,9 @@ impl Cluster {
             self.members[index].peers = Some(peers.iter().map(|peer| peer.member).collect());
         }
         self.send(index, outputs.messages);
-        self.introductions.extend(outputs.introductions.into_iter().map(|it| (index, it)));
+        self.contact_requests.extend(outputs.introductions.into_iter().map(|it| (index, it)));
         let member = &mut self.members[index];
-        member.answers.extend(outputs.answers.into_iter().map(|(_, answer)| answer));
+        member.responses.extend(outputs.answers.into_iter().map(|(_, response)| response));
         member.readable.extend(outputs.readable);
         member.replies.extend(outputs.offers.into_iter().map(|(_, reply)| reply));
         // Outputs that follow from the appends come after these entries.
@@ -536,12 +536,12 @@ impl Cluster {
             let staged = self.staged.remove(&install.id).expect("staged before");
             let position = install.position;
             assert_eq!((staged.to, staged.content.position), (index, position));
-            let roster = staged.content.roster();
+            let target = staged.content.target_membership();
             self.members[index].state = staged.content;
             self.members[index].keep_state();
             let state = &self.members[index].state;
             let applied = install.awaited.into_iter().filter(|id| state.has_applied(*id)).collect();
-            self.try_input(index, Input::Installed { position, roster, applied })?;
+            self.try_input(index, Input::Installed { position, roster: target, applied })?;
         }
         for fetch in outputs.fetches {
             self.fetch(index, fetch)?;
@@ -565,7 +565,7 @@ impl Cluster {
             let to = outbound.to;
             // Some receivers may not have been started yet.
             let Some(to) = self.members.iter().position(|member| member.id == to) else { continue };
-            self.sent.push(Sent { from, to, message: outbound.message.clone(), log_last });
+            self.sent.push(SentMessage { from, to, message: outbound.message.clone(), log_last });
             if self.is_known(from, to, &outbound.message) {
                 self.messages.entry((from, to)).or_default().push_back(outbound.message);
             }

@@ -60,7 +60,7 @@ enum Value {
 }
 
 /// A derived message, and the last position of its snapshot if it is the header of one.
-type Forged = (PeerBody, Option<LogPosition>);
+type ForgedMessage = (PeerBody, Option<LogPosition>);
 
 /// How the entries of an append message are changed.
 #[derive(Clone, Copy, Debug)]
@@ -127,7 +127,7 @@ fn members_with_very_different_terms_elect_a_leader() {
     let others = [(hostile + 1) % 3, (hostile + 2) % 3];
     for _ in 0..3 {
         let term = cluster.probe(others[0]).term.get() + (1 << 32);
-        tell_term(&mut cluster, hostile, others[0], term);
+        report_term(&mut cluster, hostile, others[0], term);
     }
     go_on_without(&mut cluster, hostile);
 }
@@ -142,13 +142,13 @@ fn members_with_very_different_uptimes_elect_a_leader() {
     cluster.elect();
     cluster.restart(others[1]);
     for bits in 32..64 {
-        tell_term(&mut cluster, hostile, others[0], 1 << bits);
+        report_term(&mut cluster, hostile, others[0], 1 << bits);
     }
     go_on_without(&mut cluster, hostile);
 }
 
 /// Sends a response to a heartbeat that was never sent, with a later term.
-fn tell_term(cluster: &mut Cluster, from: usize, victim: usize, term: u64) {
+fn report_term(cluster: &mut Cluster, from: usize, victim: usize, term: u64) {
     let [from, to] = [from, victim].map(|member| member as u64 + 1);
     let message = RaftMessage { kind: HEARTBEAT_RESPONSE, from, to, term, ..Default::default() };
     let message = PeerBody::Raft(message).into_bytes();
@@ -161,7 +161,7 @@ fn go_on_without(cluster: &mut Cluster, hostile: usize) {
     let leader = cluster.elect_among(&others);
     cluster.propose(leader, "together");
     cluster.settle();
-    assert_eq!(cluster.answers(leader), [Ok("together".to_owned())]);
+    assert_eq!(cluster.responses(leader), [Ok("together".to_owned())]);
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn deliver(
     cluster: &mut Cluster,
     from: MemberId,
     to: usize,
-    (message, snapshot): Forged,
+    (message, snapshot): ForgedMessage,
 ) -> Result<(), CoreError> {
     match snapshot {
         Some(position) => {
@@ -301,7 +301,7 @@ fn check<S: Strategy>(cases: u32, strategy: S, property: impl Fn(S::Value, &RefC
 
 impl Attack {
     /// Returns the message to send in the name of `from`; `None` if no message was ever sent.
-    fn message(&self, cluster: &Cluster, from: u64) -> Option<Forged> {
+    fn message(&self, cluster: &Cluster, from: u64) -> Option<ForgedMessage> {
         let sent = cluster.sent();
         let original = sent.get(self.original.index(sent.len().max(1)))?;
         let victim = cluster.probe(self.victim);

@@ -12,7 +12,7 @@ use crate::peer_message::{Contact, Contacts, Sender};
 
 /// A request between members that may not know each other, or the response.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Introduction {
+struct ContactMessage {
     #[prost(fixed64, tag = "1")]
     cluster: u64,
     #[prost(fixed64, tag = "2")]
@@ -40,8 +40,8 @@ fn become_members(cluster: &mut Cluster, asked: usize, members: &str) {
     cluster.run_for(LONG);
 }
 
-fn other_than(places: &[usize]) -> usize {
-    (0..).find(|place| !places.contains(place)).expect("there are enough")
+fn other_than(slots: &[usize]) -> usize {
+    (0..).find(|slot| !slots.contains(slot)).expect("there are enough")
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_learner_does_not_count_towards_a_quorum() {
     cluster.propose(leader, "lost");
     cluster.run_for(Duration::from_millis(500));
     assert!(!cluster.applied(learner).contains(&"lost".to_owned()));
-    assert!(cluster.answers(leader).iter().all(|answer| answer.as_deref() != Ok("lost")));
+    assert!(cluster.responses(leader).iter().all(|response| response.as_deref() != Ok("lost")));
 }
 
 #[test]
@@ -123,11 +123,11 @@ fn three_members_replace_three_others_in_one_step() {
     }
     become_members(&mut cluster, leader, "1 2 3 | 4 5 6");
     become_members(&mut cluster, leader, "4 5 6");
-    for place in 3..6 {
-        assert_eq!(cluster.membership(place), "4 5 6");
+    for slot in 3..6 {
+        assert_eq!(cluster.membership(slot), "4 5 6");
     }
-    for place in 0..3 {
-        assert!(matches!(cluster.stopped(place), Some(CoreError::Removed)), "member {place}");
+    for slot in 0..3 {
+        assert!(matches!(cluster.stopped(slot), Some(CoreError::Removed)), "member {slot}");
     }
     cluster.propose(4, "after");
     cluster.run_for(LONG);
@@ -160,8 +160,8 @@ fn a_member_that_was_away_finds_new_members() {
     cluster.cut(away);
     become_members(&mut cluster, leader, "1 2 3 | 4 5 6");
     become_members(&mut cluster, leader, "1 2 3 4 5 6");
-    let newcomer = cluster.elect_among(&[leader]);
-    cluster.transfer(newcomer, 4);
+    let joiner = cluster.elect_among(&[leader]);
+    cluster.transfer(joiner, 4);
     cluster.run_for(LONG);
     cluster.propose(4, "by a stranger");
     cluster.run_for(LONG);
@@ -237,7 +237,7 @@ fn members_that_never_met_elect_a_leader() {
     become_members(&mut cluster, leader, "1 2 3 | 4 5");
     become_members(&mut cluster, leader, &format!("{id} 4 5"));
     cluster.heal();
-    (0..4).filter(|place| *place != away).for_each(|place| cluster.cut(place));
+    (0..4).filter(|slot| *slot != away).for_each(|slot| cluster.cut(slot));
     cluster.elect_among(&[4]);
     cluster.propose(4, "together");
     cluster.run_for(LONG);
@@ -270,9 +270,9 @@ fn a_new_member_contacts_the_address_it_was_given() {
 /// incarnation of the receiver.
 #[test]
 fn only_a_peer_that_knows_a_member_can_send_it_contacts() {
-    let known = Sender { data: 1, life: 1, birth: 1, ..Sender::default() };
+    let known = Sender { data: 1, incarnation: 1, boot_id: 1, ..Sender::default() };
     let foreign = Sender { data: 2, ..known.clone() };
-    let later = Sender { life: 2, birth: 101, ..known.clone() };
+    let later = Sender { incarnation: 2, boot_id: 101, ..known.clone() };
     for (receiver, is_heard) in
         [(None, false), (Some(foreign), false), (Some(later), false), (Some(known), true)]
     {
@@ -281,17 +281,23 @@ fn only_a_peer_that_knows_a_member_can_send_it_contacts() {
         become_members(&mut cluster, 0, "1");
         cluster.propose(0, "folder 1 1 1 1");
         cluster.run_for(LONG);
-        let told = Contact { member: 9, address: "liar".to_owned() };
-        let introduction = Introduction {
+        let reported = Contact { member: 9, address: "liar".to_owned() };
+        let message = ContactMessage {
             cluster: 1,
             from: 9,
             receiver: receiver.clone(),
-            contacts: Some(Contacts { changed: 1_000, members: vec![told] }),
-            sender: Some(Sender { data: 9, life: 1, birth: 9, version: 1, changed: 1_000 }),
+            contacts: Some(Contacts { changed: 1_000, members: vec![reported] }),
+            sender: Some(Sender {
+                data: 9,
+                incarnation: 1,
+                boot_id: 9,
+                version: 1,
+                changed: 1_000,
+            }),
         };
-        let answer = cluster.introduce(0, introduction.encode_to_vec().into()).expect("an answer");
-        let answer = Introduction::decode(answer).expect("one of ours");
-        assert_eq!(answer.contacts, None, "unknown peers get no contacts");
+        let response = cluster.contact(0, message.encode_to_vec().into()).expect("an answer");
+        let response = ContactMessage::decode(response).expect("one of ours");
+        assert_eq!(response.contacts, None, "unknown peers get no contacts");
         cluster.receive(MemberId::new(9), 0, Bytes::new()).expect("it goes on");
         let refusal = cluster.probe(0).counters.last_refusal;
         assert_eq!(refusal == Some("message cannot be decoded"), is_heard, "{receiver:?}");

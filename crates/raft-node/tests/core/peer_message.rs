@@ -19,9 +19,9 @@ pub(crate) struct Sender {
     #[prost(fixed64, tag = "1")]
     pub(crate) data: u64,
     #[prost(uint64, tag = "2")]
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     #[prost(fixed64, tag = "3")]
-    pub(crate) birth: u64,
+    pub(crate) boot_id: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) version: u64,
     #[prost(uint64, tag = "5")]
@@ -43,11 +43,11 @@ pub(crate) enum PeerBody {
     #[prost(message, tag = "6")]
     Contacts(Contacts),
     #[prost(message, tag = "7")]
-    Dismissal(Dismissal),
+    RemovalNotice(RemovalNotice),
     #[prost(message, tag = "8")]
     ViewPart(ViewPart),
     #[prost(message, tag = "9")]
-    PictureQuestion(ViewName),
+    ViewQuestion(ViewName),
     #[prost(message, tag = "10")]
     HealthReport(HealthReport),
     #[prost(message, tag = "11")]
@@ -90,9 +90,9 @@ pub(crate) struct Contact {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Dismissal {
+pub(crate) struct RemovalNotice {
     #[prost(fixed64, tag = "1")]
-    pub(crate) birth: u64,
+    pub(crate) boot_id: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) reason: u64,
     #[prost(uint64, tag = "3")]
@@ -277,14 +277,14 @@ impl PeerBody {
             | Self::ReadIndexResponse(_)
             | Self::TransferLeader(_)
             | Self::Contacts(_)
-            | Self::Dismissal(_)
+            | Self::RemovalNotice(_)
             | Self::HealthReport(_)
             | Self::HealthReportRequest(_)
             | Self::Resources(_)
             | Self::Clock(_)
             | Self::SnapshotRequest(_)
             | Self::ViewPart(_)
-            | Self::PictureQuestion(_) => {}
+            | Self::ViewQuestion(_) => {}
         }
     }
 
@@ -301,16 +301,16 @@ impl PeerBody {
             }
             Self::TransferLeader(transfer) => vec![&mut transfer.to],
             Self::ViewPart(part) => part.numbers(),
-            Self::PictureQuestion(name) => name.numbers().into(),
+            Self::ViewQuestion(name) => name.numbers().into(),
             Self::Contacts(contacts) => {
                 let members = contacts.members.iter_mut().map(|contact| &mut contact.member);
                 members.chain([&mut contacts.changed]).collect()
             }
-            Self::Dismissal(dismissal) => {
-                vec![&mut dismissal.birth, &mut dismissal.reason, &mut dismissal.last]
+            Self::RemovalNotice(notice) => {
+                vec![&mut notice.boot_id, &mut notice.reason, &mut notice.last]
             }
-            Self::HealthReport(survey) => {
-                let members = survey.members.iter_mut();
+            Self::HealthReport(report) => {
+                let members = report.members.iter_mut();
                 members.flat_map(|it| [&mut it.member, &mut it.matched, &mut it.silent]).collect()
             }
             Self::SnapshotRequest(request) => vec![&mut request.index],

@@ -25,7 +25,8 @@ fn scripts_match_what_happens() {
             std::fs::write(&file, happened).expect("the folder can be written");
             continue;
         }
-        let differs = text.lines().zip(happened.lines()).position(|(told, seen)| told != seen);
+        let differs =
+            text.lines().zip(happened.lines()).position(|(reported, seen)| reported != seen);
         if text != happened {
             let line =
                 differs.unwrap_or_else(|| text.lines().count().min(happened.lines().count()));
@@ -37,19 +38,19 @@ fn scripts_match_what_happens() {
 /// Returns the script with the actual results after each command.
 fn play(script: &str) -> String {
     let mut cluster = Cluster::recorded(3);
-    let mut told = String::new();
+    let mut reported = String::new();
     for line in script.lines() {
         let order = line.strip_prefix("> ");
         if order.is_some() || line.is_empty() || line.starts_with('#') {
-            let _ = writeln!(told, "{line}");
+            let _ = writeln!(reported, "{line}");
         }
         if let Some(order) = order {
             for happened in carry_out(&mut cluster, order) {
-                let _ = writeln!(told, "{happened}");
+                let _ = writeln!(reported, "{happened}");
             }
         }
     }
-    told
+    reported
 }
 
 fn carry_out(cluster: &mut Cluster, order: &str) -> Vec<String> {

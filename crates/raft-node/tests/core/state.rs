@@ -39,38 +39,38 @@ impl State {
     }
 
     /// Returns the recorded members.
-    pub(crate) fn roster(&self) -> Option<Arc<TargetMembership>> {
-        let mut roster = TargetMembership::default();
+    pub(crate) fn target_membership(&self) -> Option<Arc<TargetMembership>> {
+        let mut target = TargetMembership::default();
         for (_, command) in &self.applied {
             if let Some(members) = command.strip_prefix("members ") {
-                list(&mut roster, members);
+                list(&mut target, members);
             } else if let Some(folder) = command.strip_prefix("folder ") {
                 let numbers: Vec<u64> = folder.split(' ').map(number).collect();
                 let origin =
                     Origin { data: DataId::new(numbers[1]), life: numbers[2], birth: numbers[3] };
-                let member = roster.members.iter_mut().find(|member| member.id.get() == numbers[0]);
+                let member = target.members.iter_mut().find(|member| member.id.get() == numbers[0]);
                 member.expect("a member").origin = Some(origin);
             }
         }
-        (!roster.members.is_empty()).then(|| Arc::new(roster))
+        (!target.members.is_empty()).then(|| Arc::new(target))
     }
 }
 
-fn list(roster: &mut TargetMembership, members: &str) {
+fn list(target: &mut TargetMembership, members: &str) {
     let (voters, learners) = members.split_once('|').unwrap_or((members, ""));
     let listed = |ids: &str, votes| -> Vec<TargetMember> {
         let member = |id| TargetMember {
             id: MemberId::new(number(id)),
             address: String::new(),
             votes,
-            origin: roster.get(MemberId::new(number(id))).and_then(|member| member.origin),
+            origin: target.get(MemberId::new(number(id))).and_then(|member| member.origin),
         };
         ids.split_whitespace().map(member).collect()
     };
     let mut now = listed(voters, true);
     now.extend(listed(learners, false));
     now.sort_by_key(|member| member.id);
-    let gone = roster.members.iter().filter(|member| now.iter().all(|it| it.id != member.id));
+    let gone = target.members.iter().filter(|member| now.iter().all(|it| it.id != member.id));
     let gone: Vec<RemovedPeer> = gone
         .map(|member| RemovedPeer {
             id: member.id,
@@ -78,9 +78,9 @@ fn list(roster: &mut TargetMembership, members: &str) {
             origin: member.origin,
         })
         .collect();
-    roster.removed.extend(gone);
-    roster.members = now;
-    roster.changed = LogIndex::new(roster.changed.get() + 1);
+    target.removed.extend(gone);
+    target.members = now;
+    target.changed = LogIndex::new(target.changed.get() + 1);
 }
 
 fn number(text: &str) -> u64 {

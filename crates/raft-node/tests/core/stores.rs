@@ -25,12 +25,13 @@ impl Cluster {
             return Ok(());
         }
         let mut responses = Vec::new();
-        let before = member.state.roster();
+        let before = member.state.target_membership();
         for entry in entries {
             member.state.apply(committed_entry(entry).expect("sound entries"), &mut responses);
         }
-        let roster = member.state.roster().filter(|roster| before.as_ref() != Some(roster));
-        self.try_input(index, Input::Applied { position, responses, roster })
+        let target =
+            member.state.target_membership().filter(|target| before.as_ref() != Some(target));
+        self.try_input(index, Input::Applied { position, responses, roster: target })
     }
 
     pub(super) fn fetch(&mut self, index: usize, fetch: Fetch) -> Result<(), CoreError> {

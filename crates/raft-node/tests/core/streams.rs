@@ -10,7 +10,7 @@ use super::{Cluster, State};
 use crate::peer_message::{PeerBody, RaftMessage};
 
 /// The content of a snapshot, which is transferred separately from its header.
-pub(super) struct Staged {
+pub(super) struct StagedContent {
     pub(super) to: usize,
     pub(super) content: State,
     /// The part that has arrived.
@@ -66,7 +66,7 @@ impl Cluster {
         let id = self.next_staged;
         self.next_staged += 1;
         let part = SnapshotPart::default();
-        self.staged.insert(id, Staged { to, content, part });
+        self.staged.insert(id, StagedContent { to, content, part });
         id
     }
 
@@ -80,7 +80,7 @@ impl Cluster {
     pub(super) fn is_known(&self, from: usize, to: usize, message: &Bytes) -> bool {
         let is_new = matches!(
             PeerBody::from_member(message),
-            PeerBody::ViewPart(_) | PeerBody::PictureQuestion(_)
+            PeerBody::ViewPart(_) | PeerBody::ViewQuestion(_)
         );
         assert!(!is_new || !self.old.contains(&to), "{to} is told what it cannot know");
         !is_new || !self.old.contains(&from)
@@ -236,7 +236,7 @@ impl Cluster {
             SnapshotOrder::Send { to, head, after } => {
                 let opened = member.opened.get(&to).expect("opened before").clone();
                 let from = member.id;
-                let receiver = place(to);
+                let receiver = slot(to);
                 let head = self.head_between([index, receiver], head);
                 self.heads.push(head.clone());
                 let offered = Input::SnapshotOffered { id: 0, from, head: head.clone() };
@@ -255,8 +255,7 @@ impl Cluster {
             }
             SnapshotOrder::Close { to } => {
                 member.opened.remove(&to);
-                let is_closed =
-                    |stream: &mut Stream| (stream.from, stream.to) == (index, place(to));
+                let is_closed = |stream: &mut Stream| (stream.from, stream.to) == (index, slot(to));
                 let closed: Vec<_> = self.streams.extract_if(.., is_closed).collect();
                 closed.into_iter().try_for_each(|stream| self.break_stream(stream))
             }
@@ -267,6 +266,6 @@ impl Cluster {
 const HEARTBEAT: u64 = 8;
 
 /// Returns the index of a member in its cluster.
-fn place(id: MemberId) -> usize {
+fn slot(id: MemberId) -> usize {
     usize::try_from(id.get() - 1).expect("ids are small")
 }

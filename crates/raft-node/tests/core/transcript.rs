@@ -31,8 +31,8 @@ impl Cluster {
     /// Returns what happened since the last call.
     pub(crate) fn take_transcript(&mut self, detail: Detail) -> Vec<String> {
         let lines = self.transcript.as_mut().map(std::mem::take).unwrap_or_default();
-        let is_told = |least: Detail| least == Detail::Results || detail == Detail::Steps;
-        lines.into_iter().filter(|(least, _)| is_told(*least)).map(|(_, line)| line).collect()
+        let is_shown = |least: Detail| least == Detail::Results || detail == Detail::Steps;
+        lines.into_iter().filter(|(least, _)| is_shown(*least)).map(|(_, line)| line).collect()
     }
 
     pub(super) fn write_down(&mut self, member: usize, outputs: &Outputs<String, String>) {
@@ -97,11 +97,11 @@ fn describe(outputs: &Outputs<String, String>) -> Vec<Line> {
     }
     let applied = outputs.apply.iter().map(|entry| format!("applies {}", self::entry(entry)));
     // Health reports are frequent and change nothing.
-    let told = outputs
+    let reported = outputs
         .messages
         .iter()
         .filter(|sent| !matches!(PeerBody::from_member(&sent.message), PeerBody::HealthReport(_)));
-    let steps = told.map(message);
+    let steps = reported.map(message);
     let steps = steps.chain(outputs.appends.iter().flat_map(append)).chain(applied);
     lines.extend(steps.map(|text| (Detail::Steps, text)));
     let mut result = |text: String| lines.push((Detail::Results, text));
@@ -109,7 +109,10 @@ fn describe(outputs: &Outputs<String, String>) -> Vec<Line> {
         result(format!("counts from now on: {}", shown(membership)));
     }
     if let Some(install) = &outputs.install {
-        result(format!("replaces its state by the snapshot at {}", place(install.position)));
+        result(format!(
+            "replaces its state by the snapshot at {}",
+            position_text(install.position)
+        ));
     }
     for order in &outputs.snapshots {
         if let SnapshotOrder::Send { to, after, .. } = order {
@@ -121,13 +124,13 @@ fn describe(outputs: &Outputs<String, String>) -> Vec<Line> {
         result(format!("reads entries from {} on from its disk", fetch.first));
     }
     if let Some(position) = &outputs.flush {
-        result(format!("makes its state up to {} durable", place(*position)));
+        result(format!("makes its state up to {} durable", position_text(*position)));
     }
     if let Some(position) = &outputs.purge {
-        result(format!("forgets its log up to {}", place(*position)));
+        result(format!("forgets its log up to {}", position_text(*position)));
     }
-    for (ticket, answer) in &outputs.answers {
-        match answer {
+    for (ticket, response) in &outputs.answers {
+        match response {
             Ok(_) => result(format!("answers {ticket}: done")),
             Err(error) => result(format!("answers {ticket}: {error}")),
         }
@@ -160,7 +163,7 @@ fn append(append: &Append) -> Vec<String> {
         }
     }
     if let Some(position) = append.batch.reset {
-        what.push(format!("a new beginning after {}", place(position)));
+        what.push(format!("a new beginning after {}", position_text(position)));
     }
     what.extend(append.batch.entries.iter().map(entry));
     let sync = if append.sync { ", durably" } else { "" };
@@ -171,15 +174,15 @@ fn append(append: &Append) -> Vec<String> {
 
 fn entry(entry: &LogEntry) -> String {
     if entry.kind == EntryKind::Membership {
-        return format!("{} {CHANGE_OF_MEMBERS}", place(entry.position));
+        return format!("{} {CHANGE_OF_MEMBERS}", position_text(entry.position));
     }
-    format!("{} {}", place(entry.position), commands(&entry.data))
+    format!("{} {}", position_text(entry.position), commands(&entry.data))
 }
 
 const CHANGE_OF_MEMBERS: &str = "(a change of the members)";
 
 /// Formats a position as Raft's own texts do: term, then index.
-fn place(position: LogPosition) -> String {
+fn position_text(position: LogPosition) -> String {
     format!("{}/{}", position.term, position.index)
 }
 
@@ -206,14 +209,14 @@ fn message(outbound: &Outbound) -> String {
             format!("please propose {}", commands(&batch.encode_to_vec().into()))
         }
         PeerBody::ReadIndexRequest(request) => format!("how far must read {} see?", request.id),
-        PeerBody::ReadIndexResponse(answer) => {
-            format!("read {} must see {}", answer.id, answer.index)
+        PeerBody::ReadIndexResponse(response) => {
+            format!("read {} must see {}", response.id, response.index)
         }
         PeerBody::TransferLeader(transfer) => format!("please make {} leader", transfer.to),
         PeerBody::ViewPart(part) => format!("I have {} blocks of your snapshot", part.blocks),
-        PeerBody::PictureQuestion(_) => "what do you have of my snapshot?".to_owned(),
+        PeerBody::ViewQuestion(_) => "what do you have of my snapshot?".to_owned(),
         PeerBody::Contacts(contacts) => format!("there are {} members", contacts.members.len()),
-        PeerBody::Dismissal(_) => "you take no part any more".to_owned(),
+        PeerBody::RemovalNotice(_) => "you take no part any more".to_owned(),
         PeerBody::HealthReport(_) => "this is how we are".to_owned(),
         PeerBody::HealthReportRequest(_) => "how are we?".to_owned(),
         PeerBody::Resources(_) => "resources".to_owned(),

@@ -6,7 +6,7 @@ use quorate_types::ByteSize;
 use crate::cluster::Cluster;
 
 /// Returns the position of the urgent command among all commands that a member has applied.
-fn place(cluster: &Cluster, member: usize) -> usize {
+fn rank(cluster: &Cluster, member: usize) -> usize {
     let applied = cluster.applied(member);
     applied.iter().position(|command| command == "urgent").expect("it is applied")
 }
@@ -29,20 +29,20 @@ fn overtake(at_leader: bool) -> usize {
     cluster.settle();
     cluster.release_apply(leader);
     cluster.settle();
-    assert_eq!(cluster.answers(origin).len(), 241, "all are answered in the end");
-    place(&cluster, leader)
+    assert_eq!(cluster.responses(origin).len(), 241, "all are answered in the end");
+    rank(&cluster, leader)
 }
 
 #[test]
 fn an_urgent_command_passes_others_at_the_leader() {
-    let place = overtake(true);
-    assert!(place < 25, "{place} commands are in front of it");
+    let rank = overtake(true);
+    assert!(rank < 25, "{rank} commands are in front of it");
 }
 
 #[test]
 fn an_urgent_command_passes_others_at_a_follower() {
-    let place = overtake(false);
-    assert!(place < 25, "{place} commands are in front of it");
+    let rank = overtake(false);
+    assert!(rank < 25, "{rank} commands are in front of it");
 }
 
 /// The faster a cluster has applied entries recently, the more is proposed at once.

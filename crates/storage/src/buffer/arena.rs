@@ -8,7 +8,7 @@ pub(super) struct Arena {
 
 /// The position of bytes in an [`Arena`].
 #[derive(Clone, Copy)]
-pub(super) struct Span {
+pub(super) struct ArenaSpan {
     block: u32,
     start: u32,
     len: u32,
@@ -20,7 +20,7 @@ impl Arena {
     /// # Panics
     ///
     /// If there are 4 GiB or more of them, which RocksDB refuses, too.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Span {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> ArenaSpan {
         let len = u32::try_from(bytes.len()).expect("keys and values are shorter than 4 GiB");
         let fits = |block: &Vec<u8>| block.capacity() - block.len() >= bytes.len();
         if !self.blocks.last().is_some_and(fits) {
@@ -33,10 +33,10 @@ impl Arena {
         let block = self.blocks.len() - 1;
         let start = self.blocks[block].len();
         self.blocks[block].extend_from_slice(bytes);
-        Span { block: block as u32, start: start as u32, len }
+        ArenaSpan { block: block as u32, start: start as u32, len }
     }
 
-    pub(super) fn get(&self, span: Span) -> &[u8] {
+    pub(super) fn get(&self, span: ArenaSpan) -> &[u8] {
         &self.blocks[span.block as usize][span.start as usize..][..span.len as usize]
     }
 }

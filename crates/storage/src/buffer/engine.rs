@@ -10,9 +10,9 @@ use quorate_types::ByteSize;
 
 use super::layer::Layer;
 use super::view::Layers;
-use crate::latch::Latch;
+use crate::latch::FailureLatch;
 use crate::space::{Disk, SpaceNeeds, fits};
-use crate::{Engine, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch};
+use crate::{Engine, Repair, Restore, ScrubStep, StorageError, Table, View, WriteBatch};
 
 /// An [`Engine`] that collects batches in memory, and writes them to another engine in bulk.
 ///
@@ -37,7 +37,7 @@ use crate::{Engine, Repair, Restore, Scrubbed, StorageError, Table, View, WriteB
 /// # Ok::<(), quorate_storage::StorageError>(())
 /// ```
 pub struct BufferedEngine {
-    shared: Arc<Buffer>,
+    shared: Arc<WriteBuffer>,
     options: BufferOptions,
     disk: Option<Arc<dyn Disk>>,
 }
@@ -71,14 +71,14 @@ impl std::fmt::Debug for BufferedEngine {
 }
 
 /// The locks are taken in the order of the fields.
-struct Buffer {
+struct WriteBuffer {
     /// Held while the active layer is changed or replaced.
     writer: Mutex<Spiller>,
     /// Held while the engine below is changed.
     spilling: Mutex<()>,
     layers: RwLock<Arc<Layers>>,
     below: Arc<dyn Engine>,
-    latch: Latch,
+    latch: FailureLatch,
 }
 
 /// The last thread that was started to spill a layer; it may have ended.
@@ -98,12 +98,12 @@ impl BufferedEngine {
     ) -> Result<Self, StorageError> {
         let active = Layer::new(tables.iter().copied());
         let layers = Layers { active, frozen: None, base: below.view()? };
-        let buffer = Buffer {
+        let buffer = WriteBuffer {
             writer: Mutex::default(),
             spilling: Mutex::default(),
             layers: RwLock::new(Arc::new(layers)),
             below,
-            latch: Latch::default(),
+            latch: FailureLatch::default(),
         };
         Ok(Self { shared: Arc::new(buffer), options, disk: None })
     }
@@ -162,7 +162,7 @@ impl BufferedEngine {
     }
 }
 
-impl Buffer {
+impl WriteBuffer {
     fn current(&self) -> Arc<Layers> {
         Arc::clone(&self.layers.read())
     }
@@ -291,7 +291,7 @@ impl Engine for BufferedEngine {
         self.shared.below.reclaim();
     }
 
-    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<ScrubStep, StorageError> {
         self.shared.below.scrub(from, size_max)
     }
 
@@ -303,7 +303,7 @@ impl Engine for BufferedEngine {
 /// A restore of the engine below, which discards the layers when it is committed.
 struct BufferedRestore {
     below: Box<dyn Restore>,
-    buffer: Arc<Buffer>,
+    buffer: Arc<WriteBuffer>,
 }
 
 impl Restore for BufferedRestore {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::order::{Cursor, Order};
-use super::rows::{BatchNumber, RowNumber, Rows};
+use super::order::{Cursor, KeyOrder};
+use super::rows::{BatchNumber, RowNumber, RowStore};
 use super::tombstones::{EmptyRanges, LayerState};
 use crate::ranges::Ranges;
 use crate::{ContentBound, Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
@@ -17,7 +17,7 @@ use crate::{ContentBound, Direction, Engine, KeyRange, StorageError, Table, Writ
 /// copy may take another batch.
 #[derive(Clone)]
 pub(super) struct Layer {
-    tables: Arc<[Changes]>,
+    tables: Arc<[TableChanges]>,
     /// The deleted ranges of each table. They hide rows of older layers only.
     deleted: Arc<Vec<Ranges>>,
     last: BatchNumber,
@@ -29,11 +29,11 @@ pub(super) struct Layer {
 }
 
 /// The changed rows of one table. Lock `order` or `empty` before `rows`.
-struct Changes {
+struct TableChanges {
     table: Table,
-    order: Mutex<Order>,
+    order: Mutex<KeyOrder>,
     empty: Mutex<EmptyRanges>,
-    rows: RwLock<Rows>,
+    rows: RwLock<RowStore>,
 }
 
 /// A key, and its value unless it is deleted.
@@ -42,13 +42,13 @@ pub(super) type ChangedRow = (Bytes, Option<Bytes>);
 impl Layer {
     /// Creates a layer without changes.
     pub(super) fn new(tables: impl Iterator<Item = Table>) -> Self {
-        let new = |table| Changes {
+        let new = |table| TableChanges {
             table,
             order: Mutex::default(),
             empty: Mutex::default(),
             rows: RwLock::default(),
         };
-        let tables: Arc<[Changes]> = tables.map(new).collect();
+        let tables: Arc<[TableChanges]> = tables.map(new).collect();
         let deleted = Arc::new(vec![Ranges::default(); tables.len()]);
         Self {
             tables,
@@ -65,15 +65,15 @@ impl Layer {
         Self::new(self.tables.iter().map(|changes| changes.table))
     }
 
-    /// Returns the place of a table, which the other methods take.
+    /// Returns the index of a table, which the other methods take.
     ///
     /// # Panics
     ///
     /// If the layer was not created with this table.
-    pub(super) fn place(&self, table: Table) -> usize {
-        let place = self.tables.iter().position(|changes| changes.table == table);
-        assert!(place.is_some(), "the engine was opened without the table {}", table.0);
-        place.expect("the line above stops if the table is unknown")
+    pub(super) fn index_of(&self, table: Table) -> usize {
+        let index = self.tables.iter().position(|changes| changes.table == table);
+        assert!(index.is_some(), "the engine was opened without the table {}", table.0);
+        index.expect("the line above stops if the table is unknown")
     }
 
     pub(super) fn apply(&mut self, batch: &WriteBatch) {
@@ -84,13 +84,13 @@ impl Layer {
         let tables = Arc::clone(&self.tables);
         let mut ops = batch.ops().peekable();
         while let Some(first) = ops.peek().copied() {
-            let place = self.place(first.table());
+            let index = self.index_of(first.table());
             if let WriteOp::DeleteRange { range, .. } = first {
-                self.delete_range(place, range);
+                self.delete_range(index, range);
                 ops.next();
                 continue;
             }
-            let mut rows = tables[place].rows.write();
+            let mut rows = tables[index].rows.write();
             for _ in 0..LOCKED_MAX {
                 let (key, change) = match ops.peek().filter(|op| op.table() == first.table()) {
                     Some(WriteOp::Put { key, value, .. }) => (*key, Some(*value)),
@@ -104,17 +104,17 @@ impl Layer {
         }
     }
 
-    fn delete_range(&mut self, place: usize, range: &KeyRange) {
+    fn delete_range(&mut self, index: usize, range: &KeyRange) {
         let tables = Arc::clone(&self.tables);
-        for row in self.cursor(place, range, Direction::Forward) {
-            let mut rows = tables[place].rows.write();
+        for row in self.cursor(index, range, Direction::Forward) {
+            let mut rows = tables[index].rows.write();
             if rows.change(row, self.last).flatten().is_some() {
                 let key = rows.key(row).to_vec();
                 rows.set(&key, None, self.last);
                 self.count(0, 0);
             }
         }
-        Arc::make_mut(&mut self.deleted)[place].add(range);
+        Arc::make_mut(&mut self.deleted)[index].add(range);
         self.range_deletion = self.last;
         let keys = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
         self.overhead += keys as u64 + RANGE_OVERHEAD;
@@ -128,39 +128,39 @@ impl Layer {
     }
 
     /// Returns `None` if the key is unchanged, and `Some(None)` if it is deleted.
-    pub(super) fn get(&self, place: usize, key: &[u8]) -> Option<Option<Bytes>> {
+    pub(super) fn get(&self, index: usize, key: &[u8]) -> Option<Option<Bytes>> {
         if self.is_empty() {
             return None;
         }
-        let rows = self.tables[place].rows.read();
+        let rows = self.tables[index].rows.read();
         match rows.find(key).and_then(|row| rows.change(row, self.last)) {
             Some(change) => Some(change.map(Bytes::copy_from_slice)),
-            None => self.deleted[place].contains(key).then_some(None),
+            None => self.deleted[index].contains(key).then_some(None),
         }
     }
 
     /// Returns the rows of `range`, for [`Self::row`].
-    pub(super) fn cursor(&self, place: usize, range: &KeyRange, direction: Direction) -> Cursor {
-        let Changes { order, rows, .. } = &self.tables[place];
+    pub(super) fn cursor(&self, index: usize, range: &KeyRange, direction: Direction) -> Cursor {
+        let TableChanges { order, rows, .. } = &self.tables[index];
         order.lock().cursor(rows, range, direction)
     }
 
     /// Returns a row; `None` if a later batch added it.
-    pub(super) fn row(&self, place: usize, row: RowNumber) -> Option<ChangedRow> {
-        let rows = self.tables[place].rows.read();
+    pub(super) fn row(&self, index: usize, row: RowNumber) -> Option<ChangedRow> {
+        let rows = self.tables[index].rows.read();
         let value = rows.change(row, self.last)?.map(Bytes::copy_from_slice);
         Some((Bytes::copy_from_slice(rows.key(row)), value))
     }
 
     /// Returns the end of a stretch after `key` with no rows here or below, if one is known.
-    pub(super) fn empty_until(&self, place: usize, key: &[u8]) -> Option<Bytes> {
-        let Changes { empty, rows, .. } = &self.tables[place];
+    pub(super) fn empty_until(&self, index: usize, key: &[u8]) -> Option<Bytes> {
+        let TableChanges { empty, rows, .. } = &self.tables[index];
         empty.lock().end_after(rows, self.state(), key)
     }
 
     /// Records that a range has no rows here or below.
-    pub(super) fn note_empty(&self, place: usize, range: &KeyRange) {
-        let Changes { empty, rows, .. } = &self.tables[place];
+    pub(super) fn note_empty(&self, index: usize, range: &KeyRange) {
+        let TableChanges { empty, rows, .. } = &self.tables[index];
         empty.lock().add(rows, self.state(), range);
     }
 
@@ -168,8 +168,8 @@ impl Layer {
         LayerState { batch: self.last, range_deletion: self.range_deletion }
     }
 
-    pub(super) fn deleted(&self, place: usize) -> &Ranges {
-        &self.deleted[place]
+    pub(super) fn deleted(&self, index: usize) -> &Ranges {
+        &self.deleted[index]
     }
 
     /// Writes the net effect of the layer to `engine`. The layer must be frozen.
@@ -179,9 +179,9 @@ impl Layer {
             (0..self.tables.len()).map(|it| self.cursor(it, &all, Direction::Forward)).collect();
         let locked: Vec<_> = self.tables.iter().map(|changes| changes.rows.read()).collect();
         let mut ops = Vec::with_capacity(locked.iter().map(|rows| rows.len() as usize).sum());
-        for (place, (cursor, rows)) in cursors.into_iter().zip(&locked).enumerate() {
-            let table = self.tables[place].table;
-            let ranges = self.deleted[place].list().iter();
+        for (index, (cursor, rows)) in cursors.into_iter().zip(&locked).enumerate() {
+            let table = self.tables[index].table;
+            let ranges = self.deleted[index].list().iter();
             ops.extend(ranges.map(|range| WriteOp::DeleteRange { table, range }));
             ops.extend(cursor.filter_map(|row| {
                 let key = rows.key(row);

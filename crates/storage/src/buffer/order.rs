@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::rows::{RowNumber, Rows};
+use super::rows::{RowNumber, RowStore};
 use crate::{Direction, KeyRange};
 
 /// Sorted runs that together have the first `count` rows.
@@ -13,14 +13,14 @@ use crate::{Direction, KeyRange};
 /// Each run is more than twice as long as the next. So there are few runs, and a key is sorted
 /// again only a few times, even if a scan follows every write.
 #[derive(Default)]
-pub(super) struct Order {
-    runs: Vec<Arc<Run>>,
+pub(super) struct KeyOrder {
+    runs: Vec<Arc<SortedRun>>,
     count: RowNumber,
 }
 
 /// Copies of keys, so that they can be sorted and searched while the rows are being changed.
 #[derive(Default)]
-struct Run {
+struct SortedRun {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
 }
@@ -36,26 +36,26 @@ struct Entry {
 
 /// The keys of a range that a scan has not reached yet.
 pub(super) struct Cursor {
-    /// The places that are left in each run; never none.
-    rest: Vec<(Arc<Run>, Range<usize>)>,
+    /// The indexes that are left in each run; never none.
+    rest: Vec<(Arc<SortedRun>, Range<usize>)>,
     direction: Direction,
 }
 
-impl Order {
+impl KeyOrder {
     /// Returns a cursor over the keys in `range`, after sorting those that were added to `rows`.
     pub(super) fn cursor(
         &mut self,
-        rows: &RwLock<Rows>,
+        rows: &RwLock<RowStore>,
         range: &KeyRange,
         direction: Direction,
     ) -> Cursor {
         self.update(rows);
-        let places = self.runs.iter().map(|run| (run, run.places(range)));
-        let rest = places.filter(|(_, places)| !places.is_empty());
-        Cursor { rest: rest.map(|(run, places)| (Arc::clone(run), places)).collect(), direction }
+        let indexes = self.runs.iter().map(|run| (run, run.indexes(range)));
+        let rest = indexes.filter(|(_, indexes)| !indexes.is_empty());
+        Cursor { rest: rest.map(|(run, indexes)| (Arc::clone(run), indexes)).collect(), direction }
     }
 
-    fn update(&mut self, rows: &RwLock<Rows>) {
+    fn update(&mut self, rows: &RwLock<RowStore>) {
         let count = rows.read().len();
         if count == self.count {
             return;
@@ -66,7 +66,7 @@ impl Order {
             kept -= 1;
             len += self.runs[kept].entries.len();
         }
-        let mut run = Run { bytes: Vec::new(), entries: Vec::with_capacity(len) };
+        let mut run = SortedRun { bytes: Vec::new(), entries: Vec::with_capacity(len) };
         for old in self.runs.drain(kept..) {
             old.entries.iter().for_each(|entry| run.push(entry.key(&old.bytes), entry.row));
         }
@@ -80,7 +80,7 @@ impl Order {
     }
 }
 
-impl Run {
+impl SortedRun {
     fn push(&mut self, key: &[u8], row: RowNumber) {
         self.entries.push(Entry { head: 0, start: self.bytes.len(), len: key.len() as u32, row });
         self.bytes.extend_from_slice(key);
@@ -94,14 +94,14 @@ impl Run {
         }
         for entry in entries.iter_mut() {
             let rest = &entry.key(bytes)[common.len()..];
-            let padded = std::array::from_fn(|place| rest.get(place).copied().unwrap_or(0));
+            let padded = std::array::from_fn(|index| rest.get(index).copied().unwrap_or(0));
             entry.head = u64::from_be_bytes(padded);
         }
         // A stable sort merges the parts that are already sorted.
         entries.sort_by(|a, b| a.head.cmp(&b.head).then_with(|| a.key(bytes).cmp(b.key(bytes))));
     }
 
-    fn places(&self, range: &KeyRange) -> Range<usize> {
+    fn indexes(&self, range: &KeyRange) -> Range<usize> {
         let before = |key: &[u8]| self.entries.partition_point(|it| it.key(&self.bytes) < key);
         before(&range.start)..range.end.as_deref().map_or(self.entries.len(), before)
     }
@@ -124,14 +124,14 @@ impl Iterator for Cursor {
 
     fn next(&mut self) -> Option<RowNumber> {
         let is_forward = self.direction == Direction::Forward;
-        let heads = self.rest.iter().enumerate().map(|(number, (run, places))| {
-            let entry = run.entries[if is_forward { places.start } else { places.end - 1 }];
+        let heads = self.rest.iter().enumerate().map(|(number, (run, indexes))| {
+            let entry = run.entries[if is_forward { indexes.start } else { indexes.end - 1 }];
             (entry.key(&run.bytes), entry.row, number)
         });
         let (_, row, number) = if is_forward { heads.min() } else { heads.max() }?;
-        let places = &mut self.rest[number].1;
-        let _taken = if is_forward { places.next() } else { places.next_back() };
-        if places.start == places.end {
+        let indexes = &mut self.rest[number].1;
+        let _taken = if is_forward { indexes.next() } else { indexes.next_back() };
+        if indexes.start == indexes.end {
             self.rest.swap_remove(number);
         }
         Some(row)
@@ -147,8 +147,8 @@ mod tests {
 
     #[test]
     fn a_scan_after_every_write_leaves_few_runs() {
-        let rows = RwLock::new(Rows::default());
-        let mut order = Order::default();
+        let rows = RwLock::new(RowStore::default());
+        let mut order = KeyOrder::default();
         let key = |number: u32| number.wrapping_mul(2_654_435_761).to_be_bytes();
         for number in 0..5_000 {
             rows.write().set(&key(number), None, 1);

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use hashbrown::HashTable;
 
-use super::arena::{Arena, Span};
+use super::arena::{Arena, ArenaSpan};
 
 /// The number of a batch within its layer, from 1.
 pub(super) type BatchNumber = u32;
@@ -14,17 +14,17 @@ pub(super) type BatchNumber = u32;
 pub(super) type RowNumber = u32;
 
 /// What a batch did to a key: the value that it put, or `None` if it deleted the key.
-pub(super) type Change<'a> = Option<&'a [u8]>;
+pub(super) type RowChange<'a> = Option<&'a [u8]>;
 
 /// Rows are only added, and keep their numbers.
 #[derive(Default)]
-pub(super) struct Rows {
+pub(super) struct RowStore {
     /// Keys are apart from values, so that sorting them touches little memory.
     keys: Arena,
     values: Arena,
-    rows: Vec<Row>,
+    rows: Vec<BufferRow>,
     /// Versions that later batches have replaced. Older views still need them.
-    replaced: Vec<Version>,
+    replaced: Vec<RowVersion>,
     /// The batch and the row of each change, in order.
     changes: Vec<(BatchNumber, RowNumber)>,
     /// The number of each row, with a part of its key's hash.
@@ -33,25 +33,25 @@ pub(super) struct Rows {
     hasher: RandomState,
 }
 
-struct Row {
-    key: Span,
-    newest: Version,
+struct BufferRow {
+    key: ArenaSpan,
+    newest: RowVersion,
 }
 
 #[derive(Clone, Copy)]
-struct Version {
+struct RowVersion {
     batch: BatchNumber,
-    value: Option<Span>,
-    /// The place of the version before it in [`Rows::replaced`].
+    value: Option<ArenaSpan>,
+    /// The index of the version before it in [`RowStore::replaced`].
     previous: Option<u32>,
 }
 
-impl Rows {
+impl RowStore {
     /// Adds a version of `key`.
-    pub(super) fn set(&mut self, key: &[u8], change: Change<'_>, batch: BatchNumber) {
+    pub(super) fn set(&mut self, key: &[u8], change: RowChange<'_>, batch: BatchNumber) {
         let hash = self.hash(key);
         let value = change.map(|value| self.values.push(value));
-        let mut newest = Version { batch, value, previous: None };
+        let mut newest = RowVersion { batch, value, previous: None };
         if let Some(number) = self.find_hashed(hash, key) {
             let row = &mut self.rows[number as usize];
             newest.previous = Some(self.replaced.len() as u32);
@@ -62,7 +62,7 @@ impl Rows {
         self.changes.push((batch, self.len()));
         let entry = (hash, self.len());
         self.index.insert_unique(widen(hash), entry, |(hash, _)| widen(*hash));
-        self.rows.push(Row { key: self.keys.push(key), newest });
+        self.rows.push(BufferRow { key: self.keys.push(key), newest });
     }
 
     /// Returns the number of keys.
@@ -79,7 +79,7 @@ impl Rows {
     }
 
     /// Returns the last change of a row up to the batch `last`; `None` if later batches added it.
-    pub(super) fn change(&self, row: RowNumber, last: BatchNumber) -> Option<Change<'_>> {
+    pub(super) fn change(&self, row: RowNumber, last: BatchNumber) -> Option<RowChange<'_>> {
         let mut version = &self.rows[row as usize].newest;
         while version.batch > last {
             version = &self.replaced[version.previous? as usize];

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::layer::Layer;
-use super::rows::{BatchNumber, Rows};
+use super::rows::{BatchNumber, RowStore};
 use crate::KeyRange;
 use crate::ranges::{Ranges, following};
 
@@ -33,7 +33,7 @@ impl EmptyRanges {
     /// Returns the end of the stretch after `key` that has no rows at `now`, if one is known.
     pub(super) fn end_after(
         &mut self,
-        rows: &RwLock<Rows>,
+        rows: &RwLock<RowStore>,
         now: LayerState,
         key: &[u8],
     ) -> Option<Bytes> {
@@ -50,7 +50,7 @@ impl EmptyRanges {
     }
 
     /// Records that `range` has no rows at `now`.
-    pub(super) fn add(&mut self, rows: &RwLock<Rows>, now: LayerState, range: &KeyRange) {
+    pub(super) fn add(&mut self, rows: &RwLock<RowStore>, now: LayerState, range: &KeyRange) {
         self.advance(rows, now);
         let mut found = Ranges::default();
         found.add(range);
@@ -59,7 +59,7 @@ impl EmptyRanges {
     }
 
     /// Updates the ranges to a later batch.
-    fn advance(&mut self, rows: &RwLock<Rows>, now: LayerState) {
+    fn advance(&mut self, rows: &RwLock<RowStore>, now: LayerState) {
         if now.batch > self.at.batch {
             remove_changed(&mut self.ranges, rows, self.at.batch, now.batch);
             self.at = now;
@@ -68,7 +68,12 @@ impl EmptyRanges {
 }
 
 /// Removes the keys that the batches after `after` up to `last` have changed.
-fn remove_changed(ranges: &mut Ranges, rows: &RwLock<Rows>, after: BatchNumber, last: BatchNumber) {
+fn remove_changed(
+    ranges: &mut Ranges,
+    rows: &RwLock<RowStore>,
+    after: BatchNumber,
+    last: BatchNumber,
+) {
     let mut changes = rows.read().changes_between(after, last);
     while !changes.is_empty() && !ranges.list().is_empty() {
         let rows = rows.read();
@@ -80,19 +85,19 @@ fn remove_changed(ranges: &mut Ranges, rows: &RwLock<Rows>, after: BatchNumber, 
 
 /// The deleted rows that a scan has met since it last returned a row.
 #[derive(Default)]
-pub(super) struct Stretch {
+pub(super) struct DeletedRun {
     /// The first of their keys, and the last one.
     keys: Option<(Bytes, Bytes)>,
     steps: usize,
     jumps: usize,
 }
 
-impl Stretch {
+impl DeletedRun {
     /// Adds a deleted row of a forward scan. Returns the key to jump to, if there is one.
-    pub(super) fn step(&mut self, layer: &Layer, place: usize, key: Bytes) -> Option<Bytes> {
+    pub(super) fn step(&mut self, layer: &Layer, index: usize, key: Bytes) -> Option<Bytes> {
         self.steps += 1;
         let may_jump = self.steps.is_multiple_of(STEPS_BEFORE_JUMP);
-        let next = may_jump.then(|| layer.empty_until(place, &key)).flatten();
+        let next = may_jump.then(|| layer.empty_until(index, &key)).flatten();
         self.jumps += usize::from(next.is_some());
         let first = self.keys.take().map_or_else(|| key.clone(), |(first, _)| first);
         self.keys = Some((first, key));
@@ -101,13 +106,13 @@ impl Stretch {
 
     /// Records the stretch in the layer, if that makes the next scan faster. `end` is the end of
     /// the scan, if no row follows.
-    pub(super) fn finish(self, layer: &Layer, place: usize, end: Option<&Bytes>) {
+    pub(super) fn finish(self, layer: &Layer, index: usize, end: Option<&Bytes>) {
         let Some((first, last)) = self.keys else { return };
         SKIPPED.set(SKIPPED.get() + self.steps as u64);
         if self.steps >= STEPS_MIN || self.jumps > 1 {
             // Copied, so that the key does not keep the buffer of its request in memory.
             let end = end.map_or_else(|| following(&last), |end| Bytes::copy_from_slice(end));
-            layer.note_empty(place, &KeyRange::new(first, end));
+            layer.note_empty(index, &KeyRange::new(first, end));
         }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::layer::{ChangedRow, Layer};
 use super::order::Cursor;
-use super::tombstones::Stretch;
+use super::tombstones::DeletedRun;
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
 
 /// The whole content at one moment.
@@ -24,7 +24,7 @@ pub(super) struct Layers {
 
 /// How a scan reads the engine below.
 #[derive(Clone, Copy)]
-enum Reading {
+enum ScanMode {
     Cached(Direction),
     Bulk,
 }
@@ -37,16 +37,16 @@ impl Layers {
 
     /// Returns `None` if no layer changes the key, and `Some(None)` if one deletes it.
     pub(super) fn buffered(&self, table: Table, key: &[u8]) -> Option<Option<Bytes>> {
-        let place = self.active.place(table);
-        self.all().find_map(|layer| layer.get(place, key))
+        let index = self.active.index_of(table);
+        self.all().find_map(|layer| layer.get(index, key))
     }
 
     /// Returns whether a layer may change a key of `range`.
     fn touches(&self, table: Table, range: &KeyRange) -> bool {
-        let place = self.active.place(table);
+        let index = self.active.index_of(table);
         self.all().any(|layer| {
-            layer.deleted(place).overlapping(range).next().is_some()
-                || !layer.cursor(place, range, Direction::Forward).is_empty()
+            layer.deleted(index).overlapping(range).next().is_some()
+                || !layer.cursor(index, range, Direction::Forward).is_empty()
         })
     }
 
@@ -56,36 +56,36 @@ impl Layers {
         skipped: usize,
         table: Table,
         range: &KeyRange,
-        reading: Reading,
+        reading: ScanMode,
     ) -> Scan<'_> {
         let Some(layer) = self.all().nth(skipped) else {
             return match reading {
-                Reading::Cached(direction) => self.base.scan(table, range, direction),
-                Reading::Bulk => self.base.bulk_scan(table, range),
+                ScanMode::Cached(direction) => self.base.scan(table, range, direction),
+                ScanMode::Bulk => self.base.bulk_scan(table, range),
             };
         };
-        let is_backward = matches!(reading, Reading::Cached(Direction::Backward));
+        let is_backward = matches!(reading, ScanMode::Cached(Direction::Backward));
         let direction = if is_backward { Direction::Backward } else { Direction::Forward };
-        let place = layer.place(table);
-        let cursor = layer.cursor(place, range, direction);
-        if cursor.is_empty() && layer.deleted(place).overlapping(range).next().is_none() {
+        let index = layer.index_of(table);
+        let cursor = layer.cursor(index, range, direction);
+        if cursor.is_empty() && layer.deleted(index).overlapping(range).next().is_none() {
             return self.scan_from(skipped + 1, table, range, reading);
         }
         let merge = move |cursor: Cursor, range: &KeyRange| {
-            let above = cursor.filter_map(move |row| layer.row(place, row));
-            let mut gaps = layer.deleted(place).gaps(range);
+            let above = cursor.filter_map(move |row| layer.row(index, row));
+            let mut gaps = layer.deleted(index).gaps(range);
             if is_backward {
                 gaps.reverse();
             }
             // The rows of deleted ranges are never read, because there may be millions.
             let scan_gap = move |gap| self.scan_from(skipped + 1, table, &gap, reading);
             let below = gaps.into_iter().flat_map(scan_gap).peekable();
-            Merged { above: above.peekable(), below, is_backward, has_failed: false }
+            MergedScan { above: above.peekable(), below, is_backward, has_failed: false }
         };
         let mut rows = merge(cursor, range);
         let end = range.end.clone();
         Box::new(std::iter::from_fn(move || {
-            let mut stretch = Stretch::default();
+            let mut stretch = DeletedRun::default();
             let row = loop {
                 let deleted = match rows.next() {
                     Some(Ok((key, None))) => key,
@@ -93,13 +93,13 @@ impl Layers {
                     Some(Err(error)) => return Some(Err(error)),
                     None => break None,
                 };
-                if !is_backward && let Some(next) = stretch.step(layer, place, deleted) {
+                if !is_backward && let Some(next) = stretch.step(layer, index, deleted) {
                     let start = end.clone().filter(|end| *end < next).unwrap_or(next);
                     let rest = KeyRange { start, end: end.clone() };
-                    rows = merge(layer.cursor(place, &rest, direction), &rest);
+                    rows = merge(layer.cursor(index, &rest, direction), &rest);
                 }
             };
-            stretch.finish(layer, place, end.as_ref().filter(|_| row.is_none()));
+            stretch.finish(layer, index, end.as_ref().filter(|_| row.is_none()));
             row
         }))
     }
@@ -111,11 +111,11 @@ impl View for Layers {
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        self.scan_from(0, table, range, Reading::Cached(direction))
+        self.scan_from(0, table, range, ScanMode::Cached(direction))
     }
 
     fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
-        self.scan_from(0, table, range, Reading::Bulk)
+        self.scan_from(0, table, range, ScanMode::Bulk)
     }
 
     fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
@@ -148,21 +148,21 @@ impl View for Layers {
 }
 
 /// A key and its value, as a scan returns them.
-type Row = Result<(Bytes, Bytes), StorageError>;
+type ScanRow = Result<(Bytes, Bytes), StorageError>;
 
 /// Merges two sorted streams; a key in `above` replaces the same key in `below`, even if it is
 /// deleted.
-struct Merged<Above: Iterator, Below: Iterator> {
+struct MergedScan<Above: Iterator, Below: Iterator> {
     above: Peekable<Above>,
     below: Peekable<Below>,
     is_backward: bool,
     has_failed: bool,
 }
 
-impl<Above, Below> Iterator for Merged<Above, Below>
+impl<Above, Below> Iterator for MergedScan<Above, Below>
 where
     Above: Iterator<Item = ChangedRow>,
-    Below: Iterator<Item = Row>,
+    Below: Iterator<Item = ScanRow>,
 {
     type Item = Result<ChangedRow, StorageError>;
 

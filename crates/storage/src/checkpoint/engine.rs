@@ -10,16 +10,16 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_types::DataId;
 
-use super::file::{self, Label, Writer};
+use super::file::{self, FileWriter, Label};
 use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
-use crate::descriptors::Patience;
+use crate::btree::Content;
+use crate::descriptors::WaitPolicy;
 use crate::files::{create_folder, evict, is_removed, lock_file, sync_folder};
-use crate::latch::Latch;
+use crate::latch::FailureLatch;
 use crate::space::{Disk, SpaceNeeds};
-use crate::tree::Content;
 use crate::{
-    Engine, Remedy, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch, WriteOp,
+    Engine, Remedy, Repair, Restore, ScrubStep, StorageError, Table, View, WriteBatch, WriteOp,
 };
 
 /// An [`Engine`] that keeps everything in memory and makes it durable with checkpoint files. A
@@ -47,7 +47,7 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct CheckpointEngine {
-    shared: Arc<OpenEngine>,
+    shared: Arc<OpenCheckpoint>,
 }
 
 /// How a [`CheckpointEngine`] is opened.
@@ -64,35 +64,35 @@ impl std::fmt::Debug for CheckpointEngine {
     }
 }
 
-pub(super) struct OpenEngine {
+pub(super) struct OpenCheckpoint {
     pub(super) path: PathBuf,
     pub(super) tables: Vec<Table>,
     data_id: Option<DataId>,
     /// Held while a batch is applied. Readers do not need it.
     writer: Mutex<()>,
-    current: RwLock<Current>,
+    current: RwLock<LiveContent>,
     /// Held while a checkpoint is written, or replaced by a restore.
-    saved: Mutex<Saved>,
+    saved: Mutex<LastSave>,
     /// The number of the next checkpoint; never used twice while the engine is open.
     next_number: AtomicU64,
     /// The number of the checkpoint that counts, for callers that cannot wait for `saved`.
     saved_number: AtomicU64,
-    latch: Latch,
-    pub(super) patience: Patience,
+    latch: FailureLatch,
+    pub(super) waits: WaitPolicy,
     /// The repairs that were not reported yet.
     repairs: Mutex<Vec<Repair>>,
     _lock: File,
 }
 
 #[derive(Clone)]
-struct Current {
+struct LiveContent {
     content: Content,
     /// How many batches and restores there were.
     version: u64,
 }
 
 /// The checkpoint that counts.
-struct Saved {
+struct LastSave {
     label: Label,
     /// The version of the content that it has; `None` if it is damaged.
     version: Option<u64>,
@@ -129,21 +129,21 @@ impl CheckpointEngine {
                 remove(&path);
             }
         }
-        let shared = OpenEngine {
+        let shared = OpenCheckpoint {
             path: path.into(),
             tables: tables.to_vec(),
             data_id: label.data_id,
             writer: Mutex::new(()),
-            current: RwLock::new(Current { content, version: 0 }),
-            saved: Mutex::new(Saved { label, version: Some(0) }),
+            current: RwLock::new(LiveContent { content, version: 0 }),
+            saved: Mutex::new(LastSave { label, version: Some(0) }),
             next_number: AtomicU64::new(newest + 1),
             saved_number: AtomicU64::new(label.number),
-            latch: Latch::default(),
-            patience: Patience::default(),
+            latch: FailureLatch::default(),
+            waits: WaitPolicy::default(),
             repairs: Mutex::default(),
             _lock: lock,
         };
-        shared.patience.begin();
+        shared.waits.begin();
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -151,16 +151,16 @@ impl CheckpointEngine {
     #[doc(hidden)]
     #[must_use]
     pub fn on_disk(self, disk: Option<Arc<dyn Disk>>) -> Self {
-        disk.into_iter().for_each(|disk| self.shared.patience.begin_on(disk));
+        disk.into_iter().for_each(|disk| self.shared.waits.begin_on(disk));
         self
     }
 }
 
-impl OpenEngine {
+impl OpenCheckpoint {
     /// Returns the name of a new checkpoint, and creates the folder again if it was removed.
     pub(super) fn next_label(&self) -> Result<Label, StorageError> {
         if is_removed(&self.path) {
-            self.patience.repeat(|| create_folder(&self.path))?;
+            self.waits.repeat(|| create_folder(&self.path))?;
         }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         Ok(Label { number, data_id: self.data_id })
@@ -183,16 +183,16 @@ impl OpenEngine {
         }
         let label = self.next_label()?;
         let path = checkpoint_path(&self.path, label.number);
-        let written = write_checkpoint(path.clone(), label, &current.content, &self.patience);
+        let written = write_checkpoint(path.clone(), label, &current.content, &self.waits);
         // An incomplete file must not keep a disk full.
         written.inspect_err(|_| remove(&path))?;
-        self.replace_saved(&mut saved, Saved { label, version: Some(current.version) })
+        self.replace_saved(&mut saved, LastSave { label, version: Some(current.version) })
     }
 
     /// Lets another checkpoint count, which is complete, and removes the one before.
-    fn replace_saved(&self, saved: &mut Saved, new: Saved) -> Result<(), StorageError> {
+    fn replace_saved(&self, saved: &mut LastSave, new: LastSave) -> Result<(), StorageError> {
         let replace = || name(&self.path, new.label);
-        self.patience.repeat_with_reserve(0, replace)?;
+        self.waits.repeat_with_reserve(0, replace)?;
         let old = std::mem::replace(saved, new);
         remove(&checkpoint_path(&self.path, old.label.number));
         self.saved_number.store(saved.label.number, Ordering::Relaxed);
@@ -205,9 +205,9 @@ impl OpenEngine {
         let writer = self.writer.lock();
         self.latch.check()?;
         let version = self.current.read().version + 1;
-        let replaced = self.replace_saved(&mut saved, Saved { label, version: Some(version) });
+        let replaced = self.replace_saved(&mut saved, LastSave { label, version: Some(version) });
         replaced.map_err(|cause| self.latch.stop(cause))?;
-        let old = std::mem::replace(&mut *self.current.write(), Current { content, version });
+        let old = std::mem::replace(&mut *self.current.write(), LiveContent { content, version });
         drop((writer, saved));
         drop_content(old.content, 0);
         Ok(())
@@ -215,11 +215,11 @@ impl OpenEngine {
 
     /// Verifies a part of the checkpoint that counts. The content is in memory, so the next flush
     /// repairs any damage.
-    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<ScrubStep, StorageError> {
         self.latch.check()?;
         // The lock is busy while the checkpoint is being replaced, which makes reading it needless.
         let Some(label) = self.saved.try_lock().and_then(|it| it.version.map(|_| it.label)) else {
-            return Ok(Scrubbed::default());
+            return Ok(ScrubStep::default());
         };
         let pointer = self.path.join(POINTER_NAME);
         evict(&pointer);
@@ -240,7 +240,7 @@ impl OpenEngine {
             saved.version = None;
             self.repairs.lock().push(repair);
         }
-        Ok(Scrubbed::default())
+        Ok(ScrubStep::default())
     }
 
     pub(super) fn stop(&self, cause: StorageError) -> StorageError {
@@ -251,7 +251,7 @@ impl OpenEngine {
         let writer = self.writer.lock();
         self.latch.check()?;
         let is_range = |op: WriteOp<'_>| matches!(op, WriteOp::DeleteRange { .. });
-        if batch.ops().len() <= IN_PLACE_MAX && !batch.ops().any(is_range) {
+        if batch.ops().len() <= DIRECT_CHANGES_MAX && !batch.ops().any(is_range) {
             let mut current = self.current.write();
             current.content.apply(batch);
             current.version += 1;
@@ -284,7 +284,7 @@ fn create_first(
     }
     let label = Label { number: FIRST_NUMBER, data_id };
     let path_of_first = checkpoint_path(path, FIRST_NUMBER);
-    write_checkpoint(path_of_first, label, &Content::new(tables), &Patience::default())?;
+    write_checkpoint(path_of_first, label, &Content::new(tables), &WaitPolicy::default())?;
     name(path, label)?;
     Ok(label)
 }
@@ -301,12 +301,12 @@ fn write_checkpoint(
     path: PathBuf,
     label: Label,
     content: &Content,
-    patience: &Patience,
+    waits: &WaitPolicy,
 ) -> Result<(), StorageError> {
-    let mut writer = Writer::create(path, label, patience)?;
-    for (name, tree) in content.tables() {
+    let mut writer = FileWriter::create(path, label, waits)?;
+    for (name, btree) in content.tables() {
         writer.begin_table(name)?;
-        for (key, value) in tree.rows(0..u64::MAX) {
+        for (key, value) in btree.rows(0..u64::MAX) {
             writer.put(key, value)?;
         }
     }
@@ -337,7 +337,7 @@ impl Engine for CheckpointEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         self.shared.latch.check()?;
         let current = self.shared.current.read();
-        Ok(current.content.tree(current.content.place_of(table)).get(key))
+        Ok(current.content.btree(current.content.index_of(table)).get(key))
     }
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
@@ -347,7 +347,7 @@ impl Engine for CheckpointEngine {
 
     fn flush(&self) -> Result<(), StorageError> {
         let shared = &self.shared;
-        let saved = shared.patience.repeat_with_room(|| self.space_needs().flush, || shared.save());
+        let saved = shared.waits.repeat_with_room(|| self.space_needs().flush, || shared.save());
         saved.map_err(|cause| shared.stop(cause))
     }
 
@@ -387,7 +387,7 @@ impl Engine for CheckpointEngine {
         SpaceNeeds { flush, total }
     }
 
-    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<ScrubStep, StorageError> {
         self.shared.scrub(from, size_max)
     }
 
@@ -403,7 +403,7 @@ const ROW_HEAD_SIZE: u64 = 8;
 
 /// Batches with at most so many changes are applied in place while readers wait; for longer ones
 /// what changes is copied.
-const IN_PLACE_MAX: usize = 64;
+const DIRECT_CHANGES_MAX: usize = 64;
 
 /// Fewer rows are freed at once: starting a thread would take longer.
 const DROPPED_AT_ONCE_MAX: u64 = 10_000;

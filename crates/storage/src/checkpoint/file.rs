@@ -8,22 +8,22 @@ use std::path::{Path, PathBuf};
 
 use quorate_types::DataId;
 
-use crate::descriptors::Patience;
+use crate::btree::Content;
+use crate::descriptors::WaitPolicy;
 use crate::files::options;
 use crate::scrub::reading::{decode, encode, evict, unreadable};
-use crate::tree::Content;
-use crate::{Scrubbed, StorageError, Table};
+use crate::{ScrubStep, StorageError, Table};
 
 /// What a checkpoint file says of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Label {
     pub(super) number: u64,
-    /// The data folder that the file belongs to, if it was told.
+    /// The data folder that the file belongs to, if that is known.
     pub(super) data_id: Option<DataId>,
 }
 
 /// Writes a checkpoint file in the order of its rows.
-pub(super) struct Writer {
+pub(super) struct FileWriter {
     path: PathBuf,
     file: File,
     /// The block that rows are being added to, behind room for its head.
@@ -34,18 +34,18 @@ pub(super) struct Writer {
     unsynced_size: u64,
 }
 
-impl Writer {
+impl FileWriter {
     /// Creates the file, or replaces one that was never completed.
     pub(super) fn create(
         path: PathBuf,
         label: Label,
-        patience: &Patience,
+        waits: &WaitPolicy,
     ) -> Result<Self, StorageError> {
         let create = || {
             let file = options().create(true).write(true).truncate(true).open(&path);
             file.map_err(|error| StorageError::io("create", &path, error))
         };
-        let file = patience.repeat(create)?;
+        let file = waits.repeat(create)?;
         let mut writer = Self {
             path,
             file,
@@ -134,10 +134,10 @@ impl Writer {
 /// [`StorageError::Corrupt`] with the offset of the damage if the file is not whole;
 /// [`StorageError::Foreign`] if it belongs to another data folder; [`StorageError::Io`].
 pub(super) fn read(path: &Path, label: Label, tables: &[Table]) -> Result<Content, StorageError> {
-    let mut reader = Reader::open(path)?;
+    let mut reader = FileReader::open(path)?;
     reader.check_head(label)?;
     let mut content = Content::new(tables);
-    let mut place = None;
+    let mut index = None;
     let mut rows = 0;
     while let Some(block) = reader.next_block()? {
         let (kind, body) = block.split_first().ok_or_else(|| reader.corrupt("an empty block"))?;
@@ -145,14 +145,14 @@ pub(super) fn read(path: &Path, label: Label, tables: &[Table]) -> Result<Conten
             KIND_TABLE => {
                 let name = std::str::from_utf8(body).ok().filter(|name| !name.is_empty());
                 let name = name.ok_or_else(|| reader.corrupt("a table without a name"))?;
-                place = Some(content.place_of_name(name));
-                if place.is_some_and(|place| content.tree(place).size().rows > 0) {
+                index = Some(content.index_of_name(name));
+                if index.is_some_and(|index| content.btree(index).size().rows > 0) {
                     return Err(reader.corrupt("a table comes twice"));
                 }
             }
             KIND_ROWS => {
-                let place = place.ok_or_else(|| reader.corrupt("rows without a table"))?;
-                rows += reader.rows(body, |key, value| content.append(place, key, value))?;
+                let index = index.ok_or_else(|| reader.corrupt("rows without a table"))?;
+                rows += reader.rows(body, |key, value| content.append(index, key, value))?;
             }
             KIND_END if body == rows.to_be_bytes() && reader.left == 0 => {
                 return Ok(content);
@@ -172,13 +172,13 @@ pub(super) fn scrub(
     label: Label,
     from: &[u8],
     size_max: u64,
-) -> Result<Scrubbed, StorageError> {
+) -> Result<ScrubStep, StorageError> {
     let [number, offset, checksum] = decode(from);
     if number != 0 && number != label.number {
-        return Ok(Scrubbed::default());
+        return Ok(ScrubStep::default());
     }
     evict(path);
-    let mut reader = Reader::open(path)?;
+    let mut reader = FileReader::open(path)?;
     reader.check_head(label)?;
     if let Some(checksum) = u32::try_from(checksum).ok().filter(|_| offset > reader.offset) {
         let sought = reader.file.seek(SeekFrom::Start(offset));
@@ -190,17 +190,17 @@ pub(super) fn scrub(
     while let Some(block) = reader.next_block()? {
         let size = reader.offset - offset;
         if block.first() == Some(&KIND_END) && reader.left == 0 {
-            return Ok(Scrubbed { size, next: None });
+            return Ok(ScrubStep { size, next: None });
         }
         if size >= size_max {
             let next = Some(encode([label.number, reader.offset, reader.checksum.into()]));
-            return Ok(Scrubbed { size, next });
+            return Ok(ScrubStep { size, next });
         }
     }
     Err(reader.corrupt("the file ends too early"))
 }
 
-struct Reader<'a> {
+struct FileReader<'a> {
     path: &'a Path,
     file: BufReader<File>,
     /// Where the present block begins.
@@ -211,7 +211,7 @@ struct Reader<'a> {
     checksum: u32,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> FileReader<'a> {
     fn open(path: &'a Path) -> Result<Self, StorageError> {
         let failed = |error| StorageError::io("open", path, error);
         let file = match options().read(true).open(path) {
@@ -279,8 +279,8 @@ impl<'a> Reader<'a> {
             };
             let mut row = || {
                 let sizes = next(ROW_HEAD_SIZE)?;
-                let size = |place: usize| {
-                    let bytes = [0, 1, 2, 3].map(|it| sizes[place + it]);
+                let size = |index: usize| {
+                    let bytes = [0, 1, 2, 3].map(|it| sizes[index + it]);
                     u32::from_be_bytes(bytes) as usize
                 };
                 Some((next(size(0))?, next(size(4))?))

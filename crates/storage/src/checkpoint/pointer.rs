@@ -69,7 +69,7 @@ fn decode(content: &[u8]) -> Option<Label> {
     }
 }
 
-/// Tells whether a file that names what counts is one of this engine.
+/// Returns whether a file that names what counts is one of this engine.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn is_of_checkpoints(content: &[u8]) -> bool {
     decode(content).is_some()

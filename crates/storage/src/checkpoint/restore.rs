@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use super::engine::{OpenEngine, remove};
-use super::file::{Label, Writer};
+use super::engine::{OpenCheckpoint, remove};
+use super::file::{FileWriter, Label};
 use super::pointer::checkpoint_path;
-use crate::tree::Content;
+use crate::btree::Content;
 use crate::{Restore, StorageError, Table};
 
 /// Collects rows. Until it is committed there are both contents in memory.
 pub(super) struct CheckpointRestore {
-    shared: Arc<OpenEngine>,
+    shared: Arc<OpenCheckpoint>,
     label: Label,
     /// `None` once the file is complete.
-    writer: Option<Writer>,
+    writer: Option<FileWriter>,
     content: Content,
     /// The tables begun so far, the present one last.
     begun: Vec<Table>,
@@ -22,10 +22,10 @@ pub(super) struct CheckpointRestore {
 }
 
 impl CheckpointRestore {
-    pub(super) fn new(shared: Arc<OpenEngine>) -> Result<Self, StorageError> {
+    pub(super) fn new(shared: Arc<OpenCheckpoint>) -> Result<Self, StorageError> {
         let label = shared.next_label()?;
         let path = checkpoint_path(&shared.path, label.number);
-        let writer = Writer::create(path, label, &shared.patience)?;
+        let writer = FileWriter::create(path, label, &shared.waits)?;
         let content = Content::new(&shared.tables);
         let begun = Vec::new();
         Ok(Self { shared, label, writer: Some(writer), content, begun, may_count: false })
@@ -54,8 +54,8 @@ impl CheckpointRestore {
 impl Restore for CheckpointRestore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         self.begin_table(table)?;
-        let place = self.content.place_of(table);
-        if !self.content.append(place, key, value) {
+        let index = self.content.index_of(table);
+        if !self.content.append(index, key, value) {
             return Err(self.disorder(format!("keys of table {} are not ascending", table.0)));
         }
         self.writer.as_mut().map_or(Ok(()), |writer| writer.put(key, value))

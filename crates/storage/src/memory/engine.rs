@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::fault::{Faults, Operation};
-use crate::latch::Latch;
-use crate::tree::Content;
+use super::fault::{FaultPoint, FaultSwitch};
+use crate::btree::Content;
+use crate::latch::FailureLatch;
 use crate::{
     ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
     WriteBatch,
@@ -27,16 +27,16 @@ pub struct MemoryEngine {
 #[derive(Debug)]
 struct EngineDisk {
     tables: Vec<Table>,
-    current: RwLock<Current>,
+    current: RwLock<MemoryState>,
     /// How often the engine crashed or was reopened; identifies views and restores that began
     /// before that. Changes only while `current` is locked for writing.
-    lives: AtomicU64,
-    latch: Latch,
-    faults: Faults,
+    incarnation: AtomicU64,
+    latch: FailureLatch,
+    faults: FaultSwitch,
 }
 
 #[derive(Debug)]
-struct Current {
+struct MemoryState {
     content: Content,
     /// The content that survives a crash.
     flushed: Content,
@@ -44,20 +44,24 @@ struct Current {
     unflushed: Vec<WriteBatch>,
 }
 
-impl Current {
+impl MemoryState {
     fn durable(content: Content) -> Self {
         Self { flushed: content.clone(), content, unflushed: Vec::new() }
     }
 }
 
 impl EngineDisk {
-    fn lives(&self) -> u64 {
-        self.lives.load(Ordering::Acquire)
+    fn incarnation(&self) -> u64 {
+        self.incarnation.load(Ordering::Acquire)
     }
 
     /// Refuses an `action` of a view or a restore that began before a crash.
-    fn check_incarnation(&self, lives: u64, action: &'static str) -> Result<(), StorageError> {
-        if self.lives() == lives {
+    fn check_incarnation(
+        &self,
+        incarnation: u64,
+        action: &'static str,
+    ) -> Result<(), StorageError> {
+        if self.incarnation() == incarnation {
             return Ok(());
         }
         let source = io::Error::other("it began before a crash");
@@ -71,10 +75,10 @@ impl MemoryEngine {
     pub fn new(tables: &[Table]) -> Self {
         let shared = EngineDisk {
             tables: tables.to_vec(),
-            current: RwLock::new(Current::durable(Content::new(tables))),
-            lives: AtomicU64::new(0),
-            latch: Latch::default(),
-            faults: Faults::default(),
+            current: RwLock::new(MemoryState::durable(Content::new(tables))),
+            incarnation: AtomicU64::new(0),
+            latch: FailureLatch::default(),
+            faults: FaultSwitch::default(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -103,8 +107,8 @@ impl MemoryEngine {
             content = current.flushed.clone();
             current.unflushed[..batches].iter().for_each(|batch| content.apply(batch));
         }
-        *current = Current::durable(content);
-        self.shared.lives.fetch_add(1, Ordering::Release);
+        *current = MemoryState::durable(content);
+        self.shared.incarnation.fetch_add(1, Ordering::Release);
         self.shared.latch.clear();
     }
 
@@ -148,7 +152,7 @@ impl MemoryEngine {
     }
 
     /// Triggers a requested failure of a write or flush, after which the engine stops.
-    fn check(&self, operation: Operation) -> Result<(), StorageError> {
+    fn check(&self, operation: FaultPoint) -> Result<(), StorageError> {
         self.shared.latch.check()?;
         let result = self.shared.faults.check(operation, ENGINE_PATH);
         result.map_err(|cause| self.shared.latch.stop(cause))
@@ -158,7 +162,7 @@ impl MemoryEngine {
 impl Engine for MemoryEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         let mut current = self.shared.current.write();
-        self.check(Operation::Write)?;
+        self.check(FaultPoint::Write)?;
         if !batch.is_empty() {
             current.content.apply(batch);
             current.unflushed.push(batch.clone());
@@ -169,7 +173,7 @@ impl Engine for MemoryEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         let current = self.shared.current.read();
         self.shared.latch.check()?;
-        self.shared.faults.check(Operation::Read, ENGINE_PATH)?;
+        self.shared.faults.check(FaultPoint::Read, ENGINE_PATH)?;
         current.content.get(table, key)
     }
 
@@ -177,13 +181,17 @@ impl Engine for MemoryEngine {
         let current = self.shared.current.read();
         self.shared.latch.check()?;
         let shared = Arc::clone(&self.shared);
-        Ok(Arc::new(MemoryView { lives: shared.lives(), shared, content: current.content.clone() }))
+        Ok(Arc::new(MemoryView {
+            incarnation: shared.incarnation(),
+            shared,
+            content: current.content.clone(),
+        }))
     }
 
     fn flush(&self) -> Result<(), StorageError> {
         let mut current = self.shared.current.write();
-        self.check(Operation::Sync)?;
-        let flushed = Current::durable(current.content.clone());
+        self.check(FaultPoint::Sync)?;
+        let flushed = MemoryState::durable(current.content.clone());
         let _old = std::mem::replace(&mut *current, flushed);
         // Readers do not wait while the old content is freed.
         drop(current);
@@ -194,7 +202,7 @@ impl Engine for MemoryEngine {
         self.shared.latch.check()?;
         Ok(Box::new(MemoryRestore {
             engine: self.clone(),
-            lives: self.shared.lives(),
+            incarnation: self.shared.incarnation(),
             content: Content::new(&self.shared.tables),
             begun: Vec::new(),
         }))
@@ -217,14 +225,14 @@ impl Engine for MemoryEngine {
 #[derive(Debug)]
 struct MemoryView {
     shared: Arc<EngineDisk>,
-    lives: u64,
+    incarnation: u64,
     content: Content,
 }
 
 impl MemoryView {
     fn check(&self) -> Result<(), StorageError> {
-        self.shared.faults.check(Operation::Read, ENGINE_PATH)?;
-        self.shared.check_incarnation(self.lives, "read")
+        self.shared.faults.check(FaultPoint::Read, ENGINE_PATH)?;
+        self.shared.check_incarnation(self.incarnation, "read")
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M16))]
@@ -261,7 +269,7 @@ impl View for MemoryView {
 
 struct MemoryRestore {
     engine: MemoryEngine,
-    lives: u64,
+    incarnation: u64,
     content: Content,
     /// The tables begun so far, the present one last.
     begun: Vec<Table>,
@@ -278,19 +286,19 @@ impl Restore for MemoryRestore {
             }
             self.begun.push(table);
         }
-        if !self.content.append(self.content.place_of(table), key, value) {
+        if !self.content.append(self.content.index_of(table), key, value) {
             return Err(disorder(format!("keys of table {} are not ascending", table.0)));
         }
         Ok(())
     }
 
     fn commit(self: Box<Self>) -> Result<(), StorageError> {
-        let Self { engine, lives, content, .. } = *self;
+        let Self { engine, incarnation, content, .. } = *self;
         let mut current = engine.shared.current.write();
         engine.shared.latch.check()?;
-        engine.shared.check_incarnation(lives, "restore")?;
-        engine.check(Operation::Sync)?;
-        *current = Current::durable(content);
+        engine.shared.check_incarnation(incarnation, "restore")?;
+        engine.check(FaultPoint::Sync)?;
+        *current = MemoryState::durable(content);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::StorageError;
 
 /// The operations that can be made to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Operation {
+pub(super) enum FaultPoint {
     /// Writing a batch.
     Write,
     /// Making batches durable.
@@ -20,14 +20,14 @@ pub(super) enum Operation {
 
 /// The requested failures. Each takes effect once.
 #[derive(Debug, Default)]
-pub(super) struct Faults {
+pub(super) struct FaultSwitch {
     /// Whether any failure is requested; avoids the lock in the common case.
     armed: AtomicBool,
-    orders: Mutex<Orders>,
+    orders: Mutex<FaultOrders>,
 }
 
 #[derive(Debug, Default)]
-struct Orders {
+struct FaultOrders {
     write: Option<io::ErrorKind>,
     sync: Option<io::ErrorKind>,
     read: Option<ReadFailure>,
@@ -40,7 +40,7 @@ enum ReadFailure {
     Damage,
 }
 
-impl Faults {
+impl FaultSwitch {
     /// Makes the next write fail with `kind`.
     pub(super) fn fail_next_write(&self, kind: io::ErrorKind) {
         self.orders.lock().write = Some(kind);
@@ -74,22 +74,22 @@ impl Faults {
 
     /// Cancels all requested failures that have not taken effect yet.
     pub(super) fn forget(&self) {
-        *self.orders.lock() = Orders::default();
+        *self.orders.lock() = FaultOrders::default();
         self.armed.store(false, Ordering::Release);
     }
 
     /// Returns the requested failure of `operation`, if there is one.
-    pub(super) fn check(&self, operation: Operation, path: &str) -> Result<(), StorageError> {
+    pub(super) fn check(&self, operation: FaultPoint, path: &str) -> Result<(), StorageError> {
         if !self.armed.load(Ordering::Acquire) {
             return Ok(());
         }
         let mut orders = self.orders.lock();
         let result = match operation {
-            Operation::Write => {
+            FaultPoint::Write => {
                 orders.write.take().map_or(Ok(()), |kind| fail("write", path, kind))
             }
-            Operation::Sync => orders.sync.take().map_or(Ok(()), |kind| fail("sync", path, kind)),
-            Operation::Read => match orders.read.take() {
+            FaultPoint::Sync => orders.sync.take().map_or(Ok(()), |kind| fail("sync", path, kind)),
+            FaultPoint::Read => match orders.read.take() {
                 None => Ok(()),
                 Some(ReadFailure::Io(kind)) => fail("read", path, kind),
                 Some(ReadFailure::Damage) => Err(StorageError::Corrupt {

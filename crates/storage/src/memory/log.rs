@@ -10,8 +10,8 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use quorate_types::{LogIndex, LogPosition};
 
-use super::fault::{Faults, Operation};
-use crate::latch::Latch;
+use super::fault::{FaultPoint, FaultSwitch};
+use crate::latch::FailureLatch;
 use crate::log::{check_batch, check_range, limit_bytes};
 use crate::{HardState, LogBatch, LogEntry, LogReader, LogState, LogStore, StorageError};
 
@@ -25,13 +25,13 @@ pub struct MemoryLog {
 
 #[derive(Debug, Default)]
 struct LogDisk {
-    content: RwLock<Content>,
-    latch: Latch,
-    faults: Faults,
+    content: RwLock<LogContent>,
+    latch: FailureLatch,
+    faults: FaultSwitch,
 }
 
 #[derive(Debug, Default)]
-struct Content {
+struct LogContent {
     hard_state: HardState,
     start: LogPosition,
     /// The entries after `start`, without a gap.
@@ -39,7 +39,7 @@ struct Content {
     incarnation: u64,
     /// How to roll back each change that is not durable yet, oldest first. Each append and each
     /// purge counts as one.
-    unsynced: VecDeque<Undo>,
+    unsynced: VecDeque<UndoRecord>,
     /// Mutant M33: whether a sync failed and the failure was ignored.
     #[cfg(feature = "mutants")]
     forgotten: bool,
@@ -47,7 +47,7 @@ struct Content {
 
 /// The state that a change replaced.
 #[derive(Debug)]
-struct Undo {
+struct UndoRecord {
     hard_state: HardState,
     start: LogPosition,
     entries: UndoEntries,
@@ -153,14 +153,14 @@ impl MemoryLog {
         self.shared.faults.forget();
     }
 
-    fn check(&self, operation: Operation) -> Result<(), StorageError> {
+    fn check(&self, operation: FaultPoint) -> Result<(), StorageError> {
         let result = self.shared.faults.check(operation, LOG_PATH);
         result.map_err(|cause| self.shared.latch.stop(cause))
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M33))]
-    fn sync(&self, content: &mut Content) -> Result<(), StorageError> {
-        self.check(Operation::Sync)?;
+    fn sync(&self, content: &mut LogContent) -> Result<(), StorageError> {
+        self.check(FaultPoint::Sync)?;
         content.unsynced.clear();
         Ok(())
     }
@@ -177,7 +177,7 @@ impl LogStore for MemoryLog {
 
     fn begin_at(&mut self, least: u64) -> Result<u64, StorageError> {
         self.shared.latch.check()?;
-        self.check(Operation::Write)?;
+        self.check(FaultPoint::Write)?;
         let mut content = self.shared.content.write();
         self.sync(&mut content)?;
         content.incarnation = least.max(content.incarnation + 1);
@@ -186,7 +186,7 @@ impl LogStore for MemoryLog {
 
     fn append(&mut self, batch: &LogBatch, sync: bool) -> Result<(), StorageError> {
         self.shared.latch.check()?;
-        self.check(Operation::Write)?;
+        self.check(FaultPoint::Write)?;
         let mut content = self.shared.content.write();
         check_batch(&content.state(), batch);
         if !batch.is_empty() {
@@ -200,7 +200,7 @@ impl LogStore for MemoryLog {
 
     fn purge(&mut self, through: LogPosition) -> Result<(), StorageError> {
         self.shared.latch.check()?;
-        self.check(Operation::Write)?;
+        self.check(FaultPoint::Write)?;
         let mut content = self.shared.content.write();
         content.purge(through);
         Ok(())
@@ -211,7 +211,7 @@ impl LogStore for MemoryLog {
     }
 }
 
-impl Content {
+impl LogContent {
     fn state(&self) -> LogState {
         LogState {
             hard_state: self.hard_state,
@@ -229,40 +229,40 @@ impl Content {
             self.start = position;
             UndoEntries::All(std::mem::take(&mut self.entries))
         } else {
-            let first = batch.entries.first().map(|entry| self.place(entry.position.index));
+            let first = batch.entries.first().map(|entry| self.position(entry.position.index));
             let kept = first.unwrap_or(self.entries.len());
             UndoEntries::Suffix { kept, replaced: self.entries.drain(kept..).collect() }
         };
         self.hard_state = batch.hard_state.unwrap_or(hard_state);
         self.entries.extend(batch.entries.iter().cloned());
-        self.note(Undo { hard_state, start, entries });
+        self.note(UndoRecord { hard_state, start, entries });
     }
 
     fn purge(&mut self, through: LogPosition) {
         if through == self.start {
             return;
         }
-        let place = through.index.get().checked_sub(self.start.index.get() + 1);
-        let found = place.and_then(|place| self.entries.get(usize::try_from(place).ok()?));
+        let position = through.index.get().checked_sub(self.start.index.get() + 1);
+        let found = position.and_then(|position| self.entries.get(usize::try_from(position).ok()?));
         assert!(
             found.is_some_and(|entry| entry.position == through),
             "cannot purge through {through}: no such entry in {:?}",
             self.state()
         );
-        let count = self.place(through.index) + 1;
+        let count = self.position(through.index) + 1;
         let hard_state = self.hard_state;
         let start = self.start;
         let purged = self.entries.drain(..count).collect();
         self.start = through;
-        self.note(Undo { hard_state, start, entries: UndoEntries::Prefix(purged) });
+        self.note(UndoRecord { hard_state, start, entries: UndoEntries::Prefix(purged) });
     }
 
     /// Returns the position in `entries` of an index after `start`.
-    fn place(&self, index: LogIndex) -> usize {
+    fn position(&self, index: LogIndex) -> usize {
         usize::try_from(index.get() - self.start.index.get() - 1).expect("the log fits into memory")
     }
 
-    fn note(&mut self, undo: Undo) {
+    fn note(&mut self, undo: UndoRecord) {
         self.unsynced.push_back(undo);
         if self.unsynced.len() > UNSYNCED_BATCHES_MAX {
             self.unsynced.pop_front();
@@ -308,12 +308,12 @@ impl LogReader for MemoryLogReader {
     ) -> Result<Vec<LogEntry>, StorageError> {
         let shared = &self.0.shared;
         shared.latch.check()?;
-        shared.faults.check(Operation::Read, LOG_PATH)?;
+        shared.faults.check(FaultPoint::Read, LOG_PATH)?;
         let content = shared.content.read();
         if !check_range(&content.state(), first, end)? {
             return Ok(Vec::new());
         }
-        let range = content.place(first)..content.place(end);
+        let range = content.position(first)..content.position(end);
         let sizes = content.entries.range(range.clone()).map(|entry| entry.data.len() as u64);
         let count = limit_bytes(sizes, bytes_max);
         Ok(content.entries.range(range).take(count).cloned().collect())

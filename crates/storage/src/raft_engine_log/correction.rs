@@ -4,7 +4,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 
 use super::record::{FILE_HEADER_SIZE, Record, file_header};
-use super::tail_check::LogFile;
+use super::tail_check::NumberedFile;
 use crate::bit_flip::{corrected, try_bits};
 use crate::{Remedy, Repair, StorageError};
 
@@ -19,7 +19,7 @@ pub(super) const LIKELY_SIZE_MAX: usize = 512 << 10;
 /// Corrects the file's header if `offset` is 0, and otherwise one bit of the record there, in a
 /// part of at most `size_max` bytes. Returns `None` if that does not make it valid.
 pub(super) fn correct(
-    file: &LogFile,
+    file: &NumberedFile,
     offset: u64,
     size_max: usize,
 ) -> Result<Option<Repair>, StorageError> {
@@ -53,7 +53,7 @@ pub(super) fn correct(
     else {
         return Ok(None);
     };
-    let place = offset + (bit / 8) as u64;
-    write(&[bytes[bit / 8]], place)?;
-    Ok(Some(corrected(path, place)))
+    let at = offset + (bit / 8) as u64;
+    write(&[bytes[bit / 8]], at)?;
+    Ok(Some(corrected(path, at)))
 }

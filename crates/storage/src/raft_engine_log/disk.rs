@@ -8,10 +8,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 
-use super::file::{Cursor, LogFile};
+use super::file::{FileCursor, LogFile};
 use crate::StorageError;
-use crate::descriptors::{Patience, Spares};
-use crate::latch::Latch;
+use crate::descriptors::{SpareFiles, WaitPolicy};
+use crate::latch::FailureLatch;
 use crate::reserve::free_space;
 use crate::scrub::reading::unreadable;
 use crate::space::fits;
@@ -59,7 +59,7 @@ pub enum DiskOperation {
 /// reports success: raft-engine panics on a failed sync, even on closing. So code that acknowledges
 /// a write must check the latch first.
 pub(super) struct GuardedFileSystem {
-    guard: Guard,
+    guard: WriteGuard,
     pub(super) last_read: LastRead,
 }
 
@@ -67,46 +67,46 @@ pub(super) struct GuardedFileSystem {
 pub(super) type LastRead = Arc<Mutex<Option<(Arc<Path>, u64)>>>;
 
 #[derive(Clone)]
-struct Guard {
-    latch: Arc<Latch>,
-    patience: Patience,
+struct WriteGuard {
+    latch: Arc<FailureLatch>,
+    waits: WaitPolicy,
     hook: Option<Arc<dyn DiskHook>>,
 }
 
 pub(super) struct GuardedHandle {
     file: Arc<LogFile>,
     path: Arc<Path>,
-    guard: Guard,
+    guard: WriteGuard,
     /// Held until the file is synced for the first time. raft-engine opens the folder next, and
     /// panics if that fails.
-    spares: Mutex<Spares>,
+    spares: Mutex<SpareFiles>,
 }
 
 pub(super) struct GuardedReader {
-    cursor: Cursor,
+    cursor: FileCursor,
     path: Arc<Path>,
     last_read: LastRead,
 }
 
 pub(super) struct GuardedWriter {
-    cursor: Cursor,
+    cursor: FileCursor,
     path: Arc<Path>,
-    guard: Guard,
+    guard: WriteGuard,
 }
 
 impl GuardedFileSystem {
     /// Creates the guard; failures are recorded in `latch`.
     pub(super) fn new(
-        latch: Arc<Latch>,
-        patience: Patience,
+        latch: Arc<FailureLatch>,
+        waits: WaitPolicy,
         hook: Option<Arc<dyn DiskHook>>,
     ) -> Self {
-        Self { guard: Guard { latch, patience, hook }, last_read: LastRead::default() }
+        Self { guard: WriteGuard { latch, waits, hook }, last_read: LastRead::default() }
     }
 
     fn handle(&self, path: &Path, file: LogFile) -> io::Result<GuardedHandle> {
         let folder = path.parent().unwrap_or(Path::new("."));
-        let spares = self.guard.patience.spares(folder, SPARES);
+        let spares = self.guard.waits.spares(folder, SPARES);
         let spares = Mutex::new(spares.map_err(|error| read_error("open", folder, error))?);
         let file = Arc::new(file);
         let guard = self.guard.clone();
@@ -114,7 +114,7 @@ impl GuardedFileSystem {
     }
 }
 
-impl Guard {
+impl WriteGuard {
     /// Carries out one change, or fails if an earlier one failed. Retries while the process has no
     /// free file descriptors or the disk no room: then nothing has changed.
     fn run<T>(
@@ -133,7 +133,7 @@ impl Guard {
             changed.map_err(|error| StorageError::io(action, path, in_plain_words(error)))
         };
         let size = if let DiskOperation::Write { size, .. } = operation { size } else { 0 };
-        self.patience.repeat_with_reserve(size, attempt).map_err(|error| {
+        self.waits.repeat_with_reserve(size, attempt).map_err(|error| {
             let kind = match self.latch.stop(error) {
                 StorageError::Io { cause, .. } => cause.kind(),
                 _ => io::ErrorKind::Other,
@@ -149,7 +149,7 @@ impl Guard {
     }
 }
 
-impl Guard {
+impl WriteGuard {
     /// Syncs the files of appended records that are newer than `removed`. raft-engine removes a
     /// file once newer records replace its content, and does not wait until these are durable: a
     /// power failure could then leave neither. A file that is renamed to be used again is no
@@ -160,7 +160,7 @@ impl Guard {
         }
         let folder = removed.parent().unwrap_or(Path::new("."));
         let list = || fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect();
-        let files: io::Result<Vec<PathBuf>> = self.patience.repeat(list);
+        let files: io::Result<Vec<PathBuf>> = self.waits.repeat(list);
         let files = files.map_err(|error| read_error("list", folder, error))?;
         let is_newer = |path: &&PathBuf| {
             path.extension() == removed.extension() && path.file_name() > removed.file_name()
@@ -194,7 +194,7 @@ impl FileSystem for GuardedFileSystem {
 
     fn open<P: AsRef<Path>>(&self, path: P, perm: Permission) -> io::Result<GuardedHandle> {
         let path = path.as_ref();
-        let file = self.guard.patience.repeat(|| LogFile::open(path, perm));
+        let file = self.guard.waits.repeat(|| LogFile::open(path, perm));
         self.handle(path, file.map_err(|error| read_error("open", path, error))?)
     }
 
@@ -211,13 +211,13 @@ impl FileSystem for GuardedFileSystem {
     }
 
     fn new_reader(&self, handle: Arc<GuardedHandle>) -> io::Result<GuardedReader> {
-        let cursor = Cursor::new(Arc::clone(&handle.file));
+        let cursor = FileCursor::new(Arc::clone(&handle.file));
         let last_read = Arc::clone(&self.last_read);
         Ok(GuardedReader { cursor, path: Arc::clone(&handle.path), last_read })
     }
 
     fn new_writer(&self, handle: Arc<GuardedHandle>) -> io::Result<GuardedWriter> {
-        let cursor = Cursor::new(Arc::clone(&handle.file));
+        let cursor = FileCursor::new(Arc::clone(&handle.file));
         let path = Arc::clone(&handle.path);
         let guard = handle.guard.clone();
         Ok(GuardedWriter { cursor, path, guard })

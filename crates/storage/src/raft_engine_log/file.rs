@@ -51,12 +51,12 @@ impl LogFile {
 }
 
 /// A position in a file, which advances with each read and write.
-pub(super) struct Cursor {
+pub(super) struct FileCursor {
     file: Arc<LogFile>,
     pub(super) offset: u64,
 }
 
-impl Cursor {
+impl FileCursor {
     pub(super) fn new(file: Arc<LogFile>) -> Self {
         Self { file, offset: 0 }
     }
@@ -85,7 +85,7 @@ impl Cursor {
     }
 }
 
-impl Seek for Cursor {
+impl Seek for FileCursor {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         let offset = match position {
             SeekFrom::Start(offset) => Some(offset),

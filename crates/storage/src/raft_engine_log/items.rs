@@ -2,7 +2,7 @@
 //!
 //! `docs/disk_format.md` describes the items.
 
-use super::meta::{META_KEY, META_REGION, Meta};
+use super::meta::{LogMeta, META_KEY, META_REGION};
 use super::record::{CHECKSUM_SIZE, HEADER_SIZE, KEY_VALUE, PUT, signature, take, take_number};
 
 /// An entry as raft-engine stores it.
@@ -15,7 +15,7 @@ pub(super) struct StoredEntry {
 }
 
 /// Entries with consecutive indexes, which replace those of their region from `first` on.
-pub(super) struct Written {
+pub(super) struct EntryRun {
     pub(super) region: u64,
     pub(super) first: u64,
     pub(super) entries: Vec<StoredEntry>,
@@ -37,7 +37,7 @@ impl StoredEntry {
 
 /// Returns what a valid record writes, without the entries before `kept_first`. `items` is the
 /// offset of its items.
-pub(super) fn entries_in(record: &[u8], items: usize, kept_first: u64) -> Option<Vec<Written>> {
+pub(super) fn entries_in(record: &[u8], items: usize, kept_first: u64) -> Option<Vec<EntryRun>> {
     let (block, mut items) = record.split_at_checked(items)?;
     let mut block = block.get(HEADER_SIZE..)?;
     let items = &mut items;
@@ -61,7 +61,7 @@ pub(super) fn entries_in(record: &[u8], items: usize, kept_first: u64) -> Option
                         entries.push(StoredEntry::decode(index, encoded)?);
                     }
                 }
-                all.push(Written { region, first, entries });
+                all.push(EntryRun { region, first, entries });
             }
             COMMAND if take(items, 1)? == [COMPACT] => take_number(items).map(drop)?,
             COMMAND => {}
@@ -79,7 +79,7 @@ pub(super) fn entries_in(record: &[u8], items: usize, kept_first: u64) -> Option
 }
 
 /// Encodes the record of an append, for the file with the number `file_number`.
-pub(super) fn encode_record(meta: &Meta, entries: &[StoredEntry], file_number: u64) -> Vec<u8> {
+pub(super) fn encode_record(meta: &LogMeta, entries: &[StoredEntry], file_number: u64) -> Vec<u8> {
     let encoded_meta = meta.encode();
     let mut items = Vec::new();
     put_numbers(&mut items, [1 + u64::from(!entries.is_empty()), META_REGION]);

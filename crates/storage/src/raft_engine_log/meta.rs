@@ -6,7 +6,7 @@ use crate::{HardState, LogState};
 
 /// The first item of every record, with the complete state of the log except for its entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Meta {
+pub(super) struct LogMeta {
     /// The number of the record: one more than that of the previous record.
     pub(super) number: u64,
     /// The newest record that was known to be synced when this one was written.
@@ -25,7 +25,7 @@ pub(super) struct Meta {
     pub(super) data_id: Option<DataId>,
 }
 
-impl Meta {
+impl LogMeta {
     /// Returns the state of a log without records.
     pub(super) fn empty() -> Self {
         Self { region: FIRST_LOG_REGION, ..Self::default() }
@@ -54,7 +54,7 @@ impl Meta {
         bytes
     }
 
-    /// Decodes the output of [`Meta::encode`]; returns `None` if the bytes are invalid.
+    /// Decodes the output of [`LogMeta::encode`]; returns `None` if the bytes are invalid.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (version, numbers) = bytes.split_first()?;
         let has_data_id = match (*version, bytes.len()) {
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn meta_is_decoded_unchanged_and_damage_is_detected() {
-        let meta = Meta {
+        let meta = LogMeta {
             number: 9,
             synced: 8,
             hard_state: HardState { term: Term::new(3), vote: 77, commit: LogIndex::new(5) },
@@ -145,26 +145,26 @@ mod tests {
         let bytes = meta.encode();
         assert_eq!(bytes.len(), META_SIZE);
         assert_eq!(&bytes[..9], [2, 0, 0, 0, 0, 0, 0, 0, 9]);
-        assert_eq!(Meta::decode(&bytes), Some(meta));
-        assert_eq!(Meta::decode(&bytes[..META_SIZE - 1]), None);
-        assert_eq!(Meta::decode(&[&bytes[..], &[0]].concat()), None);
-        assert_eq!(Meta::decode(&[&[3], &bytes[1..]].concat()), None);
+        assert_eq!(LogMeta::decode(&bytes), Some(meta));
+        assert_eq!(LogMeta::decode(&bytes[..META_SIZE - 1]), None);
+        assert_eq!(LogMeta::decode(&[&bytes[..], &[0]].concat()), None);
+        assert_eq!(LogMeta::decode(&[&[3], &bytes[1..]].concat()), None);
         let old = [&[1], &bytes[1..META_SIZE_OLD]].concat();
-        assert_eq!(Meta::decode(&old), Some(Meta { data_id: None, ..meta }));
-        assert_eq!(Meta::decode(&[]), None);
+        assert_eq!(LogMeta::decode(&old), Some(LogMeta { data_id: None, ..meta }));
+        assert_eq!(LogMeta::decode(&[]), None);
     }
 
     /// Further increments of such a number could overflow.
     #[test]
     fn implausibly_large_numbers_are_refused() {
-        let meta = Meta { number: 2, synced: 1, ..Meta::empty() };
-        assert_eq!(Meta::decode(&meta.encode()), Some(meta));
+        let meta = LogMeta { number: 2, synced: 1, ..LogMeta::empty() };
+        assert_eq!(LogMeta::decode(&meta.encode()), Some(meta));
         let beyond = [
-            Meta { number: u64::MAX, ..meta },
-            Meta { region: u64::MAX, ..meta },
-            Meta { incarnation: u64::MAX, ..meta },
-            Meta { last: LogIndex::new(u64::MAX), ..meta },
+            LogMeta { number: u64::MAX, ..meta },
+            LogMeta { region: u64::MAX, ..meta },
+            LogMeta { incarnation: u64::MAX, ..meta },
+            LogMeta { last: LogIndex::new(u64::MAX), ..meta },
         ];
-        assert!(beyond.iter().all(|meta| Meta::decode(&meta.encode()).is_none()));
+        assert!(beyond.iter().all(|meta| LogMeta::decode(&meta.encode()).is_none()));
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_types::DataId;
 
-use super::meta::Meta;
+use super::meta::LogMeta;
 use crate::StorageError;
 use crate::files::{read_file, replace_file};
 use crate::sealed::{seal, unseal};
@@ -62,7 +62,7 @@ impl LogOwner {
     pub(super) fn check(
         &self,
         folder: &Path,
-        last: Option<&Meta>,
+        last: Option<&LogMeta>,
         noted: Option<u64>,
     ) -> Result<(), StorageError> {
         let found = last.map_or(0, |last| last.number);
@@ -124,11 +124,11 @@ mod tests {
         assert_eq!(owner.noted().unwrap(), Some(17));
         let other = LogOwner { data_id: DataId::new(1), ..owner.clone() };
         assert!(matches!(other.noted(), Err(StorageError::Foreign { .. })));
-        for place in 0..line.len() {
+        for offset in 0..line.len() {
             let mut damaged = line.clone().into_bytes();
-            damaged[place] ^= 1;
+            damaged[offset] ^= 1;
             fs::write(&owner.watermark, &damaged).unwrap();
-            assert!(matches!(owner.noted(), Err(StorageError::Corrupt { .. })), "byte {place}");
+            assert!(matches!(owner.noted(), Err(StorageError::Corrupt { .. })), "byte {offset}");
         }
     }
 }

@@ -9,7 +9,7 @@ use raft_engine::MessageExt;
 
 use super::store::{OpenLog, panic_text};
 use crate::log::check_range;
-use crate::{EntryKind, LogEntry, LogReader, Repair, Scrubbed, StorageError};
+use crate::{EntryKind, LogEntry, LogReader, Repair, ScrubStep, StorageError};
 
 /// Tells raft-engine how to get the index of an entry.
 pub(super) struct RaftEntry;
@@ -55,7 +55,7 @@ impl LogReader for RaftEngineLogReader {
         entries.inspect_err(|failure| _ = shared.note_damage(failure))
     }
 
-    fn scrub(&self, from: &[u8]) -> Result<Scrubbed, StorageError> {
+    fn scrub(&self, from: &[u8]) -> Result<ScrubStep, StorageError> {
         self.shared.scrub(from)
     }
 

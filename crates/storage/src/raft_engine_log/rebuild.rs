@@ -11,29 +11,29 @@ use std::path::{Path, PathBuf};
 use quorate_types::LogIndex;
 
 use super::items::{StoredEntry, encode_record};
-use super::meta::Meta;
+use super::meta::LogMeta;
 use super::record::file_header;
-use super::tail_check::{APPEND_SUFFIX, LogFile, REWRITE_SUFFIX, all_files};
+use super::tail_check::{APPEND_SUFFIX, NumberedFile, REWRITE_SUFFIX, all_files};
 use crate::StorageError;
 use crate::files::{options, sync_folder};
 
 /// The new file. Dropping it removes it.
-pub(super) struct Draft {
+pub(super) struct DraftFile {
     folder: PathBuf,
     file: File,
     number: u64,
     /// The meta of its last record.
-    meta: Meta,
+    meta: LogMeta,
 }
 
-impl Draft {
+impl DraftFile {
     /// Begins a log without entries that continues `old`, the meta of the last record.
-    pub(super) fn create(folder: &Path, old: Meta) -> Result<Self, StorageError> {
+    pub(super) fn create(folder: &Path, old: LogMeta) -> Result<Self, StorageError> {
         let newest = all_files(folder, APPEND_SUFFIX)?.last().map_or(0, |file| file.number);
         let path = folder.join(DRAFT_NAME);
         let file = options().create(true).write(true).truncate(true).open(&path);
         let file = file.map_err(|error| StorageError::io("create", &path, error))?;
-        let meta = Meta { last: old.start.index, region: old.region + 1, ..old };
+        let meta = LogMeta { last: old.start.index, region: old.region + 1, ..old };
         let mut draft = Self { folder: folder.into(), file, number: newest + 2, meta };
         draft.write(&file_header())?;
         Ok(draft)
@@ -44,7 +44,7 @@ impl Draft {
         let last = entries.last().map_or(self.meta.last, |entry| LogIndex::new(entry.index));
         // No record of the file can be torn once it has its name.
         self.meta =
-            Meta { number: self.meta.number + 1, synced: self.meta.number, last, ..self.meta };
+            LogMeta { number: self.meta.number + 1, synced: self.meta.number, last, ..self.meta };
         self.write(&encode_record(&self.meta, entries, self.number))
     }
 
@@ -61,11 +61,11 @@ impl Draft {
         let folder = &self.folder;
         let mut old = all_files(folder, REWRITE_SUFFIX)?;
         old.extend(all_files(folder, APPEND_SUFFIX)?);
-        let path = LogFile::appended(folder, self.number).path;
+        let path = NumberedFile::appended(folder, self.number).path;
         let renamed = fs::rename(folder.join(DRAFT_NAME), &path);
         renamed.map_err(|error| StorageError::io("rename", path, error))?;
         sync_folder(folder)?;
-        for LogFile { path, .. } in old {
+        for NumberedFile { path, .. } in old {
             fs::remove_file(&path).map_err(|error| StorageError::io("remove", path, error))?;
         }
         sync_folder(folder)
@@ -77,7 +77,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for DraftFile {
     fn drop(&mut self) {
         // If the file stays, the next rebuild replaces it.
         let _ = fs::remove_file(self.folder.join(DRAFT_NAME));

@@ -20,7 +20,7 @@
 
 use std::io::{self, BufRead};
 
-use super::meta::{META_KEY, META_REGION, META_SIZE, META_SIZE_OLD, Meta};
+use super::meta::{LogMeta, META_KEY, META_REGION, META_SIZE, META_SIZE_OLD};
 use crate::bit_flip::locate;
 
 /// A valid record.
@@ -29,11 +29,11 @@ pub(super) struct Record {
     /// The record's size in bytes.
     pub(super) size: u64,
     /// The meta, which the record of an append begins with.
-    pub(super) meta: Option<Meta>,
+    pub(super) meta: Option<LogMeta>,
 }
 
 /// Why bytes are not a valid record.
-pub(super) type Flaw = &'static str;
+pub(super) type RecordFlaw = &'static str;
 
 impl Record {
     /// Reads the record at the position of `source`, in pieces. `available` bytes are left in the
@@ -46,13 +46,13 @@ impl Record {
         source: &mut impl BufRead,
         available: u64,
         file_number: u64,
-    ) -> io::Result<Result<Self, Flaw>> {
+    ) -> io::Result<Result<Self, RecordFlaw>> {
         let mut header = [0; HEADER_SIZE];
         if available < header.len() as u64 {
             return Ok(Err("the header of a record is truncated"));
         }
         source.read_exact(&mut header)?;
-        let frame = match Frame::parse(&header, available) {
+        let frame = match RecordHeader::parse(&header, available) {
             Ok(frame) => frame,
             Err(flaw) => return Ok(Err(flaw)),
         };
@@ -69,8 +69,8 @@ impl Record {
 
     /// Returns the meta of the append record at the start of `bytes`, if there is a valid one. The
     /// checksums are verified last, so that this is cheap for most bytes that are not a record.
-    pub(super) fn find_append(bytes: &[u8], file_number: u64) -> Option<Meta> {
-        let frame = Frame::parse(bytes.first_chunk()?, bytes.len() as u64).ok()?;
+    pub(super) fn find_append(bytes: &[u8], file_number: u64) -> Option<LogMeta> {
+        let frame = RecordHeader::parse(bytes.first_chunk()?, bytes.len() as u64).ok()?;
         let items = usize::try_from(frame.items).ok()?..usize::try_from(frame.size).ok()?;
         let meta = meta_in(&bytes[items])?;
         Self::is_at(bytes, file_number).then_some(meta)
@@ -78,7 +78,7 @@ impl Record {
 
     /// Returns the size of the record at the start of `bytes`, and the offset of its items.
     pub(super) fn layout(bytes: &[u8]) -> Option<(usize, usize)> {
-        let frame = Frame::parse(bytes.first_chunk()?, bytes.len() as u64).ok()?;
+        let frame = RecordHeader::parse(bytes.first_chunk()?, bytes.len() as u64).ok()?;
         usize::try_from(frame.size).ok().zip(usize::try_from(frame.items).ok())
     }
 
@@ -104,15 +104,15 @@ impl Record {
 }
 
 /// The decoded header of a record.
-struct Frame {
+struct RecordHeader {
     /// The size of the whole record.
     size: u64,
     /// The offset of the items in the record.
     items: u64,
 }
 
-impl Frame {
-    fn parse(header: &[u8; HEADER_SIZE], available: u64) -> Result<Self, Flaw> {
+impl RecordHeader {
+    fn parse(header: &[u8; HEADER_SIZE], available: u64) -> Result<Self, RecordFlaw> {
         let (first, second) = header.split_at(8);
         let first = be_u64(first);
         let items = be_u64(second);
@@ -161,7 +161,7 @@ fn read_checked(
 }
 
 /// Returns the meta at the beginning of `items`.
-fn meta_in(mut items: &[u8]) -> Option<Meta> {
+fn meta_in(mut items: &[u8]) -> Option<LogMeta> {
     let _count = take_number(&mut items)?;
     if take_number(&mut items)? != META_REGION || take(&mut items, 2)? != [KEY_VALUE, PUT] {
         return None;
@@ -176,7 +176,7 @@ fn meta_in(mut items: &[u8]) -> Option<Meta> {
     if ![META_SIZE, META_SIZE_OLD].contains(&size) {
         return None;
     }
-    Meta::decode(take(&mut items, size)?)
+    LogMeta::decode(take(&mut items, size)?)
 }
 
 /// Returns whether a file starts with the header of raft-engine.

@@ -10,30 +10,30 @@ use std::path::Path;
 
 use quorate_types::{DataId, LogPosition};
 
-use super::items::{StoredEntry, Written, entries_in};
-use super::meta::Meta;
+use super::items::{EntryRun, StoredEntry, entries_in};
+use super::meta::LogMeta;
 use super::record::{FILE_HEADER_SIZE, Record};
-use super::tail_check::{APPEND_SUFFIX, LogFile, REWRITE_SUFFIX, all_files};
+use super::tail_check::{APPEND_SUFFIX, NumberedFile, REWRITE_SUFFIX, all_files};
 use crate::StorageError;
 
 /// All that a member needs of its log.
-pub(super) struct Salvaged {
+pub(super) struct SalvagedLog {
     /// The meta of the last record, with the new start.
-    pub(super) meta: Meta,
+    pub(super) meta: LogMeta,
     /// The entries after that start.
     pub(super) entries: Vec<StoredEntry>,
 }
 
 /// A valid record.
-struct Found {
+struct FoundRecord {
     file_number: u64,
     /// `None` in the files of copies.
-    meta: Option<Meta>,
-    written: Vec<Written>,
+    meta: Option<LogMeta>,
+    written: Vec<EntryRun>,
 }
 
 /// An entry as it was at the end of a run.
-struct Candidate {
+struct EntryCandidate {
     entry: StoredEntry,
     run: usize,
 }
@@ -45,9 +45,9 @@ pub(super) fn salvage(
     data_id: DataId,
     noted: u64,
     applied: LogPosition,
-) -> Result<Option<Salvaged>, StorageError> {
+) -> Result<Option<SalvagedLog>, StorageError> {
     let kept_first = applied.index.get();
-    let mut runs: Vec<Vec<Found>> = Vec::new();
+    let mut runs: Vec<Vec<FoundRecord>> = Vec::new();
     for file in all_files(folder, REWRITE_SUFFIX)? {
         runs.push(read(&file, None, kept_first)?);
     }
@@ -58,7 +58,7 @@ pub(super) fn salvage(
     }
     let Some(newest) = files.last() else { return Ok(None) };
     cut_torn_tail(&mut appended, newest.number, noted);
-    let Some(&Found { meta: Some(last), file_number, .. }) = appended.last() else {
+    let Some(&FoundRecord { meta: Some(last), file_number, .. }) = appended.last() else {
         return Ok(None);
     };
     // A file is synced before the next one begins, so anything lost at its end was acknowledged.
@@ -77,7 +77,7 @@ pub(super) fn salvage(
     Ok(entries_after(runs, last, applied))
 }
 
-impl Found {
+impl FoundRecord {
     fn number(&self) -> u64 {
         self.meta.map_or(0, |meta| meta.number)
     }
@@ -86,10 +86,10 @@ impl Found {
 /// Returns the valid records of a file. In a file of appends, which contain `data_id`, it goes on
 /// after damage. In a file of copies, the value of a key could pass for a record.
 fn read(
-    file: &LogFile,
+    file: &NumberedFile,
     data_id: Option<DataId>,
     kept_first: u64,
-) -> Result<Vec<Found>, StorageError> {
+) -> Result<Vec<FoundRecord>, StorageError> {
     let mut bytes = Vec::new();
     let read = file.open()?.read_to_end(&mut bytes);
     read.map_err(|error| StorageError::io("read", &file.path, error))?;
@@ -102,7 +102,7 @@ fn read(
         let (size, items) = Record::layout(bytes)?;
         let written = entries_in(&bytes[..size], items, kept_first)?;
         let is_own = meta.is_none_or(|meta| meta.data_id == data_id);
-        is_own.then_some((size, Found { file_number: file.number, meta, written }))
+        is_own.then_some((size, FoundRecord { file_number: file.number, meta, written }))
     };
     let mut all = Vec::new();
     let mut offset = FILE_HEADER_SIZE;
@@ -120,23 +120,27 @@ fn read(
 }
 
 /// Removes the records after the first missing one that is not known to have been synced.
-fn cut_torn_tail(appended: &mut Vec<Found>, newest_file: u64, noted: u64) {
+fn cut_torn_tail(appended: &mut Vec<FoundRecord>, newest_file: u64, noted: u64) {
     let synced = appended.iter().filter_map(|found| found.meta).map(|meta| meta.synced);
     let synced = synced.fold(noted, u64::max);
-    let is_torn = |pair: &[Found]| {
+    let is_torn = |pair: &[FoundRecord]| {
         let (before, after) = (pair[0].number(), pair[1].number());
         pair[1].file_number == newest_file && after != before + 1 && after - 1 > synced
     };
-    if let Some(place) = appended.windows(2).position(is_torn) {
-        appended.truncate(place + 1);
+    if let Some(index) = appended.windows(2).position(is_torn) {
+        appended.truncate(index + 1);
     }
 }
 
 /// Returns the log after `applied`, if it is certain. `last` is the meta of the last record.
-fn entries_after(runs: Vec<Vec<Found>>, last: Meta, applied: LogPosition) -> Option<Salvaged> {
+fn entries_after(
+    runs: Vec<Vec<FoundRecord>>,
+    last: LogMeta,
+    applied: LogPosition,
+) -> Option<SalvagedLog> {
     if applied.index >= last.last && applied.index > last.start.index {
-        let meta = Meta { start: applied, last: applied.index, ..last };
-        return Some(Salvaged { meta, entries: Vec::new() });
+        let meta = LogMeta { start: applied, last: applied.index, ..last };
+        return Some(SalvagedLog { meta, entries: Vec::new() });
     }
     let start = if applied.index > last.start.index { applied } else { last.start };
     let mut certain = certain_entries(runs, &last);
@@ -151,25 +155,25 @@ fn entries_after(runs: Vec<Vec<Found>>, last: Meta, applied: LogPosition) -> Opt
         || last.hard_state.commit >= start.index
         || certain.last().is_some_and(has_term)
         || entries.first().is_some_and(has_term);
-    continues_state.then_some(Salvaged { meta: Meta { start, ..last }, entries })
+    continues_state.then_some(SalvagedLog { meta: LogMeta { start, ..last }, entries })
 }
 
 /// Returns the entries at the end of the log, as far back as they are certain.
-fn certain_entries(runs: Vec<Vec<Found>>, last: &Meta) -> Vec<StoredEntry> {
-    let commit_of = |run: &Vec<Found>| Some(run.last()?.meta?.hard_state.commit.get());
+fn certain_entries(runs: Vec<Vec<FoundRecord>>, last: &LogMeta) -> Vec<StoredEntry> {
+    let commit_of = |run: &Vec<FoundRecord>| Some(run.last()?.meta?.hard_state.commit.get());
     let commits: Vec<u64> = runs.iter().map(|run| commit_of(run).unwrap_or(0)).collect();
-    let mut candidates: Vec<Candidate> = Vec::new();
+    let mut candidates: Vec<EntryCandidate> = Vec::new();
     for (run, records) in runs.into_iter().enumerate() {
         let all = records.into_iter().flat_map(|found| found.written);
-        for Written { first, entries, .. } in all.filter(|it| it.region == last.region) {
+        for EntryRun { first, entries, .. } in all.filter(|it| it.region == last.region) {
             candidates.truncate(candidates.partition_point(|it| it.entry.index < first));
-            candidates.extend(entries.into_iter().map(|entry| Candidate { entry, run }));
+            candidates.extend(entries.into_iter().map(|entry| EntryCandidate { entry, run }));
         }
     }
     let mut certain = Vec::new();
     let mut index = last.last.get();
     let mut next = (commits.len() - 1, last.hard_state.term.get());
-    for Candidate { entry, run } in candidates.into_iter().rev() {
+    for EntryCandidate { entry, run } in candidates.into_iter().rev() {
         // Only the leader of a later term replaces an entry, and none that is committed. An entry
         // also determines all before it (Raft thesis, Log Matching).
         let is_current = (run == next.0 || entry.term == next.1) || entry.index <= commits[run];

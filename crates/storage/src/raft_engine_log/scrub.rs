@@ -11,18 +11,18 @@ use std::sync::atomic::Ordering;
 
 use super::record::{FILE_HEADER_SIZE, Record, file_header};
 use super::store::OpenLog;
-use super::tail_check::{APPEND_SUFFIX, LogFile, REWRITE_SUFFIX, all_files};
+use super::tail_check::{APPEND_SUFFIX, NumberedFile, REWRITE_SUFFIX, all_files};
 use crate::files::options;
 use crate::scrub::reading::{decode, encode, evict, unreadable};
-use crate::{Remedy, Repair, Scrubbed, StorageError};
+use crate::{Remedy, Repair, ScrubStep, StorageError};
 
 /// The damage that was found since the log was opened.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct DamageList {
     /// The newest record at the time of the last finding; 0 if there was none.
     pub(super) dropped: u64,
     /// The files and offsets.
-    places: BTreeSet<(PathBuf, u64)>,
+    locations: BTreeSet<(PathBuf, u64)>,
     pub(super) unreported: Vec<Repair>,
 }
 
@@ -31,8 +31,8 @@ impl OpenLog {
     pub(super) fn note_damage(&self, failure: &StorageError) -> bool {
         let StorageError::Corrupt { path, offset, detail } = failure else { return false };
         let mut findings = self.findings.lock();
-        findings.places.retain(|(path, _)| path.exists());
-        if findings.places.insert((path.clone(), *offset)) {
+        findings.locations.retain(|(path, _)| path.exists());
+        if findings.locations.insert((path.clone(), *offset)) {
             findings.dropped = self.written.load(Ordering::SeqCst);
             let damage = format!("at byte {offset}: {detail}");
             findings.unreported.push(Repair::new(path, damage, Remedy::EntriesDropped));
@@ -42,7 +42,7 @@ impl OpenLog {
 
     /// Verifies one file of appends. A position is the number of the next file, and that of the
     /// last record that was read. The first step also verifies all other files.
-    pub(super) fn scrub(&self, from: &[u8]) -> Result<Scrubbed, StorageError> {
+    pub(super) fn scrub(&self, from: &[u8]) -> Result<ScrubStep, StorageError> {
         self.latch.check()?;
         let [first, mut last] = decode(from);
         let mut size = 0;
@@ -56,13 +56,13 @@ impl OpenLog {
         let written = self.written.load(Ordering::SeqCst);
         let files = all_files(&self.path, APPEND_SUFFIX)?;
         let Some(file) = files.iter().find(|file| file.number >= first) else {
-            return Ok(Scrubbed { size, next: None });
+            return Ok(ScrubStep { size, next: None });
         };
         let is_newest = files.last().is_some_and(|newest| newest.number == file.number);
         let dropped = self.findings.lock().dropped;
         let checked = content_of(file).and_then(|bytes| {
             size += bytes.len() as u64;
-            let needed = Needed { dropped, written, is_newest };
+            let needed = NeededRange { dropped, written, is_newest };
             let flaw = needed.first_flaw(&bytes, file.number, &mut last);
             flaw.map_or(Ok(()), |offset| Err(invalid(file, offset)))
         });
@@ -74,12 +74,12 @@ impl OpenLog {
             return Err(failure);
         }
         let next = (!is_newest && last < written).then(|| encode([file.number + 1, last]));
-        Ok(Scrubbed { size, next })
+        Ok(ScrubStep { size, next })
     }
 
     /// Verifies a file with copies of records, and returns its size.
-    fn scrub_copies(&self, file: &LogFile) -> Result<u64, StorageError> {
-        if self.findings.lock().places.iter().any(|(path, _)| *path == file.path) {
+    fn scrub_copies(&self, file: &NumberedFile) -> Result<u64, StorageError> {
+        if self.findings.lock().locations.iter().any(|(path, _)| *path == file.path) {
             return Ok(0);
         }
         // The lock would delay the replacement of entries, so it is taken only to be sure.
@@ -107,14 +107,14 @@ impl OpenLog {
 }
 
 /// The records that must be valid: those after `dropped`, up to `written`.
-struct Needed {
+struct NeededRange {
     dropped: u64,
     written: u64,
     /// Whether the file must contain `written`, unless an earlier one does.
     is_newest: bool,
 }
 
-impl Needed {
+impl NeededRange {
     /// Returns the offset of the first damage of such a record in a file of appends. `last` is the
     /// number of the last valid record. Bytes after `written` may be changing, and are ignored.
     fn first_flaw(&self, bytes: &[u8], file_number: u64, last: &mut u64) -> Option<usize> {
@@ -146,7 +146,7 @@ impl Needed {
 }
 
 /// Returns the size of a valid file of copies. Its end may be preallocated.
-fn check_copies(file: &LogFile) -> Result<u64, StorageError> {
+fn check_copies(file: &NumberedFile) -> Result<u64, StorageError> {
     let bytes = content_of(file)?;
     let mut rest = bytes.strip_prefix(&file_header()[..]).ok_or_else(|| invalid(file, 0))?;
     while let Some((size, _)) = Record::layout(rest).filter(|_| Record::is_at(rest, file.number)) {
@@ -158,7 +158,7 @@ fn check_copies(file: &LogFile) -> Result<u64, StorageError> {
     }
 }
 
-fn content_of(file: &LogFile) -> Result<Vec<u8>, StorageError> {
+fn content_of(file: &NumberedFile) -> Result<Vec<u8>, StorageError> {
     evict(&file.path);
     let mut bytes = Vec::new();
     let opened = options().read(true).open(&file.path);
@@ -167,7 +167,7 @@ fn content_of(file: &LogFile) -> Result<Vec<u8>, StorageError> {
     Ok(bytes)
 }
 
-fn invalid(file: &LogFile, offset: usize) -> StorageError {
+fn invalid(file: &NumberedFile, offset: usize) -> StorageError {
     let detail = "no valid record".to_owned();
     StorageError::Corrupt { path: file.path.clone(), offset: offset as u64, detail }
 }

@@ -17,15 +17,15 @@ use quorate_types::{ByteSize, LogPosition};
 use raft_engine::{Command, Config, Engine, ReadableSize, RecoveryMode};
 
 use super::disk::{DiskHook, GuardedFileSystem, LastRead, storage_error};
-use super::meta::{META_KEY, META_REGION, Meta};
+use super::meta::{LogMeta, META_KEY, META_REGION};
 use super::options::RaftEngineLogOptions;
 use super::owner::LogOwner;
 use super::reader::{RaftEngineLogReader, RaftEntry, encode};
-use super::scrub::Findings;
+use super::scrub::DamageList;
 use super::tail_check;
-use crate::descriptors::Patience;
+use crate::descriptors::WaitPolicy;
 use crate::files::{create_folder, lock_file, refuse_links};
-use crate::latch::Latch;
+use crate::latch::FailureLatch;
 use crate::log::check_batch;
 use crate::space::Disk;
 use crate::threads::try_threads;
@@ -53,14 +53,14 @@ use crate::{LogBatch, LogReader, LogState, LogStore, Repair, StorageError};
 /// ```
 pub struct RaftEngineLog {
     shared: Arc<OpenLog>,
-    meta: Meta,
+    meta: LogMeta,
     /// The newest record that is known to be synced.
     synced: u64,
     /// The thread that removes files, which may have ended.
     remover: Option<JoinHandle<()>>,
     purge_threshold: ByteSize,
     owner: Option<LogOwner>,
-    patience: Patience,
+    waits: WaitPolicy,
 }
 
 impl std::fmt::Debug for RaftEngineLog {
@@ -74,7 +74,7 @@ pub(super) struct OpenLog {
     /// `None` only during `drop`.
     engine: Option<Engine<GuardedFileSystem>>,
     pub(super) path: PathBuf,
-    pub(super) latch: Arc<Latch>,
+    pub(super) latch: Arc<FailureLatch>,
     /// The state for readers, and the region of the entries.
     state: RwLock<(LogState, u64)>,
     /// Locked for reading while entries are read, and for writing while entries are replaced or
@@ -84,7 +84,7 @@ pub(super) struct OpenLog {
     pub(super) written: AtomicU64,
     /// The watermark as it was last written. Locked while that happens.
     pub(super) watermark: Mutex<Option<(LogOwner, u64)>>,
-    pub(super) findings: Mutex<Findings>,
+    pub(super) findings: Mutex<DamageList>,
     last_read: LastRead,
     /// Locked as long as the store is open.
     _lock: File,
@@ -126,7 +126,7 @@ impl RaftEngineLog {
     #[doc(hidden)]
     #[must_use]
     pub fn on_disk(self, disk: Arc<dyn Disk>) -> Self {
-        self.patience.begin_on(disk);
+        self.waits.begin_on(disk);
         self
     }
 
@@ -146,10 +146,10 @@ impl RaftEngineLog {
         let lock = lock_file(&path.join(LOCK_NAME))?;
         refuse_links(path)?;
         let last = check_files(path, options.owner.as_ref(), repairs)?;
-        let latch = Arc::new(Latch::default());
+        let latch = Arc::new(FailureLatch::default());
         let config = config(name, options);
-        let patience = Patience::default();
-        let disk = GuardedFileSystem::new(Arc::clone(&latch), patience.clone(), hook);
+        let waits = WaitPolicy::default();
+        let disk = GuardedFileSystem::new(Arc::clone(&latch), waits.clone(), hook);
         let last_read = Arc::clone(&disk.last_read);
         let disk = Arc::new(disk);
         let engine = catch_unwind(AssertUnwindSafe(|| Engine::open_with_file_system(config, disk)));
@@ -179,11 +179,11 @@ impl RaftEngineLog {
             remover: None,
             purge_threshold: options.purge_threshold,
             owner: options.owner.clone(),
-            patience,
+            waits,
         };
         log.drop_stale()?;
         log.take_over()?;
-        log.patience.begin();
+        log.waits.begin();
         Ok(log)
     }
 
@@ -195,7 +195,7 @@ impl RaftEngineLog {
             return Ok(());
         }
         if self.meta.number > 0 {
-            return self.write(Meta { data_id, ..self.meta }, true, |_| Ok(()));
+            return self.write(LogMeta { data_id, ..self.meta }, true, |_| Ok(()));
         }
         self.meta.data_id = data_id;
         Ok(())
@@ -226,7 +226,7 @@ impl RaftEngineLog {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M169, M166))]
     fn write(
         &mut self,
-        mut meta: Meta,
+        mut meta: LogMeta,
         sync: bool,
         fill: impl FnOnce(&mut raft_engine::LogBatch) -> raft_engine::Result<()>,
     ) -> Result<(), StorageError> {
@@ -264,7 +264,7 @@ impl RaftEngineLog {
         let Some(owner) = &self.owner else { return Ok(()) };
         let mut watermark = self.shared.watermark.lock();
         *watermark = Some((owner.clone(), self.synced));
-        let noted = self.patience.repeat_with_reserve(0, || owner.note(self.synced));
+        let noted = self.waits.repeat_with_reserve(0, || owner.note(self.synced));
         noted.map_err(|cause| self.shared.latch.stop(cause))
     }
 
@@ -301,7 +301,7 @@ impl LogStore for RaftEngineLog {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M159, M314))]
     fn begin_at(&mut self, least: u64) -> Result<u64, StorageError> {
         self.shared.latch.check()?;
-        let meta = Meta { incarnation: least.max(self.meta.incarnation + 1), ..self.meta };
+        let meta = LogMeta { incarnation: least.max(self.meta.incarnation + 1), ..self.meta };
         self.write(meta, true, |_| Ok(()))?;
         self.note()?;
         Ok(self.meta.incarnation)
@@ -347,7 +347,7 @@ impl LogStore for RaftEngineLog {
             "cannot purge through {through}: no such entry in {:?}",
             self.meta.state()
         );
-        let meta = Meta { start: through, ..self.meta };
+        let meta = LogMeta { start: through, ..self.meta };
         // Readers must see the new start before the entries are removed.
         self.shared.state.write().0 = meta.state();
         self.write(meta, true, |batch| {
@@ -462,7 +462,7 @@ fn check_files(
     path: &Path,
     owner: Option<&LogOwner>,
     repairs: Option<&mut Vec<Repair>>,
-) -> Result<Option<Meta>, StorageError> {
+) -> Result<Option<LogMeta>, StorageError> {
     let noted = owner.map_or(Ok(None), LogOwner::noted)?;
     let checked = match repairs {
         Some(repairs) => repairing::check_correcting(path, noted.unwrap_or(0), repairs)?,
@@ -495,11 +495,11 @@ fn config(path: &str, options: &RaftEngineLogOptions) -> Config {
 fn read_meta(
     path: &Path,
     engine: &Engine<GuardedFileSystem>,
-    checked: Option<Meta>,
-) -> Result<Meta, StorageError> {
-    let stored = engine.get(META_REGION, META_KEY).map(|bytes| Meta::decode(&bytes));
+    checked: Option<LogMeta>,
+) -> Result<LogMeta, StorageError> {
+    let stored = engine.get(META_REGION, META_KEY).map(|bytes| LogMeta::decode(&bytes));
     let meta = match (stored, checked) {
-        (None, None) => Meta::empty(),
+        (None, None) => LogMeta::empty(),
         (Some(Some(stored)), Some(checked)) if stored == checked => stored,
         (stored, checked) => {
             let detail = format!(

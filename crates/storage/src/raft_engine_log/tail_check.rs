@@ -19,17 +19,17 @@ use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::meta::Meta;
-use super::record::{FILE_HEADER_SIZE, Flaw, Record, file_header_is_good};
+use super::meta::LogMeta;
+use super::record::{FILE_HEADER_SIZE, Record, RecordFlaw, file_header_is_good};
 use crate::StorageError;
 use crate::files::{options, sync_folder};
 
 /// A log with checked files.
-pub(super) struct Checked {
+pub(super) struct CheckedLog {
     /// The meta of the last record, or `None` if the log has no records.
-    pub(super) last: Option<Meta>,
+    pub(super) last: Option<LogMeta>,
     folder: PathBuf,
-    repairs: Vec<Repair>,
+    repairs: Vec<TailRepair>,
 }
 
 /// Checks the log in `folder`, where record `noted` is known to have been durable.
@@ -38,16 +38,16 @@ pub(super) struct Checked {
 ///
 /// [`StorageError::Corrupt`] with the file and the offset of the first invalid record;
 /// [`StorageError::Io`].
-pub(super) fn check(folder: &Path, noted: u64) -> Result<Checked, StorageError> {
+pub(super) fn check(folder: &Path, noted: u64) -> Result<CheckedLog, StorageError> {
     let mut repairs = Vec::new();
     check_rewritten(files(folder, REWRITE_SUFFIX)?, &mut repairs)?;
     let last = check_appended(files(folder, APPEND_SUFFIX)?, noted, &mut repairs)?;
-    Ok(Checked { last, folder: folder.into(), repairs })
+    Ok(CheckedLog { last, folder: folder.into(), repairs })
 }
 
-impl Checked {
+impl CheckedLog {
     /// Returns the files with torn tails, and where these begin.
-    pub(super) fn torn(&self) -> Vec<(LogFile, u64)> {
+    pub(super) fn torn(&self) -> Vec<(NumberedFile, u64)> {
         let torn = self.repairs.iter().filter(|repair| !repair.end.is_whole());
         torn.map(|repair| (repair.file.clone(), repair.end.offset)).collect()
     }
@@ -67,11 +67,14 @@ impl Checked {
 }
 
 /// Checks the files with copies of records, oldest first.
-fn check_rewritten(files: Vec<LogFile>, repairs: &mut Vec<Repair>) -> Result<(), StorageError> {
+fn check_rewritten(
+    files: Vec<NumberedFile>,
+    repairs: &mut Vec<TailRepair>,
+) -> Result<(), StorageError> {
     let count = files.len();
-    for (place, file) in files.into_iter().enumerate() {
+    for (index, file) in files.into_iter().enumerate() {
         let end = file.good_end(|_, _| Ok(()))?;
-        let is_newest = place + 1 == count;
+        let is_newest = index + 1 == count;
         // These records are few, and are synced before the originals are removed: any valid record
         // after an invalid one means damage.
         let is_damage = !end.is_whole()
@@ -80,7 +83,7 @@ fn check_rewritten(files: Vec<LogFile>, repairs: &mut Vec<Repair>) -> Result<(),
             return Err(file.corrupt(end.offset, end.flaw));
         }
         if is_newest {
-            repairs.push(Repair { file, end, unsynced: 0 });
+            repairs.push(TailRepair { file, end, unsynced: 0 });
         }
     }
     Ok(())
@@ -88,13 +91,13 @@ fn check_rewritten(files: Vec<LogFile>, repairs: &mut Vec<Repair>) -> Result<(),
 
 /// Checks the files that appends wrote to, oldest first.
 fn check_appended(
-    files: Vec<LogFile>,
+    files: Vec<NumberedFile>,
     noted: u64,
-    repairs: &mut Vec<Repair>,
-) -> Result<Option<Meta>, StorageError> {
+    repairs: &mut Vec<TailRepair>,
+) -> Result<Option<LogMeta>, StorageError> {
     let count = files.len();
-    let mut last: Option<Meta> = None;
-    for (place, file) in files.into_iter().enumerate() {
+    let mut last: Option<LogMeta> = None;
+    for (index, file) in files.into_iter().enumerate() {
         // The records in this file that are not known to be synced: number and offset, oldest
         // first.
         let mut unsynced: Vec<(u64, u64)> = Vec::new();
@@ -109,7 +112,7 @@ fn check_appended(
             unsynced.push((meta.number, offset));
             Ok(())
         })?;
-        let is_newest = place + 1 == count;
+        let is_newest = index + 1 == count;
         if !end.is_whole() {
             let last_number = last.map_or(0, |last| last.number);
             // Older files are removed only when this file contains a synced record.
@@ -125,14 +128,14 @@ fn check_appended(
         }
         if is_newest {
             let unsynced = unsynced.first().map_or(0, |(_, offset)| *offset);
-            repairs.push(Repair { file, end, unsynced });
+            repairs.push(TailRepair { file, end, unsynced });
         }
     }
     Ok(last)
 }
 
 /// Checks that a record may follow another.
-fn follows(last: &Meta, next: &Meta) -> Result<(), String> {
+fn follows(last: &LogMeta, next: &LogMeta) -> Result<(), String> {
     if last.number + 1 != next.number {
         return Err(format!("record {} follows record {}", next.number, last.number));
     }
@@ -143,7 +146,7 @@ fn follows(last: &Meta, next: &Meta) -> Result<(), String> {
 }
 
 #[derive(Clone)]
-pub(super) struct LogFile {
+pub(super) struct NumberedFile {
     pub(super) path: PathBuf,
     pub(super) number: u64,
 }
@@ -152,7 +155,7 @@ pub(super) struct LogFile {
 struct GoodEnd {
     offset: u64,
     /// What is wrong with the bytes there; empty at the end of the file.
-    flaw: Flaw,
+    flaw: RecordFlaw,
 }
 
 impl GoodEnd {
@@ -161,7 +164,7 @@ impl GoodEnd {
     }
 }
 
-impl LogFile {
+impl NumberedFile {
     /// Returns the file of appends with `number`.
     pub(super) fn appended(folder: &Path, number: u64) -> Self {
         Self { path: folder.join(format!("{number:016}{APPEND_SUFFIX}")), number }
@@ -225,7 +228,7 @@ impl LogFile {
         file.seek(SeekFrom::Start(end.offset + 1))
             .and_then(|_| file.read_to_end(&mut rest))
             .map_err(|error| self.read_error(error))?;
-        Ok((0..rest.len()).any(|place| test(&rest[place..])))
+        Ok((0..rest.len()).any(|index| test(&rest[index..])))
     }
 
     fn corrupt(&self, offset: u64, detail: &str) -> StorageError {
@@ -234,15 +237,15 @@ impl LogFile {
 }
 
 /// The repair of the newest file of its kind.
-struct Repair {
-    file: LogFile,
+struct TailRepair {
+    file: NumberedFile,
     /// The end of its valid records.
     end: GoodEnd,
     /// The offset of the first byte that may not be durable.
     unsynced: u64,
 }
 
-impl Repair {
+impl TailRepair {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M165))]
     fn run(self) -> Result<(), StorageError> {
         let path = &self.file.path;
@@ -279,7 +282,7 @@ impl Repair {
 /// Returns the files with names that end with `suffix`, oldest first, starting after the last gap
 /// in their numbers: raft-engine ignores those before a gap, which are removed files that a crash
 /// has restored.
-fn files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, StorageError> {
+fn files(folder: &Path, suffix: &str) -> Result<Vec<NumberedFile>, StorageError> {
     let mut files = all_files(folder, suffix)?;
     let gap = files.windows(2).rposition(|pair| pair[1].number != pair[0].number + 1);
     Ok(files.split_off(gap.map_or(0, |gap| gap + 1)))
@@ -289,12 +292,12 @@ fn files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, StorageError> {
 pub(super) fn missing_file(folder: &Path) -> Result<Option<StorageError>, StorageError> {
     let files = all_files(folder, APPEND_SUFFIX)?;
     let gap = files.windows(2).rfind(|pair| pair[1].number != pair[0].number + 1);
-    let missing = gap.map(|pair| LogFile::appended(folder, pair[1].number - 1));
+    let missing = gap.map(|pair| NumberedFile::appended(folder, pair[1].number - 1));
     Ok(missing.map(|file| file.corrupt(0, "the file is missing")))
 }
 
 /// Returns all files with names that end with `suffix`, oldest first.
-pub(super) fn all_files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, StorageError> {
+pub(super) fn all_files(folder: &Path, suffix: &str) -> Result<Vec<NumberedFile>, StorageError> {
     let failed = |error| StorageError::io("list", folder, error);
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
@@ -303,7 +306,7 @@ pub(super) fn all_files(folder: &Path, suffix: &str) -> Result<Vec<LogFile>, Sto
         let number = name.to_str().and_then(|name| name.strip_suffix(suffix));
         let number = number.filter(|number| number.len() == FILE_NUMBER_WIDTH);
         if let Some(number) = number.and_then(|number| number.parse().ok()) {
-            files.push(LogFile { path: entry.path(), number });
+            files.push(NumberedFile { path: entry.path(), number });
         }
     }
     files.sort_by_key(|file| file.number);

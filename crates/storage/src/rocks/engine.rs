@@ -14,17 +14,17 @@ use super::generation::Generation;
 use super::ingest::{self, Ingestion};
 use super::manifest::Manifest;
 use super::options::{DbOptions, RocksOptions};
-use super::pointer::{Pointer, folders, generation_path, is_without_data};
-use super::remover::{Outdated, Remover};
+use super::pointer::{CurrentFile, folders, generation_path, is_without_data};
+use super::remover::{OldGeneration, Remover};
 use super::restore::RocksRestore;
 use super::view::RocksView;
 use crate::checkpoint::pointer::checkpoints;
 use crate::files::{create_folder, is_removed, remove_folder};
-use crate::latch::Latch;
+use crate::latch::FailureLatch;
 use crate::reserve::free_space;
 use crate::space::{Disk, SpaceNeeds};
 use crate::threads::try_threads;
-use crate::{Engine, Repair, Restore, Scrubbed, StorageError, Table, View, WriteBatch, WriteOp};
+use crate::{Engine, Repair, Restore, ScrubStep, StorageError, Table, View, WriteBatch, WriteOp};
 
 /// An [`Engine`] on RocksDB. It is a handle: clones share one database, which is closed when the
 /// last clone and the last view are dropped.
@@ -66,10 +66,10 @@ pub(super) struct OpenEngine {
     /// The current generation.
     pub(super) current: RwLock<Arc<Generation>>,
     /// The content of the file that names the current generation.
-    pub(super) pointer: Mutex<Pointer>,
+    pub(super) pointer: Mutex<CurrentFile>,
     /// The number of the next generation; never used twice while the engine is open.
     pub(super) next_number: AtomicU64,
-    pub(super) latch: Latch,
+    pub(super) latch: FailureLatch,
     pub(super) remover: Arc<Remover>,
     /// The repairs that were not reported yet.
     pub(super) repairs: Mutex<Vec<Repair>>,
@@ -140,7 +140,7 @@ impl RocksEngine {
             Ingestion::interrupted(path, files)?.ingest(&generation)?;
         }
         let manifest = Some(Manifest::read(&folder)?);
-        let pointer = Pointer { generation: number, data_id, manifest, ingested_files: 0 };
+        let pointer = CurrentFile { generation: number, data_id, manifest, ingested_files: 0 };
         pointer.write(path)?;
         Ingestion::remove(path)?;
         // Only now is it certain that no other process uses the folder: the database is locked.
@@ -149,7 +149,7 @@ impl RocksEngine {
         for (number, path) in folders(path)? {
             newest = newest.max(number);
             if path != folder {
-                remover.remove(Outdated { database: None, path });
+                remover.remove(OldGeneration { database: None, path });
             }
         }
         let shared = OpenEngine {
@@ -158,12 +158,12 @@ impl RocksEngine {
             current: RwLock::new(Arc::new(generation)),
             pointer: Mutex::new(pointer),
             next_number: AtomicU64::new(newest + 1),
-            latch: Latch::default(),
+            latch: FailureLatch::default(),
             remover,
             writer: Mutex::default(),
             repairs: Mutex::new(Vec::from_iter(repair)),
         };
-        shared.options.patience.begin();
+        shared.options.waits.begin();
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -171,7 +171,7 @@ impl RocksEngine {
     #[doc(hidden)]
     #[must_use]
     pub fn on_disk(self, disk: Option<Arc<dyn Disk>>) -> Self {
-        disk.into_iter().for_each(|disk| self.shared.options.patience.begin_on(disk));
+        disk.into_iter().for_each(|disk| self.shared.options.waits.begin_on(disk));
         self
     }
 
@@ -233,7 +233,7 @@ impl OpenEngine {
 
     /// Adds sorted changes to the current generation as files, durably.
     fn ingest(&self, unflushed: &mut WriteBatch, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
-        let patience = &self.options.patience;
+        let waits = &self.options.waits;
         self.persist(unflushed, Generation::wait_until_writable)?;
         // Earlier batches must not be lost in a crash that these changes survive.
         self.flush(unflushed)?;
@@ -243,7 +243,7 @@ impl OpenEngine {
             written.inspect_err(|_| _ = Ingestion::remove(&self.path))
         };
         let size = || ops.iter().map(|op| op.size() as u64).sum();
-        let ingestion = patience.repeat_with_room(size, write)?;
+        let ingestion = waits.repeat_with_room(size, write)?;
         let count = Some(ingestion.files_count());
         self.persist(unflushed, |current| self.write_pointer(current, count))?;
         self.persist(unflushed, |current| {
@@ -251,7 +251,7 @@ impl OpenEngine {
             ingestion.ingest(current)
         })?;
         self.persist(unflushed, |current| self.write_pointer(current, Some(0)))?;
-        patience.repeat(|| Ingestion::remove(&self.path))?;
+        waits.repeat(|| Ingestion::remove(&self.path))?;
         self.write(unflushed, &ingest::repeated_deletions(ops))
     }
 
@@ -264,7 +264,7 @@ impl OpenEngine {
         let mut noted = self.pointer.lock();
         let manifest = Some(Manifest::read(current.path())?);
         let ingested_files = ingested_files.unwrap_or(noted.ingested_files);
-        let pointer = Pointer { manifest, ingested_files, ..*noted };
+        let pointer = CurrentFile { manifest, ingested_files, ..*noted };
         if pointer != *noted {
             pointer.write(&self.path)?;
             *noted = pointer;
@@ -281,7 +281,7 @@ impl Drop for OpenEngine {
 
 /// Removes the files of unfinished work. Returns whether the folder has a store.
 fn remove_leftovers(path: &Path) -> Result<bool, StorageError> {
-    let Some(pointer) = Pointer::read(path)? else { return Ok(false) };
+    let Some(pointer) = CurrentFile::read(path)? else { return Ok(false) };
     if pointer.ingested_files == 0 {
         Ingestion::remove(path)?;
     }
@@ -293,8 +293,8 @@ fn remove_leftovers(path: &Path) -> Result<bool, StorageError> {
 }
 
 /// Reads the pointer in the folder `path`, and refuses that of another data folder.
-fn read_pointer(path: &Path, data_id: Option<DataId>) -> Result<Option<Pointer>, StorageError> {
-    let pointer = Pointer::read(path)?;
+fn read_pointer(path: &Path, data_id: Option<DataId>) -> Result<Option<CurrentFile>, StorageError> {
+    let pointer = CurrentFile::read(path)?;
     let found = pointer.and_then(|pointer| pointer.data_id);
     match data_id {
         Some(expected) if found.is_some_and(|found| found != expected) => {
@@ -416,7 +416,7 @@ impl Engine for RocksEngine {
         self.current().iter().for_each(|current| current.merge_all());
     }
 
-    fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+    fn scrub(&self, from: &[u8], size_max: u64) -> Result<ScrubStep, StorageError> {
         self.shared.scrub(from, size_max)
     }
 

@@ -16,9 +16,9 @@ use rocksdb::{
 
 use super::error::{translate, translate_scrubbed};
 use super::options::DbOptions;
-use super::remover::{Outdated, Remover};
+use super::remover::{OldGeneration, Remover};
 use super::torn_end::cut_torn_end;
-use crate::descriptors::{Patience, Refusal as _};
+use crate::descriptors::{ResourceError as _, WaitPolicy};
 use crate::files::{create_folder, refuse_links};
 use crate::reserve::free_space;
 use crate::space::{fits, is_full};
@@ -36,7 +36,7 @@ pub(super) struct Generation {
     merges: AtomicBool,
     /// The size of the table files when that of their keys was last determined, and that size.
     keys_size: Mutex<(u64, u64)>,
-    pub(super) patience: Patience,
+    pub(super) waits: WaitPolicy,
 }
 
 impl Generation {
@@ -80,7 +80,7 @@ impl Generation {
             remover: OnceLock::new(),
             merges: AtomicBool::new(merges),
             keys_size: Mutex::default(),
-            patience: options.patience.clone(),
+            waits: options.waits.clone(),
         };
         generation.begin_to_count()?;
         generation.allow_merges(&options);
@@ -263,7 +263,7 @@ impl Generation {
     ) -> Result<rocksdb::WriteBatch, StorageError> {
         let size = ops.clone().map(|op| op.size() + OP_OVERHEAD).sum();
         let mut converted = rocksdb::WriteBatch::with_capacity_bytes(size);
-        for (place, op) in ops.clone().enumerate() {
+        for (index, op) in ops.clone().enumerate() {
             let family = self.family(op.table());
             match op {
                 WriteOp::Put { key, value, .. } => converted.put_cf(family, key, value),
@@ -275,7 +275,7 @@ impl Generation {
                     }
                 }
                 WriteOp::DeleteRange { table, range: KeyRange { start, end: None } } => {
-                    let end = self.end_of(table, ops.clone().take(place))?;
+                    let end = self.end_of(table, ops.clone().take(index))?;
                     if *start < end {
                         converted.delete_range_cf(family, start, &end);
                     }
@@ -321,7 +321,7 @@ impl Generation {
         &self,
         mut read: impl FnMut() -> Result<T, rocksdb::Error>,
     ) -> Result<T, StorageError> {
-        self.patience.repeat(|| read().map_err(|error| self.error("read", &error)))
+        self.waits.repeat(|| read().map_err(|error| self.error("read", &error)))
     }
 
     /// Flushes all tables atomically.
@@ -414,7 +414,7 @@ impl Generation {
             if let Some(found) = self.read(|| self.database().property_value_cf(family, name))? {
                 return Ok(found);
             }
-            let spares = self.patience.spares(&self.path, PROPERTY_ATTEMPTS);
+            let spares = self.waits.spares(&self.path, PROPERTY_ATTEMPTS);
             spares.map_err(|error| StorageError::io("open", &self.path, error))?;
         }
         Ok(String::new())
@@ -459,7 +459,7 @@ impl Drop for Generation {
     fn drop(&mut self) {
         let database = self.database.take();
         if let Some(remover) = self.remover.take() {
-            remover.remove(Outdated { database, path: self.path.clone() });
+            remover.remove(OldGeneration { database, path: self.path.clone() });
         }
     }
 }

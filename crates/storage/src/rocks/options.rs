@@ -7,7 +7,7 @@ use rocksdb::{
 };
 
 use crate::StorageError;
-use crate::descriptors::Patience;
+use crate::descriptors::WaitPolicy;
 
 /// Options of a [`RocksEngine`](super::RocksEngine).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -90,7 +90,7 @@ pub(super) struct DbOptions {
     pub(super) merge_size_max: u64,
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
-    pub(super) patience: Patience,
+    pub(super) waits: WaitPolicy,
 }
 
 impl DbOptions {
@@ -151,7 +151,7 @@ impl DbOptions {
             unflushed_size_max: size(write_buffer_size),
             merge_size_max: FILES_PER_MERGE * file_size,
             may_merge: !options.is_disk_full,
-            patience: Patience::default(),
+            waits: WaitPolicy::default(),
         }
     }
 }

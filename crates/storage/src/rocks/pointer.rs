@@ -13,7 +13,7 @@ use crate::sealed::{seal, unseal};
 
 /// The content of the file `CURRENT-GENERATION`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Pointer {
+pub(super) struct CurrentFile {
     /// The current generation.
     pub(super) generation: u64,
     /// The data folder that the store belongs to, if known.
@@ -24,7 +24,7 @@ pub(super) struct Pointer {
     pub(super) ingested_files: usize,
 }
 
-impl Pointer {
+impl CurrentFile {
     /// Reads the pointer; returns `None` if no generation was ever completed.
     pub(super) fn read(state: &Path) -> Result<Option<Self>, StorageError> {
         let path = state.join(POINTER_NAME);
@@ -167,19 +167,19 @@ mod tests {
         let manifest = Manifest { number: 18, size: 1_234, checksum: 0xc4ec };
         let data_id = Some(DataId::new(0xda7a));
         let pointer =
-            Pointer { generation: 7, data_id, manifest: Some(manifest), ingested_files: 0 };
+            CurrentFile { generation: 7, data_id, manifest: Some(manifest), ingested_files: 0 };
         let expected = "2 0000000000000007 000000000000da7a 18 1234 0000c4ec 4b5961ef\n";
         assert_eq!(pointer.encode(), expected);
-        assert_eq!(Pointer::decode(pointer.encode().as_bytes()), Some(pointer));
-        let ingesting = Pointer { ingested_files: 3, ..pointer };
+        assert_eq!(CurrentFile::decode(pointer.encode().as_bytes()), Some(pointer));
+        let ingesting = CurrentFile { ingested_files: 3, ..pointer };
         let expected = seal("4 0000000000000007 000000000000da7a 18 1234 0000c4ec 3");
         assert_eq!(ingesting.encode(), expected);
-        assert_eq!(Pointer::decode(expected.as_bytes()), Some(ingesting));
-        let bare = Pointer { data_id: None, manifest: None, ..pointer };
-        assert_eq!(Pointer::decode(bare.encode().as_bytes()), Some(bare));
-        assert_eq!(Pointer::decode(b"1 0000000000000007 05d01aec\n"), Some(bare));
+        assert_eq!(CurrentFile::decode(expected.as_bytes()), Some(ingesting));
+        let bare = CurrentFile { data_id: None, manifest: None, ..pointer };
+        assert_eq!(CurrentFile::decode(bare.encode().as_bytes()), Some(bare));
+        assert_eq!(CurrentFile::decode(b"1 0000000000000007 05d01aec\n"), Some(bare));
         for damaged in ["", "1", "1 0000000000000008 05d01aec\n", "1 0000000000000007 05d01aec"] {
-            assert_eq!(Pointer::decode(damaged.as_bytes()), None, "{damaged}");
+            assert_eq!(CurrentFile::decode(damaged.as_bytes()), None, "{damaged}");
         }
     }
 }

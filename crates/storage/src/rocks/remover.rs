@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use parking_lot::Mutex;
 use rocksdb::DB;
 
-use crate::descriptors::Patience;
+use crate::descriptors::WaitPolicy;
 use crate::files::remove_folder;
 
 /// Removes folders one after another on a thread that starts with the first of them.
@@ -21,35 +21,37 @@ pub(super) struct Remover {
 enum RemoverState {
     #[default]
     Idle,
-    Running(Sender<Outdated>, JoinHandle<()>),
+    Running(Sender<OldGeneration>, JoinHandle<()>),
     /// The engine is closed: later callers remove folders themselves.
     Closed,
 }
 
 /// A folder that is no longer needed, and its database if it is open.
-pub(super) struct Outdated {
+pub(super) struct OldGeneration {
     pub(super) database: Option<DB>,
     pub(super) path: PathBuf,
 }
 
-impl Outdated {
+impl OldGeneration {
     fn remove(self) {
         drop(self.database);
         // If this fails, the folder is removed when the engine is opened next time.
-        let patience = Patience::default();
-        patience.begin();
-        let _ = patience.repeat(|| remove_folder(&self.path));
+        let waits = WaitPolicy::default();
+        waits.begin();
+        let _ = waits.repeat(|| remove_folder(&self.path));
     }
 }
 
 impl Remover {
     /// Removes a folder in the background.
-    pub(super) fn remove(&self, outdated: Outdated) {
+    pub(super) fn remove(&self, outdated: OldGeneration) {
         let mut state = self.state.lock();
         if matches!(*state, RemoverState::Idle) {
-            let (sender, jobs) = mpsc::channel::<Outdated>();
+            let (sender, jobs) = mpsc::channel::<OldGeneration>();
             let thread = thread::Builder::new().name("quorate-state-rm".to_owned());
-            if let Ok(thread) = thread.spawn(move || jobs.into_iter().for_each(Outdated::remove)) {
+            if let Ok(thread) =
+                thread.spawn(move || jobs.into_iter().for_each(OldGeneration::remove))
+            {
                 *state = RemoverState::Running(sender, thread);
             }
         }

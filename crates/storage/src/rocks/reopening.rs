@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering;
 use super::engine::OpenEngine;
 use super::generation::Generation;
 use super::manifest::Manifest;
-use super::pointer::{Pointer, entries, generation_path};
-use super::remover::Outdated;
-use crate::descriptors::Refusal as _;
+use super::pointer::{CurrentFile, entries, generation_path};
+use super::remover::OldGeneration;
+use crate::descriptors::ResourceError as _;
 use crate::files::{create_folder, options, sync_folder};
 use crate::space::is_full;
 use crate::{StorageError, WriteBatch};
@@ -37,17 +37,17 @@ impl OpenEngine {
             change(&current)
                 .inspect_err(|error| is_stuck = is_full(error) || current.check_writable().is_err())
         };
-        self.options.patience.repeat_with_room(|| unflushed.size() as u64, attempt)
+        self.options.waits.repeat_with_room(|| unflushed.size() as u64, attempt)
     }
 
     /// Opens the database again after a flush, if a merge has failed on a disk that is nearly
     /// full. RocksDB starts no other before more is free than a small disk may ever have.
     pub(super) fn resume_merges(&self) -> Result<(), StorageError> {
-        let patience = &self.options.patience;
-        if !patience.waits_for_room() || !self.current.read().has_failed_merge() {
+        let waits = &self.options.waits;
+        if !waits.waits_for_room() || !self.current.read().has_failed_merge() {
             return Ok(());
         }
-        patience.repeat_with_room(|| 0, || self.reopen(&WriteBatch::new()))
+        waits.repeat_with_room(|| 0, || self.reopen(&WriteBatch::new()))
     }
 
     /// Replaces the current generation by one with the same content.
@@ -68,7 +68,7 @@ impl OpenEngine {
         // After any other failure, the pointer may name the folder.
         replace().inspect_err(|error| {
             if error.is_lack() || is_full(error) {
-                self.remover.remove(Outdated { database: None, path: path.clone() });
+                self.remover.remove(OldGeneration { database: None, path: path.clone() });
             }
         })
     }
@@ -82,7 +82,7 @@ impl OpenEngine {
     ) -> Result<(), StorageError> {
         let manifest = Some(Manifest::read(new.path())?);
         let mut noted = self.pointer.lock();
-        let pointer = Pointer { generation: number, manifest, ingested_files, ..*noted };
+        let pointer = CurrentFile { generation: number, manifest, ingested_files, ..*noted };
         pointer.write(&self.path)?;
         *noted = pointer;
         let old = std::mem::replace(&mut *self.current.write(), Arc::new(new));

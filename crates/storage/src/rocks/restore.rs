@@ -12,7 +12,7 @@ use super::error::translate;
 use super::generation::Generation;
 use super::ingest::add_files;
 use super::pointer::{generation_path, restore_path};
-use super::remover::Outdated;
+use super::remover::OldGeneration;
 use crate::files::{create_folder, remove_folder};
 use crate::{Restore, StorageError, Table, WriteBatch};
 
@@ -50,7 +50,7 @@ impl RocksRestore {
         let tables = shared.current.read().tables().to_vec();
         let number = shared.next_number.fetch_add(1, Ordering::Relaxed);
         let folder = restore_path(&shared.path, number);
-        shared.options.patience.repeat(|| create_folder(&folder))?;
+        shared.options.waits.repeat(|| create_folder(&folder))?;
         Ok(Self {
             shared,
             number,
@@ -88,7 +88,7 @@ impl RocksRestore {
         let file =
             SortedFile::new(self.shared.options.table.clone(), |it| SstFileWriter::create(it));
         let open = || file.borrow_dependent().open(&path).map_err(|error| self.failed(&error));
-        self.shared.options.patience.repeat(open)?;
+        self.shared.options.waits.repeat(open)?;
         self.files.last_mut().expect("a table has begun").1.push(path);
         self.files_count += 1;
         self.file_size = 0;
@@ -145,7 +145,7 @@ impl Restore for RocksRestore {
         let mut unflushed = shared.writer.lock();
         shared.latch.check_restorable()?;
         let replace = || shared.switch_to(self.number, self.build()?, 0);
-        let replaced = shared.options.patience.repeat_with_room(|| 0, replace);
+        let replaced = shared.options.waits.repeat_with_room(|| 0, replace);
         replaced.map_err(|cause| shared.latch.stop(cause))?;
         *unflushed = WriteBatch::new();
         shared.latch.clear_damage();
@@ -156,7 +156,7 @@ impl Restore for RocksRestore {
 impl Drop for RocksRestore {
     fn drop(&mut self) {
         self.file = None;
-        self.shared.remover.remove(Outdated { database: None, path: self.folder.clone() });
+        self.shared.remover.remove(OldGeneration { database: None, path: self.folder.clone() });
     }
 }
 

@@ -1,6 +1,6 @@
 //! Scrubbing of the database.
 //!
-//! The open database would answer from its caches. So each step opens the files a second time, for
+//! The open database would respond from its caches. So each step opens the files a second time, for
 //! reading only, as the next start would find them. RocksDB removes no file meanwhile.
 
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use rocksdb::{ColumnFamilyDescriptor, DB, ReadOptions};
 use super::engine::OpenEngine;
 use super::generation::Generation;
 use super::options::scrubbing_options;
-use super::pointer::{Pointer, entries};
+use super::pointer::{CurrentFile, entries};
 use crate::checkpoint::pointer::POINTER_NAME;
 use crate::scrub::reading::evict;
-use crate::{Remedy, Repair, Scrubbed, StorageError};
+use crate::{Remedy, Repair, ScrubStep, StorageError};
 
 impl OpenEngine {
     /// See [`Engine::scrub`](crate::Engine::scrub). A position is the name of a table, a zero byte
     /// and a key.
-    pub(super) fn scrub(&self, from: &[u8], size_max: u64) -> Result<Scrubbed, StorageError> {
+    pub(super) fn scrub(&self, from: &[u8], size_max: u64) -> Result<ScrubStep, StorageError> {
         self.latch.check()?;
         let current = Arc::clone(&self.current.read());
         let database = current.database();
@@ -27,7 +27,7 @@ impl OpenEngine {
         database.enable_file_deletions().map_err(|error| current.error("read", &error))?;
         if !Arc::ptr_eq(&current, &self.current.read()) {
             // Damage of a generation that was replaced does not count.
-            return Ok(Scrubbed { size: 0, next: Some(from.to_vec()) });
+            return Ok(ScrubStep { size: 0, next: Some(from.to_vec()) });
         }
         result.map_err(|failure| self.explain(failure))
     }
@@ -37,7 +37,7 @@ impl OpenEngine {
         current: &Generation,
         from: &[u8],
         size_max: u64,
-    ) -> Result<Scrubbed, StorageError> {
+    ) -> Result<ScrubStep, StorageError> {
         current.check_background_work()?;
         if from.is_empty() {
             self.scrub_metadata(current)?;
@@ -58,7 +58,7 @@ impl OpenEngine {
         let path = self.path.join(POINTER_NAME);
         evict(&path);
         let noted = self.pointer.lock();
-        match Pointer::read(&self.path) {
+        match CurrentFile::read(&self.path) {
             Ok(Some(found)) if found == *noted => {}
             Err(error @ StorageError::Io { .. }) => return Err(error),
             // After a failed write, the file may be newer than the pointer in memory.
@@ -83,7 +83,7 @@ fn read(
     from: &[u8],
     size_max: u64,
     is_direct: bool,
-) -> Result<Scrubbed, StorageError> {
+) -> Result<ScrubStep, StorageError> {
     let failed = |error| current.scrub_error(&error);
     let (options, of_table) = scrubbing_options(is_direct);
     let tables = current.tables();
@@ -104,14 +104,14 @@ fn read(
         while let Some((key, value)) = rows.item() {
             if size >= size_max.max(1) {
                 let next = Some([table.0.as_bytes(), &[0], key].concat());
-                return Ok(Scrubbed { size, next });
+                return Ok(ScrubStep { size, next });
             }
             size += (key.len() + value.len()) as u64;
             rows.next();
         }
         rows.status().map_err(failed)?;
     }
-    Ok(Scrubbed { size, next: None })
+    Ok(ScrubStep { size, next: None })
 }
 
 /// How much of a file is read at once.

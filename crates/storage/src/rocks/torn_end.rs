@@ -43,14 +43,14 @@ fn torn_at(manifest: &mut impl Read) -> io::Result<Option<u64>> {
     loop {
         let mut block = Vec::new();
         manifest.take(BLOCK_SIZE as u64).read_to_end(&mut block)?;
-        let mut place = 0;
-        while place + HEADER_SIZE <= block.len() {
-            let Some((size, is_last)) = record_size(&block[place..]) else {
-                return Ok(has_empty_sector(&block, place).then_some(whole));
+        let mut at = 0;
+        while at + HEADER_SIZE <= block.len() {
+            let Some((size, is_last)) = record_size(&block[at..]) else {
+                return Ok(has_empty_sector(&block, at).then_some(whole));
             };
-            place += size;
+            at += size;
             if is_last {
-                whole = offset + place as u64;
+                whole = offset + at as u64;
             }
         }
         if block.len() < BLOCK_SIZE {
@@ -73,10 +73,10 @@ fn record_size(bytes: &[u8]) -> Option<(usize, bool)> {
     is_good.then_some((size, !matches!(kind, FIRST | MIDDLE)))
 }
 
-/// Returns whether any sector from `place` on, as far as it is in the block, contains only zeros.
-fn has_empty_sector(block: &[u8], place: usize) -> bool {
-    let first_end = (place / SECTOR_SIZE + 1) * SECTOR_SIZE;
-    let (first, rest) = block[place..].split_at(first_end.min(block.len()) - place);
+/// Returns whether any sector from `offset` on, as far as it is in the block, contains only zeros.
+fn has_empty_sector(block: &[u8], offset: usize) -> bool {
+    let first_end = (offset / SECTOR_SIZE + 1) * SECTOR_SIZE;
+    let (first, rest) = block[offset..].split_at(first_end.min(block.len()) - offset);
     let mut sectors = std::iter::once(first).chain(rest.chunks(SECTOR_SIZE));
     sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
 }
@@ -129,10 +129,10 @@ mod tests {
     #[test]
     fn other_damage_is_not_truncated() {
         let (bytes, whole) = manifest();
-        for place in [0, 100, whole as usize, whole as usize + 100, bytes.len() - 1] {
+        for offset in [0, 100, whole as usize, whole as usize + 100, bytes.len() - 1] {
             let mut damaged = bytes.clone();
-            damaged[place] ^= 1;
-            assert_eq!(torn_at(&mut &damaged[..]).expect("readable"), None, "byte {place}");
+            damaged[offset] ^= 1;
+            assert_eq!(torn_at(&mut &damaged[..]).expect("readable"), None, "byte {offset}");
         }
     }
 }

@@ -50,8 +50,8 @@ impl RocksView {
         self.snapshot.borrow_owner()
     }
 
-    fn cursor(&self, table: Table, range: &KeyRange, direction: Direction) -> Cursor<'_> {
-        Cursor {
+    fn cursor(&self, table: Table, range: &KeyRange, direction: Direction) -> RocksCursor<'_> {
+        RocksCursor {
             view: self,
             table,
             direction,
@@ -62,8 +62,8 @@ impl RocksView {
         }
     }
 
-    fn bulk_cursor(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
-        Cursor { fills_cache: false, ..self.cursor(table, range, Direction::Forward) }
+    fn bulk_cursor(&self, table: Table, range: &KeyRange) -> RocksCursor<'_> {
+        RocksCursor { fills_cache: false, ..self.cursor(table, range, Direction::Forward) }
     }
 }
 
@@ -104,7 +104,7 @@ impl View for RocksView {
 }
 
 /// A scan. It reads a row only when it is asked for it.
-struct Cursor<'a> {
+struct RocksCursor<'a> {
     view: &'a RocksView,
     table: Table,
     direction: Direction,
@@ -112,20 +112,20 @@ struct Cursor<'a> {
     /// The keys that were not passed when `part` was opened; `None` after the end or an error.
     rest: Option<KeyRange>,
     /// It stands on the row that was returned last.
-    part: Option<Part<'a>>,
+    part: Option<ScanPart<'a>>,
     /// The key of that row. RocksDB's iterator ends at an error, so a new one continues there.
     last: Vec<u8>,
 }
 
 /// The rows up to the next range that is known to be empty.
-struct Part<'a> {
+struct ScanPart<'a> {
     rows: DBRawIterator<'a>,
     range: KeyRange,
     /// Whether it was opened to cross one stretch of tombstones. It would not notice the next.
     is_for_one_row: bool,
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> RocksCursor<'a> {
     /// Moves to the next row, and returns the iterator that stands on it.
     fn advance(&mut self) -> Result<Option<&DBRawIterator<'a>>, StorageError> {
         let view = self.view;
@@ -202,7 +202,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Seeks the first row of a range that is not empty.
-    fn open(&self, range: KeyRange, is_for_one_row: bool) -> Part<'a> {
+    fn open(&self, range: KeyRange, is_for_one_row: bool) -> ScanPart<'a> {
         let mut options = range_options(&range);
         options.fill_cache(self.fills_cache);
         if self.direction == Direction::Forward && !is_for_one_row {
@@ -214,7 +214,7 @@ impl<'a> Cursor<'a> {
             Direction::Forward => rows.seek_to_first(),
             Direction::Backward => rows.seek_to_last(),
         }
-        Part { rows, range, is_for_one_row }
+        ScanPart { rows, range, is_for_one_row }
     }
 
     fn count_up_to(mut self, max: usize) -> Result<Counted, StorageError> {
@@ -231,7 +231,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-impl Iterator for Cursor<'_> {
+impl Iterator for RocksCursor<'_> {
     type Item = Result<(Bytes, Bytes), StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {

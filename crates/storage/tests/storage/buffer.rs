@@ -54,13 +54,13 @@ impl EngineUnderTest for BufferHarness {
 }
 
 /// An engine that reports the size of each batch, and then waits for a permit to write it.
-struct Gated {
+struct GatedEngine {
     engine: MemoryEngine,
     sizes: mpsc::Sender<usize>,
     permits: Mutex<mpsc::Receiver<()>>,
 }
 
-impl Engine for Gated {
+impl Engine for GatedEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         self.sizes.send(batch.ops().len()).unwrap();
         let _permitted_or_open = self.permits.lock().recv();
@@ -96,12 +96,13 @@ impl Engine for Gated {
     }
 }
 
-/// Returns a buffer in front of a [`Gated`] engine, the sizes, and the sender of permits. Dropping
-/// that opens the gate.
+/// Returns a buffer in front of a [`GatedEngine`] engine, the sizes, and the sender of permits.
+/// Dropping that opens the gate.
 fn gated() -> (BufferedEngine, mpsc::Receiver<usize>, mpsc::Sender<()>) {
     let (sizes, reported) = mpsc::channel();
     let (permit, permits) = mpsc::channel();
-    let below = Gated { engine: MemoryEngine::new(&TABLES), sizes, permits: Mutex::new(permits) };
+    let below =
+        GatedEngine { engine: MemoryEngine::new(&TABLES), sizes, permits: Mutex::new(permits) };
     let options = BufferOptions { layer_size: LAYER_SIZE, ..BufferOptions::default() };
     (BufferedEngine::new(Arc::new(below), &TABLES, options).unwrap(), reported, permit)
 }

@@ -70,23 +70,23 @@ fn damage_is_reported_with_file_and_offset() {
     drop(engine);
     let file = folder.path().join("checkpoint-0000000000000002");
     let whole = fs::read(&file).unwrap();
-    let check = |content: &[u8], place: usize| {
+    let check = |content: &[u8], at: usize| {
         fs::write(&file, content).unwrap();
         match open(folder.path()).map(drop) {
             Err(StorageError::Corrupt { path, offset, .. }) => {
                 assert_eq!(path, file);
-                assert!(offset <= place as u64, "damage at {place} is reported at {offset}");
-                assert!(place as u64 - offset < 100_000, "{place} is reported at {offset}");
+                assert!(offset <= at as u64, "damage at {at} is reported at {offset}");
+                assert!(at as u64 - offset < 100_000, "{at} is reported at {offset}");
             }
-            other => panic!("damage at {place} gives {other:?}"),
+            other => panic!("damage at {at} gives {other:?}"),
         }
     };
     let near_ends = (0..200).chain(whole.len() - 200..whole.len());
-    for place in near_ends.chain((0..whole.len()).step_by(whole.len() / 50)) {
+    for at in near_ends.chain((0..whole.len()).step_by(whole.len() / 50)) {
         let mut damaged = whole.clone();
-        damaged[place] ^= 1 << (place % 8);
-        check(&damaged, place);
-        check(&whole[..place], place);
+        damaged[at] ^= 1 << (at % 8);
+        check(&damaged, at);
+        check(&whole[..at], at);
     }
     let longer = [&whole[..], b"x"].concat();
     check(&longer, whole.len());

@@ -43,7 +43,7 @@ fn key(number: u8) -> Bytes {
 }
 
 fn write_op() -> impl Strategy<Value = WriteOp> {
-    let table = (0..TABLES.len()).prop_map(|place| TABLES[place]);
+    let table = (0..TABLES.len()).prop_map(|index| TABLES[index]);
     (table, 0..24_u8, 0..24_u8, 0..8_u8).prop_map(|(table, number, other, kind)| match kind {
         0..=3 => WriteOp::Put { table, key: key(number), value: vec![other; 3].into() },
         4..=5 => WriteOp::Delete { table, key: key(number) },
@@ -186,7 +186,7 @@ fn content_of(view: &dyn View) -> Model {
     content
 }
 
-/// An event in the life of a log.
+/// An event in the history of a log.
 #[derive(Clone, Debug)]
 enum LogEvent {
     Change(LogStep),
@@ -320,7 +320,7 @@ proptest! {
 #[cfg(feature = "durable")]
 mod on_disk {
     use super::*;
-    use crate::disk::{FolderHarness, RaftEngineHarness, Unsynced};
+    use crate::disk::{CrashEffect, FolderHarness, RaftEngineHarness};
 
     proptest! {
         #![proptest_config(cases(24))]
@@ -351,10 +351,10 @@ mod on_disk {
         #[test]
         fn the_raft_engine_log_behaves_like_the_model(
             mode in prop_oneof![
-                Just(Unsynced::Kept),
-                Just(Unsynced::Lost),
-                Just(Unsynced::Torn),
-                Just(Unsynced::OnlyLast),
+                Just(CrashEffect::Kept),
+                Just(CrashEffect::Lost),
+                Just(CrashEffect::Torn),
+                Just(CrashEffect::OnlyLast),
             ],
             steps in prop::collection::vec(log_event(), 1..120),
         ) {

@@ -59,17 +59,17 @@ pub(crate) type OpenEngine = fn(&Path) -> Arc<dyn Engine>;
 /// An engine on disk. After a crash it continues on a copy of its folder.
 pub(crate) struct FolderHarness {
     base: TempDir,
-    life: u32,
+    run: u32,
     open: OpenEngine,
 }
 
 impl FolderHarness {
     pub(crate) fn new(open: OpenEngine) -> Self {
-        Self { base: tempfile::tempdir().unwrap(), life: 0, open }
+        Self { base: tempfile::tempdir().unwrap(), run: 0, open }
     }
 
     fn path(&self) -> PathBuf {
-        self.base.path().join(self.life.to_string())
+        self.base.path().join(self.run.to_string())
     }
 
     fn hidden(&self) -> PathBuf {
@@ -93,7 +93,7 @@ impl EngineUnderTest for FolderHarness {
             fs::remove_file(&path).unwrap();
             fs::rename(self.hidden(), &path).unwrap();
         }
-        self.life += 1;
+        self.run += 1;
         copy_folder(&path, &self.path());
         drop(engine);
         fs::remove_dir_all(path).unwrap();
@@ -110,7 +110,7 @@ impl EngineUnderTest for FolderHarness {
 
 /// The effect of a crash on bytes that were written but not synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unsynced {
+pub(crate) enum CrashEffect {
     /// They reached the disk nevertheless.
     Kept,
     /// None reached the disk, and there are zeros.
@@ -121,7 +121,7 @@ pub(crate) enum Unsynced {
     OnlyLast,
 }
 
-impl Unsynced {
+impl CrashEffect {
     pub(crate) const ALL: [Self; 4] = [Self::Kept, Self::Lost, Self::Torn, Self::OnlyLast];
 }
 
@@ -163,27 +163,27 @@ impl Disk {
     }
 
     /// Copies the folder as a crash would leave it.
-    pub(crate) fn crash(&self, from: &Path, to: &Path, mode: Unsynced) {
+    pub(crate) fn crash(&self, from: &Path, to: &Path, mode: CrashEffect) {
         copy_folder(from, to);
         for (path, writes) in &*self.unsynced.lock() {
             let path = to.join(path.strip_prefix(from).unwrap());
             let Ok(mut content) = fs::read(&path) else { continue };
-            for (place, (offset, size)) in writes.iter().enumerate() {
+            for (index, (offset, size)) in writes.iter().enumerate() {
                 let start = *offset as usize;
                 let end = (*offset + *size) as usize;
                 let lost = match mode {
-                    Unsynced::Kept => continue,
-                    Unsynced::Lost => start..end,
-                    Unsynced::Torn => start + (end - start) / 2..end,
-                    Unsynced::OnlyLast if place + 1 == writes.len() => continue,
-                    Unsynced::OnlyLast => start..end,
+                    CrashEffect::Kept => continue,
+                    CrashEffect::Lost => start..end,
+                    CrashEffect::Torn => start + (end - start) / 2..end,
+                    CrashEffect::OnlyLast if index + 1 == writes.len() => continue,
+                    CrashEffect::OnlyLast => start..end,
                 };
                 let lost = lost.start.min(content.len())..lost.end.min(content.len());
                 content[lost].fill(0);
             }
             fs::write(path, content).unwrap();
         }
-        if mode != Unsynced::Kept {
+        if mode != CrashEffect::Kept {
             for path in &*self.unnamed.lock() {
                 let _ = fs::remove_file(to.join(path.strip_prefix(from).unwrap()));
             }
@@ -246,23 +246,23 @@ fn folder_in_memory() -> TempDir {
 /// copy of its folder and an unchanged watermark.
 pub(crate) struct RaftEngineHarness {
     base: TempDir,
-    life: u32,
-    mode: Unsynced,
+    run: u32,
+    mode: CrashEffect,
     pub(crate) disk: Arc<Disk>,
 }
 
 impl RaftEngineHarness {
-    pub(crate) fn new(mode: Unsynced) -> Self {
+    pub(crate) fn new(mode: CrashEffect) -> Self {
         let base = folder_in_memory();
-        Self { base, life: 0, mode, disk: Arc::default() }
+        Self { base, run: 0, mode, disk: Arc::default() }
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        self.base.path().join(self.life.to_string())
+        self.base.path().join(self.run.to_string())
     }
 
     fn owner(&self) -> LogOwner {
-        let watermark = self.base.path().join(format!("{}-watermark", self.life));
+        let watermark = self.base.path().join(format!("{}-watermark", self.run));
         LogOwner { data_id: DataId::new(7), watermark }
     }
 
@@ -281,7 +281,7 @@ impl RaftEngineHarness {
     pub(crate) fn lose_power(&mut self) {
         let path = self.path();
         let watermark = self.owner().watermark;
-        self.life += 1;
+        self.run += 1;
         fs::copy(watermark, self.owner().watermark).unwrap();
         self.disk.crash(&path, &self.path(), self.mode);
         self.disk = Arc::default();

@@ -174,13 +174,13 @@ pub(crate) fn damage_to_the_last_record_of_a_closed_log_is_no_torn_tail() {
     member.live();
     let file = member.path().join("0000000000000001.raftlog");
     let whole = fs::read(&file).unwrap();
-    for (place, cut) in [(whole.len() - 9, false), (whole.len() - 9, true), (0, true)] {
+    for (offset, cut) in [(whole.len() - 9, false), (whole.len() - 9, true), (0, true)] {
         let mut damaged = whole.clone();
-        damaged[place] ^= 8;
-        damaged.truncate(if cut { place } else { whole.len() });
+        damaged[offset] ^= 8;
+        damaged.truncate(if cut { offset } else { whole.len() });
         fs::write(&file, &damaged).unwrap();
         let found = member.open().map(drop);
-        assert!(matches!(found, Err(StorageError::Corrupt { .. })), "{place} {cut}: {found:?}");
+        assert!(matches!(found, Err(StorageError::Corrupt { .. })), "{offset} {cut}: {found:?}");
         assert_eq!(fs::read(&file).unwrap(), damaged, "a refused log is left alone");
     }
 }
@@ -200,12 +200,12 @@ fn a_flipped_bit_in_the_log_or_the_watermark_is_corrected() {
     let state = member.live();
     for file in [member.path().join("0000000000000001.raftlog"), member.owner().watermark] {
         let whole = fs::read(&file).unwrap();
-        for place in (0..whole.len()).step_by(whole.len() / 40) {
+        for offset in (0..whole.len()).step_by(whole.len() / 40) {
             let mut damaged = whole.clone();
-            damaged[place] ^= 1 << (place % 8);
+            damaged[offset] ^= 1 << (offset % 8);
             fs::write(&file, damaged).unwrap();
             let (log, repaired) = repair(&member, 0).unwrap();
-            assert_eq!((log.state(), repaired), (state, vec![file.clone()]), "byte {place}");
+            assert_eq!((log.state(), repaired), (state, vec![file.clone()]), "byte {offset}");
             drop(log);
             assert_eq!(fs::read(&file).unwrap(), whole);
         }
@@ -221,9 +221,9 @@ fn lost_records_are_dropped_only_if_the_state_contains_their_entries() {
     let spoil = |entry: usize| {
         let is_start = |bytes: &[u8]| bytes == [90, 7, 7];
         let mut starts = whole.windows(3).enumerate().filter(|(_, bytes)| is_start(bytes));
-        let (place, _) = starts.nth(entry - 1).unwrap();
+        let (offset, _) = starts.nth(entry - 1).unwrap();
         let mut damaged = whole.clone();
-        damaged[place..place + 120].fill(0);
+        damaged[offset..offset + 120].fill(0);
         fs::write(&file, damaged).unwrap();
     };
     // The last record is needed for the vote.

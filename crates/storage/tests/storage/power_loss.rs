@@ -7,10 +7,10 @@ use quorate_storage::raft_engine_log::RaftEngineLog;
 use quorate_storage::{EntryKind, LogBatch, LogEntry, LogStore, StorageError};
 use quorate_types::{LogIndex, LogPosition, Term};
 
-use crate::disk::{RaftEngineHarness, Unsynced};
+use crate::disk::{CrashEffect, RaftEngineHarness};
 use crate::log_steps::{LogModel, LogStep};
 
-/// The changes of one life of a log: each kind of change, in several files.
+/// The changes of one run of a log: each kind of change, in several files.
 fn steps() -> Vec<LogStep> {
     let mut steps = vec![LogStep::Begin];
     for round in 0..ROUNDS {
@@ -60,7 +60,7 @@ fn assert_stopped(log: &mut RaftEngineLog, error: &StorageError) {
 
 /// Lets the power fail at an operation of the disk, and opens what is left. Returns whether there
 /// was such an operation.
-fn lose_power_at(operation: u64, mode: Unsynced) -> bool {
+fn lose_power_at(operation: u64, mode: CrashEffect) -> bool {
     let context = format!("power lost at operation {operation}, {mode:?}");
     let mut harness = RaftEngineHarness::new(mode);
     harness.disk.fail(operation);
@@ -85,7 +85,7 @@ fn lose_power_at(operation: u64, mode: Unsynced) -> bool {
 
 #[test]
 fn a_log_that_loses_power_at_any_moment_opens_with_all_that_was_durable() {
-    for mode in Unsynced::ALL {
+    for mode in CrashEffect::ALL {
         let reached = (1..).take_while(|operation| lose_power_at(*operation, mode)).count();
         assert!(reached > 50, "there were only {reached} operations");
     }
@@ -95,7 +95,7 @@ fn a_log_that_loses_power_at_any_moment_opens_with_all_that_was_durable() {
 /// needed. A thread removes the older files while it is not synced.
 #[test]
 fn a_file_is_removed_only_when_newer_records_are_durable() {
-    let mut harness = RaftEngineHarness::new(Unsynced::Kept);
+    let mut harness = RaftEngineHarness::new(CrashEffect::Kept);
     let mut log = harness.open();
     let mut index = 0;
     let mut append = |log: &mut dyn LogStore, size: usize| {

@@ -16,7 +16,7 @@ use quorate_storage::{
 };
 use quorate_types::{ByteSize, LogIndex, LogPosition, Term};
 
-use crate::disk::{Disk, RaftEngineHarness, Unsynced, copy_folder, list, small_files};
+use crate::disk::{CrashEffect, Disk, RaftEngineHarness, copy_folder, list, small_files};
 
 /// The error code for too many open files, on Linux and macOS.
 const EMFILE: i32 = 24;
@@ -34,7 +34,7 @@ fn a_new_log_counts_incarnations_from_the_requested_number() {
 
 #[test]
 fn the_log_conforms_whatever_a_crash_keeps() {
-    for mode in Unsynced::ALL {
+    for mode in CrashEffect::ALL {
         log_suite(&|| Box::new(RaftEngineHarness::new(mode)));
     }
 }
@@ -110,22 +110,22 @@ fn a_flipped_bit_never_loses_synced_batches() {
     let unsynced = starts[7] as usize;
     assert_eq!(assert_whole(&open_spoiled(&path, &copy, &whole).unwrap()), 10);
     let mut losses = 0;
-    for place in (0..whole.len()).step_by(3) {
+    for at in (0..whole.len()).step_by(3) {
         let mut damaged = whole.clone();
-        damaged[place] ^= 1 << (place % 8);
+        damaged[at] ^= 1 << (at % 8);
         match open_spoiled(&path, &copy, &damaged) {
             Err(StorageError::Corrupt { path, offset, .. }) => {
-                assert_eq!(path, only_file(&copy), "damage at {place}");
-                assert!(offset <= place as u64, "damage at {place} is reported at {offset}");
+                assert_eq!(path, only_file(&copy), "damage at {at}");
+                assert!(offset <= at as u64, "damage at {at} is reported at {offset}");
                 let next = starts.iter().find(|start| **start > offset);
-                assert!(next.is_none_or(|next| (place as u64) < *next), "{place} {offset}");
+                assert!(next.is_none_or(|next| (at as u64) < *next), "{at} {offset}");
             }
             Ok(log) => {
                 let last = assert_whole(&log);
-                assert!(place >= unsynced && last >= 7, "damage at {place} lost {last}");
+                assert!(at >= unsynced && last >= 7, "damage at {at} lost {last}");
                 losses += 1;
             }
-            Err(error) => panic!("damage at {place} is reported as {error:?}"),
+            Err(error) => panic!("damage at {at} is reported as {error:?}"),
         }
     }
     assert!(losses > 50, "damage behind the last sync looks like a torn tail");
@@ -175,13 +175,13 @@ fn damage_in_older_files_and_missing_files_are_reported() {
     for name in &logs[..logs.len() - 1] {
         copy_folder(&path, &copy);
         let mut content = fs::read(copy.join(name)).unwrap();
-        let place = content.len() / 2;
-        content[place] ^= 4;
+        let at = content.len() / 2;
+        content[at] ^= 4;
         fs::write(copy.join(name), content).unwrap();
         match open(&copy).map(drop) {
             Err(StorageError::Corrupt { path, offset, .. }) => {
                 assert_eq!(path, copy.join(name));
-                assert!(offset > 0 && offset <= place as u64);
+                assert!(offset > 0 && offset <= at as u64);
             }
             other => panic!("damage in {} must be reported, got {other:?}", name.display()),
         }
@@ -194,7 +194,7 @@ fn damage_in_older_files_and_missing_files_are_reported() {
 
 #[test]
 fn purging_frees_files_and_what_is_left_survives() {
-    for mode in Unsynced::ALL {
+    for mode in CrashEffect::ALL {
         let mut harness = RaftEngineHarness::new(mode);
         let mut log = harness.open();
         let size = |path: &Path| list(path).values().sum::<u64>();
@@ -224,12 +224,12 @@ fn purging_frees_files_and_what_is_left_survives() {
 
 /// Lets no file be created for a while, as when the process has no descriptors left.
 #[derive(Default)]
-struct Lacking {
+struct DescriptorHook {
     is_opened: AtomicBool,
     refused: AtomicU64,
 }
 
-impl DiskHook for Lacking {
+impl DiskHook for DescriptorHook {
     fn before(&self, _: &Path, operation: DiskOperation) -> io::Result<()> {
         let lacks = operation == DiskOperation::Create && self.is_opened.load(Ordering::SeqCst);
         if lacks && self.refused.fetch_add(1, Ordering::SeqCst) % 3 < 2 {
@@ -242,7 +242,7 @@ impl DiskHook for Lacking {
 #[test]
 fn the_log_waits_for_free_file_descriptors() {
     let folder = tempfile::tempdir().unwrap();
-    let hook = Arc::new(Lacking::default());
+    let hook = Arc::new(DescriptorHook::default());
     let disk = Arc::clone(&hook) as Arc<dyn DiskHook>;
     let mut log = RaftEngineLog::open_with_hook(folder.path(), small_files(), disk).unwrap();
     log.begin().unwrap();

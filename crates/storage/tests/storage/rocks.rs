@@ -253,7 +253,7 @@ fn a_flipped_bit_in_a_table_file_is_reported_with_file_and_offset() {
     let engine = open(folder.path()).unwrap();
     for number in 0..2_000_u32 {
         // Not compressible, so that there are many blocks.
-        let value = (0..40).map(|place| (number.wrapping_mul(2_654_435_761) >> (place % 24)) as u8);
+        let value = (0..40).map(|at| (number.wrapping_mul(2_654_435_761) >> (at % 24)) as u8);
         put(&engine, &format!("{number:06}"), value.collect());
     }
     engine.flush().unwrap();
@@ -261,26 +261,26 @@ fn a_flipped_bit_in_a_table_file_is_reported_with_file_and_offset() {
     let file = table_file(folder.path());
     let whole = fs::read(&file).unwrap();
     let mut with_offset = 0;
-    let places = (0..whole.len()).step_by(whole.len() / 40);
-    for place in places {
+    let offsets = (0..whole.len()).step_by(whole.len() / 40);
+    for at in offsets {
         let mut damaged = whole.clone();
-        damaged[place] ^= 1 << (place % 8);
+        damaged[at] ^= 1 << (at % 8);
         fs::write(&file, damaged).unwrap();
         let result = open(folder.path()).and_then(|engine| {
             let view = engine.view()?;
             let pairs = view.scan(TABLES[0], &KeyRange::all(), Direction::Forward);
             let count = pairs.collect::<Result<Vec<_>, _>>()?.len();
             // Filters and statistics do not affect the content of the table.
-            assert_eq!(count, 2_000, "damage at {place} was papered over");
+            assert_eq!(count, 2_000, "damage at {at} was papered over");
             Ok(())
         });
         match result {
             Ok(()) => {}
             Err(StorageError::Corrupt { path, offset, .. }) => {
-                assert_eq!(path, file, "damage at {place}");
-                with_offset += u32::from(offset > 0 && offset <= place as u64);
+                assert_eq!(path, file, "damage at {at}");
+                with_offset += u32::from(offset > 0 && offset <= at as u64);
             }
-            Err(error) => panic!("damage at {place} is reported as {error:?}"),
+            Err(error) => panic!("damage at {at} is reported as {error:?}"),
         }
     }
     assert!(with_offset > 20, "most damage is in blocks with an offset: {with_offset}");

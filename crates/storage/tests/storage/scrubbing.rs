@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_storage::conformance::TABLES;
 use quorate_storage::raft_engine_log::RaftEngineLog;
 use quorate_storage::{
-    Engine, EntryKind, LogBatch, LogEntry, LogStore, Remedy, Repair, Scrubbed, StorageError,
+    Engine, EntryKind, LogBatch, LogEntry, LogStore, Remedy, Repair, ScrubStep, StorageError,
     WriteBatch,
 };
 use quorate_types::{LogIndex, LogPosition, Term};
@@ -35,7 +35,7 @@ fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
 }
 
 /// Carries out a whole pass. Returns the number of its steps.
-fn pass(step: impl Fn(&[u8]) -> Result<Scrubbed, StorageError>) -> Result<u64, StorageError> {
+fn pass(step: impl Fn(&[u8]) -> Result<ScrubStep, StorageError>) -> Result<u64, StorageError> {
     let mut position = Vec::new();
     let mut count = 1;
     while let Some(next) = step(&position)?.next {
@@ -90,7 +90,7 @@ fn damage_of_cached_table_files_is_found() {
     for file in files(folder.path(), ".sst") {
         let size = file.metadata().unwrap().len();
         // The filter, the index and the properties are near the end.
-        let near_end = (1..8).map(|place| size - 200 * place);
+        let near_end = (1..8).map(|index| size - 200 * index);
         for offset in [0, size / 2, size - 1].into_iter().chain(near_end) {
             flip(&file, offset);
             let error = scrub(&*engine).expect_err(&format!("byte {offset} of {size}"));
@@ -139,12 +139,12 @@ fn findings(log: &RaftEngineLog) -> Vec<Repair> {
 
 #[test]
 fn damage_of_an_open_log_is_reported_once_and_does_not_stop_it() {
-    for (place, offset) in [(0, 3), (0, 30), (1, 40_000), (2, 1_000)] {
+    for (index, offset) in [(0, 3), (0, 30), (1, 40_000), (2, 1_000)] {
         let folder = tempfile::tempdir().unwrap();
         let mut log = RaftEngineLog::open(folder.path(), small_files()).unwrap();
         append(&mut log, 70);
         assert_eq!(findings(&log), []);
-        let file = files(folder.path(), ".raftlog").remove(place);
+        let file = files(folder.path(), ".raftlog").remove(index);
         flip(&file, offset);
         let found = Vec::from_iter(findings(&log).into_iter().map(|it| (it.path, it.remedy)));
         assert_eq!(found, [(file, Remedy::EntriesDropped)]);

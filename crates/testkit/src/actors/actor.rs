@@ -14,11 +14,11 @@ use quorate::recipes::RecipeError;
 use quorate::{Client, Error};
 use quorate_types::Instant;
 
-use super::record::Notebook;
+use super::record::HistoryLog;
 use crate::rng::{Purpose, Stream};
 
 /// Environment of actors: simulated members or live ones.
-pub(crate) trait Scene: Send + Sync {
+pub(crate) trait ActorEnv: Send + Sync {
     /// Returns a client of a member; waits until the member runs.
     fn client(&self, node: usize, timeout: Duration) -> Client;
     fn now(&self) -> Instant;
@@ -26,14 +26,14 @@ pub(crate) trait Scene: Send + Sync {
     fn faults_over(&self) -> bool;
     /// Polls on this actor's thread until the result is ready.
     fn block_on(&self, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>);
-    fn space(&self) -> Space {
-        Space::default()
+    fn space(&self) -> QuotaUsage {
+        QuotaUsage::default()
     }
 }
 
 /// The quota of a member and the bytes in use; both are 0 without a quota.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Space {
+pub(crate) struct QuotaUsage {
     pub(crate) size: u64,
     pub(crate) quota: u64,
 }
@@ -44,8 +44,8 @@ pub(crate) struct Space {
 /// [`Self::sleep`], in [`Self::db`]. Waiting for anything else (a lock held by another actor, a
 /// channel, a socket) blocks the simulation, which then fails and reports it.
 pub struct Actor {
-    scene: Arc<dyn Scene>,
-    notebook: Arc<Notebook>,
+    scene: Arc<dyn ActorEnv>,
+    notebook: Arc<HistoryLog>,
     number: usize,
     node: usize,
     nodes: usize,
@@ -57,8 +57,8 @@ pub struct Actor {
 
 impl Actor {
     pub(crate) fn new(
-        scene: Arc<dyn Scene>,
-        notebook: Arc<Notebook>,
+        scene: Arc<dyn ActorEnv>,
+        notebook: Arc<HistoryLog>,
         number: usize,
         nodes: usize,
         seed: u64,
@@ -82,7 +82,7 @@ impl Actor {
         move |name, value| notebook.note(scene.now(), number, name.to_owned(), value)
     }
 
-    pub(crate) fn space(&self) -> Space {
+    pub(crate) fn space(&self) -> QuotaUsage {
         self.scene.space()
     }
 
@@ -206,10 +206,10 @@ impl ActorError {
     }
 
     /// Returns the source location of a condition that did not hold.
-    pub(crate) fn place(&self) -> Option<&'static Location<'static>> {
+    pub(crate) fn location(&self) -> Option<&'static Location<'static>> {
         match self {
             Self::Request(_) => None,
-            Self::Broken { place, .. } => Some(place),
+            Self::Broken { place: location, .. } => Some(location),
         }
     }
 

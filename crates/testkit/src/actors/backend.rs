@@ -19,69 +19,76 @@ use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan};
 use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion, wake};
 use quorate_types::{Instant, Task};
 
-use super::stage::{Ask, Asked, Stage, current};
+use super::stage::{ActorHub, ActorOp, CallKind, current};
 
 /// One incarnation of a member.
 #[derive(Clone)]
 pub(crate) struct SimulatedMember {
-    stage: Arc<Stage>,
-    place: usize,
-    life: u64,
+    stage: Arc<ActorHub>,
+    slot: usize,
+    incarnation: u64,
     limits: Limits,
     caller: Caller,
 }
 
 impl SimulatedMember {
-    pub(crate) fn new(stage: Arc<Stage>, place: usize, life: u64) -> Self {
-        Self { stage, place, life, limits: Limits::default(), caller: Caller::default() }
+    pub(crate) fn new(stage: Arc<ActorHub>, slot: usize, incarnation: u64) -> Self {
+        Self { stage, slot, incarnation, limits: Limits::default(), caller: Caller::default() }
     }
 
     /// Asks the simulator, and returns the wait for its response.
     fn ask<T: Send + 'static>(
         &self,
-        ask: impl FnOnce(Completer<Result<T, Error>>) -> Ask,
+        ask: impl FnOnce(Completer<Result<T, Error>>) -> ActorOp,
     ) -> Pending<T> {
         let (completer, completion) = completion();
         self.stage.ask(ask(completer));
-        Pending::waiting(Box::new(Turns(completion)))
+        Pending::waiting(Box::new(YieldingFuture(completion)))
     }
 
-    fn call(&self, request: Asked, timeout: Duration) -> Pending<Response> {
-        let Self { place, life, caller, .. } = self.clone();
-        self.ask(|completer| Ask::Request { place, life, caller, request, timeout, completer })
+    fn call(&self, request: CallKind, timeout: Duration) -> Pending<Response> {
+        let Self { slot, incarnation, caller, .. } = self.clone();
+        self.ask(|completer| ActorOp::Request {
+            slot,
+            incarnation,
+            caller,
+            request,
+            timeout,
+            completer,
+        })
     }
 }
 
 impl Backend for SimulatedMember {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
-        if let Some((prefixes, admission)) = self.stage.admission(self.place, self.life)
+        if let Some((prefixes, admission)) = self.stage.admission(self.slot, self.incarnation)
             && let Err(refused) = admission.admit_write(&Rates::of(&prefixes, &command), self.now())
         {
             return Pending::ready(Err(refused.into()));
         }
-        self.call(Asked::Command(command), timeout)
+        self.call(CallKind::Command(command), timeout)
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
-        let Self { place, life, caller, .. } = self.clone();
+        let Self { slot, incarnation, caller, .. } = self.clone();
         match query {
             Query::Known(query) => self.query(*query, timeout),
             Query::Auth(query) => {
-                self.ask(|completer| Ask::Users { place, life, caller, query, completer })
+                self.ask(|completer| ActorOp::Users { slot, incarnation, caller, query, completer })
             }
             Query::View(query) => {
-                self.ask(|completer| Ask::Query { place, life, caller, query, completer })
+                self.ask(|completer| ActorOp::Query { slot, incarnation, caller, query, completer })
             }
             Query::HealthReport => {
-                self.stage.ask(Ask::HealthReport { place, life });
+                self.stage.ask(ActorOp::HealthReport { slot, incarnation });
                 Pending::ready(Ok(Response::Done))
             }
-            query => self.call(Asked::Query(query), timeout),
+            query => self.call(CallKind::Query(query), timeout),
         }
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
-        match span.zip(self.stage.admission(self.place, self.life)) {
+        match span.zip(self.stage.admission(self.slot, self.incarnation)) {
             Some((span, (prefixes, admission))) => admission.admit_watch(&prefixes, span),
             // Actors have few watches, so a member has no limit.
             None => Ok(WatchPermit::new(())),
@@ -89,9 +96,9 @@ impl Backend for SimulatedMember {
     }
 
     fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
-        let Self { place, life, .. } = *self;
+        let Self { slot, incarnation, .. } = *self;
         let Some((_, timeout)) = seen else {
-            return self.ask(|completer| Ask::Status { place, life, completer });
+            return self.ask(|completer| ActorOp::Status { slot, incarnation, completer });
         };
         let client = Client::over(Arc::new(self.clone()), Arc::new(self.clone()), timeout);
         let pause = client.after(STATUS_POLL_INTERVAL);
@@ -130,8 +137,8 @@ impl Runtime for SimulatedMember {
 
     fn spawn(&self, _kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
         let stage = self.stage.clone();
-        let number = self.stage.leave_task(self.place, self.life, task);
-        TaskHandle::new(move || stage.ask(Ask::Withdrawal { number }))
+        let number = self.stage.leave_task(self.slot, self.incarnation, task);
+        TaskHandle::new(move || stage.ask(ActorOp::Withdrawal { number }))
     }
 
     fn wait(
@@ -148,27 +155,27 @@ impl Runtime for SimulatedMember {
     }
 
     fn unique(&self) -> Unique {
-        Unique { member: self.place as u64 + 1, life: self.life, number: self.stage.count() }
+        Unique { member: self.slot as u64 + 1, life: self.incarnation, number: self.stage.count() }
     }
 
     fn promise(&self) -> (ResponsePromise, Pending<Response>) {
         let (completer, completion) = completion();
         let promise: ResponsePromise = Box::new(move |result| completer.complete(result));
-        (promise, Pending::waiting(Box::new(Turns(completion))))
+        (promise, Pending::waiting(Box::new(YieldingFuture(completion))))
     }
 }
 
 /// A future that yields the turn while it waits.
-struct Turns<T>(Completion<Result<T, Error>>);
+struct YieldingFuture<T>(Completion<Result<T, Error>>);
 
-impl<T: Send> Turns<T> {
+impl<T: Send> YieldingFuture<T> {
     fn wait_until(&mut self, until: Option<Instant>) -> Option<Result<T, Error>> {
         let (stage, actor) = current();
         stage.block_on(actor, until, |context| self.poll(context))
     }
 }
 
-impl<T: Send> Wait<T> for Turns<T> {
+impl<T: Send> Wait<T> for YieldingFuture<T> {
     fn wait(mut self: Box<Self>) -> Result<T, Error> {
         self.wait_until(None).expect("there is no time limit")
     }
@@ -179,9 +186,9 @@ impl<T: Send> Wait<T> for Turns<T> {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
-        Pin::new(&mut self.0)
-            .poll(context)
-            .map(|answer| answer.unwrap_or_else(|Abandoned| Err(Error::Stopped(StopCause::Closed))))
+        Pin::new(&mut self.0).poll(context).map(|response| {
+            response.unwrap_or_else(|Abandoned| Err(Error::Stopped(StopCause::Closed)))
+        })
     }
 }
 

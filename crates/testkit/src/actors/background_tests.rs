@@ -6,27 +6,28 @@ use std::time::Duration;
 use quorate::{Range, Watch};
 
 use super::actor::{Actor, ActorError};
-use super::script::{Body, Script};
+use super::script::{ActorBody, Script};
 use super::tests::{quiet_plan, run_plan};
 use crate::ensure;
 use crate::plan::{Fault, Plan, Target, TimedFault};
 use quorate_types::Instant;
 
-type Play = fn(&Actor) -> Result<(), ActorError>;
+type TestScript = fn(&Actor) -> Result<(), ActorError>;
 
 fn fault(at_millis: u64, fault: Fault) -> TimedFault {
     TimedFault { at: Instant::ZERO + Duration::from_millis(at_millis), fault }
 }
 
 /// Runs the bodies, one on each of the members in turn, with only these faults.
-fn play(faults: Vec<TimedFault>, bodies: &[Play]) {
+fn play(faults: Vec<TimedFault>, bodies: &[TestScript]) {
     play_for(Duration::from_secs(10), faults, bodies);
 }
 
-fn play_for(duration: Duration, faults: Vec<TimedFault>, bodies: &[Play]) {
+fn play_for(duration: Duration, faults: Vec<TimedFault>, bodies: &[TestScript]) {
     for seed in 0..5 {
         let plan = Plan { faults: faults.clone(), duration, ..quiet_plan(seed) };
-        let actors = bodies.iter().map(|body| -> Body { std::sync::Arc::new(*body) }).collect();
+        let actors =
+            bodies.iter().map(|body| -> ActorBody { std::sync::Arc::new(*body) }).collect();
         let script = Script { actors, ..Script::default() };
         let (first, history) = run_plan(&plan, &script);
         let (again, repeated) = run_plan(&plan, &script);
@@ -156,7 +157,7 @@ fn several_futures_can_be_awaited_at_once() {
 #[test]
 fn generated_names_are_unique() {
     let crash = Fault::Crash { target: Target::Member(1), down: Duration::ZERO };
-    let name: Play = |me| {
+    let name: TestScript = |me| {
         for _ in 0..20 {
             me.note("name", me.db().runtime().unique());
             me.sleep(Duration::from_millis(100));
@@ -164,7 +165,7 @@ fn generated_names_are_unique() {
         Ok(())
     };
     let plan = Plan { faults: vec![fault(1_000, crash)], ..quiet_plan(1) };
-    let body: Body = std::sync::Arc::new(name);
+    let body: ActorBody = std::sync::Arc::new(name);
     let script = Script { actors: vec![body; 6], ..Script::default() };
     let (report, history) = run_plan(&plan, &script);
     report.unwrap_or_else(|failure| panic!("{failure}"));

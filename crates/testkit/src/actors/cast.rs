@@ -8,50 +8,50 @@ use std::time::Duration;
 use quorate::Client;
 use quorate_types::Instant;
 
-use super::actor::{Actor, Scene, Space};
+use super::actor::{Actor, ActorEnv, QuotaUsage};
 use super::backend::SimulatedMember;
-use super::record::{Notebook, Recording};
-use super::script::{Ended, Script, play};
-use super::stage::Stage;
+use super::record::{HistoryLog, RecordingBackend};
+use super::script::{PartOutcome, Script, play};
+use super::stage::ActorHub;
 
 /// The actors of one run and the stage that they share.
-pub(crate) struct Cast {
-    pub(crate) stage: Arc<Stage>,
+pub(crate) struct ActorSet {
+    pub(crate) stage: Arc<ActorHub>,
     pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
     /// The longest time that members take to delete one key, if it matters.
     pub(crate) deletion_time_max: Option<std::time::Duration>,
-    pub(crate) audit: Option<super::script::Audit>,
-    notebook: Arc<Notebook>,
+    pub(crate) audit: Option<super::script::AuditFn>,
+    notebook: Arc<HistoryLog>,
     /// Names of the parts; the setup is the first, the end the last.
     names: Vec<String>,
     /// Node of each part.
     nodes: Vec<usize>,
-    ended: Arc<Mutex<Vec<Option<Ended>>>>,
+    ended: Arc<Mutex<Vec<Option<PartOutcome>>>>,
     threads: Vec<JoinHandle<()>>,
     /// Whether an actor never yielded: its thread is abandoned then.
     stuck: bool,
 }
 
-impl Cast {
+impl ActorSet {
     /// Starts the threads; each waits for its first turn.
     ///
     /// # Errors
     ///
     /// Returns an error if the operating system cannot create a thread.
     pub(crate) fn start(script: &Script, nodes: usize, seed: u64) -> std::io::Result<Self> {
-        let notebook = Arc::new(Notebook::default());
+        let notebook = Arc::new(HistoryLog::default());
         let parts = script.parts(&notebook);
-        let stage = Arc::new(Stage::new(parts.len()));
+        let stage = Arc::new(ActorHub::new(parts.len()));
         let ended = Arc::new(Mutex::new(parts.iter().map(|_| None).collect::<Vec<_>>()));
         let names = parts.iter().map(|part| part.name.clone()).collect();
         let actors = parts.len() - 2;
         // Actors have the first numbers; setup and end follow.
-        let number_of = |place| match place {
+        let number_of = |slot| match slot {
             0 => actors,
-            place if place > actors => actors + 1,
-            place => place - 1,
+            slot if slot > actors => actors + 1,
+            slot => slot - 1,
         };
-        let places = (0..parts.len()).map(|place| number_of(place) % nodes).collect();
+        let positions = (0..parts.len()).map(|slot| number_of(slot) % nodes).collect();
         let threads = Vec::new();
         let kept_history = script.kept_history;
         let mut cast = Self {
@@ -61,17 +61,17 @@ impl Cast {
             audit: script.audit,
             notebook,
             names,
-            nodes: places,
+            nodes: positions,
             ended,
             threads,
             stuck: false,
         };
-        for (place, part) in parts.into_iter().enumerate() {
-            let number = number_of(place);
+        for (slot, part) in parts.into_iter().enumerate() {
+            let number = number_of(slot);
             let scene = SimulatedScene {
                 stage: cast.stage.clone(),
                 notebook: cast.notebook.clone(),
-                place,
+                slot,
                 number,
             };
             let stage = cast.stage.clone();
@@ -83,9 +83,10 @@ impl Cast {
                 #[cfg(feature = "mutants")]
                 let _entered = inherited.map(|inherited| inherited.enter());
                 let actor = Actor::new(Arc::new(scene), notebook, number, nodes, seed);
-                let how = if stage.enter(place) { play(&part, &actor) } else { Ended::Unfinished };
-                ended.lock().unwrap_or_else(PoisonError::into_inner)[place] = Some(how);
-                stage.leave(place);
+                let how =
+                    if stage.enter(slot) { play(&part, &actor) } else { PartOutcome::Unfinished };
+                ended.lock().unwrap_or_else(PoisonError::into_inner)[slot] = Some(how);
+                stage.leave(slot);
             };
             let thread = std::thread::Builder::new().name(THREAD.to_owned()).spawn(body)?;
             cast.threads.push(thread);
@@ -99,27 +100,27 @@ impl Cast {
     }
 
     /// Returns the position of the check at the end.
-    pub(crate) fn end_place(&self) -> usize {
+    pub(crate) fn end_index(&self) -> usize {
         self.names.len() - 1
     }
 
-    pub(crate) fn name(&self, place: usize) -> &str {
-        &self.names[place]
+    pub(crate) fn name(&self, slot: usize) -> &str {
+        &self.names[slot]
     }
 
     /// Returns the node with the process that runs a part.
-    pub(crate) fn node(&self, place: usize) -> usize {
-        self.nodes[place]
+    pub(crate) fn node(&self, slot: usize) -> usize {
+        self.nodes[slot]
     }
 
     /// Returns how a part ended; `None` while it runs.
-    pub(crate) fn ended(&self, place: usize) -> Option<Ended> {
-        self.ended.lock().unwrap_or_else(PoisonError::into_inner)[place].clone()
+    pub(crate) fn ended(&self, slot: usize) -> Option<PartOutcome> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)[slot].clone()
     }
 
     /// Returns the positions of the actors that have not ended.
     pub(crate) fn unfinished(&self) -> Vec<usize> {
-        self.actors().filter(|place| self.stage.waiting(*place).is_some()).collect()
+        self.actors().filter(|slot| self.stage.waiting(*slot).is_some()).collect()
     }
 
     /// Records that a thread is blocked for ever.
@@ -128,12 +129,12 @@ impl Cast {
     }
 
     /// Returns the notebook of the actors.
-    pub(crate) fn notebook(&self) -> Arc<Notebook> {
+    pub(crate) fn notebook(&self) -> Arc<HistoryLog> {
         self.notebook.clone()
     }
 }
 
-impl Drop for Cast {
+impl Drop for ActorSet {
     fn drop(&mut self) {
         self.stage.end();
         if self.stuck {
@@ -148,25 +149,25 @@ impl Drop for Cast {
 
 /// The simulated cluster from the point of view of one actor.
 struct SimulatedScene {
-    stage: Arc<Stage>,
-    notebook: Arc<Notebook>,
-    place: usize,
+    stage: Arc<ActorHub>,
+    notebook: Arc<HistoryLog>,
+    slot: usize,
     number: usize,
 }
 
-impl Scene for SimulatedScene {
+impl ActorEnv for SimulatedScene {
     fn client(&self, node: usize, timeout: Duration) -> Client {
-        let (node, life) = loop {
+        let (node, incarnation) = loop {
             let host = self.stage.seen(|seen| seen.hosts.get(node).copied().unwrap_or(node));
-            match self.stage.seen(|seen| seen.lives.get(host).copied().flatten()) {
-                Some(life) => break (host, life),
-                None => self.stage.sleep(self.place, DOWN_POLL_INTERVAL),
+            match self.stage.seen(|seen| seen.incarnations.get(host).copied().flatten()) {
+                Some(incarnation) => break (host, incarnation),
+                None => self.stage.sleep(self.slot, DOWN_POLL_INTERVAL),
             }
         };
         let stage = self.stage.clone();
-        let member = Arc::new(SimulatedMember::new(stage, node, life));
+        let member = Arc::new(SimulatedMember::new(stage, node, incarnation));
         let stage = self.stage.clone();
-        let recording = Recording {
+        let recording = RecordingBackend {
             backend: member.clone(),
             notebook: self.notebook.clone(),
             clock: Arc::new(move || stage.seen(|seen| seen.now)),
@@ -181,10 +182,10 @@ impl Scene for SimulatedScene {
     }
 
     fn sleep(&self, duration: Duration) {
-        self.stage.sleep(self.place, duration);
+        self.stage.sleep(self.slot, duration);
     }
 
-    fn space(&self) -> Space {
+    fn space(&self) -> QuotaUsage {
         self.stage.seen(|seen| seen.space)
     }
 
@@ -193,7 +194,7 @@ impl Scene for SimulatedScene {
     }
 
     fn block_on(&self, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
-        self.stage.block_on(self.place, None, poll);
+        self.stage.block_on(self.slot, None, poll);
     }
 }
 

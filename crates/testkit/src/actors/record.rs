@@ -99,9 +99,9 @@ impl<'a> Notes<'a> {
 
 /// The history while it is being written.
 #[derive(Debug, Default)]
-pub(crate) struct Notebook(Mutex<RunHistory>);
+pub(crate) struct HistoryLog(Mutex<RunHistory>);
 
-impl Notebook {
+impl HistoryLog {
     fn lock(&self) -> MutexGuard<'_, RunHistory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -159,16 +159,16 @@ impl Notebook {
 
 /// A backend that records the requests for which a history has a form.
 #[derive(Clone)]
-pub(crate) struct Recording {
+pub(crate) struct RecordingBackend {
     pub(crate) backend: Arc<dyn Backend>,
-    pub(crate) notebook: Arc<Notebook>,
+    pub(crate) notebook: Arc<HistoryLog>,
     /// The clock of the run; the clocks of members differ from it.
     pub(crate) clock: Arc<dyn Fn() -> Instant + Send + Sync>,
     pub(crate) actor: usize,
     pub(crate) node: usize,
 }
 
-impl Recording {
+impl RecordingBackend {
     fn recorded(
         &self,
         request: Option<Request>,
@@ -178,11 +178,11 @@ impl Recording {
         let Self { notebook, clock, actor, node, .. } = self.clone();
         let call =
             notebook.begin(CallRecord { actor, node, request, called: clock(), ended: None });
-        Pending::waiting(Box::new(Recorded { pending: Some(send()), notebook, clock, call }))
+        Pending::waiting(Box::new(RecordedCall { pending: Some(send()), notebook, clock, call }))
     }
 }
 
-impl Backend for Recording {
+impl Backend for RecordingBackend {
     fn submit(&self, command: protocol::Command, timeout: Duration) -> Pending<protocol::Response> {
         let kind = CommandKind::try_from(command.clone()).ok();
         let request = kind.map(|kind| Request::Write(kind.into()));
@@ -224,14 +224,14 @@ impl Backend for Recording {
     }
 }
 
-struct Recorded {
+struct RecordedCall {
     pending: Option<Pending<protocol::Response>>,
-    notebook: Arc<Notebook>,
+    notebook: Arc<HistoryLog>,
     clock: Arc<dyn Fn() -> Instant + Send + Sync>,
     call: usize,
 }
 
-impl Recorded {
+impl RecordedCall {
     fn record(
         &self,
         result: Result<protocol::Response, Error>,
@@ -241,7 +241,7 @@ impl Recorded {
     }
 }
 
-impl Wait<protocol::Response> for Recorded {
+impl Wait<protocol::Response> for RecordedCall {
     fn wait(mut self: Box<Self>) -> Result<protocol::Response, Error> {
         let result = self.pending.take().expect("a result is taken once").wait();
         self.record(result)
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn notes_are_found_by_name_and_counted() {
-        let notebook = Notebook::default();
+        let notebook = HistoryLog::default();
         for (name, value) in [("done", "b"), ("maybe", "b"), ("done", "a"), ("done", "b")] {
             notebook.note(Instant::ZERO, 0, name.to_owned(), value.to_owned());
         }

@@ -5,59 +5,60 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::actor::{Actor, ActorError};
-use super::record::{Notebook, RunHistory};
+use super::record::{HistoryLog, RunHistory};
 use super::stage::RunOver;
 use crate::oracle::facts::Facts;
 use quorate::Client;
 
 /// Application code that runs as an actor.
-pub(crate) type Body = Arc<dyn Fn(&Actor) -> Result<(), ActorError> + Send + Sync>;
+pub(crate) type ActorBody = Arc<dyn Fn(&Actor) -> Result<(), ActorError> + Send + Sync>;
 
 /// Code that checks the result at the end, with a client of the healed cluster.
 pub(crate) type EndBody = Arc<dyn Fn(&RunHistory, &Client) -> Result<(), ActorError> + Send + Sync>;
 
 /// Code that compares the notes of the actors with what has really happened.
-pub(crate) type Audit = fn(&RunHistory, &Facts<'_>) -> Result<(), ActorError>;
+pub(crate) type AuditFn = fn(&RunHistory, &Facts<'_>) -> Result<(), ActorError>;
 
 /// The parts of a run, in order: first the setup alone, then all actors, then the end alone.
 #[derive(Clone, Default)]
 pub(crate) struct Script {
-    pub(crate) setup: Option<Body>,
-    pub(crate) actors: Vec<Body>,
+    pub(crate) setup: Option<ActorBody>,
+    pub(crate) actors: Vec<ActorBody>,
     pub(crate) end: Option<EndBody>,
     /// The history that the members keep; `None` if they note no times.
     pub(crate) kept_history: Option<quorate::simulation::KeptHistory>,
     /// The longest time that members take to delete one key, if it matters.
     pub(crate) deletion_time_max: Option<std::time::Duration>,
     /// Runs in place of `end`, as an actor.
-    pub(crate) trials: Option<Body>,
+    pub(crate) trials: Option<ActorBody>,
     /// A script with an audit also runs under a quota and with membership changes.
-    pub(crate) audit: Option<Audit>,
+    pub(crate) audit: Option<AuditFn>,
 }
 
 /// A part of a script, and whether it restarts after it ended because of a fault.
 #[derive(Clone)]
-pub(crate) struct Part {
-    pub(crate) body: Body,
+pub(crate) struct ScriptPart {
+    pub(crate) body: ActorBody,
     pub(crate) begins_anew: bool,
     pub(crate) name: String,
 }
 
 impl Script {
     /// Returns all parts: the setup first, the end last, both always present.
-    pub(crate) fn parts(&self, notebook: &Arc<Notebook>) -> Vec<Part> {
-        let nothing: Body = Arc::new(|_| Ok(()));
+    pub(crate) fn parts(&self, notebook: &Arc<HistoryLog>) -> Vec<ScriptPart> {
+        let nothing: ActorBody = Arc::new(|_| Ok(()));
         let setup = self.setup.clone().unwrap_or(nothing);
         let end = self.end.clone();
         let notebook = notebook.clone();
-        let end: Body = Arc::new(move |actor| match &end {
+        let end: ActorBody = Arc::new(move |actor| match &end {
             Some(end) => end(&notebook.history(), &actor.db()),
             None => Ok(()),
         });
         let end = self.trials.clone().unwrap_or(end);
-        let alone = |body, name: &str| Part { body, begins_anew: false, name: name.to_owned() };
+        let alone =
+            |body, name: &str| ScriptPart { body, begins_anew: false, name: name.to_owned() };
         let mut parts = vec![alone(setup, "setup")];
-        parts.extend(self.actors.iter().enumerate().map(|(number, body)| Part {
+        parts.extend(self.actors.iter().enumerate().map(|(number, body)| ScriptPart {
             body: body.clone(),
             begins_anew: true,
             name: format!("actor {number}"),
@@ -69,7 +70,7 @@ impl Script {
 
 /// Outcome of a part.
 #[derive(Clone, Debug)]
-pub(crate) enum Ended {
+pub(crate) enum PartOutcome {
     Well,
     ActorError(ActorError),
     Panicked(String),
@@ -78,7 +79,7 @@ pub(crate) enum Ended {
 }
 
 /// Runs a part to its end.
-pub(crate) fn play(part: &Part, actor: &Actor) -> Ended {
+pub(crate) fn play(part: &ScriptPart, actor: &Actor) -> PartOutcome {
     let mut late_losses = 0;
     loop {
         let played = catch_unwind(AssertUnwindSafe(|| {
@@ -97,10 +98,10 @@ pub(crate) fn play(part: &Part, actor: &Actor) -> Ended {
         }));
         match played {
             Ok(None) => {}
-            Ok(Some(Ok(()))) => return Ended::Well,
-            Ok(Some(Err(trouble))) => return Ended::ActorError(trouble),
-            Err(payload) if payload.is::<RunOver>() => return Ended::Unfinished,
-            Err(payload) => return Ended::Panicked(panic_text(&*payload)),
+            Ok(Some(Ok(()))) => return PartOutcome::Well,
+            Ok(Some(Err(trouble))) => return PartOutcome::ActorError(trouble),
+            Err(payload) if payload.is::<RunOver>() => return PartOutcome::Unfinished,
+            Err(payload) => return PartOutcome::Panicked(panic_text(&*payload)),
         }
     }
 }

@@ -22,43 +22,43 @@ use quorate_types::Instant;
 use quorate_types::Task;
 
 /// The state shared by the simulator and the actors of one run.
-pub(crate) struct Stage {
-    shared: Mutex<Turns>,
+pub(crate) struct ActorHub {
+    shared: Mutex<TurnState>,
     simulator: Condvar,
     actors: Vec<Condvar>,
 }
 
 /// A request of an actor to the simulator.
-pub(crate) enum Ask {
+pub(crate) enum ActorOp {
     /// A request to one incarnation of a member.
     Request {
-        place: usize,
-        life: u64,
+        slot: usize,
+        incarnation: u64,
         caller: Caller,
-        request: Asked,
+        request: CallKind,
         timeout: Duration,
         completer: Completer<Result<Response, Error>>,
     },
     /// A background task for a member, with a unique number.
-    Task { place: usize, life: u64, number: u64, task: Box<dyn Task> },
+    Task { slot: usize, incarnation: u64, number: u64, task: Box<dyn Task> },
     /// Cancels a task.
     Withdrawal { number: u64 },
     /// Requests the status of a member.
-    Status { place: usize, life: u64, completer: Completer<Result<Status, Error>> },
+    Status { slot: usize, incarnation: u64, completer: Completer<Result<Status, Error>> },
     /// Requests the health of all members, to be shown by the next status.
-    HealthReport { place: usize, life: u64 },
+    HealthReport { slot: usize, incarnation: u64 },
     /// Reads history or usage.
     Query {
-        place: usize,
-        life: u64,
+        slot: usize,
+        incarnation: u64,
         caller: Caller,
         query: ViewQuery,
         completer: Completer<Result<Response, Error>>,
     },
     /// Reads users and roles.
     Users {
-        place: usize,
-        life: u64,
+        slot: usize,
+        incarnation: u64,
         caller: Caller,
         query: AuthQuery,
         completer: Completer<Result<Response, Error>>,
@@ -67,12 +67,12 @@ pub(crate) enum Ask {
 
 /// The content of a call.
 #[derive(Clone)]
-pub(crate) enum Asked {
+pub(crate) enum CallKind {
     Command(Command),
     Query(Query),
 }
 
-impl Asked {
+impl CallKind {
     /// Returns whether this is a command that members apply only once they also check callers.
     pub(crate) fn needs_users(&self) -> bool {
         matches!(self, Self::Command(command) if command.since() >= AUTH_VERSION)
@@ -81,7 +81,7 @@ impl Asked {
 
 /// The present wait of an actor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct ActorWait {
     /// Counts the waits of the actor: wake-ups scheduled for earlier ones are ignored.
     pub(crate) number: u64,
     /// Time when the wait ends in any case.
@@ -90,40 +90,40 @@ pub(crate) struct Waiting {
 
 /// The simulated members, as far as actors can observe them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct ClusterView {
     /// Virtual time.
     pub(crate) now: Instant,
     /// Incarnation of each member, if it runs.
-    pub(crate) lives: Vec<Option<u64>>,
+    pub(crate) incarnations: Vec<Option<u64>>,
     /// The prefixes with limits at each member, if it has any.
     pub(crate) limits: Vec<Option<Arc<LimitedPrefixes>>>,
     /// The member that the actors of each node use.
     pub(crate) hosts: Vec<usize>,
     /// The space at the member of the actor that has the turn.
-    pub(crate) space: super::actor::Space,
+    pub(crate) space: super::actor::QuotaUsage,
     /// Whether faults are over.
     pub(crate) healed: bool,
 }
 
 /// An actor kept its turn for so long that it must be waiting for something outside the simulation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Stuck;
+pub(crate) struct StuckActor;
 
-struct Turns {
+struct TurnState {
     /// The actor that has the turn; `None` if the simulator has it.
     turn: Option<usize>,
-    waiting: Vec<Waiting>,
+    waiting: Vec<ActorWait>,
     ended: Vec<bool>,
     /// Actors that were woken.
     woken: Vec<usize>,
-    asks: Vec<Ask>,
+    asks: Vec<ActorOp>,
     /// Counts the unique numbers.
     uniques: u64,
     /// Counts the tasks of members.
     tasks: u64,
     /// The load of limited prefixes, by member and incarnation.
     admissions: BTreeMap<(usize, u64), Arc<PrefixAdmission>>,
-    seen: Seen,
+    seen: ClusterView,
     /// Whether the run is over: actors that wait then end.
     over: bool,
 }
@@ -131,18 +131,18 @@ struct Turns {
 /// Panic payload that unwinds the thread of an actor after the end of its run.
 pub(crate) struct RunOver;
 
-impl Stage {
+impl ActorHub {
     pub(crate) fn new(actors: usize) -> Self {
-        let shared = Turns {
+        let shared = TurnState {
             turn: None,
-            waiting: vec![Waiting { number: 0, until: None }; actors],
+            waiting: vec![ActorWait { number: 0, until: None }; actors],
             ended: vec![false; actors],
             woken: Vec::new(),
             asks: Vec::new(),
             uniques: 0,
             tasks: 0,
             admissions: BTreeMap::new(),
-            seen: Seen::default(),
+            seen: ClusterView::default(),
             over: false,
         };
         Self {
@@ -154,25 +154,25 @@ impl Stage {
 
     /// Locks the state. A poisoned lock can only come from a bug in this module, which shows
     /// elsewhere.
-    fn lock(&self) -> MutexGuard<'_, Turns> {
+    fn lock(&self) -> MutexGuard<'_, TurnState> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the limited prefixes of a running incarnation and their load, if it has any.
     pub(crate) fn admission(
         &self,
-        place: usize,
-        life: u64,
+        slot: usize,
+        incarnation: u64,
     ) -> Option<(Arc<LimitedPrefixes>, Arc<PrefixAdmission>)> {
         let mut shared = self.lock();
-        let prefixes = shared.seen.limits.get(place)?.clone()?;
-        Some((prefixes, shared.admissions.entry((place, life)).or_default().clone()))
+        let prefixes = shared.seen.limits.get(slot)?.clone()?;
+        Some((prefixes, shared.admissions.entry((slot, incarnation)).or_default().clone()))
     }
 
     // The simulator's side.
 
     /// Lets an actor run until it waits or ends.
-    pub(crate) fn give_turn(&self, actor: usize, seen: Seen) -> Result<(), Stuck> {
+    pub(crate) fn give_turn(&self, actor: usize, seen: ClusterView) -> Result<(), StuckActor> {
         let mut shared = self.lock();
         assert!(!shared.ended[actor], "actor {actor} has ended");
         shared.seen = seen;
@@ -183,25 +183,25 @@ impl Stage {
             let (again, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             shared = again;
             if timeout.timed_out() && shared.turn.is_some() {
-                return Err(Stuck);
+                return Err(StuckActor);
             }
         }
         Ok(())
     }
 
     /// Sets the time for code that runs outside of an actor's turn.
-    pub(crate) fn tell_time(&self, now: Instant) {
+    pub(crate) fn set_time(&self, now: Instant) {
         self.lock().seen.now = now;
     }
 
     /// Returns what an actor waits for; `None` once it has ended.
-    pub(crate) fn waiting(&self, actor: usize) -> Option<Waiting> {
+    pub(crate) fn waiting(&self, actor: usize) -> Option<ActorWait> {
         let shared = self.lock();
         (!shared.ended[actor]).then(|| shared.waiting[actor])
     }
 
     /// Returns the requests since the last call, in order.
-    pub(crate) fn take_asks(&self) -> Vec<Ask> {
+    pub(crate) fn take_asks(&self) -> Vec<ActorOp> {
         std::mem::take(&mut self.lock().asks)
     }
 
@@ -237,7 +237,7 @@ impl Stage {
     }
 
     /// Reads the state that the present actor can observe.
-    pub(crate) fn seen<T>(&self, look: impl FnOnce(&Seen) -> T) -> T {
+    pub(crate) fn seen<T>(&self, look: impl FnOnce(&ClusterView) -> T) -> T {
         look(&self.lock().seen)
     }
 
@@ -249,15 +249,15 @@ impl Stage {
     }
 
     /// Passes a task to a member; returns its number.
-    pub(crate) fn leave_task(&self, place: usize, life: u64, task: Box<dyn Task>) -> u64 {
+    pub(crate) fn leave_task(&self, slot: usize, incarnation: u64, task: Box<dyn Task>) -> u64 {
         let mut shared = self.lock();
         shared.tasks += 1;
         let number = shared.tasks;
-        shared.asks.push(Ask::Task { place, life, number, task });
+        shared.asks.push(ActorOp::Task { slot, incarnation, number, task });
         number
     }
 
-    pub(crate) fn ask(&self, ask: Ask) {
+    pub(crate) fn ask(&self, ask: ActorOp) {
         self.lock().asks.push(ask);
     }
 
@@ -265,7 +265,7 @@ impl Stage {
     pub(crate) fn wait(&self, actor: usize, until: Option<Instant>) {
         let mut shared = self.lock();
         let number = shared.waiting[actor].number + 1;
-        shared.waiting[actor] = Waiting { number, until };
+        shared.waiting[actor] = ActorWait { number, until };
         shared.turn = None;
         self.simulator.notify_one();
         if !self.await_turn(shared, actor) && !std::thread::panicking() {
@@ -273,7 +273,7 @@ impl Stage {
         }
     }
 
-    fn await_turn(&self, mut shared: MutexGuard<'_, Turns>, actor: usize) -> bool {
+    fn await_turn(&self, mut shared: MutexGuard<'_, TurnState>, actor: usize) -> bool {
         while shared.turn != Some(actor) && !shared.over {
             shared = self.actors[actor].wait(shared).unwrap_or_else(PoisonError::into_inner);
         }
@@ -311,7 +311,7 @@ impl Stage {
 
 /// Wakes an actor: the simulator will give it a turn.
 struct TurnWaker {
-    stage: Arc<Stage>,
+    stage: Arc<ActorHub>,
     actor: usize,
 }
 
@@ -326,7 +326,7 @@ impl Wake for TurnWaker {
 
 thread_local! {
     /// The actor that runs on this thread.
-    static CURRENT: RefCell<Option<(Arc<Stage>, usize)>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<(Arc<ActorHub>, usize)>> = const { RefCell::new(None) };
 }
 
 /// Returns the actor that runs on this thread.
@@ -334,7 +334,7 @@ thread_local! {
 /// # Panics
 ///
 /// Panics on every other thread: waiting there would block a simulation for ever.
-pub(crate) fn current() -> (Arc<Stage>, usize) {
+pub(crate) fn current() -> (Arc<ActorHub>, usize) {
     CURRENT
         .with_borrow(|current| current.clone())
         .expect("only an actor's own thread can wait in a simulation, not one that it started")
@@ -347,13 +347,13 @@ const TURN_MAX: Duration = Duration::from_secs(60);
 mod tests {
     use super::*;
 
-    fn seen(nanos: u64) -> Seen {
-        Seen { now: Instant::from_nanos(nanos), ..Seen::default() }
+    fn seen(nanos: u64) -> ClusterView {
+        ClusterView { now: Instant::from_nanos(nanos), ..ClusterView::default() }
     }
 
     #[test]
     fn only_the_actor_whose_turn_it_is_runs() {
-        let stage = Arc::new(Stage::new(2));
+        let stage = Arc::new(ActorHub::new(2));
         let steps = Arc::new(Mutex::new(Vec::new()));
         let threads: Vec<_> = (0..2)
             .map(|actor| {
@@ -383,16 +383,16 @@ mod tests {
 
     #[test]
     fn a_response_wakes_the_actor_that_waits_for_it() {
-        let stage = Arc::new(Stage::new(1));
+        let stage = Arc::new(ActorHub::new(1));
         let (completer, mut completion) = quorate_raft_node::driver::completion::<u8>();
         let actor = {
             let stage = stage.clone();
             std::thread::spawn(move || {
                 assert!(stage.enter(0));
-                let answer = stage
+                let response = stage
                     .block_on(0, None, |context| std::pin::Pin::new(&mut completion).poll(context));
                 stage.leave(0);
-                answer
+                response
             })
         };
         stage.give_turn(0, seen(0)).expect("it waits");
@@ -406,7 +406,7 @@ mod tests {
 
     #[test]
     fn actors_that_wait_at_the_end_of_the_run_end() {
-        let stage = Arc::new(Stage::new(2));
+        let stage = Arc::new(ActorHub::new(2));
         let waits = {
             let stage = stage.clone();
             std::thread::spawn(move || {

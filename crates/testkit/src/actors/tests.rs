@@ -5,7 +5,7 @@ use quorate::{Range, mod_revision, put};
 
 use super::actor::{Actor, ActorError};
 use super::record::RunHistory;
-use super::script::{Body, Script};
+use super::script::{ActorBody, Script};
 use crate::check;
 use crate::plan::{Faults, Plan};
 use crate::report::{Failure, Report};
@@ -39,7 +39,7 @@ fn script(
     actors: usize,
     body: impl Fn(&Actor) -> Result<(), ActorError> + Send + Sync + 'static,
 ) -> Script {
-    let body: Body = Arc::new(body);
+    let body: ActorBody = Arc::new(body);
     let actors = std::iter::repeat_n(body, actors).collect();
     Script { actors, ..Script::default() }
 }

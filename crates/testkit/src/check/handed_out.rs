@@ -10,12 +10,12 @@ use crate::actors::record::RunHistory;
 /// item, and `maybe taken` with any value. Items must be unique, and the queue must be empty at the
 /// end.
 pub fn queue() -> impl Checker {
-    Queue
+    QueueCheck
 }
 
-struct Queue;
+struct QueueCheck;
 
-impl Checker for Queue {
+impl Checker for QueueCheck {
     fn name(&self) -> &'static str {
         "queue"
     }

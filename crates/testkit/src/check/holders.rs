@@ -33,7 +33,7 @@ use crate::actors::record::{Note, RunHistory};
 pub fn locks() -> impl Checker {
     let [evicts, evicted, unheld] = EVICTION;
     let words = ["acquired", "holds", "released", "wrote", evicts, evicted, unheld];
-    Holders { name: "locks", words }
+    HolderCheck { name: "locks", words }
 }
 
 /// Returns the same check for elections. Leaders note `elected`, `leads`, `resigned`, `proclaimed`
@@ -45,19 +45,19 @@ pub fn locks() -> impl Checker {
 pub fn elections() -> impl Checker {
     let [evicts, evicted, unheld] = EVICTION;
     let words = ["elected", "leads", "resigned", "proclaimed", evicts, evicted, unheld];
-    Elections(Holders { name: "elections", words })
+    ElectionCheck(HolderCheck { name: "elections", words })
 }
 
 const EVICTION: [&str; 3] = ["evicts", "evicted", "unheld"];
 
-struct Holders {
+struct HolderCheck {
     name: &'static str,
     words: [&'static str; 7],
 }
 
 /// The history of one lock or election so far.
 #[derive(Default)]
-struct Line {
+struct HolderHistory {
     /// The greatest token that has acquired it.
     token: i64,
     /// Revisions and tokens of writes.
@@ -67,13 +67,13 @@ struct Line {
     evicted: Vec<i64>,
 }
 
-impl Checker for Holders {
+impl Checker for HolderCheck {
     fn name(&self) -> &'static str {
         self.name
     }
 
     fn check(&self, history: &RunHistory) -> Result<(), String> {
-        let mut lines: BTreeMap<&str, Line> = BTreeMap::new();
+        let mut lines: BTreeMap<&str, HolderHistory> = BTreeMap::new();
         for note in &history.notes {
             let Some(kind) = self.words.iter().position(|word| *word == note.name) else {
                 continue;
@@ -138,11 +138,11 @@ fn in_order(name: &str, mut writes: Vec<(i64, i64)>) -> Result<(), String> {
     Ok(())
 }
 
-struct Elections(Holders);
+struct ElectionCheck(HolderCheck);
 
 /// What an observer has received.
 #[derive(Default)]
-struct Told {
+struct ObserverLog {
     /// The last token and revision.
     last: (i64, i64),
     /// Version of the key at that revision.
@@ -151,7 +151,7 @@ struct Told {
     has_restarted: bool,
 }
 
-impl Checker for Elections {
+impl Checker for ElectionCheck {
     fn name(&self) -> &'static str {
         self.0.name
     }
@@ -159,26 +159,28 @@ impl Checker for Elections {
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         self.0.check(history)?;
         // By observer and name.
-        let mut told: BTreeMap<(usize, &str), Told> = BTreeMap::new();
+        let mut reported: BTreeMap<(usize, &str), ObserverLog> = BTreeMap::new();
         for note in &history.notes {
             if note.name != "observes" && note.name != "observed" {
                 continue;
             }
             let (name, numbers) = parts(note)?;
-            let told = told.entry((note.actor, name)).or_default();
+            let reported = reported.entry((note.actor, name)).or_default();
             match (note.name.as_str(), &numbers[..]) {
-                ("observes", []) => told.has_restarted = true,
+                ("observes", []) => reported.has_restarted = true,
                 ("observed", [token, revision, version]) => {
                     let next = (*token, *revision);
-                    if next < told.last || (next == told.last && !told.has_restarted) {
-                        return Err(format!("{:?} was observed before: {note:?}", told.last));
+                    if next < reported.last || (next == reported.last && !reported.has_restarted) {
+                        return Err(format!("{:?} was observed before: {note:?}", reported.last));
                     }
-                    if *token == told.last.0 && !told.has_restarted && *version != told.version + 1
+                    if *token == reported.last.0
+                        && !reported.has_restarted
+                        && *version != reported.version + 1
                     {
-                        let missed = told.version + 1;
+                        let missed = reported.version + 1;
                         return Err(format!("version {missed} was not observed before: {note:?}"));
                     }
-                    *told = Told { last: next, version: *version, has_restarted: false };
+                    *reported = ObserverLog { last: next, version: *version, has_restarted: false };
                 }
                 _ => return Err(format!("an invalid note: {note:?}")),
             }

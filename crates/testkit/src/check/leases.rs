@@ -22,12 +22,12 @@ use crate::actors::record::{CallRecord, RunHistory};
 /// Both sides measure time, so use this check without
 /// [`FaultClass::ClockRates`](crate::FaultClass::ClockRates), and only for simulated members.
 pub fn leases() -> impl Checker {
-    Leases
+    LeaseCheck
 }
 
-struct Leases;
+struct LeaseCheck;
 
-impl Checker for Leases {
+impl Checker for LeaseCheck {
     fn name(&self) -> &'static str {
         "leases"
     }
@@ -35,7 +35,7 @@ impl Checker for Leases {
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         let expired: BTreeMap<i64, Instant> =
             history.expired.iter().map(|(at, lease)| (*lease, *at)).collect();
-        let mut renewed: BTreeMap<i64, Vec<Renewed>> = BTreeMap::new();
+        let mut renewed: BTreeMap<i64, Vec<LeaseRenewal>> = BTreeMap::new();
         for (lease, renewal) in history.calls.iter().filter_map(renewed_by) {
             renewed.entry(lease).or_default().push(renewal);
         }
@@ -45,7 +45,7 @@ impl Checker for Leases {
                 return Err(format!("lease {lease} had expired at {at:?}: {note:?}"));
             }
             let Some(renewals) = renewed.get(&lease) else { continue };
-            let known = renewals.iter().filter(|renewal| renewal.answered <= note.at);
+            let known = renewals.iter().filter(|renewal| renewal.acknowledged <= note.at);
             let until = known.map(|renewal| renewal.until).max().unwrap_or(Instant::ZERO);
             if note.at > until + NOTED_WITHIN {
                 return Err(format!(
@@ -58,15 +58,15 @@ impl Checker for Leases {
 }
 
 /// The lease in a successful response.
-struct Renewed {
-    answered: Instant,
+struct LeaseRenewal {
+    acknowledged: Instant,
     /// Time until which the lease lives at least, counted from the start of the call.
     until: Instant,
 }
 
 /// Returns the lease that a call granted or renewed.
-fn renewed_by(call: &CallRecord) -> Option<(i64, Renewed)> {
-    let (answered, Ok(Response::Command(response))) = call.ended.as_ref()? else { return None };
+fn renewed_by(call: &CallRecord) -> Option<(i64, LeaseRenewal)> {
+    let (acknowledged, Ok(Response::Command(response))) = call.ended.as_ref()? else { return None };
     let Request::Write(command) = &call.request else { return None };
     let (lease, ttl) = match (&command.kind, response) {
         (Some(CommandKind::LeaseGrant(_)), CommandResponse::LeaseGrant(it)) => (it.id, it.ttl),
@@ -76,7 +76,7 @@ fn renewed_by(call: &CallRecord) -> Option<(i64, Renewed)> {
         _ => return None,
     };
     let until = call.called + Duration::from_secs(u64::try_from(ttl).ok()?);
-    Some((lease, Renewed { answered: *answered, until }))
+    Some((lease, LeaseRenewal { acknowledged: *acknowledged, until }))
 }
 
 /// Longest time between the check and the note. Live members do not stand still in between.
@@ -102,13 +102,13 @@ mod tests {
     #[test]
     fn a_lease_is_counted_from_the_start_of_its_renewal() {
         let at = |millis: u64| Instant::ZERO + Duration::from_millis(millis);
-        let answer = LeaseKeepAliveResponse { id: 7, ttl: 1, ..LeaseKeepAliveResponse::default() };
+        let reply = LeaseKeepAliveResponse { id: 7, ttl: 1, ..LeaseKeepAliveResponse::default() };
         let call = CallRecord {
             actor: 0,
             node: 0,
             request: Request::Write(LeaseKeepAliveRequest { id: 7 }.into()),
             called: at(100),
-            ended: Some((at(600), Ok(Response::Command(CommandResponse::LeaseKeepAlive(answer))))),
+            ended: Some((at(600), Ok(Response::Command(CommandResponse::LeaseKeepAlive(reply))))),
         };
         let check = |millis: u64| {
             let name = "alive".to_owned();

@@ -22,12 +22,12 @@ use crate::linear::{self, Limits, Model, Operation, Step, Verdict};
 ///
 /// Checks only keys that no other clients write.
 pub fn linearizable() -> impl Checker {
-    Linearizable
+    PerKeyCheck
 }
 
-struct Linearizable;
+struct PerKeyCheck;
 
-impl Checker for Linearizable {
+impl Checker for PerKeyCheck {
     fn name(&self) -> &'static str {
         "linearizable"
     }
@@ -35,21 +35,21 @@ impl Checker for Linearizable {
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         let operations = operations(history);
         let limits = Limits::default().with_steps(STEPS_MAX);
-        match linear::check(&Key, &operations, &limits) {
+        match linear::check(&KeyModel, &operations, &limits) {
             Verdict::Linearizable(_) => Ok(()),
-            Verdict::NotLinearizable(found) => Err(found.explain(&Key, &operations)),
+            Verdict::NotLinearizable(found) => Err(found.explain(&KeyModel, &operations)),
             Verdict::Unknown(exhausted) => Err(format!("gave up: {exhausted:?}")),
         }
     }
 }
 
 /// A key with the revision of its last change.
-struct Key;
+struct KeyModel;
 
 /// The value of a key, and the revision of its last change: exact, or only a lower bound if no
 /// response contained it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Held {
+struct KeyState {
     value: Option<Bytes>,
     revision: i64,
     exact: bool,
@@ -70,16 +70,16 @@ enum Output {
     Absent,
 }
 
-impl Model for Key {
+impl Model for KeyModel {
     type Input = Input;
     type Output = Output;
-    type State = Held;
+    type State = KeyState;
 
-    fn init(&self) -> Held {
-        Held { value: None, revision: 0, exact: true }
+    fn init(&self) -> KeyState {
+        KeyState { value: None, revision: 0, exact: true }
     }
 
-    fn step(&self, state: &Held, input: &Input, output: Option<&Output>) -> Step<Held> {
+    fn step(&self, state: &KeyState, input: &Input, output: Option<&Output>) -> Step<KeyState> {
         match (input, output) {
             (Input::Read, None) => Step::Same,
             (Input::Read, Some(Output::Absent)) => Step::same_if(state.value.is_none()),
@@ -89,7 +89,7 @@ impl Model for Key {
                 let possibly = !state.exact && state.revision <= *revision;
                 match (same && possibly, same && exactly) {
                     (true, _) => {
-                        Step::To(Held { revision: *revision, exact: true, ..state.clone() })
+                        Step::To(KeyState { revision: *revision, exact: true, ..state.clone() })
                     }
                     (_, exactly) => Step::same_if(exactly),
                 }
@@ -98,26 +98,26 @@ impl Model for Key {
                 if *revision <= state.revision {
                     return Step::Refused;
                 }
-                Step::To(Held { value: value.clone(), revision: *revision, exact: true })
+                Step::To(KeyState { value: value.clone(), revision: *revision, exact: true })
             }
             (Input::Write(value), None) => {
                 let revision = state.revision + 1;
-                Step::To(Held { value: value.clone(), revision, exact: false })
+                Step::To(KeyState { value: value.clone(), revision, exact: false })
             }
             (Input::Read, Some(Output::Written(_)))
             | (Input::Write(_), Some(Output::Found(..) | Output::Absent)) => Step::Refused,
         }
     }
 
-    fn state_size(&self, state: &Held) -> usize {
-        size_of::<Held>() + state.value.as_ref().map_or(0, Bytes::len)
+    fn state_size(&self, state: &KeyState) -> usize {
+        size_of::<KeyState>() + state.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
 /// Returns the effect of each call on each of its keys.
 fn operations(history: &RunHistory) -> Vec<Operation<Input, Output>> {
     let keys = written_keys(history);
-    let mut calls = Calls { keys: &keys, operations: Vec::new() };
+    let mut calls = KeyCalls { keys: &keys, operations: Vec::new() };
     history.calls.iter().for_each(|call| calls.add(call));
     calls.operations
 }
@@ -151,20 +151,20 @@ fn collect_puts<'a>(txn: &'a TxnRequest, puts: &mut Vec<&'a PutRequest>) {
     }
 }
 
-struct Calls<'a> {
+struct KeyCalls<'a> {
     keys: &'a BTreeSet<Bytes>,
     operations: Vec<Operation<Input, Output>>,
 }
 
-impl Calls<'_> {
+impl KeyCalls<'_> {
     fn add(&mut self, call: &CallRecord) {
-        let answer = match &call.ended {
+        let reply = match &call.ended {
             Some((_, Ok(response))) => Some(response),
             Some((_, Err(error))) if !error.is_outcome_unknown() => return,
             _ => None,
         };
-        match (&call.request, answer) {
-            (Request::Write(command), answer) => self.add_write(call, command, answer),
+        match (&call.request, reply) {
+            (Request::Write(command), reply) => self.add_write(call, command, reply),
             (Request::Range(read), Some(Response::Range(found))) => {
                 self.add_range(call, &read.range, found);
             }
@@ -175,15 +175,15 @@ impl Calls<'_> {
         }
     }
 
-    fn add_write(&mut self, call: &CallRecord, command: &Command, answer: Option<&Response>) {
-        let revision = answer.and_then(Response::header).map(|header| header.revision);
+    fn add_write(&mut self, call: &CallRecord, command: &Command, reply: Option<&Response>) {
+        let revision = reply.and_then(Response::header).map(|header| header.revision);
         match &command.kind {
             Some(CommandKind::Put(put)) => {
                 let end = revision.map(Output::Written);
                 self.push(call, &put.key, Input::Write(Some(put.value.clone())), end);
             }
             Some(CommandKind::DeleteRange(delete)) => {
-                let deleted = match answer {
+                let deleted = match reply {
                     Some(Response::Command(CommandResponse::DeleteRange(deleted))) => {
                         Some(deleted.deleted)
                     }
@@ -192,7 +192,7 @@ impl Calls<'_> {
                 self.add_delete(call, delete, deleted, revision);
             }
             Some(CommandKind::Txn(txn)) => {
-                let found = match answer {
+                let found = match reply {
                     Some(Response::Command(CommandResponse::Txn(found))) => Some(found),
                     _ => None,
                 };

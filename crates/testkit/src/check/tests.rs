@@ -9,15 +9,15 @@ use quorate_types::Instant;
 use super::{Checker, linearizable, revisions, values};
 use crate::actors::record::{CallRecord, RunHistory};
 
-type Answer = Result<Response, Error>;
+type CallResult = Result<Response, Error>;
 
 fn header(revision: i64) -> ResponseHeader {
     ResponseHeader::at(revision)
 }
 
-/// Returns a call between two times; without an `answer` it never ended.
-fn call(from: u64, to: u64, request: Request, answer: Option<Answer>) -> CallRecord {
-    let ended = answer.map(|answer| (Instant::from_nanos(to), answer));
+/// Returns a call between two times; without a `reply` it never ended.
+fn call(from: u64, to: u64, request: Request, reply: Option<CallResult>) -> CallRecord {
+    let ended = reply.map(|reply| (Instant::from_nanos(to), reply));
     CallRecord { actor: 0, node: 0, request, called: Instant::from_nanos(from), ended }
 }
 

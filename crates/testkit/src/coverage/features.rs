@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KvError, OpRequest,
-    PutRequest, RangeRequest, SortOrder, SortTarget, TreeAction, TreeRequest, TxnRequest,
+    PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, V2Action, V2Request,
 };
 use quorate_mvcc::WatchQuery;
 
@@ -12,7 +12,7 @@ use crate::oracle::history::Call;
 
 /// Returns the names of all features of a call; some names may occur twice.
 pub(crate) fn features_of(call: &Call) -> Vec<&'static str> {
-    let mut names = Names(Vec::new());
+    let mut names = FeatureNames(Vec::new());
     match call {
         Call::Write(payload) => names.write(payload),
         Call::Range(read) => {
@@ -38,21 +38,21 @@ pub(crate) fn features_of(call: &Call) -> Vec<&'static str> {
         Call::Leases => names.add(true, "lease.list"),
         Call::Alarms => names.add(true, "alarms"),
         Call::Members => names.add(true, "members"),
-        Call::Swept(_) => names.add(true, "compact.swept"),
-        Call::Tree(read) => {
+        Call::Collected(_) => names.add(true, "compact.swept"),
+        Call::V2(read) => {
             names.add(true, if read.recursive { "tree.list" } else { "tree.get" });
             names.add(read.serializable, "tree.local");
         }
-        Call::TreeWait(wait) => {
+        Call::V2Wait(wait) => {
             names.add(true, if wait.recursive { "tree.wait.below" } else { "tree.wait" });
         }
     }
     names.0
 }
 
-struct Names(Vec<&'static str>);
+struct FeatureNames(Vec<&'static str>);
 
-impl Names {
+impl FeatureNames {
     fn add(&mut self, holds: bool, name: &'static str) {
         if holds {
             self.0.push(name);
@@ -87,7 +87,7 @@ impl Names {
                 },
             ),
             Command::MembersChange(_) => self.add(true, "members.change"),
-            Command::Tree(request) => self.tree(&request),
+            Command::V2(request) => self.v2(&request),
             // Commands that members propose on their own are no calls of a client.
             Command::LeaseExpire(_)
             | Command::LeaseCheckpoint(_)
@@ -160,20 +160,20 @@ impl Names {
         );
     }
 
-    fn tree(&mut self, request: &TreeRequest) {
+    fn v2(&mut self, request: &V2Request) {
         let is_in_order = request.in_order;
         self.add(
             true,
             match request.action() {
-                TreeAction::Set => "tree.set",
-                TreeAction::Create if is_in_order => "tree.create_in_order",
-                TreeAction::Create => "tree.create",
-                TreeAction::Update => "tree.update",
-                TreeAction::CompareAndSwap => "tree.compare_and_swap",
-                TreeAction::Delete if request.recursive => "tree.delete_all",
-                TreeAction::Delete => "tree.delete",
-                TreeAction::CompareAndDelete => "tree.compare_and_delete",
-                TreeAction::Get | TreeAction::Expire => return,
+                V2Action::Set => "tree.set",
+                V2Action::Create if is_in_order => "tree.create_in_order",
+                V2Action::Create => "tree.create",
+                V2Action::Update => "tree.update",
+                V2Action::CompareAndSwap => "tree.compare_and_swap",
+                V2Action::Delete if request.recursive => "tree.delete_all",
+                V2Action::Delete => "tree.delete",
+                V2Action::CompareAndDelete => "tree.compare_and_delete",
+                V2Action::Get | V2Action::Expire => return,
             },
         );
         self.add(request.is_dir, "tree.directory");

@@ -26,7 +26,7 @@ pub const PLAYED: &[&str] = &[
 pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("recipes/election::stream", STREAM),
     exempt("recipes/registry::stream", STREAM),
-    exempt("past::stream", STREAM),
+    exempt("history::stream", STREAM),
     exempt("range_parts::stream", STREAM),
     exempt("scan::stream", STREAM),
     exempt("typed::stream", STREAM),

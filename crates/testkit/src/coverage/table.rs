@@ -26,7 +26,7 @@ pub const SURFACE: &[Covered] = &[
     read("request::lease_read", &["range.by_clock"], "lease"),
     read("request::impl From<RangeRequest> for Range", FILTERS, "range"),
     Covered {
-        call: "history::hash",
+        call: "compaction::hash",
         features: &["hash.now", "hash.then"],
         generator: "read",
         checkers: &["real-time-order", "member-order", "read-hash", "state-model"],
@@ -40,13 +40,13 @@ pub const SURFACE: &[Covered] = &[
     read("request::max_create_revision", &["range.max_create_revision"], "range"),
     // Compactions.
     Covered {
-        call: "history::compact",
+        call: "compaction::compact",
         features: &["compact"],
         generator: "compaction",
         checkers: &["apply-model", "answer-true", "read-replay", "read-hash", "state-model"],
     },
     Covered {
-        call: "history::compact_with",
+        call: "compaction::compact_with",
         features: &["compact.physical", "compact.swept"],
         generator: "compaction",
         checkers: &["apply-model", "answer-true", "swept", "state-agreement"],
@@ -104,20 +104,20 @@ pub const SURFACE: &[Covered] = &[
     watch("watch::progress", &["watch.progress"]),
     watch("watch::impl Iterator for Watcher", &["watch.key", "watch.between", "watch.from"]),
     // The v2 store.
-    tree_write("tree::set", &["tree.set"]),
-    tree_write("tree::set_for", &["tree.set", "tree.ttl"]),
-    tree_write("tree::create", &["tree.create"]),
-    tree_write("tree::create_in_order", &["tree.create_in_order"]),
-    tree_write("tree::create_directory", &["tree.directory"]),
-    tree_write("tree::compare_and_swap", &["tree.compare_and_swap"]),
-    tree_write("tree::delete", &["tree.delete"]),
-    tree_write("tree::delete_all", &["tree.delete_all"]),
-    tree_write("tree::change", &["tree.update", "tree.compare_and_delete", "tree.refresh"]),
-    tree_read("tree::get", &["tree.get"]),
-    tree_read("tree::list", &["tree.list"]),
-    tree_read("tree::read", &["tree.local"]),
-    tree_wait("tree::watch_from", &["tree.wait", "tree.wait.below"]),
-    tree_wait("tree::impl Iterator for TreeWatcher", &["tree.wait.below"]),
+    v2_write("v2::set", &["tree.set"]),
+    v2_write("v2::set_for", &["tree.set", "tree.ttl"]),
+    v2_write("v2::create", &["tree.create"]),
+    v2_write("v2::create_in_order", &["tree.create_in_order"]),
+    v2_write("v2::create_directory", &["tree.directory"]),
+    v2_write("v2::compare_and_swap", &["tree.compare_and_swap"]),
+    v2_write("v2::delete", &["tree.delete"]),
+    v2_write("v2::delete_all", &["tree.delete_all"]),
+    v2_write("v2::change", &["tree.update", "tree.compare_and_delete", "tree.refresh"]),
+    v2_read("v2::get", &["tree.get"]),
+    v2_read("v2::list", &["tree.list"]),
+    v2_read("v2::read", &["tree.local"]),
+    v2_wait("v2::watch_from", &["tree.wait", "tree.wait.below"]),
+    v2_wait("v2::impl Iterator for V2Watcher", &["tree.wait.below"]),
     // Members.
     Covered {
         call: "members::members",
@@ -147,8 +147,8 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("watch::into_inner", "returns the watcher"),
     exempt("watch::poll_next", "the iterator without a thread; used by the recipes"),
     exempt("watch::stream", "implements a trait with watch::poll_next"),
-    exempt("tree::poll_next", "the iterator without a thread; used by the gateway"),
-    exempt("tree::stream", "implements a trait with tree::poll_next"),
+    exempt("v2::poll_next", "the iterator without a thread; used by the gateway"),
+    exempt("v2::stream", "implements a trait with v2::poll_next"),
     exempt("watch::progress_notify", "the deadline of each watch; used by actors in watch_actors"),
     exempt("request::by_clock", "the former name of request::lease_read"),
     exempt("request::all_below", "the former name of request::prefix"),
@@ -162,10 +162,11 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("members::at", "the simulator sets the addresses of new members"),
     exempt("members::named", "the simulator sets the names of new members"),
     exempt("members::learner", "a field of the request, which change_members sends"),
-    exempt("tree::watch", "tree::watch_from with the current index"),
-    exempt("tree::peek", "tree::watch_from without waiting"),
-    exempt("tree::next_index", "position of a watch of the v2 store"),
-    exempt("tree::next_timeout", "a wait for the same request"),
+    exempt("v2::watch", "v2::watch_from with the current index"),
+    exempt("client::tree", "the former name of v2::v2"),
+    exempt("v2::peek", "v2::watch_from without waiting"),
+    exempt("v2::next_index", "position of a watch of the v2 store"),
+    exempt("v2::next_timeout", "a wait for the same request"),
     exempt("node::open", "the simulator opens members from the same parts, see world::process"),
     exempt("node::client", "a clone of a handle"),
     exempt("node::operator", "a clone of handles"),
@@ -260,18 +261,18 @@ const fn lease(call: &'static str, features: &'static [&'static str]) -> Covered
     Covered { call, features, generator: "lease", checkers }
 }
 
-const fn tree_write(call: &'static str, features: &'static [&'static str]) -> Covered {
-    Covered { call, features, generator: "tree_change", checkers: WRITE_CHECKERS }
+const fn v2_write(call: &'static str, features: &'static [&'static str]) -> Covered {
+    Covered { call, features, generator: "v2_change", checkers: WRITE_CHECKERS }
 }
 
-const fn tree_read(call: &'static str, features: &'static [&'static str]) -> Covered {
+const fn v2_read(call: &'static str, features: &'static [&'static str]) -> Covered {
     let checkers = &["tree-read", "real-time-order", "member-order"];
-    Covered { call, features, generator: "tree", checkers }
+    Covered { call, features, generator: "v2", checkers }
 }
 
-const fn tree_wait(call: &'static str, features: &'static [&'static str]) -> Covered {
+const fn v2_wait(call: &'static str, features: &'static [&'static str]) -> Covered {
     let checkers = &["tree-wait", "tree-wait-late", "member-order"];
-    Covered { call, features, generator: "tree", checkers }
+    Covered { call, features, generator: "v2", checkers }
 }
 
 const fn members(call: &'static str) -> Covered {

@@ -20,12 +20,12 @@ use crate::member::machine::new_engine;
 use crate::plan::{Housekeeping, Limits};
 use crate::violation::Violation;
 
-pub(super) type Response = Result<CommandResponse, KvError>;
+pub(super) type LossResponse = Result<CommandResponse, KvError>;
 
 /// The key of a write with a waiting caller; `None` for other calls.
-type Ticket = Option<String>;
+type WriteTicket = Option<String>;
 
-pub(super) struct Member {
+pub(super) struct LossMember {
     id: MemberId,
     /// Whether it registers the members if it begins the log.
     registers: bool,
@@ -33,18 +33,18 @@ pub(super) struct Member {
     log: MemoryLog,
     engine: MemoryEngine,
     /// Counts how often it was opened or stopped.
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
     /// Time of its next wake-up.
     pub(super) wakes_at: Instant,
     pub(super) has_lost_disk: bool,
     /// Its commit index when it was opened.
     pub(super) committed: LogIndex,
-    running: Option<Running>,
+    running: Option<LossProcess>,
 }
 
-struct Running {
+struct LossProcess {
     id: MemberId,
-    core: Core<Ticket, Response>,
+    core: Core<WriteTicket, LossResponse>,
     machine: StoreMachine,
     keeper: Maintenance,
     /// Identity of this incarnation in the core.
@@ -53,24 +53,24 @@ struct Running {
 
 /// Results of a member's work.
 #[derive(Default)]
-pub(super) struct Done {
+pub(super) struct StepOutput {
     pub(super) messages: Vec<(MemberId, Bytes)>,
     /// Keys of the writes that were applied.
-    pub(super) answered: Vec<String>,
+    pub(super) acknowledged: Vec<String>,
     /// Number of reads that may be served now.
     pub(super) reads: usize,
     pub(super) deadline: Option<Instant>,
 }
 
-impl Member {
-    pub(super) fn new(place: usize, registers: bool) -> Self {
+impl LossMember {
+    pub(super) fn new(slot: usize, registers: bool) -> Self {
         Self {
-            id: id_of(place),
+            id: id_of(slot),
             registers,
-            data: place as u64 + 1,
+            data: slot as u64 + 1,
             log: MemoryLog::new(),
             engine: new_engine(),
-            life: 0,
+            incarnation: 0,
             wakes_at: Instant::MAX,
             has_lost_disk: false,
             committed: LogIndex::default(),
@@ -85,8 +85,8 @@ impl Member {
         let members = (0..MEMBERS).map(record).collect::<Vec<_>>();
         let config = Housekeeping::default().config(self.id, limits.election_timeout);
         let keeper = Maintenance::new(&store, config);
-        let founders = if self.registers { members.clone() } else { Vec::new() };
-        let machine = StoreMachine::new(store).bootstrapping(founders);
+        let bootstrap_members = if self.registers { members.clone() } else { Vec::new() };
+        let machine = StoreMachine::new(store).bootstrapping(bootstrap_members);
         let applied = machine.applied();
         let membership = machine.membership();
         let tuning = limits.tuning();
@@ -114,14 +114,14 @@ impl Member {
             life: incarnation,
             birth: seed,
             version: COMMANDS_VERSION,
-            ..record(super::place_of(self.id))
+            ..record(super::slot_of(self.id))
         };
         let keeper = keeper.keeping_members(MemberFacts { own, founders: members });
         let origin = Origin { data: DataId::new(self.data), life: incarnation, birth: seed };
         self.committed = core.probe().commit;
-        self.life += 1;
+        self.incarnation += 1;
         self.wakes_at = Instant::MAX;
-        self.running = Some(Running { id: self.id, core, machine, keeper, origin });
+        self.running = Some(LossProcess { id: self.id, core, machine, keeper, origin });
         Ok(())
     }
 
@@ -140,20 +140,23 @@ impl Member {
 
     pub(super) fn stop(&mut self) {
         self.running = None;
-        self.life += 1;
+        self.incarnation += 1;
     }
 
     pub(super) fn handle(
         &mut self,
-        input: Input<Ticket, Response>,
+        input: Input<WriteTicket, LossResponse>,
         now: Instant,
     ) -> Result<(), CoreError> {
         self.running.as_mut().map_or(Ok(()), |running| running.core.handle(input, now))
     }
 
     /// Executes the output of the core until nothing is left.
-    pub(super) fn work(&mut self, now: Instant) -> Result<Result<Done, Violation>, CoreError> {
-        let mut done = Done::default();
+    pub(super) fn work(
+        &mut self,
+        now: Instant,
+    ) -> Result<Result<StepOutput, Violation>, CoreError> {
+        let mut done = StepOutput::default();
         let Some(running) = &mut self.running else { return Ok(Ok(done)) };
         loop {
             let outputs = running.core.poll(now)?;
@@ -174,8 +177,8 @@ impl Member {
     pub(super) fn keep_house(&mut self, now: Instant) -> Result<Vec<Command>, Violation> {
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
         let leadership = Leadership { term: running.core.term(), leads: running.core.leads() };
-        let survey = running.core.probe().survey;
-        let chores = running.keeper.advance(now, leadership, survey.as_deref());
+        let report = running.core.probe().survey;
+        let chores = running.keeper.advance(now, leadership, report.as_deref());
         chores.map(|chores| chores.commands).map_err(|e| Violation::new("storage", e.to_string()))
     }
 
@@ -214,13 +217,13 @@ impl Member {
     }
 }
 
-impl Running {
+impl LossProcess {
     fn carry_out(
         &mut self,
         log: &mut MemoryLog,
-        outputs: Outputs<Ticket, Response>,
-        done: &mut Done,
-    ) -> Result<Vec<Input<Ticket, Response>>, Violation> {
+        outputs: Outputs<WriteTicket, LossResponse>,
+        done: &mut StepOutput,
+    ) -> Result<Vec<Input<WriteTicket, LossResponse>>, Violation> {
         let failed = |what: &dyn std::fmt::Display| Violation::new("storage", what.to_string());
         let mut inputs = Vec::new();
         let mut send = |outbound: quorate_raft_node::core::Outbound| {
@@ -237,8 +240,8 @@ impl Running {
         if let Some(position) = entries.last().map(|entry| entry.position) {
             let mut responses = Vec::new();
             self.machine.apply(&entries, &mut responses).map_err(|e| failed(&e))?;
-            let roster = self.machine.roster();
-            inputs.push(Input::Applied { position, responses, roster });
+            let target = self.machine.roster();
+            inputs.push(Input::Applied { position, responses, roster: target });
         }
         if let Some(position) = outputs.flush {
             self.machine.flusher().flush().map_err(|e| failed(&e))?;
@@ -246,17 +249,17 @@ impl Running {
         }
         let is_short = outputs.install.is_none() && outputs.snapshots.is_empty();
         Violation::unless(is_short, "early-loss-run", || "a snapshot is needed".to_owned())?;
-        let carried_out = |(ticket, result): (Ticket, Result<Response, _>)| {
+        let carried_out = |(ticket, result): (WriteTicket, Result<LossResponse, _>)| {
             ticket.filter(|_| matches!(result, Ok(Ok(_))))
         };
-        done.answered.extend(outputs.answers.into_iter().filter_map(carried_out));
+        done.acknowledged.extend(outputs.answers.into_iter().filter_map(carried_out));
         done.reads += outputs.readable.len();
         Ok(inputs)
     }
 
     /// Checks that a member has stopped if the log says that it had other data.
     fn check_own_data(&self) -> Result<(), Violation> {
-        let known = self.machine.roster().and_then(|roster| roster.origin(self.id));
+        let known = self.machine.roster().and_then(|target| target.origin(self.id));
         let is_own = known.is_none_or(|known| known.may_become(&self.origin));
         Violation::unless(is_own, "own-data", || {
             format!("a member in {:?} runs although {known:?} is recorded for it", self.origin)
@@ -265,6 +268,6 @@ impl Running {
 }
 
 /// Returns the record of a member that was never opened.
-fn record(place: usize) -> MemberRecord {
-    MemberRecord { id: place as u64 + 1, name: format!("node {place}"), ..Default::default() }
+fn record(slot: usize) -> MemberRecord {
+    MemberRecord { id: slot as u64 + 1, name: format!("node {slot}"), ..Default::default() }
 }

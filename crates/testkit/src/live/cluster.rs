@@ -25,7 +25,7 @@ impl LiveCluster {
     /// Opens all members of a plan's cluster.
     pub(crate) fn open(plan: &Plan, folder: Option<&PathBuf>) -> Result<Self, OpenError> {
         let hub = Hub::with_seed(plan.seed);
-        let names: Vec<String> = (0..plan.members).map(|place| format!("node-{place}")).collect();
+        let names: Vec<String> = (0..plan.members).map(|slot| format!("node-{slot}")).collect();
         let cluster = Cluster::of_names(format!("seed-{}", plan.seed), names.clone());
         let config = |name: &String| {
             let config = match folder {
@@ -54,8 +54,8 @@ impl LiveCluster {
         Ok(Self { hub, configs, ids, nodes, noise, cuts })
     }
 
-    fn node(&self, place: usize) -> MutexGuard<'_, Option<Node>> {
-        self.nodes[place].lock().unwrap_or_else(PoisonError::into_inner)
+    fn node(&self, slot: usize) -> MutexGuard<'_, Option<Node>> {
+        self.nodes[slot].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -63,33 +63,33 @@ impl LiveCluster {
     }
 
     /// Returns a client of a member, if it runs.
-    pub(crate) fn client(&self, place: usize) -> Option<Client> {
-        self.node(place).as_ref().map(|node| node.client())
+    pub(crate) fn client(&self, slot: usize) -> Option<Client> {
+        self.node(slot).as_ref().map(|node| node.client())
     }
 
     /// Returns the leader, as far as any member knows it.
     pub(crate) fn leader(&self) -> Option<usize> {
-        (0..self.count()).find(|place| self.node(*place).as_ref().is_some_and(is_leader))
+        (0..self.count()).find(|slot| self.node(*slot).as_ref().is_some_and(is_leader))
     }
 
     /// Stops a member at once.
-    pub(crate) fn kill(&self, place: usize) -> bool {
-        let node = self.node(place).take();
+    pub(crate) fn kill(&self, slot: usize) -> bool {
+        let node = self.node(slot).take();
         node.map(Node::kill).is_some()
     }
 
     /// Closes a member.
-    pub(crate) fn close(&self, place: usize) -> bool {
-        let node = self.node(place).take();
+    pub(crate) fn close(&self, slot: usize) -> bool {
+        let node = self.node(slot).take();
         // It may have stopped by itself; opening it again shows whether that matters.
         node.map(|node| drop(node.close().wait())).is_some()
     }
 
     /// Opens a member again, unless it runs.
-    pub(crate) fn reopen(&self, place: usize) -> Result<(), OpenError> {
-        let mut node = self.node(place);
+    pub(crate) fn reopen(&self, slot: usize) -> Result<(), OpenError> {
+        let mut node = self.node(slot);
         if node.is_none() {
-            *node = Some(Node::open(self.configs[place].clone())?);
+            *node = Some(Node::open(self.configs[slot].clone())?);
         }
         Ok(())
     }

@@ -8,11 +8,11 @@ use quorate::monitoring::StoreHash;
 
 use super::Live;
 use super::cluster::LiveCluster;
-use super::nemesis::{Carried, carry_out};
+use super::nemesis::{FaultSums, carry_out};
 use super::scene::{LiveScene, LiveWorld};
 use crate::actors::actor::Actor;
-use crate::actors::record::{Notebook, RunHistory};
-use crate::actors::script::{Ended, Part, Script, play};
+use crate::actors::record::{HistoryLog, RunHistory};
+use crate::actors::script::{PartOutcome, Script, ScriptPart, play};
 use crate::plan::Plan;
 use crate::violation::Violation;
 
@@ -21,7 +21,7 @@ pub(crate) fn run_live(
     live: &Live,
     plan: &Plan,
     script: &Script,
-) -> (Result<Carried, Violation>, RunHistory) {
+) -> (Result<FaultSums, Violation>, RunHistory) {
     let folder = live.folder.as_ref().map(|folder| folder.join(format!("seed-{}", plan.seed)));
     let cluster = match LiveCluster::open(plan, folder.as_ref()) {
         Ok(cluster) => cluster,
@@ -32,7 +32,7 @@ pub(crate) fn run_live(
     };
     let world = Arc::new(LiveWorld {
         cluster,
-        notebook: Arc::new(Notebook::default()),
+        notebook: Arc::new(HistoryLog::default()),
         begun: std::time::Instant::now(),
         healed: AtomicBool::new(false),
         over: AtomicBool::new(false),
@@ -50,15 +50,15 @@ pub(crate) fn run_live(
     (result, history)
 }
 
-fn play_all(plan: &Plan, script: &Script, world: &Arc<LiveWorld>) -> Result<Carried, Violation> {
+fn play_all(plan: &Plan, script: &Script, world: &Arc<LiveWorld>) -> Result<FaultSums, Violation> {
     let mut parts = script.parts(&world.notebook);
     let end = parts.pop().expect("the end is always there");
     let mut parts = parts.into_iter();
     let setup = parts.next().expect("the setup is always there");
-    let actors: Vec<Part> = parts.collect();
+    let actors: Vec<ScriptPart> = parts.collect();
     let count = actors.len();
     let (sender, ends) = mpsc::channel();
-    let start = |number: usize, part: Part| {
+    let start = |number: usize, part: ScriptPart| {
         let actor = Actor::new(
             Arc::new(LiveScene { world: world.clone(), number }),
             world.notebook.clone(),
@@ -93,19 +93,19 @@ fn play_all(plan: &Plan, script: &Script, world: &Arc<LiveWorld>) -> Result<Carr
     Ok(carried)
 }
 
-fn await_ends(ends: &mpsc::Receiver<(String, Ended)>, count: usize) -> Result<(), Violation> {
+fn await_ends(ends: &mpsc::Receiver<(String, PartOutcome)>, count: usize) -> Result<(), Violation> {
     for _ in 0..count {
         let ended = ends.recv_timeout(FINISH_MAX).map_err(|_| {
             let detail = format!("some actors did not end within {FINISH_MAX:?} without faults");
             Violation::new("actors-finish", detail)
         })?;
         match ended {
-            (_, Ended::Well | Ended::Unfinished) => {}
-            (name, Ended::ActorError(trouble)) => {
+            (_, PartOutcome::Well | PartOutcome::Unfinished) => {}
+            (name, PartOutcome::ActorError(trouble)) => {
                 let violation = Violation::new("user-check", format!("{name}: {trouble}"));
-                return Err(violation.found_at(trouble.place()));
+                return Err(violation.found_at(trouble.location()));
             }
-            (name, Ended::Panicked(text)) => {
+            (name, PartOutcome::Panicked(text)) => {
                 return Err(Violation::new("actor-panicked", format!("{name}: {text}")));
             }
         }
@@ -115,14 +115,14 @@ fn await_ends(ends: &mpsc::Receiver<(String, Ended)>, count: usize) -> Result<()
 
 /// Checks that all members have the same history.
 fn compare(world: &LiveWorld) -> Result<(), Violation> {
-    let hash = |place: usize| -> Result<StoreHash, Violation> {
-        let failed = |why: String| Violation::new("convergence", format!("node {place}: {why}"));
-        let client = world.cluster.client(place).ok_or_else(|| failed("is down".to_owned()))?;
+    let hash = |slot: usize| -> Result<StoreHash, Violation> {
+        let failed = |why: String| Violation::new("convergence", format!("node {slot}: {why}"));
+        let client = world.cluster.client(slot).ok_or_else(|| failed("is down".to_owned()))?;
         client.with_timeout(FINISH_MAX).hash(0).wait().map_err(|error| failed(error.to_string()))
     };
-    for place in 1..world.cluster.count() {
+    for slot in 1..world.cluster.count() {
         let mut first = hash(0)?;
-        let mut other = hash(place)?;
+        let mut other = hash(slot)?;
         // Leases still expire, and sessions of the end check are revoked in the background.
         let begun = world.now();
         while other != first && world.now() - begun < FINISH_MAX {
@@ -131,10 +131,10 @@ fn compare(world: &LiveWorld) -> Result<(), Violation> {
                 break;
             }
             first = again;
-            other = hash(place)?;
+            other = hash(slot)?;
         }
         Violation::unless(other == first, "convergence", || {
-            format!("node 0 has {first:?}, node {place} has {other:?}")
+            format!("node 0 has {first:?}, node {slot} has {other:?}")
         })?;
     }
     Ok(())

@@ -11,7 +11,7 @@ use crate::violation::Violation;
 
 /// An action that is due at some time.
 #[derive(Clone, Debug)]
-enum Due {
+enum TimedAction {
     /// Begins the fault at this position of the plan.
     Begin(usize),
     /// Restores links.
@@ -24,7 +24,7 @@ enum Due {
 
 /// Numbers of faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Carried {
+pub(crate) struct FaultSums {
     /// Injected faults.
     pub(crate) done: u64,
     /// Faults that live members do not support, such as those of disks and clocks.
@@ -32,15 +32,18 @@ pub(crate) struct Carried {
 }
 
 /// Injects the faults of a plan until their time is over, then heals everything.
-pub(crate) fn carry_out(plan: &Plan, world: &LiveWorld) -> Result<Carried, Violation> {
+pub(crate) fn carry_out(plan: &Plan, world: &LiveWorld) -> Result<FaultSums, Violation> {
     let begun = world.now();
-    let mut agenda: BTreeMap<(Instant, u64), Due> = BTreeMap::new();
+    let mut agenda: BTreeMap<(Instant, u64), TimedAction> = BTreeMap::new();
     for (number, fault) in (0..).zip(&plan.faults) {
         let at = begun + (fault.at - Instant::ZERO);
-        agenda.insert((at, number), Due::Begin(usize::try_from(number).unwrap_or(usize::MAX)));
+        agenda.insert(
+            (at, number),
+            TimedAction::Begin(usize::try_from(number).unwrap_or(usize::MAX)),
+        );
     }
     let mut number = plan.faults.len() as u64;
-    let mut carried = Carried::default();
+    let mut carried = FaultSums::default();
     let end = begun + plan.duration;
     while let Some(((at, _), due)) = agenda.pop_first() {
         if at >= end {
@@ -54,7 +57,7 @@ pub(crate) fn carry_out(plan: &Plan, world: &LiveWorld) -> Result<Carried, Viola
     }
     std::thread::sleep(end.saturating_since(world.now()));
     world.cluster.heal();
-    (0..world.cluster.count()).try_for_each(|place| reopen(world, place))?;
+    (0..world.cluster.count()).try_for_each(|slot| reopen(world, slot))?;
     Ok(carried)
 }
 
@@ -62,40 +65,40 @@ pub(crate) fn carry_out(plan: &Plan, world: &LiveWorld) -> Result<Carried, Viola
 fn carry(
     plan: &Plan,
     world: &LiveWorld,
-    due: Due,
-    carried: &mut Carried,
-) -> Result<Vec<(Duration, Due)>, Violation> {
+    due: TimedAction,
+    carried: &mut FaultSums,
+) -> Result<Vec<(Duration, TimedAction)>, Violation> {
     let cluster = &world.cluster;
     let fault = match due {
-        Due::Begin(place) => &plan.faults[place].fault,
-        Due::Mend(links) => {
+        TimedAction::Begin(slot) => &plan.faults[slot].fault,
+        TimedAction::Mend(links) => {
             cluster.change_cuts(&links, false);
             return Ok(Vec::new());
         }
-        Due::Reopen(place) => return reopen(world, place).map(|()| Vec::new()),
-        Due::Kill(place, down) => return Ok(kill(world, place, down)),
+        TimedAction::Reopen(slot) => return reopen(world, slot).map(|()| Vec::new()),
+        TimedAction::Kill(slot, down) => return Ok(kill(world, slot, down)),
     };
     carried.done += 1;
     let leader = cluster.leader();
     Ok(match fault {
         Fault::Crash { target, down } | Fault::CrashAt { target, down, .. } => {
-            target.place(leader).map_or(Vec::new(), |place| kill(world, place, *down))
+            target.slot(leader).map_or(Vec::new(), |slot| kill(world, slot, *down))
         }
         Fault::CrashAll { down } => {
-            (0..).zip(down).flat_map(|(place, down)| kill(world, place, *down)).collect()
+            (0..).zip(down).flat_map(|(slot, down)| kill(world, slot, *down)).collect()
         }
         Fault::CrashLoop { target, up, down } => {
-            let Some(place) = target.place(leader) else { return Ok(Vec::new()) };
+            let Some(slot) = target.slot(leader) else { return Ok(Vec::new()) };
             let mut after = Duration::ZERO;
-            let mut follows = kill(world, place, *down);
+            let mut follows = kill(world, slot, *down);
             for up in up {
                 after += *down + *up;
-                follows.push((after, Due::Kill(place, *down)));
+                follows.push((after, TimedAction::Kill(slot, *down)));
             }
             follows
         }
-        Fault::Reopen { target, down } => match target.place(leader) {
-            Some(place) if cluster.close(place) => vec![(*down, Due::Reopen(place))],
+        Fault::Reopen { target, down } => match target.slot(leader) {
+            Some(slot) if cluster.close(slot) => vec![(*down, TimedAction::Reopen(slot))],
             _ => Vec::new(),
         },
         Fault::TransferLeader { asked, to } => {
@@ -105,7 +108,7 @@ fn carry(
         other => match other.cut_links(leader, cluster.count()) {
             Some(CutLinks { links, lasting, .. }) => {
                 cluster.change_cuts(&links, true);
-                vec![(lasting, Due::Mend(links))]
+                vec![(lasting, TimedAction::Mend(links))]
             }
             None => {
                 carried.done -= 1;
@@ -116,12 +119,12 @@ fn carry(
     })
 }
 
-fn kill(world: &LiveWorld, place: usize, down: Duration) -> Vec<(Duration, Due)> {
-    if world.cluster.kill(place) { vec![(down, Due::Reopen(place))] } else { Vec::new() }
+fn kill(world: &LiveWorld, slot: usize, down: Duration) -> Vec<(Duration, TimedAction)> {
+    if world.cluster.kill(slot) { vec![(down, TimedAction::Reopen(slot))] } else { Vec::new() }
 }
 
-fn reopen(world: &LiveWorld, place: usize) -> Result<(), Violation> {
-    world.cluster.reopen(place).map_err(|error| {
-        Violation::new("reopen", format!("node {place} cannot be reopened: {error}"))
+fn reopen(world: &LiveWorld, slot: usize) -> Result<(), Violation> {
+    world.cluster.reopen(slot).map_err(|error| {
+        Violation::new("reopen", format!("node {slot} cannot be reopened: {error}"))
     })
 }

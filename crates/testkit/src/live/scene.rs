@@ -10,13 +10,13 @@ use quorate::Client;
 use quorate_types::Instant;
 
 use super::cluster::LiveCluster;
-use crate::actors::actor::Scene;
-use crate::actors::record::{Notebook, Recording};
+use crate::actors::actor::ActorEnv;
+use crate::actors::record::{HistoryLog, RecordingBackend};
 
 /// State shared by the actors of a live run.
 pub(crate) struct LiveWorld {
     pub(crate) cluster: LiveCluster,
-    pub(crate) notebook: Arc<Notebook>,
+    pub(crate) notebook: Arc<HistoryLog>,
     pub(crate) begun: std::time::Instant,
     pub(crate) healed: AtomicBool,
     /// Whether the run is over: actors that wait then end.
@@ -36,7 +36,7 @@ pub(crate) struct LiveScene {
     pub(crate) number: usize,
 }
 
-impl Scene for LiveScene {
+impl ActorEnv for LiveScene {
     fn client(&self, node: usize, timeout: Duration) -> Client {
         let client = loop {
             match self.world.cluster.client(node) {
@@ -45,7 +45,7 @@ impl Scene for LiveScene {
             }
         };
         let world = self.world.clone();
-        let recording = Recording {
+        let recording = RecordingBackend {
             backend: client.backend().clone(),
             notebook: self.world.notebook.clone(),
             clock: Arc::new(move || world.now()),

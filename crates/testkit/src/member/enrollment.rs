@@ -23,7 +23,7 @@ pub(crate) struct Enrollment {
     /// Its new address after a move of its own, until the replicated state contains it.
     pub(crate) moved_to: Option<String>,
     /// Addresses by member name that it was given when all members moved last.
-    pub(crate) told: BTreeMap<String, String>,
+    pub(crate) given: BTreeMap<String, String>,
     /// Members that it knows while its own state contains none.
     pub(crate) contacts: Addresses,
     /// Address of an existing member that it was given when it was last opened.
@@ -33,9 +33,9 @@ pub(crate) struct Enrollment {
     /// Whether its cluster has recorded other data of it than it has.
     pub(crate) is_lost: bool,
     /// The only incarnation that it may have on an old copy of its disk.
-    pub(crate) last_life: Option<u64>,
+    pub(crate) last_incarnation: Option<u64>,
     /// Whether it was notified of its removal, and has stopped for good.
-    pub(crate) is_dismissed: bool,
+    pub(crate) is_retired: bool,
     /// Copy of its disk from when it was last opened, if that will be needed.
     pub(crate) copy: Option<DiskCopy>,
 }
@@ -48,19 +48,19 @@ pub(crate) struct DiskCopy {
 
 impl Enrollment {
     /// Returns the seat of a member that was never started.
-    pub(crate) fn vacant(place: usize) -> Self {
+    pub(crate) fn vacant(slot: usize) -> Self {
         Self {
             has_begun: false,
-            addresses: vec![address_of(place, 0)],
-            listed: address_of(place, 0),
+            addresses: vec![address_of(slot, 0)],
+            listed: address_of(slot, 0),
             moved_to: None,
-            told: BTreeMap::new(),
+            given: BTreeMap::new(),
             contacts: Addresses::new(),
             via: None,
-            data: DataId::new(place as u64 + 1),
+            data: DataId::new(slot as u64 + 1),
             is_lost: false,
-            last_life: None,
-            is_dismissed: false,
+            last_incarnation: None,
+            is_retired: false,
             copy: None,
         }
     }
@@ -91,14 +91,14 @@ impl Enrollment {
 
     /// Drops the addresses before this one, because all members know it now.
     pub(crate) fn settle_at(&mut self, address: &str) {
-        if let Some(place) = self.addresses.iter().position(|own| own == address) {
-            self.addresses.drain(..place);
+        if let Some(slot) = self.addresses.iter().position(|own| own == address) {
+            self.addresses.drain(..slot);
         }
     }
 
     /// Returns whether it runs with its own data and belongs to the cluster.
     pub(crate) fn is_sound(&self) -> bool {
-        self.has_begun && !self.is_lost && !self.is_dismissed
+        self.has_begun && !self.is_lost && !self.is_retired
     }
 }
 
@@ -134,12 +134,12 @@ impl DiskCopy {
 }
 
 /// Returns the address of a member after this number of moves.
-pub(crate) fn address_of(place: usize, moves: u64) -> String {
-    format!("node-{}-{moves}", place + 1)
+pub(crate) fn address_of(slot: usize, moves: u64) -> String {
+    format!("node-{}-{moves}", slot + 1)
 }
 
 /// Returns the address of a member after one more move.
-pub(crate) fn next_address(place: usize, address: &str) -> String {
+pub(crate) fn next_address(slot: usize, address: &str) -> String {
     let moves = address.rsplit('-').next().and_then(|moves| moves.parse::<u64>().ok());
-    address_of(place, moves.unwrap_or(0) + 1)
+    address_of(slot, moves.unwrap_or(0) + 1)
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate::simulation::{GivenAddresses, Room, StoreMachine};
+use quorate::simulation::{DiskSpace, GivenAddresses, StoreMachine};
 use quorate_kv_api::Member;
-use quorate_mvcc::{Store, TABLES, TreeHistory};
+use quorate_mvcc::{Store, TABLES, V2History};
 use quorate_raft_node::{MachineError, StateMachine, TargetMembership};
 use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::memory::MemoryEngine;
@@ -12,10 +12,10 @@ use quorate_storage::{Engine, StorageError};
 use quorate_types::{ByteSize, CommandId, CommittedEntry};
 
 use crate::member::disk::SimulatedDisk;
-use crate::oracle::model::TREE_EVENTS_MAX;
+use crate::oracle::model::V2_EVENTS_MAX;
 use crate::oracle::state_hash::logical_hash;
 use crate::plan::Limits;
-use crate::response::Answer;
+use crate::response::LogReply;
 use crate::sabotage::Sabotage;
 
 /// Returns an engine with the tables of the store.
@@ -36,20 +36,20 @@ fn as_opened(engine: &MemoryEngine, limits: &Limits) -> Result<Arc<dyn Engine>, 
 }
 
 /// The state machine of one incarnation of a member.
-pub(crate) struct Machine {
+pub(crate) struct SimMachine {
     pub(crate) kv: StoreMachine,
     /// The disk as incoming snapshots see it.
     pub(crate) disk: Arc<SimulatedDisk>,
     /// The members that consensus was last notified of.
-    told: Option<Arc<TargetMembership>>,
-    place: usize,
+    reported: Option<Arc<TargetMembership>>,
+    slot: usize,
     sabotage: Option<Sabotage>,
 }
 
-impl Machine {
+impl SimMachine {
     pub(crate) fn open(
         engine: &MemoryEngine,
-        place: usize,
+        slot: usize,
         limits: &Limits,
         given: Arc<GivenAddresses>,
         sabotage: Option<Sabotage>,
@@ -61,12 +61,12 @@ impl Machine {
         // Both limits are low, so that many runs use several parts.
         let store = store.with_part_size(recent_events_size);
         let store = store.with_read_limits(limits.read_limits());
-        let history = TreeHistory { events_max: TREE_EVENTS_MAX, ..TreeHistory::default() };
-        let store = store.with_tree_history(history);
+        let history = V2History { events_max: V2_EVENTS_MAX, ..V2History::default() };
+        let store = store.with_v2_history(history);
         let disk = Arc::new(SimulatedDisk::default());
-        let room = Arc::new(Room::on(Some(disk.clone())));
+        let room = Arc::new(DiskSpace::on(Some(disk.clone())));
         let kv = StoreMachine::new(store).with_given_addresses(given).within(room);
-        Ok(Self { told: kv.roster(), kv, disk, place, sabotage })
+        Ok(Self { reported: kv.roster(), kv, disk, slot, sabotage })
     }
 
     /// Lets the member begin the log of its cluster.
@@ -86,13 +86,14 @@ impl Machine {
 
     /// Returns the members, if consensus has not been notified of them.
     pub(crate) fn news(&mut self) -> Option<Arc<TargetMembership>> {
-        let roster = self.kv.roster()?;
-        let is_known = self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &roster));
-        (!is_known).then(|| self.told.insert(roster).clone())
+        let target = self.kv.roster()?;
+        let is_known =
+            self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, &target));
+        (!is_known).then(|| self.reported.insert(target).clone())
     }
 
     /// Applies a run of entries; returns the responses to the commands that were applied now.
-    pub(crate) fn apply(&mut self, run: &[CommittedEntry]) -> Result<Vec<Answer>, MachineError> {
+    pub(crate) fn apply(&mut self, run: &[CommittedEntry]) -> Result<Vec<LogReply>, MachineError> {
         let mut responses = Vec::new();
         let tampered = self.tamper(run);
         self.kv.apply(tampered.as_deref().unwrap_or(run), &mut responses)?;
@@ -100,28 +101,28 @@ impl Machine {
             entry.commands.iter().map(move |command| (entry.position.index, command.id))
         });
         let renamed = self.sabotage == Some(Sabotage::SkipDeduplication);
-        let mut answers = Vec::with_capacity(responses.len());
-        for (answered, result) in responses {
-            if !renamed && answered.sequence >= EXTRA {
+        let mut replies = Vec::with_capacity(responses.len());
+        for (outcome, result) in responses {
+            if !renamed && outcome.sequence >= EXTRA {
                 continue;
             }
             // Responses come in the order of the commands, but not every command has one.
-            let Some((index, id)) = commands.find(|(_, id)| renamed || *id == answered) else {
+            let Some((index, id)) = commands.find(|(_, id)| renamed || *id == outcome) else {
                 let detail = std::io::Error::other(format!(
-                    "a response to {answered:?}, which was never requested"
+                    "a response to {outcome:?}, which was never requested"
                 ));
                 return Err(MachineError::new(detail));
             };
-            answers.push(Answer { id, index, result, is_early: false });
+            replies.push(LogReply { id, index, result, is_early: false });
         }
-        Ok(answers)
+        Ok(replies)
     }
 
     /// Returns the run as changed by an injected bug.
     fn tamper(&self, run: &[CommittedEntry]) -> Option<Vec<CommittedEntry>> {
         let mut run = match self.sabotage? {
             Sabotage::SkipDeduplication => run.to_vec(),
-            Sabotage::ApplyTwice | Sabotage::SkipApply if self.place == 0 => run.to_vec(),
+            Sabotage::ApplyTwice | Sabotage::SkipApply if self.slot == 0 => run.to_vec(),
             _ => return None,
         };
         for entry in &mut run {
@@ -129,7 +130,7 @@ impl Machine {
             match self.sabotage {
                 Some(Sabotage::SkipDeduplication) => {
                     for (sequence, command) in (index << 20..).zip(&mut entry.commands) {
-                        let incarnation = CommandId::LIVES_SKIPPED_MAX;
+                        let incarnation = CommandId::INCARNATIONS_SKIPPED_MAX;
                         command.id = CommandId { incarnation, sequence, ..command.id };
                         command.floor = 0;
                     }

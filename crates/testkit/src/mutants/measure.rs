@@ -9,7 +9,7 @@ use crate::runner::Options;
 
 /// Result of the searches for a bug.
 #[derive(Clone, Debug)]
-pub struct Measured {
+pub struct BugSearch {
     /// The bug.
     pub row: Row,
     /// Number of searches; each begins at the seed where the last one ended.
@@ -39,9 +39,9 @@ pub struct Finding {
 
 /// Searches `searches` times for the bug of `row`, beginning at `first_seed`. The options apply to
 /// every run; a selected mutant in them only sets in which member and how late the bug acts.
-pub fn measure(row: &Row, searches: usize, first_seed: u64, options: &Options) -> Measured {
+pub fn measure(row: &Row, searches: usize, first_seed: u64, options: &Options) -> BugSearch {
     let mut measured =
-        Measured { row: *row, searches, findings: Vec::new(), runs: 0, runs_reached: 0 };
+        BugSearch { row: *row, searches, findings: Vec::new(), runs: 0, runs_reached: 0 };
     for _ in 0..searches {
         let finding = search(&mut measured, first_seed, options);
         match finding {
@@ -53,7 +53,7 @@ pub fn measure(row: &Row, searches: usize, first_seed: u64, options: &Options) -
     measured
 }
 
-fn search(measured: &mut Measured, first_seed: u64, options: &Options) -> Option<Finding> {
+fn search(measured: &mut BugSearch, first_seed: u64, options: &Options) -> Option<Finding> {
     let Row { mutant, class, scenario, .. } = measured.row;
     let selection = Selection { mutant, ..options.mutant.unwrap_or(Selection::of(mutant)) };
     let options = Options { mutant: None, ..options.clone() };
@@ -77,7 +77,7 @@ fn search(measured: &mut Measured, first_seed: u64, options: &Options) -> Option
     None
 }
 
-impl Measured {
+impl BugSearch {
     /// Returns whether every search found the bug within its budget.
     pub fn is_found(&self) -> bool {
         !self.findings.is_empty() && self.findings.len() == self.searches
@@ -94,8 +94,8 @@ impl Measured {
     pub fn time_percentile(&self, percent: usize) -> Option<Duration> {
         let mut times: Vec<Duration> = self.findings.iter().map(|finding| finding.time).collect();
         times.sort_unstable();
-        let place = (times.len() * percent).div_ceil(100).max(1) - 1;
-        times.get(place).copied()
+        let position = (times.len() * percent).div_ceil(100).max(1) - 1;
+        times.get(position).copied()
     }
 
     /// Returns the promises that were broken, each once.
@@ -131,13 +131,13 @@ mod tests {
         };
         let findings = [5, 1, 9].map(finding).to_vec();
         let row = *row(Mutant::M39);
-        let measured = Measured { row, searches: 3, findings, runs: 15, runs_reached: 15 };
+        let measured = BugSearch { row, searches: 3, findings, runs: 15, runs_reached: 15 };
         assert!(measured.is_found());
         assert_eq!(measured.seeds_median(), Some(5));
         assert_eq!(measured.time_percentile(50), Some(Duration::from_secs(5)));
         assert_eq!(measured.time_percentile(90), Some(Duration::from_secs(9)));
         assert_eq!((measured.checkers(), measured.members()), (vec!["panic"], vec![3]));
-        let nothing = Measured { findings: Vec::new(), ..measured };
+        let nothing = BugSearch { findings: Vec::new(), ..measured };
         assert!(!nothing.is_found());
         assert_eq!((nothing.seeds_median(), nothing.time_percentile(90)), (None, None));
     }

@@ -50,27 +50,27 @@ pub enum Scenario {
 }
 
 /// A run that has not begun.
-pub(super) struct Prepared {
+pub(super) struct PreparedRun {
     plan: Plan,
     sim: Option<Sim>,
 }
 
 impl Scenario {
     /// Prepares the run of a seed. The simulations of single recipes ignore the options.
-    pub(super) fn prepare(self, seed: u64, options: &Options) -> Prepared {
+    pub(super) fn prepare(self, seed: u64, options: &Options) -> PreparedRun {
         let sim = match self {
-            Self::Plan => return Prepared { plan: Plan::from_seed(seed, options), sim: None },
+            Self::Plan => return PreparedRun { plan: Plan::from_seed(seed, options), sim: None },
             Self::Members => {
                 let faults = options.faults.clone().with(FaultClass::Memberships, Level::High);
                 let faults = faults.with(FaultClass::LostDisks, Level::High);
                 let options = Options { faults, ..options.clone() };
-                return Prepared { plan: Plan::from_seed(seed, &options), sim: None };
+                return PreparedRun { plan: Plan::from_seed(seed, &options), sim: None };
             }
             Self::Together => {
-                return Prepared { plan: recipes::together::plan(seed, options), sim: None };
+                return PreparedRun { plan: recipes::together::plan(seed, options), sim: None };
             }
             Self::Steady => {
-                return Prepared { plan: recipes::steady::plan(seed, options), sim: None };
+                return PreparedRun { plan: recipes::steady::plan(seed, options), sim: None };
             }
             Self::Permissions => recipes::permissions(),
             Self::Undo => recipes::undo(),
@@ -88,11 +88,11 @@ impl Scenario {
             Self::ReadLocks => recipes::read_locks(),
             Self::Transactions => recipes::transactions(),
         };
-        Prepared { plan: sim.plan(seed), sim: Some(sim) }
+        PreparedRun { plan: sim.plan(seed), sim: Some(sim) }
     }
 }
 
-impl Prepared {
+impl PreparedRun {
     pub(super) fn members(&self) -> usize {
         self.plan.members
     }

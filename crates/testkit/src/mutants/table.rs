@@ -6,7 +6,7 @@ use super::Scenario::{
     Permissions, Plan, Queues, ReadLocks, Semaphores, Sessions, Steady, Together, Transactions,
     Undo,
 };
-use super::{Class, Excluded, Mutant, Row, Scenario};
+use super::{Class, ExcludedBug, Mutant, Row, Scenario};
 
 /// All seeded bugs that a run can find, in the order of their names.
 pub const TABLE: &[Row] = &[
@@ -126,7 +126,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M104, M, "", "quorate/src/client/recipes/semaphore.rs", Semaphores),
     recipe(Mutant::M105, M, "", "quorate/src/client/recipes/rw_lock.rs", ReadLocks),
     recipe(Mutant::M106, S, "", "quorate/src/client/range_parts.rs", Transactions),
-    recipe(Mutant::M107, S, "a user's case", "quorate/src/client/recipes/place.rs", GivingUp),
+    recipe(Mutant::M107, S, "a user's case", "quorate/src/client/recipes/queue_entry.rs", GivingUp),
     recipe(Mutant::M108, M, "a user's case", "quorate/src/client/recipes/session.rs", GivingUp),
     recipe(Mutant::M109, L, "a user's case", "quorate/src/client/background.rs", GivingUp),
     recipe(Mutant::M110, M, "", "quorate/src/client/recipes/double_barrier.rs", GivingUp),
@@ -227,7 +227,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M257, M, "", "mvcc/src/history/holds/hold.rs", Together),
     recipe(Mutant::M258, M, "", "quorate/src/member/maintenance/history.rs", Together),
     recipe(Mutant::M259, M, "", "quorate/src/member/space_quota.rs", Together),
-    recipe(Mutant::M260, M, "", "quorate/src/client/recipes/place.rs", Together),
+    recipe(Mutant::M260, M, "", "quorate/src/client/recipes/queue_entry.rs", Together),
     recipe(Mutant::M261, M, "", "quorate/src/client/recipes/ownership.rs", Together),
     recipe(Mutant::M300, S, "", "mvcc/src/auth/decide.rs", Permissions),
     recipe(Mutant::M301, S, "", "mvcc/src/auth/decide.rs", Permissions),
@@ -261,19 +261,19 @@ pub const TABLE: &[Row] = &[
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.
-pub const EXCLUDED: &[Excluded] = &[
-    Excluded {
+pub const EXCLUDED: &[ExcludedBug] = &[
+    ExcludedBug {
         mutant: Mutant::M36,
         reason: "between its look and its registration a watch is overtaken by another thread \
                  only, and a run has one",
         test: "crates/mvcc/tests/mvcc/watch_races.rs",
     },
-    Excluded {
+    ExcludedBug {
         mutant: Mutant::M192,
         reason: "a simulated disk takes no longer for more bytes",
         test: "crates/raft-node/tests/core/urgent.rs",
     },
-    Excluded {
+    ExcludedBug {
         mutant: Mutant::M216,
         reason: "only version 0.1.1 stores values once",
         test: "crates/mvcc/tests/mvcc/values.rs",
@@ -289,29 +289,34 @@ pub const EXCLUDED: &[Excluded] = &[
 ];
 
 /// A bug in what a store on disk records when it is opened.
-const fn of_an_opening(mutant: Mutant) -> Excluded {
+const fn of_an_opening(mutant: Mutant) -> ExcludedBug {
     let reason = "simulated members have their stores in memory";
-    Excluded { mutant, reason, test: "crates/storage/tests/storage/opening.rs" }
+    ExcludedBug { mutant, reason, test: "crates/storage/tests/storage/opening.rs" }
 }
 
 /// A bug of the log on disk.
-const fn of_the_log(mutant: Mutant) -> Excluded {
+const fn of_the_log(mutant: Mutant) -> ExcludedBug {
     let reason = "simulated members have a log in memory";
-    Excluded { mutant, reason, test: "crates/storage/tests/storage/power_loss.rs" }
+    ExcludedBug { mutant, reason, test: "crates/storage/tests/storage/power_loss.rs" }
 }
 
-const fn row(mutant: Mutant, class: Class, source: &'static str, place: &'static str) -> Row {
-    Row { mutant, class, source, place, scenario: Plan }
+const fn row(mutant: Mutant, class: Class, source: &'static str, position: &'static str) -> Row {
+    Row { mutant, class, source, file: position, scenario: Plan }
 }
 
 /// Creates the row of a bug that only shows up with membership changes.
-const fn members(mutant: Mutant, class: Class, source: &'static str, place: &'static str) -> Row {
-    recipe(mutant, class, source, place, Members)
+const fn members(
+    mutant: Mutant,
+    class: Class,
+    source: &'static str,
+    position: &'static str,
+) -> Row {
+    recipe(mutant, class, source, position, Members)
 }
 
 /// Creates the row of a bug that only shows up under steady conditions.
-const fn steady(mutant: Mutant, place: &'static str) -> Row {
-    recipe(mutant, S, "an earlier bug of our own", place, Steady)
+const fn steady(mutant: Mutant, position: &'static str) -> Row {
+    recipe(mutant, S, "an earlier bug of our own", position, Steady)
 }
 
 /// Creates the row of a bug that only shows up in one of the recipe scenarios.
@@ -319,8 +324,8 @@ const fn recipe(
     mutant: Mutant,
     class: Class,
     source: &'static str,
-    place: &'static str,
+    position: &'static str,
     scenario: Scenario,
 ) -> Row {
-    Row { mutant, class, source, place, scenario }
+    Row { mutant, class, source, file: position, scenario }
 }

@@ -23,17 +23,17 @@ pub(crate) const REQUEST_PRE_VOTE_RESPONSE: u64 = 18;
 
 /// Returns the fields of a Raft message; `None` for other messages and for invalid bytes.
 pub(crate) fn raft_fields(message: &[u8]) -> Option<RaftFields> {
-    let mut outer = Fields(message);
+    let mut outer = WireFields(message);
     let (number, value) = outer.next()?;
-    let Value::Bytes(inner) = value else { return None };
+    let WireValue::Bytes(inner) = value else { return None };
     if number != 1 {
         return None;
     }
     let mut found = RaftFields::default();
-    let mut fields = Fields(inner);
+    let mut fields = WireFields(inner);
     while !fields.0.is_empty() {
         let (number, value) = fields.next()?;
-        let Value::Number(value) = value else { continue };
+        let WireValue::Number(value) = value else { continue };
         match number {
             1 => found.kind = value,
             2 => found.to = value,
@@ -47,22 +47,22 @@ pub(crate) fn raft_fields(message: &[u8]) -> Option<RaftFields> {
     Some(found)
 }
 
-struct Fields<'a>(&'a [u8]);
+struct WireFields<'a>(&'a [u8]);
 
-enum Value<'a> {
+enum WireValue<'a> {
     Number(u64),
     Bytes(&'a [u8]),
 }
 
-impl<'a> Fields<'a> {
-    fn next(&mut self) -> Option<(u64, Value<'a>)> {
+impl<'a> WireFields<'a> {
+    fn next(&mut self) -> Option<(u64, WireValue<'a>)> {
         let key = self.varint()?;
         let value = match key & 7 {
-            0 => Value::Number(self.varint()?),
-            1 => Value::Number(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
+            0 => WireValue::Number(self.varint()?),
+            1 => WireValue::Number(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
             2 => {
                 let length = usize::try_from(self.varint()?).ok()?;
-                Value::Bytes(self.take(length)?)
+                WireValue::Bytes(self.take(length)?)
             }
             _ => return None,
         };

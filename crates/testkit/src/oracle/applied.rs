@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_types::{CommandId, CommittedEntry, LogIndex};
 
-use super::model::{Model, Outcome};
+use super::model::{CommandEffect, Model};
 use crate::oracle::history::Call;
-use crate::response::Answer;
+use crate::response::LogReply;
 use crate::timeline::{describe_call, describe_result, difference};
 use crate::violation::Violation;
 
@@ -38,7 +38,7 @@ pub(crate) struct AppliedCommand {
     pub(crate) payload: Bytes,
     /// Its effect; `None` if it was skipped, because it was a duplicate or its session had moved
     /// past it.
-    pub(crate) outcome: Option<Outcome>,
+    pub(crate) outcome: Option<CommandEffect>,
 }
 
 impl AppliedLog {
@@ -62,7 +62,7 @@ impl AppliedLog {
 
     /// Returns the command with this id that took effect, and its position among all commands.
     pub(crate) fn command(&self, id: CommandId) -> Option<(usize, &AppliedCommand)> {
-        self.by_id.get(&id).map(|place| (*place, &self.commands[*place]))
+        self.by_id.get(&id).map(|position| (*position, &self.commands[*position]))
     }
 
     /// Returns whether a command with these bytes took effect up to an index.
@@ -90,17 +90,17 @@ impl AppliedLog {
         &mut self,
         member: u64,
         run: &[(CommittedEntry, u64)],
-        answers: &[Answer],
+        responses: &[LogReply],
     ) -> Result<(), Violation> {
-        let mut answers = answers.iter();
+        let mut responses = responses.iter();
         for (entry, hash) in run {
             let index = entry.position.index.get();
             let term = entry.position.term.get();
             if index == self.last() + 1 {
                 self.extend(term, *hash, entry);
             }
-            let place = usize::try_from(index - 1).unwrap_or(usize::MAX);
-            let Some(known) = self.entries.get(place) else {
+            let position = usize::try_from(index - 1).unwrap_or(usize::MAX);
+            let Some(known) = self.entries.get(position) else {
                 let detail = format!("member {member} applies {index} after {}", self.last());
                 return Err(Violation::new("apply-gap", detail));
             };
@@ -114,25 +114,28 @@ impl AppliedLog {
                     )
                 },
             )?;
-            let first = place.checked_sub(1).map_or(0, |before| self.entries[before].commands_end);
+            let first =
+                position.checked_sub(1).map_or(0, |before| self.entries[before].commands_end);
             for command in &self.commands[first..known.commands_end] {
-                let Some(Outcome { result, .. }) = &command.outcome else { continue };
-                let answer = answers.next();
-                let same = answer.is_some_and(|a| a.id == command.id && a.result == *result);
+                let Some(CommandEffect { result, .. }) = &command.outcome else { continue };
+                let reply = responses.next();
+                let same = reply.is_some_and(|a| a.id == command.id && a.result == *result);
                 Violation::unless(same, "apply-model", || {
                     let what = describe_call(&Call::Write(command.payload.clone()));
-                    let told = match answer.filter(|answer| answer.id == command.id) {
-                        Some(answer) => difference(&answer.result, result),
+                    let reported = match reply.filter(|reply| reply.id == command.id) {
+                        Some(reply) => difference(&reply.result, result),
                         None => format!("found no response, expected {}", describe_result(result)),
                     };
-                    format!("{told}: member {member} applies {what} at index {index}")
+                    format!("{reported}: member {member} applies {what} at index {index}")
                 })?;
             }
         }
-        let rest = answers.next();
+        let rest = responses.next();
         Violation::unless(rest.is_none(), "apply-model", || {
-            let told = rest.map(|answer| describe_result(&answer.result)).unwrap_or_default();
-            format!("found a response, {told}, expected none: member {member} applies once more")
+            let reported = rest.map(|reply| describe_result(&reply.result)).unwrap_or_default();
+            format!(
+                "found a response, {reported}, expected none: member {member} applies once more"
+            )
         })?;
         // Corruption is always detected here, so members can only differ because of a bug.
         let suspects = self.model.suspects();
@@ -184,46 +187,46 @@ mod tests {
         (CommittedEntry { position, commands, membership: None }, key.len() as u64)
     }
 
-    fn answer(index: u64, revision: i64) -> Answer {
+    fn reply(index: u64, revision: i64) -> LogReply {
         let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence: index };
         let header = ResponseHeader::at(revision);
         let result = Ok(CommandResponse::Put(PutResponse { header, prev_kv: None }));
-        Answer { id, index: LogIndex::new(index), result, is_early: false }
+        LogReply { id, index: LogIndex::new(index), result, is_early: false }
     }
 
-    fn check(run: &[(CommittedEntry, u64)], answers: &[Answer], expected: Option<&str>) {
+    fn check(run: &[(CommittedEntry, u64)], responses: &[LogReply], expected: Option<&str>) {
         let mut log = AppliedLog::new();
-        let first = log.applied(1, &[entry(1, "a"), entry(2, "b")], &[answer(1, 2), answer(2, 3)]);
+        let first = log.applied(1, &[entry(1, "a"), entry(2, "b")], &[reply(1, 2), reply(2, 3)]);
         assert_eq!(first, Ok(()));
-        let second = log.applied(2, run, answers);
+        let second = log.applied(2, run, responses);
         assert_eq!(second.err().map(|violation| violation.checker), expected);
     }
 
     #[test]
     fn same_entries_and_responses_in_different_batches_are_accepted() {
-        check(&[entry(1, "a")], &[answer(1, 2)], None);
-        check(&[entry(2, "b"), entry(3, "c")], &[answer(2, 3), answer(3, 4)], None);
+        check(&[entry(1, "a")], &[reply(1, 2)], None);
+        check(&[entry(2, "b"), entry(3, "c")], &[reply(2, 3), reply(3, 4)], None);
     }
 
     #[test]
     fn different_entries_gaps_and_different_responses_are_found() {
-        check(&[entry(2, "other")], &[answer(2, 3)], Some("apply-agreement"));
-        check(&[entry(4, "d")], &[answer(4, 5)], Some("apply-gap"));
-        check(&[entry(1, "a")], &[answer(1, 3)], Some("apply-model"));
+        check(&[entry(2, "other")], &[reply(2, 3)], Some("apply-agreement"));
+        check(&[entry(4, "d")], &[reply(4, 5)], Some("apply-gap"));
+        check(&[entry(1, "a")], &[reply(1, 3)], Some("apply-model"));
         check(&[entry(1, "a")], &[], Some("apply-model"));
-        check(&[entry(1, "a")], &[answer(1, 2), answer(1, 2)], Some("apply-model"));
+        check(&[entry(1, "a")], &[reply(1, 2), reply(1, 2)], Some("apply-model"));
     }
 
     #[test]
     fn a_different_response_is_reported_by_its_difference() {
-        let detail = |answers: &[Answer]| {
-            let violation = AppliedLog::new().applied(1, &[entry(1, "a")], answers);
+        let detail = |responses: &[LogReply]| {
+            let violation = AppliedLog::new().applied(1, &[entry(1, "a")], responses);
             violation.expect_err("the response is different").detail
         };
-        let place = "member 1 applies put a=v at index 1";
-        let other = format!("header.revision: found 3, expected 2: {place}");
-        assert_eq!(detail(&[answer(1, 3)]), other);
-        assert_eq!(detail(&[]), format!("found no response, expected revision 2: {place}"));
+        let location = "member 1 applies put a=v at index 1";
+        let other = format!("header.revision: found 3, expected 2: {location}");
+        assert_eq!(detail(&[reply(1, 3)]), other);
+        assert_eq!(detail(&[]), format!("found no response, expected revision 2: {location}"));
     }
 
     #[test]
@@ -241,8 +244,8 @@ mod tests {
                 let (mut entry, hash) = entry(index, "");
                 entry.commands[0].payload = command.to_payload();
                 let result = Ok(CommandResponse::Header(ResponseHeader::at(1)));
-                let answer = Answer { result, ..answer(index, 1) };
-                log.applied(1, &[(entry, hash)], &[answer]).map_err(|violation| violation.checker)
+                let reply = LogReply { result, ..reply(index, 1) };
+                log.applied(1, &[(entry, hash)], &[reply]).map_err(|violation| violation.checker)
             })
         };
         assert_eq!(check(&[(-1, 7), (-1, 7), (-1, 7)]), Ok(()));

@@ -18,7 +18,7 @@ use crate::violation::Violation;
 
 /// What a member stores, as known by the simulator, not as reported by the member.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Holdings {
+pub(crate) struct RaftDisk {
     /// The log as the core wrote it.
     pub(crate) issued: LogTerms,
     /// The part of it that is persisted.
@@ -30,7 +30,7 @@ pub(crate) struct Holdings {
     pub(crate) lost: Option<Box<Self>>,
 }
 
-impl Holdings {
+impl RaftDisk {
     /// Returns whether this entry would survive a crash now, in the log or in the state.
     pub(crate) fn keeps(&self, index: u64, term: u64) -> bool {
         match &self.lost {
@@ -53,7 +53,7 @@ impl Holdings {
 
 /// Everything observed about the cluster.
 #[derive(Debug)]
-pub(crate) struct Consensus {
+pub(crate) struct RaftOracle {
     pub(crate) memberships: Memberships,
     leaders: BTreeMap<u64, u64>,
     /// The candidate that got each vote, by (term, voter).
@@ -80,11 +80,11 @@ pub(crate) struct LastSeen {
     pub(crate) log_start: u64,
 }
 
-impl Consensus {
+impl RaftOracle {
     /// Creates the state of a cluster that was just bootstrapped.
-    pub(crate) fn of_founders(founders: usize) -> Self {
+    pub(crate) fn bootstrapped(bootstrap_count: usize) -> Self {
         Self {
-            memberships: Memberships::of_founders(founders),
+            memberships: Memberships::bootstrapped(bootstrap_count),
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
             authors: BTreeMap::new(),
@@ -101,8 +101,8 @@ impl Consensus {
 
     /// Returns the term of a committed entry.
     pub(crate) fn committed_term(&self, index: u64) -> Option<u64> {
-        let place = usize::try_from(index.checked_sub(1)?).ok()?;
-        self.committed.get(place).copied()
+        let slot = usize::try_from(index.checked_sub(1)?).ok()?;
+        self.committed.get(slot).copied()
     }
 
     /// Checks a member after it was polled.
@@ -111,7 +111,7 @@ impl Consensus {
         member: u64,
         probe: &Probe,
         last: &mut LastSeen,
-        holdings: &[Holdings],
+        holdings: &[RaftDisk],
     ) -> Result<(), Violation> {
         let own = &holdings[usize::try_from(member - 1).unwrap_or(usize::MAX)];
         let term = probe.term.get();
@@ -148,7 +148,7 @@ impl Consensus {
         Ok(())
     }
 
-    fn elected(&mut self, member: u64, term: u64, own: &Holdings) -> Result<(), Violation> {
+    fn elected(&mut self, member: u64, term: u64, own: &RaftDisk) -> Result<(), Violation> {
         let leader = *self.leaders.entry(term).or_insert(member);
         Violation::unless(leader == member, "one-leader", || {
             format!("members {leader} and {member} both lead in term {term}")
@@ -201,7 +201,7 @@ impl Consensus {
         member: u64,
         probe: &Probe,
         batch: &LogBatch,
-        holdings: &Holdings,
+        holdings: &RaftDisk,
     ) -> Result<(), Violation> {
         let own = |entry: &LogEntry| entry.position.term == probe.term;
         if probe.role != Role::Leader || !batch.entries.iter().any(own) {
@@ -220,7 +220,7 @@ impl Consensus {
         (member, observed_in): (u64, u64),
         commit: u64,
         counted: (u64, u64),
-        holdings: &[Holdings],
+        holdings: &[RaftDisk],
     ) -> Result<(), Violation> {
         let own = &holdings[usize::try_from(member - 1).unwrap_or(usize::MAX)];
         let missing = || {
@@ -256,7 +256,7 @@ impl Consensus {
     }
 
     /// Checks an acknowledged command in the entry at `index`.
-    pub(crate) fn acknowledged(&self, index: u64, holdings: &[Holdings]) -> Result<(), Violation> {
+    pub(crate) fn acknowledged(&self, index: u64, holdings: &[RaftDisk]) -> Result<(), Violation> {
         let Some(term) = self.committed_term(index) else {
             let detail = format!("entry {index} is acknowledged and not committed");
             return Err(Violation::new("acknowledged-durable", detail));
@@ -299,7 +299,7 @@ impl Consensus {
         &mut self,
         member: u64,
         message: &RaftFields,
-        own: &Holdings,
+        own: &RaftDisk,
     ) -> Result<(), Violation> {
         // A forwarded read keeps the id of the member that requested it.
         let honest = message.from == member || message.kind == READ_INDEX;
@@ -336,7 +336,7 @@ impl Consensus {
         }
     }
 
-    fn voted(&mut self, member: u64, term: u64, to: u64, own: &Holdings) -> Result<(), Violation> {
+    fn voted(&mut self, member: u64, term: u64, to: u64, own: &RaftDisk) -> Result<(), Violation> {
         if own.lost.is_some() {
             // The member lost the record of its votes, so its votes do not count.
             return Ok(());
@@ -354,14 +354,14 @@ impl Consensus {
 }
 
 /// Returns what a member stores. Ids are positions, counted from 1.
-fn of(holdings: &[Holdings], member: MemberId) -> &Holdings {
+fn of(holdings: &[RaftDisk], member: MemberId) -> &RaftDisk {
     &holdings[usize::try_from(member.get() - 1).unwrap_or(usize::MAX)]
 }
 
 fn describe_keepers(
     index: u64,
     term: u64,
-    holdings: &[Holdings],
+    holdings: &[RaftDisk],
     membership: &Membership,
 ) -> String {
     let keeping = (1..).zip(holdings).filter(|(_, member)| member.keeps(index, term));

@@ -9,7 +9,7 @@ use quorate_kv_api::protocol::Command;
 use quorate_mvcc::Reader;
 use quorate_types::Instant;
 
-use super::lease_times::Looks;
+use super::lease_times::TickTimes;
 use super::model::Model;
 use crate::violation::Violation;
 
@@ -19,35 +19,35 @@ pub(crate) struct Duties {
     config: MaintenanceConfig,
     last_step: Option<Instant>,
     /// The subject is always 0.
-    hash_mark: Owed<u64>,
+    hash_mark: DueCommand<u64>,
     /// The subject is the log index of the mark.
-    hash_report: Owed<u64>,
+    hash_report: DueCommand<u64>,
     /// The log index of the last mark that the member has reported on.
     reported: u64,
     /// The subject is the least revision to compact.
-    compaction: Owed<i64>,
+    compaction: DueCommand<i64>,
     /// The subject is a lease, with the log index of its last renewal.
-    checkpoint: Owed<(i64, u64)>,
+    checkpoint: DueCommand<(i64, u64)>,
     /// The subject is the same.
-    expiry: Owed<(i64, u64)>,
+    expiry: DueCommand<(i64, u64)>,
 }
 
 /// A step of a member's maintenance.
-pub(crate) struct Step<'a> {
+pub(crate) struct DutyStep<'a> {
     /// The time by the member's clock.
     pub(crate) now: Instant,
     pub(crate) leads: bool,
     pub(crate) reader: &'a Reader,
-    pub(crate) looks: &'a Looks,
+    pub(crate) looks: &'a TickTimes,
     pub(crate) model: &'a Model,
     pub(crate) proposed: &'a [Command],
 }
 
 /// The subject of a command that is due, and how long the member has worked since.
 #[derive(Debug, Default)]
-struct Owed<T>(Option<(T, Duration)>);
+struct DueCommand<T>(Option<(T, Duration)>);
 
-impl<T: Copy + PartialEq> Owed<T> {
+impl<T: Copy + PartialEq> DueCommand<T> {
     fn subject(&self) -> Option<T> {
         self.0.map(|(subject, _)| subject)
     }
@@ -66,17 +66,17 @@ impl Duties {
         Self {
             config,
             last_step: None,
-            hash_mark: Owed::default(),
-            hash_report: Owed::default(),
+            hash_mark: DueCommand::default(),
+            hash_report: DueCommand::default(),
             reported: 0,
-            compaction: Owed::default(),
-            checkpoint: Owed::default(),
-            expiry: Owed::default(),
+            compaction: DueCommand::default(),
+            checkpoint: DueCommand::default(),
+            expiry: DueCommand::default(),
         }
     }
 
     /// Checks that no command is overdue after a step.
-    pub(crate) fn check(&mut self, step: &Step<'_>) -> Result<(), Violation> {
+    pub(crate) fn check(&mut self, step: &DutyStep<'_>) -> Result<(), Violation> {
         // A member that was paused or slow gets its next steps to catch up.
         let last = self.last_step.replace(step.now).unwrap_or(step.now);
         let passed = step.now.saturating_since(last).min(STEP_MAX);
@@ -109,12 +109,12 @@ impl Duties {
         Ok(())
     }
 
-    fn due_hash_mark(&self, step: &Step<'_>) -> Option<u64> {
+    fn due_hash_mark(&self, step: &DutyStep<'_>) -> Option<u64> {
         let is_done = step.kinds().any(|kind| matches!(kind, Command::HashMark(_)));
         (step.leads && self.config.hash_check_interval.is_some() && !is_done).then_some(0)
     }
 
-    fn due_hash_report(&mut self, step: &Step<'_>) -> Option<u64> {
+    fn due_hash_report(&mut self, step: &DutyStep<'_>) -> Option<u64> {
         for kind in step.kinds() {
             if let Command::HashReport(report) = kind {
                 self.reported = report.mark;
@@ -125,7 +125,7 @@ impl Duties {
         (is_readable && mark.index != self.reported).then_some(mark.index)
     }
 
-    fn due_compaction(&self, step: &Step<'_>) -> Option<i64> {
+    fn due_compaction(&self, step: &DutyStep<'_>) -> Option<i64> {
         let newest = match self.config.auto_compaction {
             AutoCompaction::Off => return None,
             AutoCompaction::Periodic(_) => step.reader.revision(),
@@ -140,7 +140,7 @@ impl Duties {
     }
 
     /// Returns a lease whose time is over.
-    fn due_expiry(&self, step: &Step<'_>) -> Option<(i64, u64)> {
+    fn due_expiry(&self, step: &DutyStep<'_>) -> Option<(i64, u64)> {
         let is_done = step.kinds().any(|kind| matches!(kind, Command::LeaseExpire(_)));
         if !step.leads || is_done {
             return None;
@@ -154,7 +154,7 @@ impl Duties {
     }
 
     /// Returns a lease that lives on, and has less time left than the log says.
-    fn due_checkpoint(&self, step: &Step<'_>) -> Option<(i64, u64)> {
+    fn due_checkpoint(&self, step: &DutyStep<'_>) -> Option<(i64, u64)> {
         let timing = self.config.leases;
         let is_done = step.kinds().any(|kind| matches!(kind, Command::LeaseCheckpoint(_)));
         if !step.leads || is_done || timing.checkpoint_interval.is_zero() {
@@ -173,7 +173,7 @@ impl Duties {
     }
 }
 
-impl Step<'_> {
+impl DutyStep<'_> {
     fn kinds(&self) -> impl Iterator<Item = &Command> {
         self.proposed.iter()
     }

@@ -6,12 +6,12 @@ use quorate_kv_api::protocol::CommandResponse;
 use quorate_types::{Instant, LogIndex};
 
 use super::applied::AppliedLog;
-use super::maintenance::Progress;
-use super::model::{Change, Moments};
+use super::maintenance::LogTimes;
+use super::model::{ModelChange, Moments};
 
 /// The changes of a whole run, including those that were compacted.
 pub(crate) struct Facts<'a> {
-    changes: &'a [Change],
+    changes: &'a [ModelChange],
     /// The revisions that restores have made.
     restores: BTreeSet<i64>,
     /// The compact revision after each entry, with the time when the entry was first applied.
@@ -19,7 +19,7 @@ pub(crate) struct Facts<'a> {
 }
 
 impl<'a> Facts<'a> {
-    pub(crate) fn new(applied: &'a AppliedLog, progress: &Progress) -> Self {
+    pub(crate) fn new(applied: &'a AppliedLog, progress: &LogTimes) -> Self {
         let model = applied.model();
         let mut restores = BTreeSet::new();
         for command in applied.commands() {
@@ -39,11 +39,11 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns the changes of the keys with a prefix, in order.
-    pub(crate) fn changes_of(&self, prefix: &str) -> impl Iterator<Item = &'a Change> {
+    pub(crate) fn changes_of(&self, prefix: &str) -> impl Iterator<Item = &'a ModelChange> {
         self.changes.iter().filter(move |change| change.key.starts_with(prefix.as_bytes()))
     }
 
-    pub(crate) fn is_of_restore(&self, change: &Change) -> bool {
+    pub(crate) fn is_of_restore(&self, change: &ModelChange) -> bool {
         self.restores.contains(&change.at.0)
     }
 

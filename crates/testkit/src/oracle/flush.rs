@@ -4,7 +4,7 @@ use crate::violation::Violation;
 
 /// The flushes of one incarnation of a member.
 #[derive(Debug)]
-pub(crate) struct Flushes {
+pub(crate) struct FlushOracle {
     /// Applied index at the last flush or installed snapshot.
     since: u64,
     under_way: bool,
@@ -12,7 +12,7 @@ pub(crate) struct Flushes {
     size: u64,
 }
 
-impl Flushes {
+impl FlushOracle {
     /// Creates the record of a member that was opened at `applied`: that state needs no flush.
     pub(crate) fn opened(applied: u64) -> Self {
         Self { since: applied, under_way: false, size: 0 }
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn flushes_are_due_after_the_limit_of_entries_and_one_at_a_time() {
-        let mut flushes = Flushes::opened(100);
+        let mut flushes = FlushOracle::opened(100);
         assert!(flushes.look(1, None, 109, 10).is_ok());
         assert!(flushes.look(1, Some(110), 110, 10).is_ok());
         assert!(flushes.look(1, None, 150, 10).is_ok());

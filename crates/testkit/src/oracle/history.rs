@@ -13,14 +13,14 @@ use bytes::Bytes;
 use quorate_kv_api::Read;
 use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{
-    KvError, LeaseTimeToLiveRequest, Limits, OpRequest, RequestOp, TreeRead, TreeWait, TxnRequest,
+    KvError, LeaseTimeToLiveRequest, Limits, OpRequest, RequestOp, TxnRequest, V2Read, V2Wait,
 };
 use quorate_mvcc::WatchQuery;
 use quorate_types::Instant;
 
 use super::applied::AppliedLog;
 use super::model::{check_command, check_path, check_range, check_txn};
-use crate::response::{Answer, Found};
+use crate::response::{LogReply, ReadData};
 use crate::timeline::describe_record;
 use crate::violation::Violation;
 
@@ -30,13 +30,13 @@ pub(crate) struct Record {
     /// Position of the called member.
     pub(crate) member: usize,
     /// Incarnation of that member.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// Limits of the client's member.
     pub(crate) limits: Limits,
     pub(crate) call: Call,
     pub(crate) called: Instant,
     /// `None` while the client waits.
-    pub(crate) ended: Option<(Instant, Ending)>,
+    pub(crate) ended: Option<(Instant, CallEnd)>,
 }
 
 /// The request of a client.
@@ -58,20 +58,20 @@ pub(crate) enum Call {
     /// The events of a watch that are available now.
     WatchNow(WatchQuery),
     /// Waits until the garbage collection after compactions up to a revision has finished.
-    Swept(i64),
+    Collected(i64),
     /// A node of the v2 store, and its children.
-    Tree(TreeRead),
+    V2(V2Read),
     /// The next event of the v2 store; none if the deadline passes first.
-    TreeWait(TreeWait),
+    V2Wait(V2Wait),
 }
 
 /// Outcome of a call.
 #[derive(Clone, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum CallEnd {
     /// The state machine responded to a command.
-    Answered(Answer),
+    Reply(LogReply),
     /// A member responded to a read from its state.
-    Read(Result<Found, KvError>),
+    Read(Result<ReadData, KvError>),
     /// The client rejected the request as invalid, and sent nothing.
     Refused(KvError),
     /// It had no effect, and never will have.
@@ -92,8 +92,8 @@ impl Call {
         match self {
             Self::Range(read) => read.range.serializable,
             Self::ReadTxn(txn) => may_be_stale(txn),
-            Self::Tree(read) => read.serializable,
-            Self::Watch(_) | Self::WatchNow(_) | Self::Swept(_) | Self::TreeWait(_) => true,
+            Self::V2(read) => read.serializable,
+            Self::Watch(_) | Self::WatchNow(_) | Self::Collected(_) | Self::V2Wait(_) => true,
             Self::Write(_)
             | Self::Hash(_)
             | Self::LeaseTimeToLive(_)
@@ -112,7 +112,7 @@ impl Call {
     pub(crate) fn is_parked(&self) -> bool {
         match self {
             Self::Range(read) => read.at_least.is_some(),
-            Self::Watch(_) | Self::Swept(_) | Self::TreeWait(_) => true,
+            Self::Watch(_) | Self::Collected(_) | Self::V2Wait(_) => true,
             _ => false,
         }
     }
@@ -128,7 +128,7 @@ pub(crate) fn may_be_stale(txn: &TxnRequest) -> bool {
 }
 
 impl Record {
-    pub(crate) fn ending(&self) -> Option<&Ending> {
+    pub(crate) fn ending(&self) -> Option<&CallEnd> {
         self.ended.as_ref().map(|(_, ending)| ending)
     }
 }
@@ -154,23 +154,21 @@ fn check_shape(record: &Record) -> Result<(), Violation> {
         },
         Call::Range(read) => check_range(&read.range),
         Call::ReadTxn(txn) => check_txn(txn, &record.limits),
-        Call::Tree(TreeRead { path, .. }) | Call::TreeWait(TreeWait { path, .. }) => {
-            check_path(path)
-        }
+        Call::V2(V2Read { path, .. }) | Call::V2Wait(V2Wait { path, .. }) => check_path(path),
         _ => Ok(()),
     };
-    let told = match record.ending() {
+    let reported = match record.ending() {
         // This depends on the quota of the member, and is checked when it happens.
-        Some(Ending::Refused(KvError::NoSpace)) => Ok(()),
-        Some(Ending::Refused(cause)) => Err(cause.clone()),
+        Some(CallEnd::Refused(KvError::NoSpace)) => Ok(()),
+        Some(CallEnd::Refused(cause)) => Err(cause.clone()),
         _ => Ok(()),
     };
-    Violation::unless(expected == told, "refusal", || {
+    Violation::unless(expected == reported, "refusal", || {
         let words = |result: &Result<(), KvError>| match result {
             Ok(()) => "a valid request".to_owned(),
             Err(cause) => format!("the error \"{cause}\""),
         };
-        let found = words(&told);
+        let found = words(&reported);
         let expected = words(&expected);
         format!("found {found}, expected {expected}: {}", describe_record(record))
     })

@@ -126,9 +126,9 @@ pub(crate) fn check_log_kept(
 
 /// The revision of the store at each applied index that was observed.
 #[derive(Debug, Default)]
-pub(crate) struct Revisions(BTreeMap<u64, i64>);
+pub(crate) struct RevisionLog(BTreeMap<u64, i64>);
 
-impl Revisions {
+impl RevisionLog {
     /// Records that a member that applied everything up to `index` is at this revision. All members
     /// must have the same revision there, in all incarnations, and it must grow with the index.
     pub(crate) fn stands(
@@ -173,9 +173,9 @@ impl ReadFloors {
     pub(crate) fn ended(&mut self, ticket: usize, applied: Option<u64>) -> Result<(), Violation> {
         let floor = self.0.remove(&ticket).unwrap_or(0);
         let Some(applied) = applied.filter(|applied| *applied < floor) else { return Ok(()) };
-        let told = format!("found index {applied}, expected {floor} or later");
+        let reported = format!("found index {applied}, expected {floor} or later");
         let detail =
-            format!("{told}: the state of a read, and the commit index when it was called");
+            format!("{reported}: the state of a read, and the commit index when it was called");
         Err(Violation::new("read-index", detail).about(ticket))
     }
 }

@@ -13,7 +13,7 @@ use super::model::Renewal;
 /// plus an election timeout, in the first look at a new store, and in the first new term after that
 /// or after its renewal.
 #[derive(Debug, Default)]
-pub(crate) struct Looks {
+pub(crate) struct TickTimes {
     /// Time and applied index of each look at the present store.
     looks: Vec<(Instant, LogIndex)>,
     /// The same for those in which the term had changed.
@@ -24,7 +24,7 @@ pub(crate) struct Looks {
     postponed: BTreeMap<i64, Instant>,
 }
 
-impl Looks {
+impl TickTimes {
     /// Records that the member looks at its leases.
     pub(crate) fn add(&mut self, now: Instant, term: Term, applied: LogIndex) {
         if self.term.replace(term).is_some_and(|before| before != term) {
@@ -111,8 +111,8 @@ mod tests {
     }
 
     /// Returns looks in one term at these times, with the applied index at each.
-    fn looks(of: &[(u64, u64)]) -> Looks {
-        let mut looks = Looks::default();
+    fn looks(of: &[(u64, u64)]) -> TickTimes {
+        let mut looks = TickTimes::default();
         for (millis, applied) in of {
             looks.add(at(*millis), Term::new(1), LogIndex::new(*applied));
         }
@@ -121,7 +121,7 @@ mod tests {
 
     /// Returns all values that are accepted as the seconds left of a lease of ten seconds, granted
     /// by entry 5.
-    fn left(looks: &Looks, millis: u64, left: i64) -> Vec<i64> {
+    fn left(looks: &TickTimes, millis: u64, left: i64) -> Vec<i64> {
         let renewal = Renewal { granted: 10, left };
         let fits = |seconds: &i64| looks.may_be_left(at(millis), (5, renewal), ELECTION, *seconds);
         (-1..20).filter(fits).collect()
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(left(&looks, 3_000, 10), [9]);
         assert_eq!(left(&looks, 3_001, 10), [8]);
         assert_eq!(left(&looks, 99_000, 10), [0]);
-        assert_eq!(left(&Looks::default(), 99_000, 10), [10]);
+        assert_eq!(left(&TickTimes::default(), 99_000, 10), [10]);
     }
 
     #[test]

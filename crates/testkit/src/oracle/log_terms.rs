@@ -29,8 +29,8 @@ impl LogTerms {
         if index == start {
             return Some(self.start.term.get());
         }
-        let place = usize::try_from(index.checked_sub(start + 1)?).ok()?;
-        self.terms.get(place).copied()
+        let position = usize::try_from(index.checked_sub(start + 1)?).ok()?;
+        self.terms.get(position).copied()
     }
 
     /// Returns whether the log contains this entry, or did so once and the state contains it now.

@@ -12,12 +12,12 @@ use crate::violation::Violation;
 
 /// The commands that a member wrote as leader of its present term and has not applied yet.
 #[derive(Debug, Default)]
-pub(crate) struct Logged {
+pub(crate) struct LeaderLog {
     term: u64,
     commands: BTreeMap<CommandId, LogIndex>,
 }
 
-impl Logged {
+impl LeaderLog {
     /// Checks what a member writes to its log. A retried command must not be written again while it
     /// is still in the log, and urgent commands come first.
     pub(crate) fn look(

@@ -12,14 +12,14 @@ use crate::violation::Violation;
 
 /// True times at which the log reached each entry and revision.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct LogTimes {
     /// Time when each entry was first applied by any member, from index 1.
     entries: Vec<Instant>,
     /// Time when each revision was reached, from 0.
     revisions: Vec<Instant>,
 }
 
-impl Progress {
+impl LogTimes {
     /// Records that a member applied the log up to an entry, which brought its store to `revision`.
     pub(crate) fn note(&mut self, now: Instant, index: u64, revision: i64) {
         let len = |last: u64| usize::try_from(last).unwrap_or(usize::MAX);
@@ -29,8 +29,8 @@ impl Progress {
 
     /// Returns when an entry was first applied.
     pub(crate) fn applied_at(&self, index: u64) -> Option<Instant> {
-        let place = usize::try_from(index).ok()?.checked_sub(1)?;
-        self.entries.get(place).copied()
+        let slot = usize::try_from(index).ok()?.checked_sub(1)?;
+        self.entries.get(slot).copied()
     }
 
     /// Returns when a revision was first reached.
@@ -52,14 +52,14 @@ pub(crate) struct Proposer {
 }
 
 /// Data that proposals are checked against.
-pub(crate) struct Rules<'a> {
+pub(crate) struct ProposalRules<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) model: &'a Model,
-    pub(crate) progress: &'a Progress,
+    pub(crate) progress: &'a LogTimes,
     pub(crate) now: Instant,
 }
 
-impl Rules<'_> {
+impl ProposalRules<'_> {
     /// Checks one command. Only a leader may expire leases, write their checkpoints and compact: if
     /// a second member does so, the work is done twice, and a member that does not lead may have
     /// missed renewals.

@@ -6,7 +6,7 @@ use quorate_raft_node::Membership;
 use quorate_storage::{EntryKind, LogBatch};
 use quorate_types::MemberId;
 
-use super::consensus::Holdings;
+use super::consensus::RaftDisk;
 use crate::violation::Violation;
 
 /// The memberships in the order of the log, recorded from the first member that applied each.
@@ -20,8 +20,8 @@ pub(crate) struct Memberships {
 
 impl Memberships {
     /// Creates the memberships of a new cluster, in which all bootstrap members vote.
-    pub(crate) fn of_founders(founders: usize) -> Self {
-        let voters = Membership::of_voters((1..=founders as u64).map(MemberId::new));
+    pub(crate) fn bootstrapped(bootstrap_count: usize) -> Self {
+        let voters = Membership::of_voters((1..=bootstrap_count as u64).map(MemberId::new));
         Self { known: vec![(0, voters)], proposed: BTreeSet::new() }
     }
 
@@ -42,8 +42,8 @@ impl Memberships {
 
     /// Returns all memberships in force between two applied indexes of a member.
     pub(crate) fn between(&self, first: u64, last: u64) -> impl Iterator<Item = &Membership> {
-        let places = self.changes_until(first)..=self.changes_until(last.max(first));
-        self.known[places].iter().map(|(_, membership)| membership)
+        let positions = self.changes_until(first)..=self.changes_until(last.max(first));
+        self.known[positions].iter().map(|(_, membership)| membership)
     }
 
     /// Records that a member uses a new membership since an entry. Returns whether it is the first
@@ -88,7 +88,7 @@ impl Memberships {
         member: u64,
         applied: u64,
         batch: &LogBatch,
-        own: &Holdings,
+        own: &RaftDisk,
     ) -> Result<(), Violation> {
         let changes = batch.entries.iter().filter(|entry| entry.kind == EntryKind::Membership);
         for change in changes {
@@ -119,9 +119,9 @@ fn share_majorities(one: &Membership, other: &Membership) -> bool {
     all.extend(other.members());
     all.sort_unstable();
     all.dedup();
-    let place = |member: MemberId| all.iter().position(|known| *known == member);
+    let slot = |member: MemberId| all.iter().position(|known| *known == member);
     (0..1_u32 << all.len()).all(|chosen| {
-        let is_chosen = |member| place(member).is_some_and(|place| chosen >> place & 1 == 1);
+        let is_chosen = |member| slot(member).is_some_and(|slot| chosen >> slot & 1 == 1);
         !(one.has_majority(is_chosen) && other.has_majority(|member| !is_chosen(member)))
     })
 }
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn all_members_use_the_same_membership_at_one_index() {
-        let mut memberships = Memberships::of_founders(3);
+        let mut memberships = Memberships::bootstrapped(3);
         assert_eq!(memberships.applied(1, 7, &voters(&[1, 2, 3, 4])), Ok(true));
         assert_eq!(memberships.applied(2, 7, &voters(&[1, 2, 3, 4])), Ok(false));
         assert_eq!(memberships.check(3, 6, &voters(&[1, 2, 3])), Ok(()));

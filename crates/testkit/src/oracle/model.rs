@@ -23,8 +23,8 @@ mod queries;
 mod shape;
 mod standing;
 mod times;
-mod tree;
 mod users;
+mod v2;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,18 +41,18 @@ use quorate_mvcc::StoreHash;
 use quorate_types::CommandId;
 
 pub(crate) use self::alarms::takes_space;
-pub(crate) use self::changes::Change;
+pub(crate) use self::changes::ModelChange;
 use self::compact::check_revision;
-use self::comparison::Comparison;
+use self::comparison::HashRound;
 use self::hash::HashChain;
-use self::leases::Leases;
-pub(crate) use self::members::Cluster;
+use self::leases::ModelLeases;
+pub(crate) use self::members::ModelCluster;
 pub(crate) use self::shape::{check_command, check_path, check_range, check_txn};
-use self::standing::Standing;
+use self::standing::ValueHistory;
 pub(crate) use self::standing::{Moment, Moments};
 pub(crate) use self::times::Renewal;
-pub(crate) use self::tree::TREE_EVENTS_MAX;
-use self::tree::Tree;
+use self::v2::ModelV2;
+pub(crate) use self::v2::V2_EVENTS_MAX;
 use self::versions::Versions;
 
 /// The state that a log leads to, and every state before it.
@@ -65,27 +65,27 @@ pub(crate) struct Model {
     versions: Versions,
     hashes: HashChain,
     /// All changes, in order.
-    history: Vec<Change>,
-    compacted: Standing<i64>,
-    leases: Leases,
-    alarms: Standing<Vec<AlarmMember>>,
-    members: Standing<Cluster>,
-    tree: Tree,
-    users: Standing<users::Users>,
+    history: Vec<ModelChange>,
+    compacted: ValueHistory<i64>,
+    leases: ModelLeases,
+    alarms: ValueHistory<Vec<AlarmMember>>,
+    members: ValueHistory<ModelCluster>,
+    v2: ModelV2,
+    users: ValueHistory<users::Users>,
     native: native::Native,
-    comparison: Comparison,
+    comparison: HashRound,
     /// Members that differ according to comparisons of hashes.
     suspects: Vec<u64>,
     /// Log index of the present command.
     index: u64,
     /// Number of changes that the present command has made.
     changes: i64,
-    sessions: BTreeMap<u64, Session>,
+    sessions: BTreeMap<u64, ModelSession>,
 }
 
 /// State of the commands of one member.
 #[derive(Debug, Default)]
-struct Session {
+struct ModelSession {
     incarnation: u64,
     floor: u64,
     seen: BTreeSet<u64>,
@@ -93,7 +93,7 @@ struct Session {
 
 /// The effect of a command.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct CommandEffect {
     /// The response that its caller must get.
     pub(crate) result: Result<CommandResponse, KvError>,
     /// Whether it made a revision.
@@ -108,14 +108,14 @@ impl Model {
             versions: Versions::default(),
             hashes: HashChain::new(),
             history: Vec::new(),
-            compacted: Standing::new(-1),
-            leases: Leases::new(),
-            alarms: Standing::new(Vec::new()),
-            members: Standing::new(Cluster::default()),
-            tree: Tree::new(),
-            users: Standing::new(users::Users::default()),
+            compacted: ValueHistory::new(-1),
+            leases: ModelLeases::new(),
+            alarms: ValueHistory::new(Vec::new()),
+            members: ValueHistory::new(ModelCluster::default()),
+            v2: ModelV2::new(),
+            users: ValueHistory::new(users::Users::default()),
             native: native::Native::new(),
-            comparison: Comparison::default(),
+            comparison: HashRound::default(),
             suspects: Vec::new(),
             index: 0,
             changes: 0,
@@ -151,13 +151,13 @@ impl Model {
     }
 
     /// Returns all changes, in the order of the writes.
-    pub(crate) fn history(&self) -> &[Change] {
+    pub(crate) fn history(&self) -> &[ModelChange] {
         &self.history
     }
 
     /// Returns more bytes than members count for all changes.
     pub(crate) fn history_size_max(&self) -> u64 {
-        let value = |change: &Change| change.now.as_ref().map_or(0, |now| now.value.len());
+        let value = |change: &ModelChange| change.now.as_ref().map_or(0, |now| now.value.len());
         self.history.iter().map(|change| (change.key.len() + value(change)) as u64 + 64).sum()
     }
 
@@ -174,11 +174,11 @@ impl Model {
         id: CommandId,
         floor: u64,
         payload: &Bytes,
-    ) -> Option<Outcome> {
+    ) -> Option<CommandEffect> {
         self.index = index;
         let outcome = self.admit(id, floor).then(|| match Proposal::from_payload(payload) {
             Ok(proposal) => self.execute(&proposal, id),
-            Err(_) => Outcome { result: Err(KvError::MalformedCommand), changed: false },
+            Err(_) => CommandEffect { result: Err(KvError::MalformedCommand), changed: false },
         });
         self.heads.push(self.revision);
         outcome
@@ -190,7 +190,7 @@ impl Model {
             return false;
         }
         if id.incarnation > session.incarnation {
-            *session = Session { incarnation: id.incarnation, ..Session::default() };
+            *session = ModelSession { incarnation: id.incarnation, ..ModelSession::default() };
         }
         let fresh = id.sequence >= session.floor && session.seen.insert(id.sequence);
         if floor > session.floor {
@@ -203,7 +203,7 @@ impl Model {
     // Writing.
 
     /// Applies a command: all of it at one revision, or nothing.
-    fn execute(&mut self, proposal: &Proposal, id: CommandId) -> Outcome {
+    fn execute(&mut self, proposal: &Proposal, id: CommandId) -> CommandEffect {
         self.changes = 0;
         let caller = &proposal.caller;
         let result =
@@ -219,7 +219,7 @@ impl Model {
             self.note_caller(&proposal.caller);
         }
         self.leases.note(self.next_moment());
-        Outcome { result, changed }
+        CommandEffect { result, changed }
     }
 
     fn carry_out(
@@ -259,11 +259,11 @@ impl Model {
                 CommandResponse::Members(self.members_change(request)?)
             }
             Command::MemberPublish(MemberPublishRequest { member }) => {
-                let told = member.as_ref().ok_or(KvError::InvalidMember)?;
-                self.member_publish(told, id.origin.get())?;
+                let reported = member.as_ref().ok_or(KvError::InvalidMember)?;
+                self.member_publish(reported, id.origin.get())?;
                 CommandResponse::Header(ResponseHeader::at(self.revision))
             }
-            Command::Tree(request) => CommandResponse::Tree(self.tree_change(request)?),
+            Command::V2(request) => CommandResponse::V2(self.v2_change(request)?),
             Command::Auth(change) => self.change_users(change)?,
             Command::Restore(request) => {
                 let request =
@@ -298,7 +298,7 @@ impl Model {
     fn record(&mut self, key: &Bytes, now: Option<KeyValue>) {
         let main = self.revision + 1;
         let before = self.versions.get(key, self.revision).cloned();
-        self.history.push(Change::new((main, self.changes), key, now.clone(), before));
+        self.history.push(ModelChange::new((main, self.changes), key, now.clone(), before));
         self.hashes.add((main, self.changes), key, now.as_ref());
         self.versions.add(key, main, now);
         self.forget_position(key);

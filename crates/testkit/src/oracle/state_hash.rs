@@ -18,7 +18,7 @@ use crate::oracle::consensus::hash_bytes;
 /// collection.
 pub(crate) fn logical_hash(engine: &dyn Engine) -> Result<u64, StorageError> {
     let view = engine.view()?;
-    let mut superfluous = Superfluous::read(&*view)?;
+    let mut superfluous = GarbageSet::read(&*view)?;
     hash(&*view, |table, key, value| !superfluous.contains(table, key, value))
 }
 
@@ -52,14 +52,14 @@ fn hash(
 }
 
 /// The records that garbage collection would remove.
-struct Superfluous {
+struct GarbageSet {
     /// The compact revision; -1 if there was no compaction.
     compacted: i64,
     /// Revisions of the puts of versions that ended at the compact revision or before.
     ended: BTreeSet<(i64, i64)>,
 }
 
-impl Superfluous {
+impl GarbageSet {
     fn read(view: &dyn View) -> Result<Self, StorageError> {
         let head = view.get(META, b"head")?.unwrap_or_default();
         let compacted = head.get(9..17).and_then(number).unwrap_or(-1);
@@ -97,8 +97,8 @@ impl Superfluous {
 /// varint.
 fn is_ended(record: &[u8], compacted: i64) -> bool {
     let mut ended = 0;
-    for (place, byte) in record.iter().skip(1).take(10).enumerate() {
-        ended |= i64::from(byte & 0x7f) << (7 * place);
+    for (position, byte) in record.iter().skip(1).take(10).enumerate() {
+        ended |= i64::from(byte & 0x7f) << (7 * position);
     }
     ended <= compacted
 }

@@ -12,9 +12,9 @@ use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_mvcc::{WatchPosition, WatchQuery};
 
 use super::applied::AppliedLog;
-use super::history::{Call, Ending, Record};
-use super::model::Change;
-use crate::response::Found;
+use super::history::{Call, CallEnd, Record};
+use super::model::ModelChange;
+use crate::response::ReadData;
 use crate::timeline::describe_record;
 use crate::violation::Violation;
 
@@ -29,16 +29,16 @@ pub(crate) struct Chain {
 }
 
 /// What the log contains.
-struct Truth<'a> {
-    changes: &'a [Change],
+struct LogFacts<'a> {
+    changes: &'a [ModelChange],
     /// The newest revision.
     revision: i64,
-    compactions: Vec<Compacted>,
+    compactions: Vec<Compaction>,
 }
 
 /// A compaction that was applied.
 #[derive(Clone, Copy, Debug)]
-struct Compacted {
+struct Compaction {
     /// The compact revision.
     revision: i64,
     /// The revision of the store at that time.
@@ -51,17 +51,17 @@ pub(crate) fn check(
     chains: &[Chain],
     applied: &AppliedLog,
 ) -> Result<(), Violation> {
-    let truth = Truth::of(applied);
-    for (place, record) in history.iter().enumerate() {
+    let truth = LogFacts::of(applied);
+    for (position, record) in history.iter().enumerate() {
         if let Call::Watch(query) | Call::WatchNow(query) = &record.call {
-            let checked = check_answer(record, query, &truth);
-            checked.map_err(|violation| violation.about(place))?;
+            let checked = check_response(record, query, &truth);
+            checked.map_err(|violation| violation.about(position))?;
         }
     }
     chains.iter().try_for_each(|chain| check_chain(history, chain, applied))
 }
 
-impl<'a> Truth<'a> {
+impl<'a> LogFacts<'a> {
     fn of(applied: &'a AppliedLog) -> Self {
         let model = applied.model();
         let mut compactions = Vec::new();
@@ -70,20 +70,20 @@ impl<'a> Truth<'a> {
             let Ok(CommandResponse::Compaction(compacted)) = &outcome.result else { continue };
             if let Some(Command::Compaction(request)) = Command::decode(&command.payload) {
                 let head = compacted.header.revision;
-                compactions.push(Compacted { revision: request.revision, head });
+                compactions.push(Compaction { revision: request.revision, head });
             }
         }
         Self { changes: model.history(), revision: model.revision(), compactions }
     }
 
     /// Returns the changes from one position up to another.
-    fn between(&self, from: WatchPosition, next: WatchPosition) -> &'a [Change] {
-        let place = |position: WatchPosition| {
-            let before = |change: &Change| change.at < (position.revision, position.event);
+    fn between(&self, from: WatchPosition, next: WatchPosition) -> &'a [ModelChange] {
+        let index = |position: WatchPosition| {
+            let before = |change: &ModelChange| change.at < (position.revision, position.event);
             self.changes.partition_point(before)
         };
-        let first = place(from);
-        let end = place(next);
+        let first = index(from);
+        let end = index(next);
         &self.changes[first..end.max(first)]
     }
 
@@ -95,7 +95,7 @@ impl<'a> Truth<'a> {
     /// Returns whether a store at `head` may omit a change. A compaction keeps deletions and
     /// current values at its own revision: a put that was superseded within the same transaction is
     /// neither.
-    fn may_be_gone(&self, change: &Change, head: i64) -> bool {
+    fn may_be_gone(&self, change: &ModelChange, head: i64) -> bool {
         let (revision, event) = change.at;
         let after = WatchPosition { revision, event: event + 1 };
         let rest = self.between(after, WatchPosition::at(revision + 1));
@@ -106,18 +106,22 @@ impl<'a> Truth<'a> {
 }
 
 /// Checks one response to a watch.
-fn check_answer(record: &Record, query: &WatchQuery, truth: &Truth<'_>) -> Result<(), Violation> {
-    let told = match record.ending() {
-        Some(Ending::Read(told)) => told,
-        Some(Ending::Failed) | None => return Ok(()),
-        Some(Ending::Answered(_) | Ending::Refused(_) | Ending::Unknown | Ending::Lost) => {
+fn check_response(
+    record: &Record,
+    query: &WatchQuery,
+    truth: &LogFacts<'_>,
+) -> Result<(), Violation> {
+    let delivered = match record.ending() {
+        Some(CallEnd::Read(delivered)) => delivered,
+        Some(CallEnd::Failed) | None => return Ok(()),
+        Some(CallEnd::Reply(_) | CallEnd::Refused(_) | CallEnd::Unknown | CallEnd::Lost) => {
             let detail = format!("not a valid end of a watch: {}", describe_record(record));
             return Err(Violation::new("watch-end", detail));
         }
     };
     let empty = query.span.is_empty();
-    match told {
-        Ok(Found::Watch(batch)) if !empty => {
+    match delivered {
+        Ok(ReadData::Watch(batch)) if !empty => {
             batch::check(query, batch, truth).map_err(|mut violation| {
                 violation.detail += &format!(": {batch:?} of {query:?}: ");
                 violation.detail += &describe_record(record);
@@ -149,7 +153,7 @@ fn check_chain(history: &[Record], chain: &Chain, applied: &AppliedLog) -> Resul
         let query = match &record.call {
             Call::Watch(query) | Call::WatchNow(query) => query,
             _ => {
-                if let Some(Ending::Read(Ok(Found::Range(range)))) = record.ending() {
+                if let Some(CallEnd::Read(Ok(ReadData::Range(range)))) = record.ending() {
                     let now = range.header.revision;
                     let checked = check_now(history, record, now, applied);
                     checked.map_err(|violation| violation.about(*number))?;
@@ -164,8 +168,8 @@ fn check_chain(history: &[Record], chain: &Chain, applied: &AppliedLog) -> Resul
             return Err(Violation::new("watch-resume", detail).about(*number));
         };
         position = Some(match record.ending() {
-            Some(Ending::Read(Ok(Found::Watch(batch)))) => batch.next,
-            Some(Ending::Read(Err(KvError::Compacted { compact_revision, .. }))) => {
+            Some(CallEnd::Read(Ok(ReadData::Watch(batch)))) => batch.next,
+            Some(CallEnd::Read(Err(KvError::Compacted { compact_revision, .. }))) => {
                 WatchPosition::at(*compact_revision).max(expected)
             }
             _ => expected,
@@ -183,10 +187,10 @@ fn check_now(
 ) -> Result<(), Violation> {
     let Some((established, _)) = asked.ended else { return Ok(()) };
     for record in history.iter().filter(|record| record.called > established) {
-        let Some(Ending::Answered(answer)) = record.ending() else { continue };
-        let outcome = applied.command(answer.id).and_then(|(_, command)| command.outcome.as_ref());
+        let Some(CallEnd::Reply(reply)) = record.ending() else { continue };
+        let outcome = applied.command(reply.id).and_then(|(_, command)| command.outcome.as_ref());
         let changed = outcome.is_some_and(|outcome| outcome.changed);
-        let revision = crate::response::revision_of(&answer.result);
+        let revision = crate::response::revision_of(&reply.result);
         let missed = changed && revision.is_some_and(|revision| revision <= now);
         Violation::unless(!missed, "watch-from-now", || {
             format!("a watch after {now} misses a later write: {}", describe_record(record))

@@ -244,8 +244,8 @@ impl Faults {
     /// Returns the first word that is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut faults = Self::none();
-        for (place, word) in text.split(',').enumerate() {
-            match (place, word) {
+        for (position, word) in text.split(',').enumerate() {
+            match (position, word) {
                 (0, "swarm") => faults = Self::swarm(),
                 (0, "none") => {}
                 _ => {
@@ -270,7 +270,7 @@ impl Faults {
         let mut stream = Stream::new(seed, Purpose::Levels, class as u64, 0);
         if class == FaultClass::ActorStalls {
             // Profiles aim at the cluster, so they leave this class alone.
-            return [Level::Off, Level::Low, Level::High][stream.place(3)];
+            return [Level::Off, Level::Low, Level::High][stream.index(3)];
         }
         if let Some(profile) = Profile::of(seed) {
             return profile.level(class);
@@ -307,8 +307,8 @@ mod tests {
 
     #[test]
     fn every_class_has_its_own_name() {
-        for (place, class) in FaultClass::all().enumerate() {
-            assert_eq!(class as usize, place);
+        for (position, class) in FaultClass::all().enumerate() {
+            assert_eq!(class as usize, position);
             assert_eq!(FaultClass::from_name(class.name()), Some(class));
         }
         assert_eq!(FaultClass::from_name("Loss"), None);

@@ -6,18 +6,18 @@ use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, OpRequest, PutRequest,
-    RangeRequest, RequestOp, TargetUnion, TreeRead, TreeRequest, TreeWait, TxnRequest,
+    RangeRequest, RequestOp, TargetUnion, TxnRequest, V2Read, V2Request, V2Wait,
 };
 
 use super::request;
-use super::{Given, Op, Request, Revision, TreeChange, TreeGet, TreeNext, Value};
+use super::{Given, Op, Request, Revision, V2Change, V2Get, V2Next, Value};
 use crate::oracle::history::Call;
-use crate::response::Seen;
+use crate::response::ClientView;
 
 impl Request {
     /// Returns the call with this number, by a client that has observed `seen`.
-    pub(crate) fn call(&self, seen: &Seen, number: usize) -> Call {
-        let context = Context { seen, number };
+    pub(crate) fn call(&self, seen: &ClientView, number: usize) -> Call {
+        let context = RunContext { seen, number };
         match self {
             Self::Put(put) => write(context.put(put)),
             Self::Delete(delete) => write(context.delete(delete)),
@@ -32,7 +32,7 @@ impl Request {
                 let physical = *physical;
                 write(CompactionRequest { revision, physical })
             }
-            Self::Swept(revision) => Call::Swept(context.revision(*revision)),
+            Self::Swept(revision) => Call::Collected(context.revision(*revision)),
             // The client of a member also raises a time to live that is too short.
             Self::LeaseGrant(request::LeaseGrant { id, ttl }) => {
                 write(LeaseGrantRequest { id: *id, ttl: (*ttl).max(1) })
@@ -47,16 +47,14 @@ impl Request {
                 write(AlarmRequest { action: *action, member_id: *member, alarm: *alarm })
             }
             Self::Alarms => Call::Alarms,
-            Self::TreeChange(change) => write(context.tree_change(change)),
-            Self::TreeGet(TreeGet { path, recursive, local }) => Call::Tree(TreeRead {
+            Self::TreeChange(change) => write(context.v2_change(change)),
+            Self::TreeGet(V2Get { path, recursive, local }) => {
+                Call::V2(V2Read { path: path.clone(), recursive: *recursive, serializable: *local })
+            }
+            Self::TreeNext(V2Next { path, recursive, index }) => Call::V2Wait(V2Wait {
                 path: path.clone(),
                 recursive: *recursive,
-                serializable: *local,
-            }),
-            Self::TreeNext(TreeNext { path, recursive, index }) => Call::TreeWait(TreeWait {
-                path: path.clone(),
-                recursive: *recursive,
-                index: context.tree_index(*index),
+                index: context.v2_index(*index),
             }),
         }
     }
@@ -68,12 +66,12 @@ fn write(request: impl Into<Command>) -> Call {
 
 /// The state of the run that a request depends on.
 #[derive(Clone, Copy)]
-struct Context<'a> {
-    seen: &'a Seen,
+struct RunContext<'a> {
+    seen: &'a ClientView,
     number: usize,
 }
 
-impl Context<'_> {
+impl RunContext<'_> {
     fn put(self, put: &request::Put) -> PutRequest {
         PutRequest {
             key: put.key.clone().into(),
@@ -96,8 +94,8 @@ impl Context<'_> {
         }
     }
 
-    fn tree_change(self, change: &TreeChange) -> TreeRequest {
-        TreeRequest {
+    fn v2_change(self, change: &V2Change) -> V2Request {
+        V2Request {
             action: change.action,
             path: change.path.clone(),
             value: self.value(&change.value),
@@ -106,15 +104,15 @@ impl Context<'_> {
             ttl: change.ttl,
             refresh: change.refresh,
             prev_value: change.prev_value.clone().into(),
-            prev_index: self.tree_index(change.prev_index),
+            prev_index: self.v2_index(change.prev_index),
             recursive: change.recursive,
             time: change.time,
         }
     }
 
     /// Returns an index of the v2 store, relative to those that the client has observed.
-    fn tree_index(self, index: Revision) -> u64 {
-        u64::try_from(index.resolve(self.seen.tree_index())).unwrap_or(0)
+    fn v2_index(self, index: Revision) -> u64 {
+        u64::try_from(index.resolve(self.seen.v2_index())).unwrap_or(0)
     }
 
     fn delete(self, delete: &request::Delete) -> DeleteRangeRequest {

@@ -34,7 +34,7 @@ impl Conditions {
     /// Draws the conditions of a seed.
     pub(crate) fn draw(seed: u64) -> Self {
         let mut stream = Stream::new(seed, Purpose::Workload, 2, 0);
-        let mut pick = |values: &[u64]| values[stream.place(values.len())];
+        let mut pick = |values: &[u64]| values[stream.index(values.len())];
         Self {
             seed,
             round_trip: Duration::from_millis(pick(&[0, 20, 80, 200, 400, 400])),
@@ -61,13 +61,13 @@ impl Conditions {
     }
 
     /// Returns the longest fsync of a member.
-    pub(crate) fn sync(&self, place: usize) -> Duration {
-        self.share(self.sync, self.has_equal_disks, place)
+    pub(crate) fn sync(&self, position: usize) -> Duration {
+        self.share(self.sync, self.has_equal_disks, position)
     }
 
     fn share(&self, most: Duration, is_equal: bool, entity: usize) -> Duration {
         let mut stream = Stream::new(self.seed, Purpose::Workload, 3, entity as u64);
-        if is_equal { most } else { most / 4 * [0, 1, 2, 4][stream.place(4)] }
+        if is_equal { most } else { most / 4 * [0, 1, 2, 4][stream.index(4)] }
     }
 
     /// Returns the size of a large value: it takes an eighth of a second on a narrow link.

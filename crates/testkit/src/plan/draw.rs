@@ -27,9 +27,9 @@ impl Mix {
         Self {
             keys: stream.between(1, 12),
             writes: stream.between(2, 8),
-            leases: [0, 10, 40][stream.place(3)],
-            compactions: [0, 10, 50][stream.place(3)],
-            alarms: [0, 0, 0, 0, 0, 15][stream.place(6)],
+            leases: [0, 10, 40][stream.index(3)],
+            compactions: [0, 10, 50][stream.index(3)],
+            alarms: [0, 0, 0, 0, 0, 15][stream.index(6)],
         }
     }
 
@@ -395,7 +395,7 @@ fn padding(stream: &mut Stream) -> usize {
 
 /// Returns one of a few texts, so that values are equal and payloads repeat.
 fn short_text(stream: &mut Stream) -> String {
-    ["", "a", "b", "b\0", "c"][stream.place(5)].to_owned()
+    ["", "a", "b", "b\0", "c"][stream.index(5)].to_owned()
 }
 
 // Targets and results of compares, with the values of etcd's API.

@@ -188,7 +188,7 @@ pub enum Fault {
         lasting: Duration,
     },
     /// The leader receives everything late, by more than an election timeout. Then it is cut off
-    /// from all others, while their answers are still on their way to it.
+    /// from all others, while their responses are still on their way to it.
     LateAnswers {
         /// How long the leader is cut off.
         #[serde(with = "json::span")]
@@ -372,9 +372,9 @@ pub enum DiskOperation {
 
 impl Target {
     /// Returns the position of the affected member, given the leader.
-    pub(crate) fn place(self, leader: Option<usize>) -> Option<usize> {
+    pub(crate) fn slot(self, leader: Option<usize>) -> Option<usize> {
         match self {
-            Self::Member(place) => Some(place),
+            Self::Member(slot) => Some(slot),
             Self::Leader => leader,
         }
     }
@@ -416,11 +416,11 @@ impl Fault {
 
     /// Returns whether this fault cuts the link from `a` to `b`.
     fn parts(&self, leader: Option<usize>, a: usize, b: usize) -> bool {
-        let bit = |group: u64, place: usize| group >> place & 1;
+        let bit = |group: u64, slot: usize| group >> slot & 1;
         match self {
             Self::Cut { from, to, .. } => (a, b) == (*from, *to),
             Self::Isolate { target, .. } => {
-                target.place(leader).is_some_and(|alone| (alone == a) != (alone == b))
+                target.slot(leader).is_some_and(|alone| (alone == a) != (alone == b))
             }
             Self::Split { group, .. } => bit(*group, a) != bit(*group, b),
             Self::Ring { order, .. } => !neighbours(order, a, b),
@@ -428,7 +428,7 @@ impl Fault {
                 a != *middle && b != *middle && bit(*group, a) != bit(*group, b)
             }
             Self::OneFollower { follower, .. } => leader.is_some_and(|leader| {
-                let far = |place: usize| place != leader && place != *follower;
+                let far = |slot: usize| slot != leader && slot != *follower;
                 leader != *follower && ((a == leader && far(b)) || (b == leader && far(a)))
             }),
             _ => false,
@@ -438,8 +438,8 @@ impl Fault {
 
 /// Returns whether two members are neighbours in a ring.
 fn neighbours(order: &[usize], a: usize, b: usize) -> bool {
-    let place = |member: usize| order.iter().position(|place| *place == member);
-    let (Some(a), Some(b)) = (place(a), place(b)) else { return false };
+    let slot = |member: usize| order.iter().position(|slot| *slot == member);
+    let (Some(a), Some(b)) = (slot(a), slot(b)) else { return false };
     (a + 1) % order.len() == b || (b + 1) % order.len() == a
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn actor_stalls(plan: &Plan, actors: usize, levels: &Faults) -> Vec<T
     // A stall waits for its moment, and many actors take their locks only at the start.
     let mut after = if stream.chance(MILLION * 2 / 3) { Duration::ZERO } else { gap / 8 };
     while actors > 0 && after < plan.duration && faults.len() < FAULTS_MAX {
-        let target = Target::Member(stream.place(actors) % plan.members);
+        let target = Target::Member(stream.index(actors) % plan.members);
         let fault = Fault::Pause { target, lasting: Fault::BEYOND_LEASES, frozen: false };
         faults.push(TimedFault { at: Instant::ZERO + after, fault });
         after += stream.duration(Duration::ZERO, gap * 2);
@@ -58,10 +58,10 @@ pub(crate) fn actor_stalls(plan: &Plan, actors: usize, levels: &Faults) -> Vec<T
     faults
 }
 
-type Draw = fn(&mut Stream, usize) -> Option<Fault>;
+type FaultDraw = fn(&mut Stream, usize) -> Option<Fault>;
 
 /// Classes that consist of faults at certain times; the others are noise.
-const CLASSES: [(FaultClass, Draw); 20] = [
+const CLASSES: [(FaultClass, FaultDraw); 20] = [
     (FaultClass::Cuts, cut),
     (FaultClass::Partitions, partition),
     (FaultClass::PartialPartitions, partial_partition),
@@ -85,7 +85,7 @@ const CLASSES: [(FaultClass, Draw); 20] = [
 ];
 
 fn target(stream: &mut Stream, members: usize) -> Target {
-    if stream.chance(MILLION / 2) { Target::Leader } else { Target::Member(stream.place(members)) }
+    if stream.chance(MILLION / 2) { Target::Leader } else { Target::Member(stream.index(members)) }
 }
 
 /// Returns a downtime: often short enough to restart within the same term, sometimes long enough to
@@ -124,8 +124,8 @@ fn group(stream: &mut Stream, members: usize) -> Option<u64> {
 /// Returns the numbers below `count` in random order.
 fn shuffled(stream: &mut Stream, count: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..count).collect();
-    for place in (1..count).rev() {
-        order.swap(place, stream.place(place + 1));
+    for position in (1..count).rev() {
+        order.swap(position, stream.index(position + 1));
     }
     order
 }
@@ -140,7 +140,7 @@ fn replay(stream: &mut Stream, members: usize) -> Option<Fault> {
 }
 
 fn usurp(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let witness = stream.place(members);
+    let witness = stream.index(members);
     let wait = stream.duration(Duration::from_millis(500), Duration::from_secs(3));
     let lasting = stream.duration(Duration::from_millis(500), Duration::from_secs(2));
     let fault = match stream.below(3) {
@@ -159,7 +159,7 @@ fn change_members(stream: &mut Stream, members: usize) -> Option<Fault> {
         0 => stream.between(2, 4),
         _ => administrators,
     };
-    let asked = (0..administrators).map(|_| stream.place(members)).collect();
+    let asked = (0..administrators).map(|_| stream.index(members)).collect();
     let steps = (0..steps).map(|_| member_step(stream, members)).collect();
     Some(Fault::ChangeMembers { asked, steps })
 }
@@ -170,7 +170,7 @@ fn member_step(stream: &mut Stream, members: usize) -> MemberStep {
         3 => MemberStep::AddListener,
         4..7 => MemberStep::Remove(target(stream, members)),
         7..9 => MemberStep::Replace(target(stream, members)),
-        9 => MemberStep::Promote(stream.place(members)),
+        9 => MemberStep::Promote(stream.index(members)),
         10 => MemberStep::Demote(target(stream, members)),
         _ => MemberStep::Move(target(stream, members)),
     }
@@ -185,10 +185,10 @@ fn lose_disk(stream: &mut Stream, members: usize) -> Option<Fault> {
 fn crash_at(stream: &mut Stream, members: usize) -> Option<Fault> {
     // Few members ever receive a snapshot, and a leader never does.
     let (step, target) = if stream.chance(MILLION / 3) {
-        let step = STEPS_OF_SNAPSHOTS[stream.place(STEPS_OF_SNAPSHOTS.len())];
-        (step, Target::Member(stream.place(members)))
+        let step = STEPS_OF_SNAPSHOTS[stream.index(STEPS_OF_SNAPSHOTS.len())];
+        (step, Target::Member(stream.index(members)))
     } else {
-        (Step::ALL[stream.place(Step::ALL.len())], target(stream, members))
+        (Step::ALL[stream.index(Step::ALL.len())], target(stream, members))
     };
     Some(Fault::CrashAt { target, step, down: down(stream) })
 }
@@ -220,8 +220,8 @@ fn pause(stream: &mut Stream, members: usize) -> Option<Fault> {
 }
 
 fn cut(stream: &mut Stream, members: usize) -> Option<Fault> {
-    let from = stream.place(members);
-    let to = stream.place(members);
+    let from = stream.index(members);
+    let to = stream.index(members);
     let lasting = lasting(stream);
     let mode = mode(stream);
     (from != to).then_some(Fault::Cut { from, to, lasting, mode })
@@ -234,7 +234,7 @@ fn partition(stream: &mut Stream, members: usize) -> Option<Fault> {
         // A leader that does not know that it was deposed finds the most bugs.
         0 | 1 => return Some(Fault::Isolate { target: Target::Leader, lasting, mode }),
         2 => {
-            let target = Target::Member(stream.place(members));
+            let target = Target::Member(stream.index(members));
             return Some(Fault::Isolate { target, lasting, mode });
         }
         _ => {}
@@ -249,12 +249,12 @@ fn partial_partition(stream: &mut Stream, members: usize) -> Option<Fault> {
     match stream.below(3) {
         0 if members > 3 => Some(Fault::Ring { order: shuffled(stream, members), lasting, mode }),
         1 => {
-            let middle = stream.place(members);
+            let middle = stream.index(members);
             let group = group(stream, members)?;
             (members > 2).then_some(Fault::Bridge { middle, group, lasting, mode })
         }
         _ => {
-            let follower = stream.place(members);
+            let follower = stream.index(members);
             (members > 2).then_some(Fault::OneFollower { follower, lasting, mode })
         }
     }
@@ -262,9 +262,9 @@ fn partial_partition(stream: &mut Stream, members: usize) -> Option<Fault> {
 
 fn swizzle(stream: &mut Stream, members: usize) -> Option<Fault> {
     let mut cuts = Vec::new();
-    for place in shuffled(stream, members * members) {
-        let from = place / members;
-        let to = place % members;
+    for position in shuffled(stream, members * members) {
+        let from = position / members;
+        let to = position % members;
         if from != to && cuts.len() < SWIZZLE_LINKS_MAX {
             cuts.push((from, to));
         }
@@ -290,13 +290,13 @@ fn disk_failure(stream: &mut Stream, members: usize) -> Option<Fault> {
         DiskOperation::StateWrite,
         DiskOperation::StateFlush,
     ];
-    let operation = operations[stream.place(operations.len())];
+    let operation = operations[stream.index(operations.len())];
     Some(Fault::DiskFailure { target: target(stream, members), operation, down: down(stream) })
 }
 
 fn read_failure(stream: &mut Stream, members: usize) -> Option<Fault> {
     let operations = [DiskOperation::LogRead, DiskOperation::LogDamage, DiskOperation::StateDamage];
-    let operation = operations[stream.place(operations.len())];
+    let operation = operations[stream.index(operations.len())];
     Some(Fault::DiskFailure { target: target(stream, members), operation, down: down(stream) })
 }
 
@@ -311,7 +311,7 @@ fn slow(stream: &mut Stream, members: usize) -> Option<Fault> {
 }
 
 fn transfer(stream: &mut Stream, members: usize) -> Option<Fault> {
-    Some(Fault::TransferLeader { asked: stream.place(members), to: stream.place(members) })
+    Some(Fault::TransferLeader { asked: stream.index(members), to: stream.index(members) })
 }
 
 const STEPS_OF_SNAPSHOTS: [Step; 4] =

@@ -28,12 +28,12 @@ impl Plan {
         let drawn_duration = shape.duration(Duration::from_secs(8), Duration::from_secs(20));
         let members = options.members.unwrap_or(drawn_members).clamp(1, MEMBERS_MAX);
         let duration = options.duration.unwrap_or(drawn_duration);
-        let noise = Noise { seed, levels: &options.faults };
+        let noise = NoiseClass { seed, levels: &options.faults };
         let mut plan = Self {
             seed,
             origin: None,
             members,
-            newcomers: newcomers(seed, &options.faults),
+            newcomers: joiners(seed, &options.faults),
             duration,
             limits: Limits {
                 space_quota: space_quota_of(seed),
@@ -57,22 +57,22 @@ impl Plan {
 }
 
 /// Returns how many members can join later.
-fn newcomers(seed: u64, levels: &Faults) -> usize {
+fn joiners(seed: u64, levels: &Faults) -> usize {
     let mut classes = FaultClass::all().filter(|class| class.changes_members());
     let change = classes.any(|class| levels.level(seed, class) != Level::Off);
-    if change { NEWCOMERS } else { 0 }
+    if change { JOINERS } else { 0 }
 }
 
 /// Enough to replace every bootstrap member of most clusters.
-const NEWCOMERS: usize = 6;
+const JOINERS: usize = 6;
 
 /// The classes of faults that are noise, each with its own random stream.
-struct Noise<'a> {
+struct NoiseClass<'a> {
     seed: u64,
     levels: &'a Faults,
 }
 
-impl Noise<'_> {
+impl NoiseClass<'_> {
     fn level(&self, class: FaultClass) -> Level {
         self.levels.level(self.seed, class)
     }

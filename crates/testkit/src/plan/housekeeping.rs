@@ -46,7 +46,7 @@ impl Housekeeping {
         let mut stream = Stream::new(seed, Purpose::Chores, PLAN, 0);
         let millis = Duration::from_millis;
         // Small steps, so that crashes and snapshots occur between them.
-        let sweep_records_max = match stream.below(4) {
+        let gc_records_max = match stream.below(4) {
             0 => 1,
             1 => stream.between(2, 10) as usize,
             2 => stream.between(10, 100) as usize,
@@ -66,7 +66,7 @@ impl Housekeeping {
         let hash_check_interval = millis(stream.between(300, 3_000));
         let expiries_max = if stream.chance(MILLION / 4) { 1 } else { expiries_max() };
         Self {
-            sweep_records_max,
+            sweep_records_max: gc_records_max,
             checkpoint_interval,
             retry_interval,
             expiries_max,

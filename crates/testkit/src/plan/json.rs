@@ -87,14 +87,14 @@ pub(super) fn is_zero(count: &usize) -> bool {
 
 /// The content of a file.
 #[derive(Serialize)]
-struct Written<'a> {
+struct PlanFile<'a> {
     format: u64,
     plan: &'a Plan,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Read {
+struct ParsedPlan {
     #[serde(rename = "format")]
     _format: u64,
     plan: Plan,
@@ -118,9 +118,10 @@ impl Plan {
     /// ```
     pub fn to_json(&self) -> String {
         let mut bytes = Vec::new();
-        let formatter = Lines { depth: 0, outer: PrettyFormatter::new(), inner: CompactFormatter };
+        let formatter =
+            LineFormatter { depth: 0, outer: PrettyFormatter::new(), inner: CompactFormatter };
         let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, formatter);
-        let written = Written { format: FORMAT, plan: self };
+        let written = PlanFile { format: FORMAT, plan: self };
         written.serialize(&mut serializer).expect("JSON supports all values of plans");
         bytes.push(b'\n');
         String::from_utf8(bytes).expect("JSON is text")
@@ -138,7 +139,7 @@ impl Plan {
         if format != FORMAT {
             return Err(PlanError::UnknownFormat { found: format, supported: FORMAT });
         }
-        let Read { plan, .. } = serde_json::from_str(text)?;
+        let ParsedPlan { plan, .. } = serde_json::from_str(text)?;
         plan.validate()?;
         Ok(plan)
     }
@@ -148,13 +149,13 @@ impl Plan {
 const FORMAT: u64 = 1;
 
 /// Formats JSON with line breaks in the outer levels, and everything within them on one line.
-struct Lines<'a> {
+struct LineFormatter<'a> {
     depth: usize,
     outer: PrettyFormatter<'a>,
     inner: CompactFormatter,
 }
 
-impl Lines<'_> {
+impl LineFormatter<'_> {
     fn open(&mut self) -> bool {
         self.depth += 1;
         self.depth <= OUTER_DEPTH
@@ -173,7 +174,7 @@ impl Lines<'_> {
 /// Levels with line breaks: the file, the plan, and its lists.
 const OUTER_DEPTH: usize = 3;
 
-impl Formatter for Lines<'_> {
+impl Formatter for LineFormatter<'_> {
     fn begin_array<W: ?Sized + io::Write>(&mut self, out: &mut W) -> io::Result<()> {
         if self.open() { self.outer.begin_array(out) } else { self.inner.begin_array(out) }
     }

@@ -7,8 +7,8 @@ use quorate_kv_api::{AlarmAction, AlarmType};
 use quorate_types::Instant;
 
 use super::draw::{Mix, by_clock, clears};
-use super::profile::{Clients, Profile};
-use super::trees::tree_operations;
+use super::profile::{ClientMix, Profile};
+use super::v2::v2_operations;
 use super::{Alarm, Compact, Delete, Operation, Request, Revision, Span};
 use crate::rng::{Purpose, Stream, nanos};
 
@@ -23,22 +23,22 @@ fn begin(seed: u64) -> (Stream, Duration, Mix) {
     let gap = Duration::from_millis(stream.between(10, 80));
     let mix = Mix::draw(&mut stream);
     match clients_of(seed) {
-        Clients::ByClock | Clients::OfFewKeys => {
+        ClientMix::ByClock | ClientMix::OfFewKeys => {
             (stream, Duration::from_millis(10), Mix::of_few_keys())
         }
-        Clients::Any => (stream, gap, mix),
+        ClientMix::Any => (stream, gap, mix),
     }
 }
 
-fn clients_of(seed: u64) -> Clients {
-    Profile::of(seed).map_or(Clients::Any, |profile| profile.clients(seed))
+fn clients_of(seed: u64) -> ClientMix {
+    Profile::of(seed).map_or(ClientMix::Any, |profile| profile.clients(seed))
 }
 
 /// Returns operations, ordered by time; on average they are spread evenly.
 pub(super) fn operations(seed: u64, members: usize, duration: Duration) -> Vec<Operation> {
     let (mut stream, gap, mix) = begin(seed);
     let clocks = match clients_of(seed) {
-        Clients::ByClock => 3,
+        ClientMix::ByClock => 3,
         _ => Stream::new(seed, Purpose::Operations, CLOCKS, 0).below(4),
     };
     let mut operations: Vec<Operation> = Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn operations(seed: u64, members: usize, duration: Duration) -> Vec<O
             if space_quota_of(seed) > 0 {
                 make_room(seed, members, duration, &mut operations);
             }
-            operations.extend(tree_operations(seed, members, duration));
+            operations.extend(v2_operations(seed, members, duration));
             operations.sort_by_key(|operation| operation.at);
             return operations;
         }
@@ -58,7 +58,7 @@ pub(super) fn operations(seed: u64, members: usize, duration: Duration) -> Vec<O
             0 => stream.duration(Duration::from_millis(1), Duration::from_millis(500)),
             _ => stream.duration(Duration::from_millis(500), Duration::from_secs(5)),
         };
-        let member = stream.place(members);
+        let member = stream.index(members);
         let number = operations.len() as u64;
         // Each request has its own random stream, so that it does not change the others.
         let mut content = Stream::new(seed, Purpose::Operations, CONTENTS, number);
@@ -69,7 +69,7 @@ pub(super) fn operations(seed: u64, members: usize, duration: Duration) -> Vec<O
             // Soon, and several times, because one of them may be lost.
             for _ in 0..CLEARS {
                 let at = at + content.duration(Duration::from_millis(100), CLEAR_WITHIN);
-                let member = content.place(members);
+                let member = content.index(members);
                 let request = Request::Alarm(alarm.clone());
                 operations.push(Operation { at, member, timeout, request });
             }
@@ -102,7 +102,7 @@ fn make_room(seed: u64, members: usize, duration: Duration, operations: &mut Vec
         let compact = Request::Compact(Compact { revision: Revision::Seen(0), physical: true });
         for (request, step) in [delete, compact].into_iter().chain(clears).zip(1..) {
             let at = at + ROOM_STEP * step;
-            let member = stream.place(members);
+            let member = stream.index(members);
             let timeout = Duration::from_secs(2);
             operations.push(Operation { at, member, timeout, request });
         }

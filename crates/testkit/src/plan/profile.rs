@@ -8,22 +8,22 @@ use crate::rng::{MILLION, Purpose, Stream};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Profile {
     /// A mix that is known to reach rare situations.
-    Known(&'static Mix),
+    Known(&'static FaultMix),
     /// Some classes of faults, drawn from the seed, to find unknown combinations.
     Drawn(Vec<FaultClass>),
 }
 
 /// Faults that work together, and clients that make their effect visible.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Mix {
+pub(super) struct FaultMix {
     high: &'static [FaultClass],
     low: &'static [FaultClass],
-    clients: Clients,
+    clients: ClientMix,
 }
 
 /// The clients of a run with a [`Profile`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Clients {
+pub(super) enum ClientMix {
     /// The same clients as in every other run.
     Any,
     /// Many reads and writes of few keys.
@@ -38,12 +38,12 @@ impl Profile {
     pub(super) fn of(seed: u64) -> Option<Self> {
         let mut stream = Stream::new(seed, Purpose::Profile, 0, 0);
         match stream.below(8) {
-            0 => Some(Self::Known(&MIXES[stream.place(MIXES.len())])),
+            0 => Some(Self::Known(&MIXES[stream.index(MIXES.len())])),
             1 => {
                 let mut classes: Vec<FaultClass> = FaultClass::all().collect();
                 classes.retain(|class| *class != FaultClass::ActorStalls);
                 let count = stream.between(2, 3);
-                let drawn = (0..count).map(|_| classes.swap_remove(stream.place(classes.len())));
+                let drawn = (0..count).map(|_| classes.swap_remove(stream.index(classes.len())));
                 Some(Self::Drawn(drawn.collect()))
             }
             _ => None,
@@ -64,60 +64,60 @@ impl Profile {
     }
 
     /// Returns the mix of requests of the clients.
-    pub(super) fn clients(&self, seed: u64) -> Clients {
+    pub(super) fn clients(&self, seed: u64) -> ClientMix {
         match self {
             Self::Known(mix) => mix.clients,
             Self::Drawn(_) => {
                 let mut stream = Stream::new(seed, Purpose::Profile, 1, 0);
-                if stream.chance(MILLION / 2) { Clients::ByClock } else { Clients::Any }
+                if stream.chance(MILLION / 2) { ClientMix::ByClock } else { ClientMix::Any }
             }
         }
     }
 }
 
 /// Mixes that target one mechanism each. `simulate mixes` shows what other mixes reach.
-static MIXES: [Mix; 7] = [
+static MIXES: [FaultMix; 7] = [
     // Leaders that serve lease reads, and others that want to become leader.
-    Mix {
+    FaultMix {
         high: &[FaultClass::Usurpations],
         low: &[FaultClass::Delay, FaultClass::Partitions],
-        clients: Clients::ByClock,
+        clients: ClientMix::ByClock,
     },
     // Members that fall behind and need snapshots.
-    Mix {
+    FaultMix {
         high: &[FaultClass::TinyLimits, FaultClass::Partitions, FaultClass::SlowMembers],
         low: &[FaultClass::Crashes, FaultClass::BrokenStreams, FaultClass::CrashesAtSteps],
-        clients: Clients::Any,
+        clients: ClientMix::Any,
     },
     // Members that lose power.
-    Mix {
+    FaultMix {
         high: &[FaultClass::Crashes, FaultClass::CrashesAtSteps, FaultClass::TornWrites],
         low: &[FaultClass::CrashesOfAll, FaultClass::SlowDisks, FaultClass::TinyLimits],
-        clients: Clients::Any,
+        clients: ClientMix::Any,
     },
     // Many clients and few keys, with few faults.
-    Mix {
+    FaultMix {
         high: &[],
         low: &[FaultClass::Delay, FaultClass::Transfers],
-        clients: Clients::OfFewKeys,
+        clients: ClientMix::OfFewKeys,
     },
     // Members that are changed while others are isolated.
-    Mix {
+    FaultMix {
         high: &[FaultClass::Memberships, FaultClass::Partitions],
         low: &[FaultClass::Crashes],
-        clients: Clients::Any,
+        clients: ClientMix::Any,
     },
     // The same as the first, where leaders also hand over leadership.
-    Mix {
+    FaultMix {
         high: &[FaultClass::Usurpations],
         low: &[FaultClass::Transfers],
-        clients: Clients::ByClock,
+        clients: ClientMix::ByClock,
     },
     // The same as the first, where members receive late.
-    Mix {
+    FaultMix {
         high: &[FaultClass::Usurpations],
         low: &[FaultClass::SlowReceivers],
-        clients: Clients::ByClock,
+        clients: ClientMix::ByClock,
     },
 ];
 

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{TreeChange, TreeGet, TreeNext};
+use super::{V2Change, V2Get, V2Next};
 
 /// A request of a client.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -41,11 +41,11 @@ pub enum Request {
     /// Lists the alarms.
     Alarms,
     /// Changes the v2 store.
-    TreeChange(TreeChange),
+    TreeChange(V2Change),
     /// Reads a node of the v2 store.
-    TreeGet(TreeGet),
+    TreeGet(V2Get),
     /// Waits for the next event of the v2 store.
-    TreeNext(TreeNext),
+    TreeNext(V2Next),
 }
 
 /// A range of keys.

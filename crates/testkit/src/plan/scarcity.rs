@@ -24,9 +24,9 @@ impl Scarcity {
         let quota = Some(plan.limits.space_quota).filter(|quota| *quota > 0)?;
         let mut stream = Stream::new(plan.seed, Purpose::Operations, SCARCITY, 0);
         let members = plan.members;
-        let small_disk = (stream.place(members), stream.between(quota.min(STATE_SIZE_MIN), quota));
+        let small_disk = (stream.index(members), stream.between(quota.min(STATE_SIZE_MIN), quota));
         let from = Instant::ZERO + stream.duration(Duration::ZERO, plan.duration);
-        let filled = (stream.place(members), from..from + plan.duration / 4);
+        let filled = (stream.index(members), from..from + plan.duration / 4);
         Some(Self {
             small_disk: Some(small_disk).filter(|_| stream.below(3) > 0),
             filled: Some(filled).filter(|_| stream.below(4) == 0),
@@ -53,7 +53,7 @@ pub(super) fn grow_history(plan: &mut Plan) {
     for _ in 0..2 * plan.limits.space_quota / VALUE_SIZE as u64 {
         plan.operations.push(Operation {
             at: Instant::ZERO + stream.duration(Duration::ZERO, plan.duration),
-            member: stream.place(plan.members),
+            member: stream.index(plan.members),
             timeout: Duration::from_secs(2),
             request: Request::Put(Put::unique("overwritten".to_owned(), VALUE_SIZE)),
         });

@@ -13,7 +13,7 @@ impl Plan {
     /// Returns [`PlanError::Invalid`] with the first field that has an invalid value.
     pub fn validate(&self) -> Result<(), PlanError> {
         within("members", self.members as u64, 1, MEMBERS_MAX as u64)?;
-        within("newcomers", self.newcomers as u64, 0, NEWCOMERS_MAX)?;
+        within("newcomers", self.newcomers as u64, 0, JOINERS_MAX)?;
         time("duration", self.duration, Duration::from_millis(1))?;
         self.validate_limits()?;
         self.validate_housekeeping()?;
@@ -25,30 +25,30 @@ impl Plan {
             let expected = format!("one clock for each of {} members", self.members);
             return Err(PlanError::invalid("clocks", format!("{clocks} clocks"), expected));
         }
-        for (place, clock) in self.clocks.iter().enumerate() {
-            let field = |name: &str| format!("clocks[{place}].{name}");
+        for (position, clock) in self.clocks.iter().enumerate() {
+            let field = |name: &str| format!("clocks[{position}].{name}");
             // At most ten times too slow or too fast: beyond that, no limit on the recovery time
             // holds.
             within(field("nanos_per_milli"), clock.nanos_per_milli, MILLION / 10, MILLION * 10)?;
             within(field("origin"), clock.origin.as_nanos(), 0, TIME_MAX_NANOS)?;
         }
-        for (place, fault) in self.faults.iter().enumerate() {
-            let field = format!("faults[{place}]");
+        for (position, fault) in self.faults.iter().enumerate() {
+            let field = format!("faults[{position}]");
             within(format!("{field}.at"), fault.at.as_nanos(), 0, TIME_MAX_NANOS)?;
             self.validate_fault(&format!("{field}.fault"), &fault.fault)?;
         }
-        for (place, operation) in self.operations.iter().enumerate() {
-            let field = |name: &str| format!("operations[{place}].{name}");
+        for (position, operation) in self.operations.iter().enumerate() {
+            let field = |name: &str| format!("operations[{position}].{name}");
             within(field("at"), operation.at.as_nanos(), 0, TIME_MAX_NANOS)?;
             self.member(field("member"), operation.member)?;
             time(field("timeout"), operation.timeout, Duration::ZERO)?;
         }
-        for (place, watch) in self.watches.iter().enumerate() {
-            let field = |name: &str| format!("watches[{place}].{name}");
+        for (position, watch) in self.watches.iter().enumerate() {
+            let field = |name: &str| format!("watches[{position}].{name}");
             within(field("at"), watch.at.as_nanos(), 0, TIME_MAX_NANOS)?;
             self.member(field("member"), watch.member)?;
             time(field("pace"), watch.pace, Duration::ZERO)?;
-            // Without any patience, it would send requests for ever without time passing.
+            // Without any timeout, it would send requests for ever without time passing.
             time(field("patience"), watch.patience, Duration::from_millis(1))?;
             within(field("progress_ppm"), watch.progress_ppm, 0, MILLION)?;
         }
@@ -168,7 +168,7 @@ impl Plan {
             }
             Fault::Split { lasting, .. } => long("lasting", *lasting),
             Fault::Ring { order, lasting, .. } => {
-                places(name("order"), order, self.members)?;
+                permutation(name("order"), order, self.members)?;
                 long("lasting", *lasting)
             }
             Fault::Bridge { middle, lasting, .. } => {
@@ -192,20 +192,20 @@ impl Plan {
             Fault::Swizzle { cuts, mends, gap, .. } => {
                 let mut ends = cuts.iter().flat_map(|(from, to)| [*from, *to]);
                 ends.try_for_each(|end| self.member(name("cuts"), end))?;
-                places(name("mends"), mends, cuts.len())?;
+                permutation(name("mends"), mends, cuts.len())?;
                 long("gap", *gap)
             }
             _ => Ok(()),
         }
     }
 
-    fn member(&self, field: impl Into<String>, place: usize) -> Result<(), PlanError> {
-        within(field, place as u64, 0, self.members as u64 - 1)
+    fn member(&self, field: impl Into<String>, position: usize) -> Result<(), PlanError> {
+        within(field, position as u64, 0, self.members as u64 - 1)
     }
 
     fn target(&self, field: impl Into<String>, target: Target) -> Result<(), PlanError> {
         match target {
-            Target::Member(place) => self.member(field, place),
+            Target::Member(position) => self.member(field, position),
             Target::Leader => Ok(()),
         }
     }
@@ -244,7 +244,7 @@ fn validate_work(work: &Work) -> Result<(), PlanError> {
 }
 
 /// Checks that a list contains each position below `count` once.
-fn places(field: String, found: &[usize], count: usize) -> Result<(), PlanError> {
+fn permutation(field: String, found: &[usize], count: usize) -> Result<(), PlanError> {
     let mut sorted = found.to_vec();
     sorted.sort_unstable();
     if sorted.iter().copied().eq(0..count) {
@@ -276,7 +276,7 @@ fn within(field: impl Into<String>, found: u64, min: u64, max: u64) -> Result<()
 pub(super) const MEMBERS_MAX: usize = 7;
 
 /// More than any useful plan needs.
-const NEWCOMERS_MAX: u64 = 16;
+const JOINERS_MAX: u64 = 16;
 
 /// A week: much longer than every run, and much less than a clock can show at ten times its rate.
 const TIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);

@@ -110,7 +110,7 @@ fn watch(stream: &mut Stream, members: usize, duration: Duration, mix: &Mix) -> 
     };
     PlannedWatch {
         at: Instant::ZERO + stream.duration(Duration::ZERO, latest),
-        member: stream.place(members),
+        member: stream.index(members),
         span,
         from: start(stream),
         without_puts: stream.chance(MILLION / 6),
@@ -127,7 +127,7 @@ fn watch(stream: &mut Stream, members: usize, duration: Duration, mix: &Mix) -> 
             // Slow enough to need events that members no longer have in memory.
             _ => stream.duration(millis(500), millis(5_000)),
         },
-        patience: stream.duration(millis(10), PATIENCE_MAX),
+        patience: stream.duration(millis(10), TIMEOUT_MAX),
         progress_ppm: match stream.below(3) {
             0 => 0,
             1 => MILLION / 20,
@@ -154,7 +154,7 @@ fn start(stream: &mut Stream) -> WatchStart {
 const WATCHES_MAX: u64 = 10;
 
 /// Short compared with an outage, so that watchers notice it.
-const PATIENCE_MAX: Duration = Duration::from_secs(1);
+const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -32,9 +32,9 @@ pub fn caches() -> Sim {
 }
 
 /// The revisions of an actor's writes, each with the time of its acknowledgement.
-struct Written(Vec<(Instant, i64)>);
+struct WriteLog(Vec<(Instant, i64)>);
 
-impl Written {
+impl WriteLog {
     /// Checks that a revision includes all writes that were acknowledged `age` before `now`.
     fn check(&self, revision: i64, now: Instant, age: Duration) -> Result<(), ActorError> {
         let missed = self.0.iter().find(|(at, written)| *at + age < now && *written > revision);
@@ -46,7 +46,7 @@ impl Written {
 pub(super) fn read(me: &Actor, prefix: &'static str) -> Result<(), ActorError> {
     let db = me.db().with_timeout(secs(1));
     let cached = db.cached(prefix).wait()?;
-    let mut written = Written(Vec::new());
+    let mut written = WriteLog(Vec::new());
     while !me.faults_over() {
         let other = me.db_of(me.random(0..me.nodes() as u64) as usize).with_timeout(millis(300));
         let key = format!("{prefix}{}", me.random(0..8));

@@ -99,8 +99,8 @@ pub(super) fn observe(me: &Actor) -> Result<(), ActorError> {
 async fn next_or_later(db: &Client, observer: &mut Observer) -> Result<Option<KeyValue>, Error> {
     let mut later = db.after(secs(2));
     poll_fn(|context| {
-        if let Poll::Ready(told) = Pin::new(&mut *observer).poll_next(context) {
-            return Poll::Ready(told.transpose());
+        if let Poll::Ready(reported) = Pin::new(&mut *observer).poll_next(context) {
+            return Poll::Ready(reported.transpose());
         }
         Pin::new(&mut later).poll(context).map(|waited| waited.map(|()| None))
     })

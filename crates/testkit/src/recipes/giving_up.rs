@@ -29,13 +29,13 @@ pub fn giving_up() -> Sim {
 }
 
 /// Something that a session holds.
-enum Held {
+enum HeldResource {
     Guard(Guard),
     Leads(Leadership),
     Inside(Participation),
 }
 
-impl Held {
+impl HeldResource {
     fn is_lost(&self) -> bool {
         match self {
             Self::Guard(guard) => guard.is_lost(),
@@ -58,7 +58,7 @@ fn contend(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = Session::open(&me.db(), SESSION_SECONDS).wait()?;
         while !me.faults_over() {
-            let name = NAMES[place(me, NAMES.len())];
+            let name = NAMES[index(me, NAMES.len())];
             let timeout = limit(me);
             let taken = take(me, &session, name, timeout);
             let is_failure = taken.is_err();
@@ -86,8 +86,8 @@ fn take(
     session: &Session,
     name: &'static str,
     timeout: Duration,
-) -> Result<Option<Held>, Error> {
-    let guard = |taken: Option<Guard>| taken.map(Held::Guard);
+) -> Result<Option<HeldResource>, Error> {
+    let guard = |taken: Option<Guard>| taken.map(HeldResource::Guard);
     match name {
         MUTEX => Mutex::new(session, name).lock_timeout(timeout).wait().map(guard),
         PERMIT => Semaphore::new(session, name, 1).acquire_timeout(timeout).wait().map(guard),
@@ -97,7 +97,7 @@ fn take(
         SHARED => RwLock::new(session, name).write_timeout(timeout).wait().map(guard),
         ELECTION => {
             let campaign = Election::new(name).campaign_timeout(session, "me", timeout);
-            campaign.wait().map(|leads| leads.map(Held::Leads))
+            campaign.wait().map(|leads| leads.map(HeldResource::Leads))
         }
         _ => {
             me.note("comes", me.number());
@@ -106,7 +106,7 @@ fn take(
                 Some(participation) => me.note("entered", participation.round()),
                 None => me.note("stayed outside", me.number()),
             }
-            Ok(inside.map(Held::Inside))
+            Ok(inside.map(HeldResource::Inside))
         }
     }
 }
@@ -212,7 +212,7 @@ fn rounds_are_full(history: &RunHistory, _: &Client) -> Result<(), ActorError> {
     Ok(())
 }
 
-pub(super) fn place(me: &Actor, count: usize) -> usize {
+pub(super) fn index(me: &Actor, count: usize) -> usize {
     usize::try_from(me.random(0..count as u64)).unwrap_or(0)
 }
 

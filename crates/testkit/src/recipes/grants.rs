@@ -28,7 +28,7 @@ pub fn grants() -> Sim {
     sim.actors(1, |me| {
         let nodes = me.nodes() as u64;
         let handle = || me.db_of(usize::try_from(me.random(0..nodes)).unwrap_or(0));
-        let both = Both {
+        let both = SessionPair {
             me,
             one: Session::open(&handle(), SESSION_SECONDS).wait()?,
             other: Session::open(&handle(), SESSION_SECONDS).wait()?,
@@ -47,13 +47,13 @@ pub fn grants() -> Sim {
 }
 
 /// Two sessions of one actor.
-struct Both<'a> {
+struct SessionPair<'a> {
     me: &'a Actor,
     one: Session,
     other: Session,
 }
 
-impl Both<'_> {
+impl SessionPair<'_> {
     fn clients(&self) -> [&Client; 2] {
         [self.one.client(), self.other.client()]
     }
@@ -111,14 +111,17 @@ impl Both<'_> {
         let mut next = election.campaign(&self.other, "other");
         withheld(&mut next, "an election that already has a leader")?;
         leads.proclaim("still one").wait()?;
-        let told = election.leader(self.other.client()).wait()?;
-        let value = told.as_ref().map(|leader| &leader.value[..]);
-        ensure!(value == Some(b"still one"), "the reported leader is {told:?}");
+        let reported = election.leader(self.other.client()).wait()?;
+        let value = reported.as_ref().map(|leader| &leader.value[..]);
+        ensure!(value == Some(b"still one"), "the reported leader is {reported:?}");
         leads.resign().wait()?;
         let next = given(&mut next, "an election after the leader resigned")?;
-        let told = election.leader(self.one.client()).wait()?;
-        let token = told.as_ref().map(|leader| leader.create_revision);
-        ensure!(token == Some(next.token()), "the leader is {next:?}, the reported one {told:?}");
+        let reported = election.leader(self.one.client()).wait()?;
+        let token = reported.as_ref().map(|leader| leader.create_revision);
+        ensure!(
+            token == Some(next.token()),
+            "the leader is {next:?}, the reported one {reported:?}"
+        );
         Ok(next.resign().wait()?)
     }
 
@@ -195,10 +198,10 @@ impl Both<'_> {
             InstanceChange::Left(moved),
         ];
         for expected in changed {
-            let told = changes.next().transpose()?;
+            let reported = changes.next().transpose()?;
             ensure!(
-                told.as_ref() == Some(&expected),
-                "the watch returned {told:?} instead of {expected:?}"
+                reported.as_ref() == Some(&expected),
+                "the watch returned {reported:?} instead of {expected:?}"
             );
         }
         Ok(())

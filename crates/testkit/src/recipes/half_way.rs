@@ -10,7 +10,7 @@ use quorate::recipes::{
 };
 use quorate::{Client, Error, LazyRequest, Pending, Range};
 
-use super::giving_up::{left_at_last, limit, place};
+use super::giving_up::{index, left_at_last, limit};
 use super::{faults, forgive};
 use crate::actors::actor::{Actor, ActorError};
 use crate::plan::FaultClass;
@@ -31,7 +31,7 @@ pub fn half_way() -> Sim {
 pub(super) fn half<T>(
     me: &Actor,
     call: &str,
-    mut pending: impl Call<T>,
+    mut pending: impl DroppableCall<T>,
 ) -> Option<Result<T, Error>> {
     me.note("half-way", call);
     // Mostly about as long as a request takes.
@@ -43,17 +43,17 @@ pub(super) fn half<T>(
 }
 
 /// A call that can be awaited, and dropped.
-pub(super) trait Call<T> {
+pub(super) trait DroppableCall<T> {
     fn wait_a_while(&mut self, timeout: Duration) -> Option<Result<T, Error>>;
 }
 
-impl<T> Call<T> for Pending<T> {
+impl<T> DroppableCall<T> for Pending<T> {
     fn wait_a_while(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         self.wait_timeout(timeout)
     }
 }
 
-impl<T> Call<T> for LazyRequest<T> {
+impl<T> DroppableCall<T> for LazyRequest<T> {
     fn wait_a_while(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         self.wait_timeout(timeout)
     }
@@ -215,7 +215,7 @@ fn queues(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), ActorError
         let item = format!("{}-{:x}", me.number(), me.random(0..u64::MAX));
         let adding = match me.random(0..2) {
             0 => queue.add(item.clone()),
-            _ => by_priority.add(place(me, 3) as u32, item.clone()),
+            _ => by_priority.add(index(me, 3) as u32, item.clone()),
         };
         match half(me, "queue::add", adding) {
             Some(Ok(())) => me.note("added", item),

@@ -15,7 +15,7 @@ use crate::{check, ensure};
 /// two actors may hold the lock at once.
 pub fn locks() -> Sim {
     let sim = Sim::new("locks").nodes(1..=5).run_for(secs(15)).faults(faults());
-    let sim = sim.nemesis(LongPauses).actors(5, |me| contend(me, Write::Fenced));
+    let sim = sim.nemesis(LongPauses).actors(5, |me| contend(me, WriteMode::Fenced));
     sim.check(check::locks()).check(check::leases()).check_end(count_is_exact)
 }
 
@@ -23,19 +23,19 @@ pub fn locks() -> Sim {
 /// that safe; it shows that the check finds it.
 pub fn locks_without_fencing() -> Sim {
     let sim = Sim::new("locks-without-fencing").nodes(1..=5).run_for(secs(15)).faults(faults());
-    let sim = sim.nemesis(LongPauses).actors(5, |me| contend(me, Write::Plain));
+    let sim = sim.nemesis(LongPauses).actors(5, |me| contend(me, WriteMode::Plain));
     sim.check(check::locks())
 }
 
 /// How the counter is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Write {
+pub(super) enum WriteMode {
     /// Only if the lock is still held.
     Fenced,
     Plain,
 }
 
-pub(super) fn contend(me: &Actor, write: Write) -> Result<(), ActorError> {
+pub(super) fn contend(me: &Actor, write: WriteMode) -> Result<(), ActorError> {
     while !me.faults_over() {
         let session = open_session(me)?;
         for _ in 0..me.random(1..6) {
@@ -85,7 +85,7 @@ struct Holder<'a> {
 }
 
 impl Holder<'_> {
-    fn hold(&self, held: &Compare, write: Write) -> Result<(), ActorError> {
+    fn hold(&self, held: &Compare, write: WriteMode) -> Result<(), ActorError> {
         let me = self.me;
         if !self.note("acquired") {
             return Ok(());
@@ -114,18 +114,18 @@ impl Holder<'_> {
     }
 
     /// Increments the counter.
-    fn count(&self, held: &Compare, write: Write) -> Result<(), ActorError> {
+    fn count(&self, held: &Compare, write: WriteMode) -> Result<(), ActorError> {
         let me = self.me;
         let db = self.session.client();
         let next = value(db)? + 1;
         // Long enough that the check whether the lock is held is sometimes outdated.
         me.sleep(millis(me.random(0..100)));
-        if write == Write::Fenced && self.session.is_lost() {
+        if write == WriteMode::Fenced && self.session.is_lost() {
             return Ok(());
         }
         let written = match write {
-            Write::Fenced => commit(db, held, Some(put(COUNTER, next.to_string()).into())),
-            Write::Plain => commit_plainly(db, next),
+            WriteMode::Fenced => commit(db, held, Some(put(COUNTER, next.to_string()).into())),
+            WriteMode::Plain => commit_plainly(db, next),
         };
         match written {
             Ok(written) if written.succeeded => {
@@ -155,15 +155,15 @@ impl Holder<'_> {
             return Ok(());
         }
         let db = self.session.client();
-        let places = db.range(Range::prefix(format!("{LOCK}/"))).wait()?.kvs;
-        let waits = |place: &&quorate::KeyValue| place.create_revision > self.token;
-        let waiting: Vec<_> = places.iter().filter(waits).collect();
+        let entries = db.range(Range::prefix(format!("{LOCK}/"))).wait()?.kvs;
+        let waits = |entry: &&quorate::KeyValue| entry.create_revision > self.token;
+        let waiting: Vec<_> = entries.iter().filter(waits).collect();
         let chosen = usize::try_from(self.me.random(0..waiting.len() as u64)).unwrap_or(0);
-        let Some(place) = waiting.get(chosen) else { return Ok(()) };
-        let evicted = format!("{LOCK} {}", place.create_revision);
+        let Some(entry) = waiting.get(chosen) else { return Ok(()) };
+        let evicted = format!("{LOCK} {}", entry.create_revision);
         self.me.note("evicts", &evicted);
-        self.me.note("revokes", place.lease);
-        db.lease_revoke(place.lease).wait()?;
+        self.me.note("revokes", entry.lease);
+        db.lease_revoke(entry.lease).wait()?;
         if commit(db, held, None)?.succeeded {
             self.me.note("evicted", evicted);
         }

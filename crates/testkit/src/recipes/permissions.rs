@@ -103,8 +103,8 @@ fn request(me: &Actor, db: &Client) -> Result<(), Error> {
         20 | 21 => ask(me, &db.auth())?,
         22 => match me.random(0..3) {
             0 => _ = db.clear_alarm(MemberId::new(1), AlarmType::NoSpace).wait()?,
-            1 => _ = db.tree().set(pick(me, ["/a", "/b"]), "v").wait()?,
-            _ => _ = db.tree().list("/").wait()?,
+            1 => _ = db.v2().set(pick(me, ["/a", "/b"]), "v").wait()?,
+            _ => _ = db.v2().list("/").wait()?,
         },
         0 | 1 => _ = db.lease_grant_with(LeaseGrantRequest { id, ttl: 4 }).wait()?,
         2 => _ = db.lease_keep_alive(id).wait()?,

@@ -9,12 +9,12 @@ use crate::check;
 use crate::plan::{FaultClass, Faults, Level};
 use crate::sim::{Sim, millis, secs};
 
-/// Actors keep sessions and ask every moment whether they live, while answers come late or not at
+/// Actors keep sessions and ask every moment whether they live, while responses come late or not at
 /// all. No session is said to live longer than its lease.
 ///
 /// An actor that does more would wait for its own calls just when it should ask.
 pub fn sessions() -> Sim {
-    // A renewal that is answered late, and then none that is answered at all.
+    // A renewal that is served late, and then none that is served at all.
     let faults = faults().with(FaultClass::SlowReceivers, Level::High);
     let faults = faults.with(FaultClass::Partitions, Level::High);
     let sim = Sim::new("sessions").nodes(3..=5).run_for(secs(15)).faults(faults);

@@ -25,7 +25,7 @@ use crate::sim::{Sim, millis, secs};
 /// Returns the plan of a seed. It has no faults, the default settings, and lasts until the actors
 /// have made their calls.
 pub fn plan(seed: u64, options: &Options) -> Plan {
-    let drawn = [1, 3, 3, 3, 3, 5][Stream::new(seed, Purpose::Workload, 1, 0).place(6)];
+    let drawn = [1, 3, 3, 3, 3, 5][Stream::new(seed, Purpose::Workload, 1, 0).index(6)];
     let sim = Sim::new("steady").nodes(options.members.unwrap_or(drawn));
     let mut plan = sim.run_for(millis(1)).faults(Faults::none()).plan(seed);
     let conditions = Conditions::draw(seed);
@@ -56,22 +56,23 @@ pub fn run(plan: &Plan, options: &Options) -> Result<Report, Box<Failure>> {
     let of_setup = conditions.clone();
     let mut sim = Sim::new("steady").keep_history(secs(3_600), ByteSize::gib(1));
     sim.script.setup = Some(Arc::new(move |me: &Actor| {
-        Caller { me, conditions: &of_setup, limit: limit + election }.await_cluster()
+        TimedCaller { me, conditions: &of_setup, limit: limit + election }.await_cluster()
     }));
-    sim = sim.actors(plan.members, move |me| Caller { me, conditions: &conditions, limit }.all());
+    sim = sim
+        .actors(plan.members, move |me| TimedCaller { me, conditions: &conditions, limit }.all());
     run_script(plan, options, &sim.script, &[]).0
 }
 
 type Outcome = Result<(), ActorError>;
 
 /// An actor, and how long one of its requests may take.
-struct Caller<'a> {
+struct TimedCaller<'a> {
     me: &'a Actor,
     conditions: &'a Conditions,
     limit: Duration,
 }
 
-impl Caller<'_> {
+impl TimedCaller<'_> {
     /// Makes a call that needs so many requests in a row. No error is forgiven.
     fn call<T>(
         &self,
@@ -121,7 +122,7 @@ impl Caller<'_> {
         let kinds: [&dyn Fn() -> Outcome; 6] = [
             &|| self.keys(),
             &|| self.leases(),
-            &|| self.past(),
+            &|| self.history(),
             &|| self.recipes(&session),
             &|| self.cluster(),
             &|| self.changes(),
@@ -145,8 +146,8 @@ impl Caller<'_> {
         self.call("a scan", 1, |db| db.scan(Range::prefix(key())).try_for_each(|it| it.map(drop)))?;
         self.call("a transaction", 1, |db| db.txn().then(put(key(), "")).commit().wait())?;
         self.call("a deletion", 1, |db| db.delete(key()).wait())?;
-        self.call("a v2 write", 1, |db| db.tree().set(&key(), "").wait())?;
-        self.call("a v2 read", 1, |db| db.tree().get(&key()).wait()).map(drop)
+        self.call("a v2 write", 1, |db| db.v2().set(&key(), "").wait())?;
+        self.call("a v2 read", 1, |db| db.v2().get(&key()).wait()).map(drop)
     }
 
     fn leases(&self) -> Outcome {
@@ -157,7 +158,7 @@ impl Caller<'_> {
         self.call("a revocation", 1, |db| db.lease_revoke(lease).wait()).map(drop)
     }
 
-    fn past(&self) -> Outcome {
+    fn history(&self) -> Outcome {
         let key = || self.key("past");
         let keys = || Keys::prefix(key());
         let before = self.call("a revision", 1, |db| db.revision_at(At::Now).wait())?;

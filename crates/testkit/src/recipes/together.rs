@@ -67,7 +67,7 @@ pub fn plan(seed: u64, options: &Options) -> Plan {
     if stream.below(4) == 0 && options.faults == crate::Faults::swarm() {
         faults = faults.with(FaultClass::Memberships, Level::High);
     }
-    let nodes = [1, 3, 3, 3, 3, 5][stream.place(6)];
+    let nodes = [1, 3, 3, 3, 3, 5][stream.index(6)];
     let mut sim = simulation(0).nodes(options.members.unwrap_or(nodes));
     sim = sim.run_for(options.duration.unwrap_or(secs(4)));
     if options.faults != crate::Faults::none() {

@@ -105,8 +105,8 @@ pub(super) fn look_back(me: &Actor) -> Result<(), ActorError> {
     let after = point(me, now);
     let history = || db.history(keys.clone()).after(after).until(now);
     let read = |history: quorate::history::History| -> Result<Option<Vec<(i64, Bytes)>>, Error> {
-        let place = |change: Change| (change.revision, change.key);
-        allow_refusal(history.map(|change| change.map(place)).collect())
+        let sort_key = |change: Change| (change.revision, change.key);
+        allow_refusal(history.map(|change| change.map(sort_key)).collect())
     };
     if let (Some(oldest_first), Some(mut newest_first), At::Revision(_)) =
         (read(history())?, read(history().newest_first())?, after)

@@ -2,11 +2,11 @@
 
 use quorate_types::Instant;
 
-use super::Search;
+use super::ShrinkSearch;
 use super::lists::{PARTS, round_up};
 use crate::plan::{Plan, PlannedActors};
 
-impl Search<'_> {
+impl ShrinkSearch<'_> {
     /// Removes actors, and stops the others early.
     ///
     /// Checks of the actors' work do not help here: without actors they fail, too, but for another
@@ -19,8 +19,8 @@ impl Search<'_> {
         }
         self.remove_parts(actors.numbers.len(), |plan, kept| {
             with_actors(plan, |actors| {
-                let mut place = 0..;
-                actors.numbers.retain(|_| place.next().is_some_and(kept));
+                let mut position = 0..;
+                actors.numbers.retain(|_| position.next().is_some_and(kept));
             })
         });
         let noticed = round_up(self.failure.at - Instant::ZERO);

@@ -2,16 +2,16 @@
 
 use serde_json::Value;
 
-use super::Search;
+use super::ShrinkSearch;
 use super::lists::RESEEDS_COARSE;
 use super::values::{from_value, to_value};
 use crate::plan::{Plan, TimedFault};
 
-impl Search<'_> {
+impl ShrinkSearch<'_> {
     /// Tries ever larger clusters, but only smaller ones than the present one.
     pub(super) fn fewer_members(&mut self) {
-        for newcomers in 0..self.plan.newcomers {
-            if self.accepts(Plan { newcomers, ..self.plan.clone() }) {
+        for joiners in 0..self.plan.newcomers {
+            if self.accepts(Plan { newcomers: joiners, ..self.plan.clone() }) {
                 break;
             }
         }
@@ -55,7 +55,7 @@ fn fitting(bare: &Plan, fault: &TimedFault) -> Option<TimedFault> {
         return Some(fault.clone());
     }
     let members = bare.members;
-    let changes: [&Change<'_>; 2] = [
+    let changes: [&ListChange<'_>; 2] = [
         // A list with one element for each member.
         &|list| list.truncate(members),
         // A list of members.
@@ -69,9 +69,9 @@ fn fitting(bare: &Plan, fault: &TimedFault) -> Option<TimedFault> {
 }
 
 /// A change of a list within a fault.
-type Change<'a> = dyn Fn(&mut Vec<Value>) + 'a;
+type ListChange<'a> = dyn Fn(&mut Vec<Value>) + 'a;
 
-fn change_lists(value: &mut Value, change: &Change<'_>) {
+fn change_lists(value: &mut Value, change: &ListChange<'_>) {
     match value {
         Value::Array(list) => change(list),
         Value::Object(fields) => {
@@ -95,7 +95,7 @@ mod tests {
     fn faults_of_removed_members_are_adapted_or_dropped() {
         let mut plan = Plan::from_seed(1, &Options { members: Some(5), ..Options::default() });
         let down = Duration::from_millis(1);
-        let crash = |place| Fault::Crash { target: Target::Member(place), down };
+        let crash = |position| Fault::Crash { target: Target::Member(position), down };
         let faults = [crash(1), crash(4), Fault::CrashAll { down: vec![down; 5] }];
         let timed = |fault: &Fault| TimedFault { at: Instant::ZERO, fault: fault.clone() };
         plan.faults = faults.iter().map(timed).collect();

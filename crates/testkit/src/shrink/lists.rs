@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 
-use super::Search;
+use super::ShrinkSearch;
 use crate::plan::Plan;
 
-impl Search<'_> {
+impl ShrinkSearch<'_> {
     /// Removes all operations, all faults, or all watches: many failures need only one of these
     /// lists, and every later run is faster.
     pub(super) fn all_at_once(&mut self) {
@@ -45,7 +45,8 @@ impl Search<'_> {
     pub(super) fn fewer_faults(&mut self) {
         self.remove_parts(self.plan.faults.len(), |plan, kept| {
             let faults = plan.faults.iter().enumerate();
-            let faults = faults.filter(|(place, _)| kept(*place)).map(|(_, fault)| fault.clone());
+            let faults =
+                faults.filter(|(position, _)| kept(*position)).map(|(_, fault)| fault.clone());
             Plan { faults: faults.collect(), ..plan.clone() }
         });
     }
@@ -53,7 +54,8 @@ impl Search<'_> {
     pub(super) fn fewer_watches(&mut self) {
         self.remove_parts(self.plan.watches.len(), |plan, kept| {
             let watches = plan.watches.iter().enumerate();
-            let watches = watches.filter(|(place, _)| kept(*place)).map(|(_, watch)| watch.clone());
+            let watches =
+                watches.filter(|(position, _)| kept(*position)).map(|(_, watch)| watch.clone());
             Plan { watches: watches.collect(), ..plan.clone() }
         });
     }
@@ -69,7 +71,7 @@ impl Search<'_> {
         }
         self.remove_parts(self.plan.operations.len(), |plan, kept| {
             let parts = plan.operations.iter().enumerate();
-            let parts = parts.filter(|(place, _)| kept(*place)).map(|(_, part)| part.clone());
+            let parts = parts.filter(|(position, _)| kept(*position)).map(|(_, part)| part.clone());
             Plan { operations: parts.collect(), ..plan.clone() }
         });
     }
@@ -88,7 +90,8 @@ impl Search<'_> {
             let mut removed = false;
             while first < left {
                 let end = (first + size).min(left);
-                let candidate = keeping(&self.plan, &|place| place < first || place >= end);
+                let candidate =
+                    keeping(&self.plan, &|position| position < first || position >= end);
                 let few = if left <= FEW { RESEEDS_FINE } else { 0 };
                 let reseeds = if size * 4 >= left { RESEEDS_COARSE } else { few };
                 if self.accepts_some(&candidate, reseeds) {

@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use super::Search;
+use super::ShrinkSearch;
 use super::values::{from_value, to_value};
 use crate::plan::{Faults, Limits, Plan};
 use crate::runner::Options;
 
-impl Search<'_> {
+impl ShrinkSearch<'_> {
     /// Removes all noise at once, or else from one section of the plan after another.
     pub(super) fn calm_sections(&mut self) {
         let calm = calm(&self.plan);
@@ -110,8 +110,8 @@ fn collect_paths(value: &Value, path: String, paths: &mut Vec<String>) {
             }
         }
         Value::Array(list) => {
-            for (place, value) in list.iter().enumerate() {
-                collect_paths(value, format!("{path}/{place}"), paths);
+            for (position, value) in list.iter().enumerate() {
+                collect_paths(value, format!("{path}/{position}"), paths);
             }
         }
         _ => paths.push(path),

@@ -116,11 +116,11 @@ fn shrinking_continues_while_it_makes_progress() {
         }
     };
     let shrink = |budget| shrink(&plan, failure("invented", "", VirtualTime::MAX), &runner, budget);
-    let patient = Budget { time_max: Duration::from_secs(600), ..Budget::default() };
-    let shrunk = shrink(patient);
+    let generous = Budget { time_max: Duration::from_secs(600), ..Budget::default() };
+    let shrunk = shrink(generous);
     assert_eq!(shrunk.plan.operations.len(), needed.len());
-    assert!(shrunk.runs > patient.idle_runs_max, "{} runs", shrunk.runs);
-    let hasty = shrink(Budget { idle_runs_max: 20, ..patient });
+    assert!(shrunk.runs > generous.idle_runs_max, "{} runs", shrunk.runs);
+    let hasty = shrink(Budget { idle_runs_max: 20, ..generous });
     assert!(hasty.plan.operations.len() > needed.len() && hasty.runs < shrunk.runs);
 }
 

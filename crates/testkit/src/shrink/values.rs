@@ -6,9 +6,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::Search;
+use super::ShrinkSearch;
 
-impl Search<'_> {
+impl ShrinkSearch<'_> {
     /// Simplifies values: first all values with one name in all faults or all operations together,
     /// then one after another.
     pub(super) fn simpler_values(&mut self) {
@@ -17,10 +17,10 @@ impl Search<'_> {
         }
         self.simpler_requests();
         for list in LISTS {
-            let mut place = 0;
-            while place < list_of(&to_value(&self.plan), list).len() && !self.is_over() {
-                self.simpler_part(list, place);
-                place += 1;
+            let mut position = 0;
+            while position < list_of(&to_value(&self.plan), list).len() && !self.is_over() {
+                self.simpler_part(list, position);
+                position += 1;
             }
         }
     }
@@ -55,14 +55,14 @@ impl Search<'_> {
 
     /// Simplifies the values of one fault or operation as far as possible. If sorting by time moves
     /// another one to its position, that one is next.
-    fn simpler_part(&mut self, list: &str, place: usize) {
+    fn simpler_part(&mut self, list: &str, position: usize) {
         let value = to_value(&self.plan);
-        let Some(part) = list_of(&value, list).get(place) else { return };
+        let Some(part) = list_of(&value, list).get(position) else { return };
         for path in leaves(part) {
-            let full = format!("/{list}/{place}{path}");
+            let full = format!("/{list}/{position}{path}");
             while self.simpler_leaf(list, &full) && !self.is_over() {}
         }
-        self.shorter_lists(list, place);
+        self.shorter_lists(list, position);
     }
 
     fn simpler_leaf(&mut self, list: &str, path: &str) -> bool {
@@ -85,11 +85,11 @@ impl Search<'_> {
     }
 
     /// Removes elements from the lists within a fault or an operation.
-    fn shorter_lists(&mut self, list: &str, place: usize) {
+    fn shorter_lists(&mut self, list: &str, position: usize) {
         let value = to_value(&self.plan);
-        let Some(part) = list_of(&value, list).get(place) else { return };
+        let Some(part) = list_of(&value, list).get(position) else { return };
         for path in lists(part) {
-            let full = format!("/{list}/{place}{path}");
+            let full = format!("/{list}/{position}{path}");
             let mut at = 0;
             loop {
                 let mut candidate = to_value(&self.plan);
@@ -113,16 +113,16 @@ impl Search<'_> {
         requests.sort_by_key(|request| (length(request), request.to_string()));
         requests.dedup();
         requests.truncate(REQUESTS_TRIED);
-        for place in 0..self.plan.operations.len() {
+        for position in 0..self.plan.operations.len() {
             for request in &requests {
-                let present = to_value(&self.plan.operations[place].request);
+                let present = to_value(&self.plan.operations[position].request);
                 let Some(request) =
                     from_value(request.clone()).filter(|_| length(request) < length(&present))
                 else {
                     break;
                 };
                 let mut candidate = self.plan.clone();
-                candidate.operations[place].request = request;
+                candidate.operations[position].request = request;
                 if self.accepts(candidate) {
                     break;
                 }
@@ -183,8 +183,8 @@ fn walk(value: &Value, path: String, visit: &mut dyn FnMut(&str, &Value)) {
             fields.iter().for_each(|(name, value)| walk(value, format!("{path}/{name}"), visit));
         }
         Value::Array(list) => {
-            for (place, value) in list.iter().enumerate() {
-                walk(value, format!("{path}/{place}"), visit);
+            for (position, value) in list.iter().enumerate() {
+                walk(value, format!("{path}/{position}"), visit);
             }
         }
         _ => {}

@@ -6,13 +6,13 @@ use crate::plan::Plan;
 
 /// Settings that override those of the test.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Wishes {
+pub(super) struct EnvVars {
     pub(super) seeds: Option<Range<u64>>,
     pub(super) plan: Option<Plan>,
     pub(super) leave_as_found: bool,
 }
 
-impl Wishes {
+impl EnvVars {
     /// Reads the settings from the environment of the process.
     ///
     /// # Panics
@@ -62,13 +62,13 @@ impl Wishes {
 mod tests {
     use super::*;
 
-    fn parse(name: &str, value: &str) -> Result<Wishes, String> {
-        Wishes::parse(|asked| (asked == name).then(|| value.to_owned()))
+    fn parse(name: &str, value: &str) -> Result<EnvVars, String> {
+        EnvVars::parse(|asked| (asked == name).then(|| value.to_owned()))
     }
 
     #[test]
     fn variables_select_seeds_and_plans() {
-        assert_eq!(Wishes::parse(|_| None), Ok(Wishes::default()));
+        assert_eq!(EnvVars::parse(|_| None), Ok(EnvVars::default()));
         let seeds = |name, value| parse(name, value).map(|wishes| wishes.seeds);
         assert_eq!(seeds("QUORATE_SEED", "17"), Ok(Some(17..18)));
         assert_eq!(seeds("QUORATE_SEEDS", "3..9"), Ok(Some(3..9)));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use super::builder::Sim;
-use super::environment::Wishes;
+use super::environment::EnvVars;
 use super::outcome::{Found, Summary};
 use super::traits::Shape;
 use crate::actors::record::RunHistory;
@@ -48,7 +48,7 @@ impl Sim {
     ///
     /// Panics if an environment variable has an invalid value.
     pub fn try_run(&self) -> Result<Summary, Box<Found>> {
-        let wishes = Wishes::of_process();
+        let wishes = EnvVars::of_process();
         let (summary, failed) = match (&self.live, &wishes.plan) {
             (Some(live), _) => self.run_live(live, &wishes),
             (None, Some(plan)) => self.run_plans(|seed| (seed == 0).then(|| plan.clone())),
@@ -147,7 +147,7 @@ impl Sim {
         (summary, failed.map(|(_, plan, failure)| (plan, failure)))
     }
 
-    fn run_live(&self, live: &Live, wishes: &Wishes) -> (Summary, Option<(Plan, Box<Failure>)>) {
+    fn run_live(&self, live: &Live, wishes: &EnvVars) -> (Summary, Option<(Plan, Box<Failure>)>) {
         let mut summary = self.summary();
         let plans: Vec<Plan> = match &wishes.plan {
             Some(plan) => vec![plan.clone()],

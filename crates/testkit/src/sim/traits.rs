@@ -30,7 +30,7 @@ pub struct Shape {
 ///         let count = shape.duration.as_millis() as u64 / 10;
 ///         let put = |number| Operation {
 ///             at: Instant::ZERO + millis(10 * number),
-///             member: stream.place(shape.nodes),
+///             member: stream.index(shape.nodes),
 ///             timeout: secs(3),
 ///             request: Request::Put(Put::unique("steady", 100)),
 ///         };

@@ -7,8 +7,8 @@ use quorate_kv_api::{
 };
 
 use super::{Outcome, words};
-use crate::oracle::history::{Call, Ending, Record};
-use crate::response::Found;
+use crate::oracle::history::{Call, CallEnd, Record};
+use crate::response::ReadData;
 
 /// Returns the text of a call and its outcome.
 pub(crate) fn describe_record(record: &Record) -> String {
@@ -32,7 +32,7 @@ pub(crate) fn describe_call(call: &Call) -> String {
             Some(Command::Put(put)) => describe_put(&put),
             Some(Command::DeleteRange(delete)) => describe_delete(&delete),
             Some(Command::Txn(txn)) => describe_txn(&txn),
-            Some(Command::Tree(request)) => {
+            Some(Command::V2(request)) => {
                 let action = request.action().name();
                 let path = &request.path;
                 format!("tree: {action} {path}={}", words::bytes(&request.value))
@@ -53,9 +53,11 @@ pub(crate) fn describe_call(call: &Call) -> String {
         Call::Watch(query) | Call::WatchNow(query) => {
             format!("watch {} from {}", describe_span(&query.span), query.from.revision)
         }
-        Call::Swept(revision) => format!("wait for garbage collection up to revision {revision}"),
-        Call::Tree(read) => format!("tree: read {}", read.path),
-        Call::TreeWait(wait) => format!("tree: wait for {} from {}", wait.path, wait.index),
+        Call::Collected(revision) => {
+            format!("wait for garbage collection up to revision {revision}")
+        }
+        Call::V2(read) => format!("tree: read {}", read.path),
+        Call::V2Wait(wait) => format!("tree: wait for {} from {}", wait.path, wait.index),
     }
 }
 
@@ -118,17 +120,17 @@ fn describe_op(op: &RequestOp) -> String {
 }
 
 /// Returns the outcome of a call, and the text of its response.
-pub(super) fn describe_ending(ending: &Ending) -> (Outcome, String) {
+pub(super) fn describe_ending(ending: &CallEnd) -> (Outcome, String) {
     match ending {
-        Ending::Answered(answer) => {
-            let text = describe_result(&answer.result);
-            (Outcome::Done, format!("{text} at index {}", answer.index))
+        CallEnd::Reply(reply) => {
+            let text = describe_result(&reply.result);
+            (Outcome::Done, format!("{text} at index {}", reply.index))
         }
-        Ending::Read(Ok(found)) => (Outcome::Done, describe_found(found)),
-        Ending::Read(Err(cause)) | Ending::Refused(cause) => (Outcome::Done, refused(cause)),
-        Ending::Failed => (Outcome::Failed, "failed without an effect".to_owned()),
-        Ending::Unknown => (Outcome::Unknown, "the outcome is unknown".to_owned()),
-        Ending::Lost => (Outcome::Unknown, "applied, the response is lost".to_owned()),
+        CallEnd::Read(Ok(found)) => (Outcome::Done, describe_found(found)),
+        CallEnd::Read(Err(cause)) | CallEnd::Refused(cause) => (Outcome::Done, refused(cause)),
+        CallEnd::Failed => (Outcome::Failed, "failed without an effect".to_owned()),
+        CallEnd::Unknown => (Outcome::Unknown, "the outcome is unknown".to_owned()),
+        CallEnd::Lost => (Outcome::Unknown, "applied, the response is lost".to_owned()),
     }
 }
 
@@ -160,17 +162,17 @@ fn describe_response(response: &CommandResponse) -> String {
     format!("revision {}{text}", response.header().revision)
 }
 
-fn describe_found(found: &Found) -> String {
+fn describe_found(found: &ReadData) -> String {
     match found {
-        Found::Range(range) => {
+        ReadData::Range(range) => {
             let revision = range.header.revision;
             format!("revision {revision}: {}", describe_keys(&range.kvs, range.count))
         }
-        Found::Txn(txn) => {
+        ReadData::Txn(txn) => {
             let revision = txn.header.revision;
             format!("revision {revision}, {} responses", txn.responses.len())
         }
-        Found::Watch(batch) => {
+        ReadData::Watch(batch) => {
             format!("revision {}, {} events", batch.revision, batch.events.len())
         }
         other => words::plain(&format!("{other:?}"), &[]),
@@ -227,8 +229,8 @@ mod tests {
         let header = ResponseHeader { revision: 5, ..ResponseHeader::default() };
         let kv = KeyValue { key: "k".into(), value: "v".into(), ..KeyValue::default() };
         let range = RangeResponse { header, kvs: vec![kv], count: 1, more: false };
-        let (outcome, text) = describe_ending(&Ending::Read(Ok(Found::Range(range))));
+        let (outcome, text) = describe_ending(&CallEnd::Read(Ok(ReadData::Range(range))));
         assert_eq!((outcome, text.as_str()), (Outcome::Done, "revision 5: k=v"));
-        assert_eq!(describe_ending(&Ending::Failed).0, Outcome::Failed);
+        assert_eq!(describe_ending(&CallEnd::Failed).0, Outcome::Failed);
     }
 }

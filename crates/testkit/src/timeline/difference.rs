@@ -138,11 +138,11 @@ fn compare_lists(found: &[Part], expected: &[Part], path: &str, differences: &mu
     let found = &found[..found.len() - last];
     let expected = &expected[..expected.len() - last];
     let nothing = Node::Leaf("nothing".to_owned());
-    for place in 0..found.len().max(expected.len()) {
-        let node = |list: &[Part]| list.get(place).map_or(nothing.clone(), |p| p.node.clone());
+    for slot in 0..found.len().max(expected.len()) {
+        let node = |list: &[Part]| list.get(slot).map_or(nothing.clone(), |p| p.node.clone());
         let found = node(found);
         let expected = node(expected);
-        let key = expected.key().or(found.key()).map_or((first + place).to_string(), str::to_owned);
+        let key = expected.key().or(found.key()).map_or((first + slot).to_string(), str::to_owned);
         compare(&found, &expected, &format!("{path}[{key}]"), differences);
     }
 }

@@ -11,113 +11,113 @@ use super::{
     number, words,
 };
 use crate::network::raft_fields::{REQUEST_VOTE_RESPONSE, RaftFields};
-use crate::oracle::history::{Call, Ending};
+use crate::oracle::history::{Call, CallEnd};
 use crate::violation::Violation;
 
 /// Records a run, or does nothing if it is turned off.
 #[derive(Debug, Default)]
-pub(crate) struct Recorder(Option<Box<Notes>>);
+pub(crate) struct TimelineWriter(Option<Box<TimelineDraft>>);
 
 #[derive(Debug, Default)]
-struct Notes {
+struct TimelineDraft {
     timeline: Timeline,
     /// Position in `states` of the present role of each member, or of its downtime.
     present: BTreeMap<usize, usize>,
     /// Positions of the faults and cuts that have not ended.
-    lasting: BTreeMap<usize, Vec<Lasting>>,
+    lasting: BTreeMap<usize, Vec<OpenSpan>>,
     /// Compact revision of each member, and the revision that its garbage collection has reached.
     compacted: BTreeMap<usize, (i64, i64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Lasting {
+enum OpenSpan {
     Fault(usize),
     Cut(usize),
     StateSpan(usize),
 }
 
-impl Recorder {
+impl TimelineWriter {
     /// Creates a recorder for a cluster, which records only if it is `on`.
     pub(crate) fn new(on: bool, seed: u64, members: usize) -> Self {
         let timeline = Timeline { seed, members: members as u64, ..Timeline::default() };
-        Self(on.then(|| Box::new(Notes { timeline, ..Notes::default() })))
+        Self(on.then(|| Box::new(TimelineDraft { timeline, ..TimelineDraft::default() })))
     }
 
     /// Records that a member was opened.
-    pub(crate) fn opened(&mut self, now: Instant, place: usize, life: u64) {
+    pub(crate) fn opened(&mut self, now: Instant, slot: usize, incarnation: u64) {
         let Some(notes) = &mut self.0 else { return };
-        notes.enter(now, place, StateKind::Follower, 0);
-        if life > 0 {
+        notes.enter(now, slot, StateKind::Follower, 0);
+        if incarnation > 0 {
             notes.mark(
                 now,
-                place,
+                slot,
                 MarkKind::Opened,
-                format!("opened again, incarnation {}", life + 1),
+                format!("opened again, incarnation {}", incarnation + 1),
             );
         }
     }
 
     /// Records that a member lost power.
-    pub(crate) fn crashed(&mut self, now: Instant, place: usize) {
+    pub(crate) fn crashed(&mut self, now: Instant, slot: usize) {
         let Some(notes) = &mut self.0 else { return };
-        notes.enter(now, place, StateKind::Down, 0);
-        notes.mark(now, place, MarkKind::Crashed, "lost power".to_owned());
+        notes.enter(now, slot, StateKind::Down, 0);
+        notes.mark(now, slot, MarkKind::Crashed, "lost power".to_owned());
     }
 
     /// Records that a member stopped itself.
-    pub(crate) fn stopped(&mut self, now: Instant, place: usize, cause: &str) {
+    pub(crate) fn stopped(&mut self, now: Instant, slot: usize, cause: &str) {
         let Some(notes) = &mut self.0 else { return };
-        notes.enter(now, place, StateKind::Down, 0);
-        notes.mark(now, place, MarkKind::Stopped, format!("stopped itself: {cause}"));
+        notes.enter(now, slot, StateKind::Down, 0);
+        notes.mark(now, slot, MarkKind::Stopped, format!("stopped itself: {cause}"));
     }
 
     /// Records that a member is paused until a time.
-    pub(crate) fn paused(&mut self, now: Instant, place: usize, until: Instant) {
+    pub(crate) fn paused(&mut self, now: Instant, slot: usize, until: Instant) {
         let Some(notes) = &mut self.0 else { return };
-        notes.state(now, place, StateKind::Paused, 0, until);
+        notes.state(now, slot, StateKind::Paused, 0, until);
     }
 
     /// Records that a member is slow until the fault at `index` ends.
-    pub(crate) fn slowed(&mut self, now: Instant, place: usize, index: usize) {
+    pub(crate) fn slowed(&mut self, now: Instant, slot: usize, index: usize) {
         let Some(notes) = &mut self.0 else { return };
-        let state = notes.state(now, place, StateKind::Slow, 0, Instant::MAX);
-        notes.lasting.entry(index).or_default().push(Lasting::StateSpan(state));
+        let state = notes.state(now, slot, StateKind::Slow, 0, Instant::MAX);
+        notes.lasting.entry(index).or_default().push(OpenSpan::StateSpan(state));
     }
 
     /// Records the observed role and term of a member.
-    pub(crate) fn role(&mut self, now: Instant, place: usize, role: Role, term: u64) {
+    pub(crate) fn role(&mut self, now: Instant, slot: usize, role: Role, term: u64) {
         let Some(notes) = &mut self.0 else { return };
         let kind = match role {
             Role::Leader => StateKind::Leader,
             Role::Follower => StateKind::Follower,
             _ => StateKind::Candidate,
         };
-        let known = notes.present.get(&place).map(|state| &notes.timeline.states[*state]);
+        let known = notes.present.get(&slot).map(|state| &notes.timeline.states[*state]);
         if known.is_none_or(|known| (known.kind, known.term) != (kind, term)) {
-            notes.enter(now, place, kind, term);
+            notes.enter(now, slot, kind, term);
         }
     }
 
     /// Records that a snapshot replaced the state of a member.
-    pub(crate) fn installed(&mut self, now: Instant, place: usize, index: u64) {
+    pub(crate) fn installed(&mut self, now: Instant, slot: usize, index: u64) {
         let Some(notes) = &mut self.0 else { return };
         let text = format!("installed a snapshot of index {index}");
-        notes.mark(now, place, MarkKind::Snapshot, text);
+        notes.mark(now, slot, MarkKind::Snapshot, text);
     }
 
     /// Records that a member begins to send a snapshot.
-    pub(crate) fn snapshot_sent(&mut self, now: Instant, place: usize, to: usize, index: u64) {
+    pub(crate) fn snapshot_sent(&mut self, now: Instant, slot: usize, to: usize, index: u64) {
         let Some(notes) = &mut self.0 else { return };
         let text = format!("sends a snapshot of index {index} to member {}", to + 1);
-        notes.mark(now, place, MarkKind::Snapshot, text);
+        notes.mark(now, slot, MarkKind::Snapshot, text);
     }
 
     /// Records a message if it grants a vote; other messages explain little.
-    pub(crate) fn sent(&mut self, now: Instant, place: usize, message: &RaftFields) {
+    pub(crate) fn sent(&mut self, now: Instant, slot: usize, message: &RaftFields) {
         let Some(notes) = &mut self.0 else { return };
         if message.kind == REQUEST_VOTE_RESPONSE && !message.reject {
             let text = format!("votes for member {} in term {}", message.to, message.term);
-            notes.mark(now, place, MarkKind::Vote, text);
+            notes.mark(now, slot, MarkKind::Vote, text);
         }
     }
 
@@ -126,21 +126,21 @@ impl Recorder {
     pub(crate) fn compaction(
         &mut self,
         now: Instant,
-        place: usize,
+        slot: usize,
         look: impl FnOnce() -> (i64, i64),
     ) {
         let Some(notes) = &mut self.0 else { return };
-        let (compacted, swept) = look();
-        let before = notes.compacted.get(&place).copied().unwrap_or_default();
+        let (compacted, collected) = look();
+        let before = notes.compacted.get(&slot).copied().unwrap_or_default();
         // Garbage collection has many steps, of which only the last one is of interest.
-        let swept = if swept == compacted { swept } else { before.1 };
-        notes.compacted.insert(place, (compacted, swept));
+        let collected = if collected == compacted { collected } else { before.1 };
+        notes.compacted.insert(slot, (compacted, collected));
         for (revision, before, verb) in
-            [(compacted, before.0, "compacts"), (swept, before.1, "has collected garbage")]
+            [(compacted, before.0, "compacts"), (collected, before.1, "has collected garbage")]
         {
             if revision > before {
                 let text = format!("{verb} up to revision {revision}");
-                notes.mark(now, place, MarkKind::Compaction, text);
+                notes.mark(now, slot, MarkKind::Compaction, text);
             }
         }
     }
@@ -148,7 +148,7 @@ impl Recorder {
     /// Records that the fault at `index` of the plan began.
     pub(crate) fn fault(&mut self, now: Instant, index: usize, fault: &impl Debug) {
         if self.0.is_some() {
-            self.fault_as(now, index, words::plain(&format!("{fault:?}"), &FIELDS_OF_PLACES));
+            self.fault_as(now, index, words::plain(&format!("{fault:?}"), &SLOT_FIELDS));
         }
     }
 
@@ -156,16 +156,16 @@ impl Recorder {
     pub(crate) fn fault_as(&mut self, now: Instant, index: usize, text: String) {
         let Some(notes) = &mut self.0 else { return };
         notes.timeline.faults.push(FaultSpan { from: number(now), to: None, text });
-        let place = notes.timeline.faults.len() - 1;
-        notes.lasting.entry(index).or_default().push(Lasting::Fault(place));
+        let slot = notes.timeline.faults.len() - 1;
+        notes.lasting.entry(index).or_default().push(OpenSpan::Fault(slot));
     }
 
     /// Records that the actor which the fault at `index` has stalled lost the lock with this key.
     pub(crate) fn lock_lost(&mut self, now: Instant, index: usize, key: &[u8]) {
         let Some(notes) = &mut self.0 else { return };
         for lasting in notes.lasting.get(&index).into_iter().flatten() {
-            if let Lasting::Fault(place) = lasting {
-                let fault = &mut notes.timeline.faults[*place];
+            if let OpenSpan::Fault(slot) = lasting {
+                let fault = &mut notes.timeline.faults[*slot];
                 let after = words::duration(number(now) - fault.from);
                 fault.text += &format!(", and loses {} after {after}", words::bytes(key));
             }
@@ -186,8 +186,8 @@ impl Recorder {
         let from = number(now);
         let to = number(Instant::MAX);
         notes.timeline.cuts.push(CutSpan { from, to, links, hold, text });
-        let place = notes.timeline.cuts.len() - 1;
-        notes.lasting.entry(index).or_default().push(Lasting::Cut(place));
+        let slot = notes.timeline.cuts.len() - 1;
+        notes.lasting.entry(index).or_default().push(OpenSpan::Cut(slot));
     }
 
     /// Records that the fault at `index` restored a link that it had cut alone.
@@ -195,8 +195,8 @@ impl Recorder {
         let Some(notes) = &mut self.0 else { return };
         let link = (from as u64 + 1, to as u64 + 1);
         for lasting in notes.lasting.get(&index).into_iter().flatten() {
-            if let Lasting::Cut(place) = lasting
-                && let cut = &mut notes.timeline.cuts[*place]
+            if let OpenSpan::Cut(slot) = lasting
+                && let cut = &mut notes.timeline.cuts[*slot]
                 && cut.links == [link]
             {
                 cut.to = cut.to.min(number(now));
@@ -209,12 +209,12 @@ impl Recorder {
         let Some(notes) = &mut self.0 else { return };
         for lasting in notes.lasting.remove(&index).unwrap_or_default() {
             match lasting {
-                Lasting::Fault(place) => notes.timeline.faults[place].to = Some(number(now)),
-                Lasting::Cut(place) => {
-                    let cut = &mut notes.timeline.cuts[place];
+                OpenSpan::Fault(slot) => notes.timeline.faults[slot].to = Some(number(now)),
+                OpenSpan::Cut(slot) => {
+                    let cut = &mut notes.timeline.cuts[slot];
                     cut.to = cut.to.min(number(now));
                 }
-                Lasting::StateSpan(place) => notes.close(place, now),
+                OpenSpan::StateSpan(slot) => notes.close(slot, now),
             }
         }
     }
@@ -235,12 +235,12 @@ impl Recorder {
     }
 
     /// Records that a member is kept away from the others while those recover.
-    pub(crate) fn away(&mut self, now: Instant, place: usize, paused: bool) {
+    pub(crate) fn away(&mut self, now: Instant, slot: usize, paused: bool) {
         let Some(notes) = &mut self.0 else { return };
         if paused {
-            notes.state(now, place, StateKind::Paused, 0, Instant::MAX);
+            notes.state(now, slot, StateKind::Paused, 0, Instant::MAX);
         }
-        let alone = place as u64 + 1;
+        let alone = slot as u64 + 1;
         let others = (1..=notes.timeline.members).filter(|other| *other != alone);
         let links: Vec<(u64, u64)> =
             others.flat_map(|other| [(alone, other), (other, alone)]).collect();
@@ -251,10 +251,10 @@ impl Recorder {
     }
 
     /// Records the start of a call; calls are numbered from 0 in the order of their starts.
-    pub(crate) fn call(&mut self, now: Instant, place: usize, call: &Call) {
+    pub(crate) fn call(&mut self, now: Instant, slot: usize, call: &Call) {
         let Some(notes) = &mut self.0 else { return };
         notes.timeline.calls.push(CallSpan {
-            member: place as u64 + 1,
+            member: slot as u64 + 1,
             from: number(now),
             to: None,
             outcome: Outcome::Open,
@@ -274,7 +274,7 @@ impl Recorder {
     }
 
     /// Records the end of a call.
-    pub(crate) fn call_end(&mut self, now: Instant, call: usize, ending: &Ending) {
+    pub(crate) fn call_end(&mut self, now: Instant, call: usize, ending: &CallEnd) {
         let Some(notes) = &mut self.0 else { return };
         let Some(span) = notes.timeline.calls.get_mut(call) else { return };
         span.to = Some(number(now));
@@ -304,9 +304,9 @@ impl Recorder {
     }
 }
 
-impl Notes {
-    fn mark(&mut self, now: Instant, place: usize, kind: MarkKind, text: String) {
-        let member = place as u64 + 1;
+impl TimelineDraft {
+    fn mark(&mut self, now: Instant, slot: usize, kind: MarkKind, text: String) {
+        let member = slot as u64 + 1;
         let at = number(now);
         self.timeline.marks.push(Mark { member, at, kind, text });
     }
@@ -314,12 +314,12 @@ impl Notes {
     fn state(
         &mut self,
         now: Instant,
-        place: usize,
+        slot: usize,
         kind: StateKind,
         term: u64,
         until: Instant,
     ) -> usize {
-        let member = place as u64 + 1;
+        let member = slot as u64 + 1;
         let from = number(now);
         let to = number(until);
         self.timeline.states.push(StateSpan { member, kind, term, from, to });
@@ -327,15 +327,15 @@ impl Notes {
     }
 
     /// Begins a new state of a member.
-    fn enter(&mut self, now: Instant, place: usize, kind: StateKind, term: u64) {
-        let state = self.state(now, place, kind, term, Instant::MAX);
-        if let Some(before) = self.present.insert(place, state) {
+    fn enter(&mut self, now: Instant, slot: usize, kind: StateKind, term: u64) {
+        let state = self.state(now, slot, kind, term, Instant::MAX);
+        if let Some(before) = self.present.insert(slot, state) {
             self.close(before, now);
         }
         if kind == StateKind::Down {
             // A pause or slowness that has ended by then cannot be observed any more.
             for state in &mut self.timeline.states {
-                if state.member == place as u64 + 1 && state.kind == StateKind::Paused {
+                if state.member == slot as u64 + 1 && state.kind == StateKind::Paused {
                     state.to = state.to.min(number(now));
                 }
             }
@@ -371,7 +371,7 @@ fn join(members: &[u64]) -> String {
 }
 
 /// Fields of faults that contain the position of a member.
-const FIELDS_OF_PLACES: [&str; 5] = ["from", "to", "asked", "follower", "middle"];
+const SLOT_FIELDS: [&str; 5] = ["from", "to", "asked", "follower", "middle"];
 
 #[cfg(test)]
 mod tests {
@@ -399,7 +399,7 @@ mod tests {
 
     #[test]
     fn a_member_is_not_cut_off_from_itself() {
-        let mut recorder = Recorder::new(true, 1, 3);
+        let mut recorder = TimelineWriter::new(true, 1, 3);
         recorder.cut(Instant::ZERO, 0, &[(1, 1)], false);
         recorder.cut(Instant::ZERO, 1, &[(1, 1), (1, 2)], false);
         let timeline = recorder.finish(Instant::from_nanos(5), None).expect("it was on");
@@ -410,7 +410,7 @@ mod tests {
     #[test]
     fn states_have_no_gaps_in_between() {
         let at = Instant::from_nanos;
-        let mut recorder = Recorder::new(true, 1, 1);
+        let mut recorder = TimelineWriter::new(true, 1, 1);
         recorder.opened(at(0), 0, 0);
         recorder.role(at(5), 0, Role::Leader, 1);
         recorder.role(at(6), 0, Role::Leader, 1);
@@ -434,16 +434,17 @@ mod tests {
     #[test]
     fn votes_snapshots_and_compactions_are_recorded_and_no_other_messages() {
         let at = Instant::from_nanos;
-        let mut recorder = Recorder::new(true, 1, 3);
+        let mut recorder = TimelineWriter::new(true, 1, 3);
         let vote =
             RaftFields { kind: REQUEST_VOTE_RESPONSE, to: 3, term: 7, ..RaftFields::default() };
         recorder.sent(at(1), 0, &vote);
         recorder.sent(at(2), 0, &RaftFields { reject: true, ..vote });
         recorder.sent(at(3), 0, &RaftFields { kind: REQUEST_VOTE_RESPONSE + 1, ..vote });
         recorder.snapshot_sent(at(4), 2, 1, 9);
-        for (nanos, compacted, swept) in [(5, -1, -1), (6, 4, -1), (6, 4, 2), (7, 4, 4), (8, 4, 4)]
+        for (nanos, compacted, collected) in
+            [(5, -1, -1), (6, 4, -1), (6, 4, 2), (7, 4, 4), (8, 4, 4)]
         {
-            recorder.compaction(at(nanos), 1, || (compacted, swept));
+            recorder.compaction(at(nanos), 1, || (compacted, collected));
         }
         let timeline = recorder.finish(at(9), None).expect("it was on");
         let marks: Vec<_> =
@@ -459,7 +460,7 @@ mod tests {
 
     #[test]
     fn a_recorder_that_is_off_returns_nothing() {
-        let mut recorder = Recorder::new(false, 1, 3);
+        let mut recorder = TimelineWriter::new(false, 1, 3);
         recorder.opened(Instant::ZERO, 0, 0);
         assert_eq!(recorder.finish(Instant::ZERO, None), None);
     }

@@ -15,7 +15,7 @@ const FOUND_LINES_MAX: usize = 4;
 const INDENT: usize = 24;
 
 /// A possible line, and its importance.
-struct Entry {
+struct RankedLine {
     at: u64,
     weight: u64,
     who: String,
@@ -64,7 +64,7 @@ fn head(timeline: &Timeline, shown: usize, all: usize) -> [String; HEAD_LINES] {
     ]
 }
 
-fn entries(timeline: &Timeline) -> Vec<Entry> {
+fn entries(timeline: &Timeline) -> Vec<RankedLine> {
     let mut entries = Vec::new();
     let member = |member: u64| format!("member {member}");
     for fault in &timeline.faults {
@@ -72,13 +72,13 @@ fn entries(timeline: &Timeline) -> Vec<Entry> {
             continue;
         }
         let text = fault.text.clone();
-        entries.push(Entry { at: fault.from, weight: 600, who: "fault".to_owned(), text });
+        entries.push(RankedLine { at: fault.from, weight: 600, who: "fault".to_owned(), text });
     }
     for cut in &timeline.cuts {
         let verb = if cut.hold { "held back" } else { "cut" };
         let lasting = words::duration(cut.to.saturating_sub(cut.from));
         let text = format!("{verb} {} for {lasting}", cut.text);
-        entries.push(Entry { at: cut.from, weight: 590, who: "network".to_owned(), text });
+        entries.push(RankedLine { at: cut.from, weight: 590, who: "network".to_owned(), text });
     }
     for state in &timeline.states {
         let (weight, text) = match state.kind {
@@ -90,7 +90,7 @@ fn entries(timeline: &Timeline) -> Vec<Entry> {
             // Faults and marks cover the other states.
             _ => continue,
         };
-        entries.push(Entry { at: state.from, weight, who: member(state.member), text });
+        entries.push(RankedLine { at: state.from, weight, who: member(state.member), text });
     }
     for mark in &timeline.marks {
         if timeline.faults.iter().any(|fault| fault.from == mark.at) {
@@ -105,17 +105,17 @@ fn entries(timeline: &Timeline) -> Vec<Entry> {
         };
         let who = member(mark.member);
         let text = mark.text.clone();
-        entries.push(Entry { at: mark.at, weight, who, text });
+        entries.push(RankedLine { at: mark.at, weight, who, text });
     }
     if let Some(at) = timeline.healed {
         let text = "faults have ended: a quorum is healed, then all members".to_owned();
-        entries.push(Entry { at, weight: 400, who: "cluster".to_owned(), text });
+        entries.push(RankedLine { at, weight: 400, who: "cluster".to_owned(), text });
     }
     entries.extend(timeline.calls.iter().map(call_entry));
     entries
 }
 
-fn call_entry(call: &CallSpan) -> Entry {
+fn call_entry(call: &CallSpan) -> RankedLine {
     let weight = match call.outcome {
         _ if call.involved => 10_000,
         _ if call.probe => 1,
@@ -131,11 +131,11 @@ fn call_entry(call: &CallSpan) -> Entry {
         None => "no response until the end".to_owned(),
     };
     let text = format!("{} -> {ended}", words::cut(&call.request, 50));
-    Entry { at: call.from, weight, who: format!("member {}", call.member), text }
+    RankedLine { at: call.from, weight, who: format!("member {}", call.member), text }
 }
 
 /// Adds weight to entries shortly before the violation, which explain more than earlier ones.
-fn weigh_by_distance(timeline: &Timeline, entries: &mut [Entry]) {
+fn weigh_by_distance(timeline: &Timeline, entries: &mut [RankedLine]) {
     let Some(violated) = timeline.violated_at() else { return };
     let near = NEAR_NANOS.max(timeline.end / 40);
     for entry in entries {

@@ -3,9 +3,9 @@
 /// Returns the debug output of a value as plain words: `CrashAt { step: LogSynced }` becomes `crash
 /// at: step log synced`. It works for every kind of value, including those of later versions.
 ///
-/// Members have positions from 0 internally and numbers from 1 for people; `places` has the names
-/// of fields that contain positions; `Member(0)` always is one.
-pub(super) fn plain(debug: &str, places: &[&str]) -> String {
+/// Members have positions from 0 internally and numbers from 1 for people; `slot_fields` has the
+/// names of fields that contain positions; `Member(0)` always is one.
+pub(super) fn plain(debug: &str, slot_fields: &[&str]) -> String {
     let mut words: Vec<String> = Vec::new();
     let mut rest = debug;
     while let Some(first) = rest.chars().next() {
@@ -14,8 +14,8 @@ pub(super) fn plain(debug: &str, places: &[&str]) -> String {
         if first.is_alphabetic() {
             words.push(lower(token));
         } else if first.is_ascii_digit() || (first == '-' && token.len() > 1) {
-            let place = words.last().is_some_and(|word| is_place(word, places));
-            words.push(if place { one_more(token) } else { short_duration(token) });
+            let slot = words.last().is_some_and(|word| is_slot(word, slot_fields));
+            words.push(if slot { one_more(token) } else { short_duration(token) });
         } else if first == '"' {
             words.push(token.to_owned());
         }
@@ -30,7 +30,7 @@ fn split_token(text: &str, first: char) -> (&str, &str) {
     } else if first.is_ascii_digit() || first == '-' {
         let digits = text.char_indices().skip(1);
         let mut end = digits.filter(|(_, c)| !c.is_alphanumeric() && *c != '.');
-        end.next().map(|(place, _)| place)
+        end.next().map(|(slot, _)| slot)
     } else if first == '"' {
         quoted_end(text)
     } else {
@@ -41,21 +41,21 @@ fn split_token(text: &str, first: char) -> (&str, &str) {
 
 fn quoted_end(text: &str) -> Option<usize> {
     let mut escaped = false;
-    for (place, c) in text.char_indices().skip(1) {
+    for (slot, c) in text.char_indices().skip(1) {
         match c {
-            '"' if !escaped => return Some(place + 1),
+            '"' if !escaped => return Some(slot + 1),
             _ => escaped = c == '\\' && !escaped,
         }
     }
     None
 }
 
-fn is_place(word: &str, places: &[&str]) -> bool {
-    word == "member" || places.contains(&word)
+fn is_slot(word: &str, slot_fields: &[&str]) -> bool {
+    word == "member" || slot_fields.contains(&word)
 }
 
 fn one_more(token: &str) -> String {
-    token.parse::<u64>().map_or_else(|_| token.to_owned(), |place| (place + 1).to_string())
+    token.parse::<u64>().map_or_else(|_| token.to_owned(), |slot| (slot + 1).to_string())
 }
 
 /// Returns a duration with three digits; other numbers are unchanged.
@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn debug_output_becomes_words() {
-        let check = |debug, places: &[&str], words| assert_eq!(plain(debug, places), words);
+        let check =
+            |debug, slot_fields: &[&str], words| assert_eq!(plain(debug, slot_fields), words);
         let crash = "CrashAt { target: Member(2), step: LogSynced, down: 1.5ms }";
         check(crash, &[], "crash at member 3 step log synced down 1.5ms");
         let cut = "Cut { from: 0, to: 1, lasting: 1.5ms, hold: false }";

@@ -10,7 +10,7 @@ use quorate_raft_node::Membership;
 use quorate_types::MemberId;
 
 use super::World;
-use super::memberships::place_of;
+use super::memberships::slot_of;
 use crate::oracle::history::Call;
 use crate::plan::Fault;
 use crate::rng::{Purpose, Stream};
@@ -35,7 +35,7 @@ impl World<'_> {
             !last.is_joint() && last.voters().eq(ids(false)) && last.learners().eq(ids(true));
         let index = changed.changed.max(memberships.last_index());
         let knows = |voter: MemberId| {
-            let holdings = &self.holdings[place_of(voter.get())];
+            let holdings = &self.holdings[slot_of(voter.get())];
             let holdings = holdings.lost.as_deref().unwrap_or(holdings);
             holdings.durable_applied.max(holdings.durable.hard_state.commit.get()) >= index
         };

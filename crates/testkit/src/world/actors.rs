@@ -3,7 +3,7 @@
 use quorate::Error;
 use quorate::api::ResponseHeader;
 use quorate::monitoring::{Consensus, Status};
-use quorate_kv_api::WatchAnswer;
+use quorate_kv_api::WatchUpdate;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::ProposeError;
@@ -13,23 +13,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::World;
-use super::holders::Origin;
+use super::holders::CallOrigin;
 use super::memberships::name_of;
-use super::permissions::Restricted;
-use crate::actors::cast::Cast;
-use crate::actors::script::Ended;
-use crate::actors::stage::{Ask, Asked, Seen, Stuck};
+use super::permissions::RestrictedCall;
+use crate::actors::cast::ActorSet;
+use crate::actors::script::PartOutcome;
+use crate::actors::stage::{ActorOp, CallKind, ClusterView, StuckActor};
 use crate::member::Ticket;
-use crate::oracle::history::{Call, Ending};
+use crate::oracle::history::{Call, CallEnd};
 use crate::plan::Work;
-use crate::response::Found;
+use crate::response::ReadData;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
 use crate::world::queue::Event;
 
 /// The state of a run's actors.
-pub(super) struct Players {
-    pub(super) cast: Cast,
+pub(super) struct ActorStates {
+    pub(super) cast: ActorSet,
     /// Counts turns; selects the noise.
     turns: u64,
     /// Time when the setup had finished and the actors began.
@@ -43,10 +43,10 @@ pub(super) struct Players {
 }
 
 /// The waiting caller of a call.
-pub(super) type Caller = Completer<Result<Response, Error>>;
+pub(super) type WaitingCaller = Completer<Result<Response, Error>>;
 
-impl Players {
-    pub(super) fn new(cast: Cast) -> Self {
+impl ActorStates {
+    pub(super) fn new(cast: ActorSet) -> Self {
         Self { cast, turns: 0, begun: None, left: false, end_begun: None, end_done: false }
     }
 }
@@ -67,22 +67,22 @@ impl World<'_> {
         self.links.set_calm(false);
         self.work = self.plan.work.clone();
         self.begin();
-        actors.for_each(|place| self.cue(place));
+        actors.for_each(|slot| self.cue(slot));
     }
 
     /// Returns whether the plan leaves out an actor, or has stopped it by now.
-    fn stands_still(&self, place: usize) -> bool {
+    fn stands_still(&self, slot: usize) -> bool {
         let (Some(planned), Some(players)) = (&self.plan.actors, &self.players) else {
             return false;
         };
         let actors = players.cast.actors();
         let over = players.begun.is_some_and(|begun| self.now - begun >= planned.lasting);
-        actors.contains(&place) && (over || !planned.numbers.contains(&(place - actors.start)))
+        actors.contains(&slot) && (over || !planned.numbers.contains(&(slot - actors.start)))
     }
 
     /// Schedules the first turn of a part.
-    fn cue(&mut self, place: usize) {
-        let event = self.turn_of(place, 0);
+    fn cue(&mut self, slot: usize) {
+        let event = self.turn_of(slot, 0);
         self.queue.push(self.now, event);
     }
 
@@ -103,15 +103,16 @@ impl World<'_> {
         if self.stalls.defers(actor, event) {
             return Ok(());
         }
-        let lives = self.members.iter().map(|m| m.running.as_ref().map(|_| m.life)).collect();
+        let incarnations =
+            self.members.iter().map(|m| m.running.as_ref().map(|_| m.incarnation)).collect();
         let running = self.members.iter().map(|member| member.running.as_ref());
         let limits = running.map(|it| it?.machine.kv.store().reader().limited_prefixes()).collect();
         let healed = self.healed() && !self.stalls.is_any();
         let hosts = (0..self.plan.members).map(|node| self.host(node)).collect();
         let space = self.space_of(self.host(players.cast.node(actor)));
-        let seen = Seen { now: self.now, lives, limits, hosts, space, healed };
+        let seen = ClusterView { now: self.now, incarnations, limits, hosts, space, healed };
         let stage = players.cast.stage.clone();
-        if stage.give_turn(actor, seen) == Err(Stuck) {
+        if stage.give_turn(actor, seen) == Err(StuckActor) {
             return Err(self.stuck(actor));
         }
         let asks = stage.take_asks();
@@ -133,9 +134,9 @@ impl World<'_> {
     pub(super) fn execute_asks_of(
         &mut self,
         actor: usize,
-        asks: Vec<Ask>,
+        asks: Vec<ActorOp>,
     ) -> Result<(), Violation> {
-        self.holders.running = Some(Origin { actor, task: None });
+        self.holders.running = Some(CallOrigin { actor, task: None });
         for ask in asks {
             self.stalls.pass(actor, ask).map_or(Ok(()), |ask| self.ask_of_actor(ask))?;
         }
@@ -183,51 +184,54 @@ impl World<'_> {
         }
     }
 
-    fn ask_of_actor(&mut self, ask: Ask) -> Result<(), Violation> {
+    fn ask_of_actor(&mut self, ask: ActorOp) -> Result<(), Violation> {
         match ask {
-            Ask::Status { place, life, completer } => {
-                completer.complete(Ok(self.status(place, life)));
+            ActorOp::Status { slot, incarnation, completer } => {
+                completer.complete(Ok(self.status(slot, incarnation)));
                 Ok(())
             }
-            Ask::HealthReport { place, life } => {
-                let member = &mut self.members[place];
+            ActorOp::HealthReport { slot, incarnation } => {
+                let member = &mut self.members[slot];
                 let now = member.local_time(self.now);
-                if let Some(running) = member.running.as_mut().filter(|_| member.life == life) {
+                if let Some(running) =
+                    member.running.as_mut().filter(|_| member.incarnation == incarnation)
+                {
                     running.core.request_health_report(now);
-                    self.wake_soon(place);
+                    self.wake_soon(slot);
                 }
                 Ok(())
             }
-            Ask::Task { place, life, number, task } => {
-                self.add_task(place, life, number, task);
+            ActorOp::Task { slot, incarnation, number, task } => {
+                self.add_task(slot, incarnation, number, task);
                 Ok(())
             }
-            Ask::Withdrawal { number } => {
+            ActorOp::Withdrawal { number } => {
                 self.withdraw_task(number);
                 Ok(())
             }
-            Ask::Users { place, life, caller, query, completer } => {
-                completer
-                    .complete(self.query_auth(place, life, &caller, &query)?.map(Response::Auth));
+            ActorOp::Users { slot, incarnation, caller, query, completer } => {
+                completer.complete(
+                    self.query_auth(slot, incarnation, &caller, &query)?.map(Response::Auth),
+                );
                 Ok(())
             }
-            Ask::Query { place, life, caller, query, completer } => {
-                completer.complete(self.query_view((place, life), &caller, &query)?);
+            ActorOp::Query { slot, incarnation, caller, query, completer } => {
+                completer.complete(self.query_view((slot, incarnation), &caller, &query)?);
                 Ok(())
             }
-            Ask::Request { place, life, caller, mut request, timeout, completer } => {
-                let member = &self.members[place];
-                if member.life != life || member.running.is_none() {
+            ActorOp::Request { slot, incarnation, caller, mut request, timeout, completer } => {
+                let member = &self.members[slot];
+                if member.incarnation != incarnation || member.running.is_none() {
                     completer.complete(Err(Error::Stopped(StopCause::Closed)));
                     return Ok(());
                 }
-                if let Asked::Command(command) = &mut request
-                    && let Err(refused) = self.seat_newcomers(command)
+                if let CallKind::Command(command) = &mut request
+                    && let Err(refused) = self.assign_joiners(command)
                 {
                     completer.complete(Err(Error::Refused(refused)));
                     return Ok(());
                 }
-                if let Some(refused) = self.refusal_for_space(place, &mut request)? {
+                if let Some(refused) = self.refusal_for_space(slot, &mut request)? {
                     completer.complete(Err(Error::Refused(refused)));
                     return Ok(());
                 }
@@ -236,26 +240,26 @@ impl World<'_> {
                 self.callers.insert(ticket, completer);
                 self.holders.begin_call(ticket);
                 let call = match &request {
-                    Asked::Command(command) => Call::Write(command.to_payload_of(&caller)),
-                    Asked::Query(query) => call_of(query.clone()),
+                    CallKind::Command(command) => Call::Write(command.to_payload_of(&caller)),
+                    CallKind::Query(query) => call_of(query.clone()),
                 };
                 if !caller.is_application() && !request.needs_users() {
-                    self.restricted.insert(ticket, Restricted { caller, request });
+                    self.restricted.insert(ticket, RestrictedCall { caller, request });
                 }
-                let begun = self.call_of_actor(place, call, timeout)?;
+                let begun = self.call_of_actor(slot, call, timeout)?;
                 assert_eq!(begun, ticket, "calls are numbered in order");
                 Ok(())
             }
         }
     }
 
-    fn status(&self, place: usize, life: u64) -> Status {
-        let member = &self.members[place];
-        let running = member.running.as_ref().filter(|_| member.life == life);
+    fn status(&self, slot: usize, incarnation: u64) -> Status {
+        let member = &self.members[slot];
+        let running = member.running.as_ref().filter(|_| member.incarnation == incarnation);
         let reader = running.map(|running| running.machine.kv.store().reader());
         Status {
             progress: Vec::new(),
-            name: name_of(place),
+            name: name_of(slot),
             cluster_id: CLUSTER,
             member_id: member.id,
             revision: reader.as_ref().map_or(0, Reader::revision),
@@ -265,9 +269,9 @@ impl World<'_> {
                 Some(running) => {
                     let mut probe = running.core.probe();
                     // The caller measures true time.
-                    if let Some(survey) = &mut probe.survey {
-                        let taken = member.true_time(survey.taken);
-                        Arc::make_mut(survey).taken = taken;
+                    if let Some(report) = &mut probe.survey {
+                        let taken = member.true_time(report.taken);
+                        Arc::make_mut(report).taken = taken;
                     }
                     Ok(Consensus::seen(probe, member.local_time(self.now)))
                 }
@@ -277,7 +281,7 @@ impl World<'_> {
     }
 
     /// Notifies an actor why its call failed.
-    pub(super) fn tell_actor_cause(&mut self, ticket: Ticket, cause: ProposeError) {
+    pub(super) fn notify_actor_of_cause(&mut self, ticket: Ticket, cause: ProposeError) {
         if let Some(completer) = self.callers.remove(&ticket) {
             self.holders.end_call(ticket, None);
             completer.complete(Err(cause.into()));
@@ -285,7 +289,7 @@ impl World<'_> {
     }
 
     /// Notifies an actor of the outcome of its call.
-    pub(super) fn tell_actor(&mut self, ticket: Ticket) {
+    pub(super) fn notify_actor(&mut self, ticket: Ticket) {
         let Some(completer) = self.callers.remove(&ticket) else { return };
         let record = &self.history[ticket];
         let member = &self.members[record.member];
@@ -307,16 +311,16 @@ impl World<'_> {
         self.trace.line(self.now, || format!("{name} has ended"));
         let of_actor = players.cast.actors().contains(&actor);
         match players.cast.ended(actor) {
-            Some(Ended::ActorError(trouble)) => {
+            Some(PartOutcome::ActorError(trouble)) => {
                 let checker = if of_actor { "actor" } else { "user-check" };
                 let violation = Violation::new(checker, format!("{name}: {trouble}"));
-                return Err(violation.found_at(trouble.place()));
+                return Err(violation.found_at(trouble.location()));
             }
-            Some(Ended::Panicked(text)) => {
+            Some(PartOutcome::Panicked(text)) => {
                 let checker = if of_actor { "actor-panicked" } else { "user-check" };
                 return Err(Violation::new(checker, format!("{name}: {text}")));
             }
-            Some(Ended::Well | Ended::Unfinished) | None => {}
+            Some(PartOutcome::Well | PartOutcome::Unfinished) | None => {}
         }
         if actor == SETUP {
             self.raise_curtain();
@@ -334,7 +338,7 @@ impl World<'_> {
             return Ok(false);
         };
         let mut unfinished = players.cast.unfinished();
-        unfinished.retain(|place| !self.stands_still(*place));
+        unfinished.retain(|slot| !self.stands_still(*slot));
         let (Some(players), Some(recovery)) = (&mut self.players, &mut self.recovery) else {
             return Ok(false);
         };
@@ -348,7 +352,7 @@ impl World<'_> {
         }
         let waited = self.now - recovery.since;
         Violation::unless(waited <= FINISH_MAX, "actors-finish", || {
-            let names = unfinished.iter().map(|place| players.cast.name(*place));
+            let names = unfinished.iter().map(|slot| players.cast.name(*slot));
             let names = names.collect::<Vec<_>>().join(", ");
             format!("{names} did not end within {waited:?} without faults")
         })?;
@@ -363,7 +367,7 @@ impl World<'_> {
             return players.end_done;
         }
         players.end_begun = Some(self.now);
-        let end = players.cast.end_place();
+        let end = players.cast.end_index();
         self.cue(end);
         false
     }
@@ -387,33 +391,33 @@ impl World<'_> {
 }
 
 /// Returns the result that the caller of a call gets.
-pub(super) fn result_of(ending: Option<&Ending>) -> Result<Response, Error> {
+pub(super) fn result_of(ending: Option<&CallEnd>) -> Result<Response, Error> {
     match ending {
-        Some(Ending::Answered(answer)) => match &answer.result {
+        Some(CallEnd::Reply(reply)) => match &reply.result {
             Ok(response) => Ok(Response::from(response.clone())),
             Err(refused) => Err(Error::Refused(refused.clone())),
         },
-        Some(Ending::Read(Ok(found))) => Ok(match found.clone() {
-            Found::Range(range) => Response::Range(range),
-            Found::Txn(txn) => txn.into(),
-            Found::Hash(hash) => Response::Hash(hash),
-            Found::LeaseTimeToLive(found) => Response::LeaseTimeToLive(found),
-            Found::Leases(leases) => Response::Leases(leases),
-            Found::Alarms(alarms) => alarms.into(),
-            Found::Members(members) => members.into(),
-            Found::Watch(batch) => {
+        Some(CallEnd::Read(Ok(found))) => Ok(match found.clone() {
+            ReadData::Range(range) => Response::Range(range),
+            ReadData::Txn(txn) => txn.into(),
+            ReadData::Hash(hash) => Response::Hash(hash),
+            ReadData::LeaseTimeToLive(found) => Response::LeaseTimeToLive(found),
+            ReadData::Leases(leases) => Response::Leases(leases),
+            ReadData::Alarms(alarms) => alarms.into(),
+            ReadData::Members(members) => members.into(),
+            ReadData::Watch(batch) => {
                 let header = ResponseHeader::at(batch.revision);
-                Response::Watch(WatchAnswer { header, batch })
+                Response::Watch(WatchUpdate { header, batch })
             }
-            Found::Swept => Response::Done,
-            Found::Tree(found) => found.into(),
-            Found::TreeNews(news) => Response::TreeNews(news),
+            ReadData::Collected => Response::Done,
+            ReadData::V2(found) => found.into(),
+            ReadData::V2Update(news) => Response::V2Update(news),
         }),
-        Some(Ending::Read(Err(refused)) | Ending::Refused(refused)) => {
+        Some(CallEnd::Read(Err(refused)) | CallEnd::Refused(refused)) => {
             Err(Error::Refused(refused.clone()))
         }
         // Other causes were reported earlier: here the member's incarnation ended.
-        Some(Ending::Failed | Ending::Unknown | Ending::Lost) | None => {
+        Some(CallEnd::Failed | CallEnd::Unknown | CallEnd::Lost) | None => {
             Err(Error::Stopped(StopCause::Closed))
         }
     }
@@ -430,9 +434,9 @@ pub(crate) fn call_of(query: Query) -> Call {
         Query::Members => Call::Members,
         Query::Watch(query) => Call::Watch(query),
         Query::WatchNow(query) => Call::WatchNow(query),
-        Query::GarbageCollection(revision) => Call::Swept(revision),
-        Query::Tree(read) => Call::Tree(read),
-        Query::TreeWait(wait) => Call::TreeWait(wait),
+        Query::GarbageCollection(revision) => Call::Collected(revision),
+        Query::V2(read) => Call::V2(read),
+        Query::V2Wait(wait) => Call::V2Wait(wait),
         Query::Known(query) => call_of(*query),
         Query::Auth(_) | Query::View(_) | Query::HealthReport => {
             unreachable!("{query:?} is answered at once, without a call")

@@ -16,7 +16,7 @@ use quorate_kv_api::{Member as MemberRecord, MemberChangeKind};
 use quorate_types::{Instant, MemberId};
 
 use super::World;
-use super::memberships::{name_of, place_of};
+use super::memberships::{name_of, slot_of};
 use crate::actors::backend::SimulatedMember;
 use crate::member::enrollment::{address_of, next_address};
 use crate::plan::{MemberStep, Target};
@@ -27,10 +27,10 @@ use crate::world::queue::Event;
 #[derive(Default)]
 pub(super) struct Administration {
     changes: Vec<LazyRequest<MembersResponse>>,
-    woken: Arc<Woken>,
+    woken: Arc<WakeFlag>,
     /// Time until which no change is made that could give members without data a quorum.
     pub(super) quiet_until: Instant,
-    /// The crashes of all members that are still to come, as places in the plan.
+    /// The crashes of all members that are still to come, as slots in the plan.
     pub(super) crashes_planned: Vec<usize>,
     /// Those that have happened.
     pub(super) crashes_done: BTreeSet<usize>,
@@ -38,9 +38,9 @@ pub(super) struct Administration {
 
 /// Whether an administrator was woken.
 #[derive(Default)]
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -72,20 +72,20 @@ impl World<'_> {
                 _ => false,
             };
             let changes = all.iter().filter(|change| !is_vain(change)).cloned().collect();
-            self.change_members(self.place(*planned), changes)?;
+            self.change_members(self.slot(*planned), changes)?;
         }
         Ok(())
     }
 
     /// Returns whether a change removes a member, or gives its vote to its replacement.
     fn lets_go(&self, change: &MemberChange, member: MemberId) -> bool {
-        let takes_its_place = |other: &MemberId| {
+        let replaces_it = |other: &MemberId| {
             let mut members = self.applied.model().cluster().members.iter();
             members.any(|it| it.id == other.get() && it.replaces == member.get())
         };
         match change {
             MemberChange::Remove(removed) => *removed == member,
-            MemberChange::Promote(promoted) => takes_its_place(promoted),
+            MemberChange::Promote(promoted) => replaces_it(promoted),
             _ => false,
         }
     }
@@ -93,14 +93,14 @@ impl World<'_> {
     /// Makes an administrator request changes from a member.
     pub(super) fn change_members(
         &mut self,
-        place: usize,
+        slot: usize,
         changes: Vec<MemberChange>,
     ) -> Result<(), Violation> {
         let Some(stage) = self.stage.clone().filter(|_| !changes.is_empty()) else {
             return Ok(());
         };
-        let life = self.members[place].life;
-        let backend = Arc::new(SimulatedMember::new(stage, place, life));
+        let incarnation = self.members[slot].incarnation;
+        let backend = Arc::new(SimulatedMember::new(stage, slot, incarnation));
         let change = Client::over(backend.clone(), backend, CHANGE_TIMEOUT).change_members(changes);
         self.administration.changes.push(change);
         self.advance_changes()
@@ -109,7 +109,7 @@ impl World<'_> {
     /// Continues all changes as far as possible.
     pub(super) fn advance_changes(&mut self) -> Result<(), Violation> {
         let Some(stage) = &self.stage else { return Ok(()) };
-        stage.tell_time(self.now);
+        stage.set_time(self.now);
         let waker = Waker::from(self.administration.woken.clone());
         let mut context = Context::from_waker(&waker);
         let counts = &mut self.counts;
@@ -123,7 +123,7 @@ impl World<'_> {
                 acknowledged.extend(result.iter().cloned());
                 for member in result.iter().flat_map(|changed| &changed.members) {
                     let address = member.peer_urls.first().map_or("", String::as_str);
-                    members[place_of(member.id)].enrollment.settle_at(address);
+                    members[slot_of(member.id)].enrollment.settle_at(address);
                 }
             }
             polled.is_pending()
@@ -148,7 +148,7 @@ impl World<'_> {
         let chosen = |target: Target, learners: &[bool]| {
             let fitting = cluster.members.iter().filter(|it| learners.contains(&it.is_learner));
             let fitting: Vec<&MemberRecord> = fitting.collect();
-            let leader = self.leader().map(|place| place as u64 + 1);
+            let leader = self.leader().map(|slot| slot as u64 + 1);
             let found = match target {
                 Target::Member(planned) => fitting.get(planned % fitting.len().max(1)),
                 Target::Leader => fitting.iter().find(|member| Some(member.id) == leader),
@@ -156,22 +156,20 @@ impl World<'_> {
             found.and_then(|member| MemberId::from_u64(member.id))
         };
         // Its identity depends on the position where it will be started.
-        let newcomer = NewMember::at(String::new());
+        let joiner = NewMember::at(String::new());
         Some(match step {
-            MemberStep::Add => MemberChange::Add(newcomer),
-            MemberStep::AddListener => MemberChange::Add(newcomer.learner()),
+            MemberStep::Add => MemberChange::Add(joiner),
+            MemberStep::AddListener => MemberChange::Add(joiner.learner()),
             MemberStep::Remove(target) => MemberChange::Remove(chosen(target, &[true, false])?),
-            MemberStep::Replace(target) => {
-                MemberChange::Replace(chosen(target, &[false])?, newcomer)
-            }
+            MemberStep::Replace(target) => MemberChange::Replace(chosen(target, &[false])?, joiner),
             MemberStep::Promote(planned) => {
                 MemberChange::Promote(chosen(Target::Member(planned), &[true])?)
             }
             MemberStep::Demote(target) => MemberChange::Demote(chosen(target, &[false])?),
             MemberStep::Move(target) => {
                 let member = chosen(target, &[true, false])?;
-                let place = place_of(member.get());
-                let address = next_address(place, self.members[place].enrollment.address());
+                let slot = slot_of(member.get());
+                let address = next_address(slot, self.members[slot].enrollment.address());
                 MemberChange::Move(member, vec![address])
             }
         })
@@ -182,17 +180,17 @@ impl World<'_> {
     /// # Errors
     ///
     /// Returns [`KvError::TooManyMembers`] if there are not enough positions.
-    pub(super) fn seat_newcomers(&self, command: &mut Command) -> Result<(), KvError> {
+    pub(super) fn assign_joiners(&self, command: &mut Command) -> Result<(), KvError> {
         let Command::MembersChange(change) = command else { return Ok(()) };
-        let vacant = |place: &usize| !self.members[*place].enrollment.has_begun;
+        let vacant = |slot: &usize| !self.members[*slot].enrollment.has_begun;
         let mut vacant = (0..self.members.len()).filter(vacant);
         for step in &mut change.changes {
             let Some(MemberChangeKind::Add(member)) = &mut step.kind else { continue };
             let limit = self.members.len();
-            let place = vacant.next().ok_or(KvError::TooManyMembers { limit })?;
-            member.id = place as u64 + 1;
-            member.name = name_of(place);
-            member.peer_urls = vec![address_of(place, 0)];
+            let slot = vacant.next().ok_or(KvError::TooManyMembers { limit })?;
+            member.id = slot as u64 + 1;
+            member.name = name_of(slot);
+            member.peer_urls = vec![address_of(slot, 0)];
         }
         Ok(())
     }

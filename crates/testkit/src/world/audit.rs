@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::World;
-use super::memberships::place_of;
+use super::memberships::slot_of;
 use crate::oracle::facts::Facts;
 use crate::violation::Violation;
 
@@ -12,7 +12,7 @@ impl World<'_> {
     /// Returns the member of the actors of a node. They move to another one when it is removed.
     pub(super) fn host(&self, node: usize) -> usize {
         let removed = &self.applied.model().cluster().removed;
-        if removed.contains(&(node as u64 + 1)) { self.place(node) } else { node }
+        if removed.contains(&(node as u64 + 1)) { self.slot(node) } else { node }
     }
 
     /// Stops removed members that have not learned of it long after the faults, as an operator
@@ -22,11 +22,11 @@ impl World<'_> {
             return;
         }
         for id in self.applied.model().cluster().removed.clone() {
-            let place = place_of(id);
-            if self.members[place].running.is_some() {
-                self.recorder.stopped(self.now, place, "it was removed");
-                self.end_life(place);
-                self.members[place].enrollment.is_dismissed = true;
+            let slot = slot_of(id);
+            if self.members[slot].running.is_some() {
+                self.recorder.stopped(self.now, slot, "it was removed");
+                self.end_incarnation(slot);
+                self.members[slot].enrollment.is_retired = true;
             }
         }
     }
@@ -39,7 +39,7 @@ impl World<'_> {
         history.is_cut_short = planned.is_some_and(|it| !it.is_all_of(cast.actors().len()));
         let facts = Facts::new(&self.applied, &self.lease_times.progress);
         audit(&history, &facts).map_err(|problem| {
-            Violation::new("user-check", problem.to_string()).found_at(problem.place())
+            Violation::new("user-check", problem.to_string()).found_at(problem.location())
         })
     }
 }

@@ -9,9 +9,9 @@ use quorate_raft_node::go_on_after;
 use quorate_types::{MemberId, SnapshotPart};
 
 use super::World;
-use super::memberships::place_of;
+use super::memberships::slot_of;
 use crate::counts::FaultKind;
-use crate::member::{Opened, Received};
+use crate::member::{SimSnapshot, StreamData};
 use crate::plan::Step;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
@@ -21,17 +21,17 @@ use crate::world::queue::Event;
 pub(super) struct Transfer {
     pub(super) from: usize,
     pub(super) to: usize,
-    pub(super) from_life: u64,
+    pub(super) from_incarnation: u64,
     /// Term in which the sender leads.
     pub(super) term: u64,
     /// Incarnation of the receiver that it was offered to.
-    to_life: Option<u64>,
+    to_incarnation: Option<u64>,
     head: Bytes,
-    pub(super) opened: Opened,
+    pub(super) opened: SimSnapshot,
     /// Number of bytes that the sender may still send of the announced size.
     size_left: u64,
     /// Set once the receiver has accepted it.
-    received: Option<Received>,
+    received: Option<StreamData>,
     steps: u64,
     /// The number of blocks after which the disk of the receiver is full.
     blocks_max: u64,
@@ -42,7 +42,7 @@ pub(super) struct Transfer {
 }
 
 /// Result of an attempt to move a stream on.
-enum Moved {
+enum StreamStep {
     Offered,
     /// It cannot continue yet.
     Waits,
@@ -54,38 +54,38 @@ enum Moved {
 impl World<'_> {
     pub(super) fn begin_transfer(
         &mut self,
-        place: usize,
+        slot: usize,
         to: MemberId,
         head: Bytes,
         after: SnapshotPart,
     ) -> Result<(), Violation> {
         self.counts.snapshots_sent += 1;
-        let from_life = self.members[place].life;
-        let Some(running) = self.running(place) else { return Ok(()) };
+        let from_incarnation = self.members[slot].incarnation;
+        let Some(running) = self.running(slot) else { return Ok(()) };
         let term = running.core.term().get();
         let Some(mut opened) = running.opened.remove(&to) else {
-            let detail = format!("member {} sends a snapshot that is not open", place + 1);
+            let detail = format!("member {} sends a snapshot that is not open", slot + 1);
             return Err(Violation::new("snapshot-position", detail));
         };
         let goes_on = go_on_after(&mut *opened.source, &after, || true);
         let (goes_on, size_max) = match (goes_on, opened.source.size_max()) {
             (Ok(goes_on), Ok(size_max)) => (goes_on, size_max),
             (Err(error), _) | (_, Err(error)) => {
-                return self.storage_failed(place, &error.to_string());
+                return self.storage_failed(slot, &error.to_string());
             }
         };
         if !goes_on {
             running.opened.insert(to, opened);
-            self.tell(place, Input::SnapshotSent { to, end: SnapshotEnd::Useless });
+            self.notify(slot, Input::SnapshotSent { to, end: SnapshotEnd::Useless });
             return Ok(());
         }
         let index = opened.source.position().index.get();
         let transfer = Transfer {
-            from: place,
-            to: place_of(to.get()),
-            from_life,
+            from: slot,
+            to: slot_of(to.get()),
+            from_incarnation,
             term,
-            to_life: None,
+            to_incarnation: None,
             head,
             opened,
             size_left: size_max.saturating_sub(after.size + after.blocks * LENGTH_SIZE),
@@ -95,7 +95,7 @@ impl World<'_> {
             is_wanted: true,
             has_ended: false,
         };
-        self.recorder.snapshot_sent(self.now, place, transfer.to, index);
+        self.recorder.snapshot_sent(self.now, slot, transfer.to, index);
         self.transfers_begun += 1;
         let id = self.transfers_begun;
         self.transfers.insert(id, transfer);
@@ -127,34 +127,34 @@ impl World<'_> {
         }
         let stalled = [transfer.from, transfer.to]
             .into_iter()
-            .find(|place| self.members[*place].paused_until > self.now);
-        if let Some(place) = stalled {
+            .find(|slot| self.members[*slot].paused_until > self.now);
+        if let Some(slot) = stalled {
             self.wait_for(id, transfer);
-            self.members[place].deferred.push(Event::BulkStep(id));
+            self.members[slot].deferred.push(Event::BulkStep(id));
             return Ok(());
         }
         match self.move_block(id, &mut transfer)? {
-            Moved::Offered => {
+            StreamStep::Offered => {
                 self.wait_for(id, transfer);
                 Ok(())
             }
-            Moved::Waits => {
+            StreamStep::Waits => {
                 self.transfers.insert(id, transfer);
                 self.schedule_block(id);
                 Ok(())
             }
-            Moved::On => {
+            StreamStep::On => {
                 let to = transfer.to;
                 self.transfers.insert(id, transfer);
                 self.schedule_block(id);
                 self.reached(to, Step::Staging);
                 Ok(())
             }
-            Moved::Broken => {
+            StreamStep::Broken => {
                 self.break_off(id, transfer);
                 Ok(())
             }
-            Moved::Complete => self.complete(id, transfer),
+            StreamStep::Complete => self.complete(id, transfer),
         }
     }
 
@@ -168,11 +168,11 @@ impl World<'_> {
     /// Handles the decision of a receiver's core about a snapshot.
     pub(super) fn offer_decided(
         &mut self,
-        place: usize,
+        slot: usize,
         id: u64,
         reply: OfferReply,
     ) -> Result<(), Violation> {
-        let Some(running) = self.running(place) else { return Ok(()) };
+        let Some(running) = self.running(slot) else { return Ok(()) };
         let Some(from) = running.offers.remove(&id) else { return Ok(()) };
         let received = match reply {
             OfferReply::GoOn { id } => running.received.remove(&id),
@@ -183,15 +183,15 @@ impl World<'_> {
         let Some(mut transfer) = transfer.filter(|transfer| !transfer.has_ended) else {
             // The stream broke in the meantime.
             if reply != OfferReply::Refuse {
-                self.lose(from, place, received);
+                self.lose(from, slot, received);
             }
             return Ok(());
         };
-        transfer.blocks_max = self.blocks_that_fit(id, place);
+        transfer.blocks_max = self.blocks_that_fit(id, slot);
         transfer.received = match reply {
             OfferReply::Refuse => None,
-            OfferReply::Begin => stager.begin().ok().map(|staged| Received {
-                picture: transfer.opened.picture,
+            OfferReply::Begin => stager.begin().ok().map(|staged| StreamData {
+                view_id: transfer.opened.view_id,
                 staged,
                 is_whole: false,
                 has_overflowed: false,
@@ -199,12 +199,12 @@ impl World<'_> {
                 since: None,
             }),
             OfferReply::GoOn { .. } => {
-                let part = received.filter(|part| part.picture == transfer.opened.picture);
+                let part = received.filter(|part| part.view_id == transfer.opened.view_id);
                 let Some(part) = part else {
-                    let detail = format!("member {} continues with another snapshot", place + 1);
+                    let detail = format!("member {} continues with another snapshot", slot + 1);
                     return Err(Violation::new("snapshot-one-picture", detail));
                 };
-                Some(Received { is_resumed: true, since: None, ..part })
+                Some(StreamData { is_resumed: true, since: None, ..part })
             }
         };
         if transfer.received.is_none() {
@@ -228,7 +228,7 @@ impl World<'_> {
         }
     }
 
-    fn move_block(&mut self, id: u64, transfer: &mut Transfer) -> Result<Moved, Violation> {
+    fn move_block(&mut self, id: u64, transfer: &mut Transfer) -> Result<StreamStep, Violation> {
         let Transfer { from, to, .. } = *transfer;
         #[cfg(feature = "mutants")]
         crate::mutants::run_as(Some(from));
@@ -240,34 +240,36 @@ impl World<'_> {
         let broken = noise_breaks
             || self.links.is_cut(from, to)
             || !(self.reaches(from, to) && self.listens(to, from))
-            || self.members[from].life != transfer.from_life
+            || self.members[from].incarnation != transfer.from_incarnation
             || self.members[from].running.is_none()
-            || transfer.to_life.is_some_and(|life| life != self.members[to].life);
+            || transfer
+                .to_incarnation
+                .is_some_and(|incarnation| incarnation != self.members[to].incarnation);
         if broken {
             self.counts.note(FaultKind::StreamBroken);
-            return Ok(Moved::Broken);
+            return Ok(StreamStep::Broken);
         }
-        let Some(receiver) = &mut self.members[to].running else { return Ok(Moved::Broken) };
+        let Some(receiver) = &mut self.members[to].running else { return Ok(StreamStep::Broken) };
         if !transfer.is_wanted {
-            return Ok(Moved::Broken);
+            return Ok(StreamStep::Broken);
         }
-        if transfer.to_life.is_none() {
+        if transfer.to_incarnation.is_none() {
             if receiver.offers.values().any(|other| *other == from) {
                 // A newer stream waits until its receiver has finished the older one.
-                return Ok(Moved::Waits);
+                return Ok(StreamStep::Waits);
             }
             receiver.offers.insert(id, from);
-            transfer.to_life = Some(self.members[to].life);
+            transfer.to_incarnation = Some(self.members[to].incarnation);
             self.notice_broken(from, to);
             let from = self.members[from].id;
             let head = transfer.head.clone();
-            self.tell(to, Input::SnapshotOffered { id, from, head });
-            return Ok(Moved::Offered);
+            self.notify(to, Input::SnapshotOffered { id, from, head });
+            return Ok(StreamStep::Offered);
         }
         self.carry_block(transfer)
     }
 
-    fn carry_block(&mut self, transfer: &mut Transfer) -> Result<Moved, Violation> {
+    fn carry_block(&mut self, transfer: &mut Transfer) -> Result<StreamStep, Violation> {
         let from = transfer.from;
         let now = self.now;
         let sender = &mut self.members[from];
@@ -278,10 +280,10 @@ impl World<'_> {
         sender.engine.forget_damage();
         let block = match block {
             Ok(Some(block)) => block,
-            Ok(None) => return Ok(Moved::Complete),
+            Ok(None) => return Ok(StreamStep::Complete),
             Err(error) => {
                 self.state_failed(from, &error)?;
-                return Ok(Moved::Broken);
+                return Ok(StreamStep::Broken);
             }
         };
         let size = block.len() as u64;
@@ -294,8 +296,8 @@ impl World<'_> {
             let detail = format!("member {} sends more than it announced", from + 1);
             Violation::new("snapshot-size", detail)
         })?;
-        let Some(received) = &mut transfer.received else { return Ok(Moved::Broken) };
-        let Some(receiver) = self.running(transfer.to) else { return Ok(Moved::Broken) };
+        let Some(received) = &mut transfer.received else { return Ok(StreamStep::Broken) };
+        let Some(receiver) = self.running(transfer.to) else { return Ok(StreamStep::Broken) };
         let is_full = received.staged.part().blocks >= transfer.blocks_max;
         receiver.machine.disk.set_free(if is_full { 0 } else { u64::MAX });
         let pushed = received.staged.push(&block);
@@ -305,9 +307,9 @@ impl World<'_> {
             // Nothing is kept of a stream with an error in it.
             transfer.received = None;
             self.snapshot_failed(transfer.to, &error)?;
-            return Ok(Moved::Broken);
+            return Ok(StreamStep::Broken);
         }
-        Ok(Moved::On)
+        Ok(StreamStep::On)
     }
 
     fn complete(&mut self, id: u64, mut transfer: Transfer) -> Result<(), Violation> {
@@ -325,10 +327,10 @@ impl World<'_> {
         let to = transfer.to;
         let sender = self.members[from].id;
         if let Some(running) = self.running(to) {
-            let received = Received { is_whole: true, ..received };
+            let received = StreamData { is_whole: true, ..received };
             let id = running.keep_received(Some(received));
             let head = transfer.head.clone();
-            self.tell(to, Input::SnapshotStaged { id, from: sender, head, position });
+            self.notify(to, Input::SnapshotStaged { id, from: sender, head, position });
             self.reached(to, Step::Staged);
         }
         // The final confirmation may be lost although everything arrived.
@@ -343,12 +345,13 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Ends a stream that did not fit. Its receiver must not use it, and must make room for the next.
+    /// Ends a stream that did not fit. Its receiver must not use it, and must make room for the
+    /// next.
     fn complete_without_room(
         &mut self,
         id: u64,
         transfer: Transfer,
-        mut received: Received,
+        mut received: StreamData,
     ) -> Result<(), Violation> {
         let to = transfer.to;
         // Otherwise the faults could take the last state, and the stream breaks instead.
@@ -379,7 +382,7 @@ impl World<'_> {
         }
         let from = transfer.from;
         let to = transfer.to;
-        let is_collecting = transfer.to_life == Some(self.members[to].life)
+        let is_collecting = transfer.to_incarnation == Some(self.members[to].incarnation)
             && self.running(to).is_some_and(|running| !running.offers.contains_key(&id));
         if is_collecting {
             let received = transfer.received.take();
@@ -389,14 +392,14 @@ impl World<'_> {
     }
 
     /// Schedules the time when a receiver notices that its stream broke.
-    fn lose(&mut self, from: usize, to: usize, received: Option<Received>) {
-        let life = self.members[to].life;
+    fn lose(&mut self, from: usize, to: usize, received: Option<StreamData>) {
+        let incarnation = self.members[to].incarnation;
         let Some(running) = self.running(to) else { return };
         running.lost.insert(from, received);
         self.transfers_begun += 1;
         let mut noise = Stream::new(self.plan.seed, Purpose::Bulk, self.transfers_begun, 0);
         let at = self.now + noise.long_tail(self.plan.network.delay_min, IDLE_MAX);
-        self.queue.push(at, Event::BulkLost { member: to, life, from });
+        self.queue.push(at, Event::BulkLost { member: to, incarnation, from });
     }
 
     /// Notifies a receiver of a broken stream, unless it knows already.
@@ -406,28 +409,28 @@ impl World<'_> {
         let Some(received) = running.lost.remove(&from) else { return };
         let part = received.as_ref().map(|it| it.staged.part()).unwrap_or_default();
         let id = running.keep_received(received);
-        self.tell(to, Input::SnapshotBroken { id, from: sender, part });
+        self.notify(to, Input::SnapshotBroken { id, from: sender, part });
     }
 
     fn end_transfer(&mut self, id: u64, mut transfer: Transfer, end: SnapshotEnd) {
         transfer.has_ended = true;
         let member = transfer.from;
-        let life = transfer.from_life;
+        let incarnation = transfer.from_incarnation;
         self.transfers.insert(id, transfer);
         let at = self.now + self.plan.network.delay_min;
-        self.queue.push(at, Event::BulkEnd { member, life, transfer: id, end });
+        self.queue.push(at, Event::BulkEnd { member, incarnation, transfer: id, end });
     }
 
     /// Notifies a sender of the end of its stream. Unless everything arrived, its snapshot stays
     /// open.
     pub(super) fn sent(&mut self, id: u64, end: SnapshotEnd) {
         let Some(transfer) = self.transfers.remove(&id) else { return };
-        let place = transfer.from;
+        let slot = transfer.from;
         let to = self.members[transfer.to].id;
-        if let Some(running) = self.running(place).filter(|_| end != SnapshotEnd::Delivered) {
-            running.opened.insert(to, Opened { since: None, ..transfer.opened });
+        if let Some(running) = self.running(slot).filter(|_| end != SnapshotEnd::Delivered) {
+            running.opened.insert(to, SimSnapshot { since: None, ..transfer.opened });
         }
-        self.tell(place, Input::SnapshotSent { to, end });
+        self.notify(slot, Input::SnapshotSent { to, end });
     }
 }
 

@@ -6,18 +6,17 @@ use std::time::Duration;
 use quorate::backend::is_local_txn;
 use quorate_kv_api::protocol::Proposal;
 use quorate_kv_api::{
-    AlarmResponse, KvError, Limits, MembersResponse, ResponseHeader, TreeRead, TreeWait,
-    check_tree_path,
+    AlarmResponse, KvError, Limits, MembersResponse, ResponseHeader, V2Read, V2Wait, check_v2_path,
 };
 use quorate_mvcc::RequestError;
 use quorate_raft_node::core::{Input, ProposeError};
 
 use super::World;
-use super::steps::Steps;
+use super::steps::ReadSteps;
 use crate::coverage::{features_of, refusal_name};
 use crate::member::Ticket;
-use crate::oracle::history::{Call, Ending, Record};
-use crate::response::{Answer, Found};
+use crate::oracle::history::{Call, CallEnd, Record};
+use crate::response::{LogReply, ReadData};
 use crate::sabotage::Sabotage;
 use crate::timeline::describe_record;
 use crate::violation::Violation;
@@ -28,13 +27,13 @@ impl World<'_> {
     pub(super) fn operation(&mut self, index: usize) -> Result<(), Violation> {
         let plan = self.plan;
         let operation = &plan.operations[index];
-        let place = self.place(operation.member);
-        let call = operation.request.call(&self.members[place].seen, self.history.len());
+        let slot = self.slot(operation.member);
+        let call = operation.request.call(&self.members[slot].seen, self.history.len());
         if self.is_quiet_for(&call) {
             self.queue.push(self.quiet_until, Event::Operation(index));
             return Ok(());
         }
-        self.call_of_client(place, call, PLAN_LIMITS, operation.timeout)?;
+        self.call_of_client(slot, call, PLAN_LIMITS, operation.timeout)?;
         Ok(())
     }
 
@@ -42,61 +41,61 @@ impl World<'_> {
     /// call. It may have ended already.
     pub(super) fn call_of_actor(
         &mut self,
-        place: usize,
+        slot: usize,
         call: Call,
         timeout: Duration,
     ) -> Result<Ticket, Violation> {
-        self.call(place, call, Limits::default(), timeout)
+        self.call(slot, call, Limits::default(), timeout)
     }
 
     pub(super) fn call(
         &mut self,
-        place: usize,
+        slot: usize,
         call: Call,
         limits: Limits,
         timeout: Duration,
     ) -> Result<Ticket, Violation> {
-        let deadline = self.members[place].local_time(self.now) + timeout;
-        let ticket = self.record_call(place, &call, limits);
+        let deadline = self.members[slot].local_time(self.now) + timeout;
+        let ticket = self.record_call(slot, &call, limits);
         if let Some(cause) = refusal(&call, &limits) {
-            self.end_call(ticket, Ending::Refused(cause));
+            self.end_call(ticket, CallEnd::Refused(cause));
             return Ok(ticket);
         }
-        let member = &self.members[place];
+        let member = &self.members[slot];
         if member.running.is_none() || member.enrollment.is_lost {
             // Responses of a member that has lost its data have no guarantees.
-            self.end_call(ticket, Ending::Failed);
+            self.end_call(ticket, CallEnd::Failed);
             return Ok(ticket);
         }
         match call {
-            Call::Write(_) if !self.admits(place, ticket)? => {}
+            Call::Write(_) if !self.admits(slot, ticket)? => {}
             Call::Write(payload) => {
-                self.tell(place, Input::Propose { ticket, payload, deadline });
+                self.notify(slot, Input::Propose { ticket, payload, deadline });
             }
-            call if call.is_parked() => self.park(place, ticket, timeout)?,
-            call if is_served_locally(&call) || self.reads_without_asking(place) => {
-                self.serve(place, ticket)?;
+            call if call.is_parked() => self.park(slot, ticket, timeout)?,
+            call if is_served_locally(&call) || self.reads_without_asking(slot) => {
+                self.serve(slot, ticket)?;
             }
-            _ if self.running(place).is_some_and(|it| it.core.serves_reads_at_once()) => {
+            _ if self.running(slot).is_some_and(|it| it.core.serves_reads_at_once()) => {
                 self.read_floors.called(ticket, self.consensus.commit());
-                self.permit_read(place, ticket)?;
+                self.permit_read(slot, ticket)?;
             }
             call => {
                 let by_clock = call.is_content_with_clock() && self.plan.clocks_keep_rates();
-                self.tell(place, Input::Read { ticket, deadline, by_clock });
+                self.notify(slot, Input::Read { ticket, deadline, by_clock });
             }
         }
         Ok(ticket)
     }
 
     /// Records the start of a call.
-    pub(super) fn record_call(&mut self, place: usize, call: &Call, limits: Limits) -> Ticket {
+    pub(super) fn record_call(&mut self, slot: usize, call: &Call, limits: Limits) -> Ticket {
         let ticket = self.history.len();
         self.counts.operations += 1;
-        self.recorder.call(self.now, place, call);
+        self.recorder.call(self.now, slot, call);
         self.history.push(Record {
-            member: place,
-            life: self.members[place].life,
+            member: slot,
+            incarnation: self.members[slot].incarnation,
             limits,
             call: call.clone(),
             called: self.now,
@@ -105,41 +104,41 @@ impl World<'_> {
         ticket
     }
 
-    fn reads_without_asking(&self, place: usize) -> bool {
+    fn reads_without_asking(&self, slot: usize) -> bool {
         match self.sabotage {
             Some(Sabotage::ReadUnconfirmed) => true,
-            Some(Sabotage::ReadAsLeader) => self.members[place].last.leads,
+            Some(Sabotage::ReadAsLeader) => self.members[slot].last.leads,
             _ => false,
         }
     }
 
     /// Handles the response to a command, or the rejection of a read.
-    pub(super) fn answered(
+    pub(super) fn on_response(
         &mut self,
         ticket: Ticket,
-        result: Result<Answer, ProposeError>,
+        result: Result<LogReply, ProposeError>,
     ) -> Result<(), Violation> {
         match result {
-            Ok(answer) => {
-                self.consensus.acknowledged(answer.index.get(), &self.holdings)?;
-                self.end_call(ticket, Ending::Answered(answer));
+            Ok(reply) => {
+                self.consensus.acknowledged(reply.index.get(), &self.holdings)?;
+                self.end_call(ticket, CallEnd::Reply(reply));
                 self.crash_all_after(ticket);
             }
             Err(ProposeError::AnswerLost) => {
                 self.counts.answers_lost += 1;
-                self.tell_actor_cause(ticket, ProposeError::AnswerLost);
-                self.end_call(ticket, Ending::Lost);
+                self.notify_actor_of_cause(ticket, ProposeError::AnswerLost);
+                self.end_call(ticket, CallEnd::Lost);
             }
             Err(ProposeError::OutcomeUnknown)
                 if self.sabotage != Some(Sabotage::UnknownIsFailure) =>
             {
-                self.check_told_in_time(ticket)?;
-                self.tell_actor_cause(ticket, ProposeError::OutcomeUnknown);
-                self.end_call(ticket, Ending::Unknown);
+                self.check_notified_in_time(ticket)?;
+                self.notify_actor_of_cause(ticket, ProposeError::OutcomeUnknown);
+                self.end_call(ticket, CallEnd::Unknown);
             }
             Err(cause) => {
-                self.tell_actor_cause(ticket, cause);
-                self.end_call(ticket, Ending::Failed);
+                self.notify_actor_of_cause(ticket, cause);
+                self.end_call(ticket, CallEnd::Failed);
             }
         }
         Ok(())
@@ -147,7 +146,7 @@ impl World<'_> {
 
     /// Checks that a call does not wait until its deadline although its member has applied the
     /// command. Only commands that a single call has made can be distinguished.
-    fn check_told_in_time(&self, ticket: Ticket) -> Result<(), Violation> {
+    fn check_notified_in_time(&self, ticket: Ticket) -> Result<(), Violation> {
         let record = &self.history[ticket];
         let Call::Write(payload) = &record.call else { return Ok(()) };
         let Some(running) = &self.members[record.member].running else { return Ok(()) };
@@ -164,90 +163,92 @@ impl World<'_> {
     }
 
     /// Reads from the member's own state, after it was permitted to.
-    pub(super) fn serve(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
+    pub(super) fn serve(&mut self, slot: usize, ticket: Ticket) -> Result<(), Violation> {
         #[cfg(feature = "mutants")]
-        crate::mutants::run_as(Some(place));
-        if let Some(running) = self.running(place).filter(|it| it.machine.awaits_repair()) {
+        crate::mutants::run_as(Some(slot));
+        if let Some(running) = self.running(slot).filter(|it| it.machine.awaits_repair()) {
             running.repair.held_reads.push(ticket);
             return Ok(());
         }
-        if !self.admits(place, ticket)? {
+        if !self.admits(slot, ticket)? {
             return Ok(());
         }
         let call = self.history[ticket].call.clone();
-        let now = self.members[place].local_time(self.now);
-        let Some(running) = self.running(place) else { return Ok(()) };
+        let now = self.members[slot].local_time(self.now);
+        let Some(running) = self.running(slot) else { return Ok(()) };
         let reader = running.machine.kv.store().reader();
-        let mut steps = Steps::new(self.plan.limits.step_records_max);
+        let mut steps = ReadSteps::new(self.plan.limits.step_records_max);
         let result = match &call {
             Call::Write(_) => return Ok(()),
-            Call::Range(read) => steps.range(&reader, read).map(Found::Range),
-            Call::ReadTxn(txn) => steps.txn(&reader, txn).map(Found::Txn),
-            Call::Hash(revision) => steps.hash(&reader, *revision).map(Found::Hash),
+            Call::Range(read) => steps.range(&reader, read).map(ReadData::Range),
+            Call::ReadTxn(txn) => steps.txn(&reader, txn).map(ReadData::Txn),
+            Call::Hash(revision) => steps.hash(&reader, *revision).map(ReadData::Hash),
             Call::LeaseTimeToLive(request) => {
-                steps.time_to_live(&reader, request, now).map(Found::LeaseTimeToLive)
+                steps.time_to_live(&reader, request, now).map(ReadData::LeaseTimeToLive)
             }
-            Call::Leases => Ok(Found::Leases(reader.leases(now))),
+            Call::Leases => Ok(ReadData::Leases(reader.leases(now))),
             Call::Alarms => {
                 let header = ResponseHeader::at(reader.revision());
-                Ok(Found::Alarms(AlarmResponse { header, alarms: reader.alarms() }))
+                Ok(ReadData::Alarms(AlarmResponse { header, alarms: reader.alarms() }))
             }
             Call::Members => {
                 let members = reader.members();
-                Ok(Found::Members(MembersResponse {
+                Ok(ReadData::Members(MembersResponse {
                     header: ResponseHeader::at(reader.revision()),
                     members: members.list().cloned().collect(),
                     changed: members.changed(),
                     version: members.version(),
                 }))
             }
-            Call::Watch(query) | Call::WatchNow(query) => reader.watch_now(query).map(Found::Watch),
-            Call::Swept(_) => Ok(Found::Swept),
-            Call::Tree(read) => steps.tree(&reader, read, now).map(Found::Tree),
+            Call::Watch(query) | Call::WatchNow(query) => {
+                reader.watch_now(query).map(ReadData::Watch)
+            }
+            Call::Collected(_) => Ok(ReadData::Collected),
+            Call::V2(read) => steps.v2(&reader, read, now).map(ReadData::V2),
             // The response comes from where the call waits.
-            Call::TreeWait(_) => return Ok(()),
+            Call::V2Wait(_) => return Ok(()),
         };
         steps.count(&mut self.counts);
-        if let Ok(Found::LeaseTimeToLive(found)) = &result {
-            self.check_time_left(place, found)?;
+        if let Ok(ReadData::LeaseTimeToLive(found)) = &result {
+            self.check_time_left(slot, found)?;
         }
-        self.found(place, ticket, result)
+        self.found(slot, ticket, result)
     }
 
     /// Handles the result of a read from the state of a member.
     pub(super) fn found(
         &mut self,
-        place: usize,
+        slot: usize,
         ticket: Ticket,
-        result: Result<Found, RequestError>,
+        result: Result<ReadData, RequestError>,
     ) -> Result<(), Violation> {
         let result = match result {
             Ok(found) => Ok(found),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(error) => {
-                let detail = format!("member {}: {error}", place + 1);
+                let detail = format!("member {}: {error}", slot + 1);
                 return Err(Violation::new("state-readable", detail));
             }
         };
-        self.end_call(ticket, Ending::Read(result));
+        self.end_call(ticket, CallEnd::Read(result));
         Ok(())
     }
 
     /// Ends a call. This is the only place where that happens.
-    pub(super) fn end_call(&mut self, ticket: Ticket, ending: Ending) {
+    pub(super) fn end_call(&mut self, ticket: Ticket, ending: CallEnd) {
         let record = &mut self.history[ticket];
         let seen = &mut self.members[record.member].seen;
         match &ending {
-            Ending::Answered(answer) => seen.learn_answer(answer),
-            Ending::Read(Ok(found)) => seen.learn_found(found),
+            CallEnd::Reply(reply) => seen.learn_reply(reply),
+            CallEnd::Read(Ok(found)) => seen.learn_found(found),
             _ => {}
         }
         match &ending {
-            Ending::Answered(_) | Ending::Read(_) | Ending::Refused(_) => {
+            CallEnd::Reply(_) | CallEnd::Read(_) | CallEnd::Refused(_) => {
                 self.counts.operations_done += 1;
             }
-            Ending::Failed => self.counts.operations_failed += 1,
-            Ending::Unknown | Ending::Lost => self.counts.operations_unknown += 1,
+            CallEnd::Failed => self.counts.operations_failed += 1,
+            CallEnd::Unknown | CallEnd::Lost => self.counts.operations_unknown += 1,
         }
         self.trace.fold(ticket as u64);
         self.recorder.call_end(self.now, ticket, &ending);
@@ -256,8 +257,8 @@ impl World<'_> {
             .line(self.now, || format!("call {ticket} at {} ends: {ending:?}", record.member));
         record.ended = Some((self.now, ending));
         self.restricted.remove(&ticket);
-        self.tell_actor(ticket);
-        self.tell_watcher(ticket);
+        self.notify_actor(ticket);
+        self.notify_watcher(ticket);
     }
 
     /// Counts the features of the calls that a store responded to, and the causes of refusals.
@@ -265,12 +266,12 @@ impl World<'_> {
         let mut counts = BTreeMap::new();
         for record in &self.history {
             let (names, refused) = match record.ending() {
-                Some(Ending::Answered(answer)) => {
-                    (features_of(&record.call), answer.result.as_ref().err())
+                Some(CallEnd::Reply(reply)) => {
+                    (features_of(&record.call), reply.result.as_ref().err())
                 }
-                Some(Ending::Read(result)) => (features_of(&record.call), result.as_ref().err()),
-                Some(Ending::Refused(cause)) => (Vec::new(), Some(cause)),
-                Some(Ending::Failed | Ending::Unknown | Ending::Lost) | None => continue,
+                Some(CallEnd::Read(result)) => (features_of(&record.call), result.as_ref().err()),
+                Some(CallEnd::Refused(cause)) => (Vec::new(), Some(cause)),
+                Some(CallEnd::Failed | CallEnd::Unknown | CallEnd::Lost) | None => continue,
             };
             for name in names.into_iter().chain(refused.map(refusal_name)) {
                 *counts.entry(name).or_default() += 1;
@@ -280,15 +281,16 @@ impl World<'_> {
     }
 
     /// Ends the calls that wait at a member at the end of its incarnation.
-    pub(super) fn abandon_calls(&mut self, place: usize) {
-        let life = self.members[place].life;
+    pub(super) fn abandon_calls(&mut self, slot: usize) {
+        let incarnation = self.members[slot].incarnation;
         // Calls wait for a few seconds at most, so the open ones are near the end.
         let first = self.history.len().saturating_sub(CALLS_OPEN_MAX);
         for ticket in first..self.history.len() {
             let record = &self.history[ticket];
-            if record.ended.is_none() && (record.member, record.life) == (place, life) {
+            if record.ended.is_none() && (record.member, record.incarnation) == (slot, incarnation)
+            {
                 let write = matches!(record.call, Call::Write(_));
-                self.end_call(ticket, if write { Ending::Unknown } else { Ending::Failed });
+                self.end_call(ticket, if write { CallEnd::Unknown } else { CallEnd::Failed });
             }
         }
     }
@@ -315,9 +317,7 @@ pub(super) fn refusal(call: &Call, limits: &Limits) -> Option<KvError> {
         },
         Call::Range(read) => read.range.validate(limits),
         Call::ReadTxn(txn) => txn.validate(limits),
-        Call::Tree(TreeRead { path, .. }) | Call::TreeWait(TreeWait { path, .. }) => {
-            check_tree_path(path)
-        }
+        Call::V2(V2Read { path, .. }) | Call::V2Wait(V2Wait { path, .. }) => check_v2_path(path),
         _ => Ok(()),
     };
     checked.err()

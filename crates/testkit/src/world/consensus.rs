@@ -6,45 +6,48 @@ use quorate_types::{Instant, LogIndex, LogPosition};
 
 use super::World;
 use crate::member::{ApplyTask, LogTask, Ticket};
-use crate::oracle::consensus::Holdings;
+use crate::oracle::consensus::RaftDisk;
 use crate::oracle::invariants::{
     check_append_only, check_bounds, check_open, check_positions, check_purge, check_runs,
 };
 use crate::plan::Step;
-use crate::response::Answer;
+use crate::response::LogReply;
 use crate::sabotage::Sabotage;
 use crate::violation::Violation;
 use crate::world::queue::Event;
 
 impl World<'_> {
-    pub(super) fn timer(&mut self, place: usize) {
+    pub(super) fn timer(&mut self, slot: usize) {
         let now = self.now;
-        let Some(running) = self.running(place) else { return };
+        let Some(running) = self.running(slot) else { return };
         running.timer = Instant::MAX;
         if running.wake_scheduled {
             return;
         }
         if running.deadline <= now {
             running.wake_scheduled = true;
-            self.schedule_wake(place);
+            self.schedule_wake(slot);
         } else {
-            self.arm_timer(place);
+            self.arm_timer(slot);
         }
     }
 
-    fn arm_timer(&mut self, place: usize) {
-        let member = &mut self.members[place];
+    fn arm_timer(&mut self, slot: usize) {
+        let member = &mut self.members[slot];
         let Some(running) = &mut member.running else { return };
         if running.deadline < running.timer {
             running.timer = running.deadline;
-            self.queue.push(running.timer, Event::Timer { member: place, life: member.life });
+            self.queue.push(
+                running.timer,
+                Event::Timer { member: slot, incarnation: member.incarnation },
+            );
         }
     }
 
     /// Processes the whole inbox, then polls the core once.
-    pub(super) fn wake(&mut self, place: usize) -> Result<(), Violation> {
-        self.note_told(place);
-        let member = &mut self.members[place];
+    pub(super) fn wake(&mut self, slot: usize) -> Result<(), Violation> {
+        self.note_inbox_read(slot);
+        let member = &mut self.members[slot];
         let now = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
         running.wake_scheduled = false;
@@ -61,112 +64,112 @@ impl World<'_> {
         let handled = handled.and_then(|()| inbox.try_for_each(|input| core.handle(input, now)));
         let outputs = match handled.and_then(|()| running.core.poll(now)) {
             Ok(outputs) => outputs,
-            Err(error) => return self.core_stopped(place, &error),
+            Err(error) => return self.core_stopped(slot, &error),
         };
         let deadline = outputs.deadline;
-        self.carry_out(place, outputs)?;
+        self.carry_out(slot, outputs)?;
         if self.crash_now.is_some() {
             return Ok(());
         }
-        let member = &mut self.members[place];
+        let member = &mut self.members[slot];
         let deadline = deadline.map_or(Instant::MAX, |local| member.true_time(local));
         if let Some(running) = &mut member.running {
             running.deadline = deadline.max(self.now);
         }
-        self.arm_timer(place);
-        self.look_ahead(place)
+        self.arm_timer(slot);
+        self.look_ahead(slot)
     }
 
     fn carry_out(
         &mut self,
-        place: usize,
-        outputs: Outputs<Ticket, Answer>,
+        slot: usize,
+        outputs: Outputs<Ticket, LogReply>,
     ) -> Result<(), Violation> {
-        self.look(place, &outputs)?;
+        self.look(slot, &outputs)?;
         if let Some(peers) = outputs.peers {
-            self.serve_peers(place, peers);
+            self.serve_peers(slot, peers);
         }
-        self.send_all(place, outputs.messages)?;
-        for introduction in outputs.introductions {
-            self.introduce(place, introduction);
+        self.send_all(slot, outputs.messages)?;
+        for outbound in outputs.introductions {
+            self.contact(slot, outbound);
         }
-        if self.reached(place, Step::Sent) {
+        if self.reached(slot, Step::Sent) {
             return Ok(());
         }
-        outputs.appends.into_iter().try_for_each(|append| self.append(place, append))?;
-        if let Some(order) = self.running(place).and_then(|it| it.core.take_repair_order()) {
-            self.apply_task(place, ApplyTask::Repair(order));
+        outputs.appends.into_iter().try_for_each(|append| self.append(slot, append))?;
+        if let Some(order) = self.running(slot).and_then(|it| it.core.take_repair_order()) {
+            self.apply_task(slot, ApplyTask::Repair(order));
         }
         if !outputs.apply.is_empty() {
-            self.apply_task(place, ApplyTask::Apply(outputs.apply));
+            self.apply_task(slot, ApplyTask::Apply(outputs.apply));
         }
         if let Some(install) = outputs.install {
-            self.apply_task(place, ApplyTask::Install(install));
+            self.apply_task(slot, ApplyTask::Install(install));
         }
         for (offer, reply) in outputs.offers {
-            self.offer_decided(place, offer, reply)?;
+            self.offer_decided(slot, offer, reply)?;
         }
-        if let Some(running) = self.running(place) {
+        if let Some(running) = self.running(slot) {
             outputs.discard.iter().for_each(|id| drop(running.received.remove(id)));
         }
-        outputs.fetches.into_iter().for_each(|fetch| self.fetch(place, fetch));
+        outputs.fetches.into_iter().for_each(|fetch| self.fetch(slot, fetch));
         for order in outputs.snapshots {
-            self.snapshot_order(place, order)?;
+            self.snapshot_order(slot, order)?;
         }
-        self.check_kept(place)?;
+        self.check_kept(slot)?;
         if let Some(position) = outputs.flush {
-            self.flush(place, position)?;
+            self.flush(slot, position)?;
         }
         if let Some(through) = outputs.purge {
-            check_purge(place as u64 + 1, through, self.holdings[place].durable_applied)?;
-            self.check_followed(place, through)?;
-            self.holdings[place].issued.purge(through);
-            self.log_task(place, LogTask::Purge(through));
+            check_purge(slot as u64 + 1, through, self.holdings[slot].durable_applied)?;
+            self.check_followed(slot, through)?;
+            self.holdings[slot].issued.purge(through);
+            self.log_task(slot, LogTask::Purge(through));
         }
-        self.start_log(place)?;
-        self.start_apply(place)?;
-        if self.members[place].running.is_none() {
+        self.start_log(slot)?;
+        self.start_apply(slot)?;
+        if self.members[slot].running.is_none() {
             // A write failed at once, so the member has stopped.
             return Ok(());
         }
         for (ticket, result) in outputs.answers {
             check_open(ticket, self.history[ticket].ended.is_some())?;
             self.read_floors.ended(ticket, None)?;
-            self.answered(ticket, result)?;
+            self.on_response(ticket, result)?;
         }
         for ticket in outputs.readable {
-            self.permit_read(place, ticket)?;
+            self.permit_read(slot, ticket)?;
         }
         Ok(())
     }
 
     /// Serves a linearizable read, and checks that the member's state is new enough for it.
-    pub(super) fn permit_read(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
+    pub(super) fn permit_read(&mut self, slot: usize, ticket: Ticket) -> Result<(), Violation> {
         check_open(ticket, self.history[ticket].ended.is_some())?;
-        let applied = self.running(place).map(|running| running.machine.kv.applied());
+        let applied = self.running(slot).map(|running| running.machine.kv.applied());
         let applied = applied.map(|position| position.index.get());
         self.read_floors.ended(ticket, applied)?;
-        self.serve(place, ticket)
+        self.serve(slot, ticket)
     }
 
-    fn append(&mut self, place: usize, mut append: Append) -> Result<(), Violation> {
+    fn append(&mut self, slot: usize, mut append: Append) -> Result<(), Violation> {
         if self.sabotage == Some(Sabotage::ReportBeforeSync) {
-            self.tell(place, Input::Appended { number: append.number });
+            self.notify(slot, Input::Appended { number: append.number });
         }
         if self.sabotage == Some(Sabotage::SendBeforeSync) {
             let messages = std::mem::take(&mut append.then_send);
-            self.send_all(place, messages)?;
+            self.send_all(slot, messages)?;
         }
-        self.log_task(place, LogTask::Append(append));
+        self.log_task(slot, LogTask::Append(append));
         Ok(())
     }
 
     /// Checks the observable state of the member, with the log as it is written now.
-    fn look(&mut self, place: usize, outputs: &Outputs<Ticket, Answer>) -> Result<(), Violation> {
-        self.check_living_quorum(place, &outputs.appends)?;
-        let id = place as u64 + 1;
-        let own = &mut self.holdings[place];
-        let member = &mut self.members[place];
+    fn look(&mut self, slot: usize, outputs: &Outputs<Ticket, LogReply>) -> Result<(), Violation> {
+        self.check_living_quorum(slot, &outputs.appends)?;
+        let id = slot as u64 + 1;
+        let own = &mut self.holdings[slot];
+        let member = &mut self.members[slot];
         let Some(running) = &mut member.running else { return Ok(()) };
         // A snapshot of entries that the log has repairs the state, and leaves the log alone.
         let is_damaged = running.core.is_state_damaged();
@@ -215,7 +218,7 @@ impl World<'_> {
             let term = member.last.term;
             self.trace.line(self.now, || format!("member {id} leads in term {term}"));
         }
-        self.recorder.role(self.now, place, probe.role, probe.term.get());
+        self.recorder.role(self.now, slot, probe.role, probe.term.get());
         self.trace.fold(probe.commit.get() << 16 ^ probe.term.get());
         seen
     }
@@ -223,33 +226,33 @@ impl World<'_> {
     /// Sends messages, each of which must match the persisted data.
     pub(super) fn send_all(
         &mut self,
-        place: usize,
+        slot: usize,
         messages: Vec<Outbound>,
     ) -> Result<(), Violation> {
-        check_runs(place as u64 + 1, self.members[place].running.is_some())?;
+        check_runs(slot as u64 + 1, self.members[slot].running.is_some())?;
         for outbound in messages {
-            self.check_message(place, &outbound)?;
-            self.send(place, outbound.to, outbound.message);
+            self.check_message(slot, &outbound)?;
+            self.send(slot, outbound.to, outbound.message);
         }
         Ok(())
     }
 
-    fn check_message(&mut self, place: usize, outbound: &Outbound) -> Result<(), Violation> {
+    fn check_message(&mut self, slot: usize, outbound: &Outbound) -> Result<(), Violation> {
         let Some(peeked) = crate::network::raft_fields::raft_fields(&outbound.message) else {
             return Ok(());
         };
-        self.recorder.sent(self.now, place, &peeked);
-        let own: &Holdings = &self.holdings[place];
-        self.consensus.sent(place as u64 + 1, &peeked, own)
+        self.recorder.sent(self.now, slot, &peeked);
+        let own: &RaftDisk = &self.holdings[slot];
+        self.consensus.sent(slot as u64 + 1, &peeked, own)
     }
 
-    fn snapshot_order(&mut self, place: usize, order: SnapshotOrder) -> Result<(), Violation> {
+    fn snapshot_order(&mut self, slot: usize, order: SnapshotOrder) -> Result<(), Violation> {
         match order {
-            SnapshotOrder::Open { to } => self.apply_task(place, ApplyTask::OpenSnapshot(to)),
+            SnapshotOrder::Open { to } => self.apply_task(slot, ApplyTask::OpenSnapshot(to)),
             SnapshotOrder::Send { to, head, after } => {
-                self.begin_transfer(place, to, head, after)?;
+                self.begin_transfer(slot, to, head, after)?;
             }
-            SnapshotOrder::Close { to } => self.close_picture(place, to),
+            SnapshotOrder::Close { to } => self.close_snapshot(slot, to),
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::violation::Violation;
 use crate::world::queue::Event;
 
 /// Effect of a fault that is undone at its end.
-pub(super) enum Lasting {
+pub(super) enum FaultEffect {
     /// These links are cut.
     Links(Vec<(usize, usize)>, CutMode),
     /// This member runs slowly.
@@ -53,8 +53,8 @@ impl World<'_> {
             Fault::CrashAll { down } => {
                 self.counts.note(FaultKind::CrashOfAll);
                 let present = self.present();
-                for (place, down) in present.iter().zip(down) {
-                    self.crash(*place, *down, FaultKind::Crash);
+                for (slot, down) in present.iter().zip(down) {
+                    self.crash(*slot, *down, FaultKind::Crash);
                 }
                 self.move_all(index, &present);
             }
@@ -67,15 +67,15 @@ impl World<'_> {
             | Fault::DiskFailure { target, .. }
             | Fault::Stall { target, .. }
             | Fault::Slow { target, .. } => {
-                if let Some(place) = self.target(*target)
-                    && self.members[place].running.is_some()
+                if let Some(slot) = self.target(*target)
+                    && self.members[slot].running.is_some()
                 {
-                    return self.member_fault(index, fault, place);
+                    return self.member_fault(index, fault, slot);
                 }
             }
             Fault::Replay { target, within } => {
-                if let Some(place) = self.target(*target) {
-                    self.replay(place, *within);
+                if let Some(slot) = self.target(*target) {
+                    self.replay(slot, *within);
                 }
             }
             Fault::Swizzle { .. } => {
@@ -86,13 +86,13 @@ impl World<'_> {
             Fault::Usurpation { witness, wait, .. } => self.usurp(index, *witness, *wait),
             Fault::TransferLeader { asked, to } => {
                 self.counts.note(FaultKind::Transfer);
-                let to = self.members[self.place(*to)].id;
-                self.tell(self.place(*asked), Input::TransferLeader { to });
+                let to = self.members[self.slot(*to)].id;
+                self.notify(self.slot(*asked), Input::TransferLeader { to });
             }
             Fault::ChangeMembers { asked, steps } => return self.begin_changes(asked, steps),
             Fault::LoseDisk { target, copy, down } => {
-                if let Some(place) = self.target(*target) {
-                    self.lose_disk(index, place, *copy, *down);
+                if let Some(slot) = self.target(*target) {
+                    self.lose_disk(index, slot, *copy, *down);
                 }
             }
             _ => self.cut(index, fault),
@@ -101,48 +101,48 @@ impl World<'_> {
     }
 
     /// Begins a fault of one member, which runs.
-    fn member_fault(&mut self, index: usize, fault: &Fault, place: usize) -> Result<(), Violation> {
+    fn member_fault(&mut self, index: usize, fault: &Fault, slot: usize) -> Result<(), Violation> {
         let now = self.now;
-        let member = &mut self.members[place];
+        let member = &mut self.members[slot];
         match fault {
-            Fault::Crash { down, .. } => self.crash(place, *down, FaultKind::Crash),
+            Fault::Crash { down, .. } => self.crash(slot, *down, FaultKind::Crash),
             Fault::CrashAt { step, down, .. } => member.crash_at.push((*step, *down)),
             Fault::CrashLoop { up, down, .. } => {
                 member.crash_loop = up.iter().map(|up| (*up, *down)).collect();
-                self.crash(place, *down, FaultKind::CrashInLoop);
+                self.crash(slot, *down, FaultKind::CrashInLoop);
             }
-            Fault::Reopen { down, .. } => return self.reopen(place, *down),
+            Fault::Reopen { down, .. } => return self.reopen(slot, *down),
             Fault::Pause { lasting, frozen, .. } => {
                 member.paused_until = member.paused_until.max(now + *lasting);
-                self.recorder.paused(now, place, member.paused_until);
+                self.recorder.paused(now, slot, member.paused_until);
                 if *frozen {
                     member.frozen_since.get_or_insert(now);
                 }
                 let kind = if *frozen { FaultKind::PauseFrozen } else { FaultKind::Pause };
                 self.counts.note(kind);
-                self.queue.push(now + *lasting, Event::Resume(place));
+                self.queue.push(now + *lasting, Event::Resume(slot));
             }
             Fault::Stall { lasting, .. } => {
                 member.stalled_until = member.stalled_until.max(now + *lasting);
                 self.counts.note(FaultKind::Stall);
-                self.queue.push(now + *lasting, Event::Resume(place));
+                self.queue.push(now + *lasting, Event::Resume(slot));
             }
             Fault::SlowReceiver { delay, lasting, .. } => {
                 member.receive_delay = *delay;
-                self.recorder.slowed(now, place, index);
+                self.recorder.slowed(now, slot, index);
                 self.counts.note(FaultKind::SlowReceiver);
-                self.last(index, Lasting::SlowReceiver(place), *lasting);
+                self.last(index, FaultEffect::SlowReceiver(slot), *lasting);
             }
             Fault::Slow { factor, lasting, .. } => {
                 member.slow_factor = *factor;
-                self.recorder.slowed(now, place, index);
+                self.recorder.slowed(now, slot, index);
                 self.counts.note(FaultKind::SlowMember);
-                self.last(index, Lasting::Slow(place), *lasting);
+                self.last(index, FaultEffect::Slow(slot), *lasting);
             }
             Fault::DiskFailure { operation, down, .. } => {
                 member.disk_failures.push((*operation, *down));
-                self.order_failure(place, *operation);
-                return self.scrub(place, index, *operation);
+                self.order_failure(slot, *operation);
+                return self.scrub(slot, index, *operation);
             }
             _ => {}
         }
@@ -162,7 +162,7 @@ impl World<'_> {
     }
 
     /// Schedules the end of a fault.
-    fn last(&mut self, index: usize, lasting: Lasting, time: Duration) {
+    fn last(&mut self, index: usize, lasting: FaultEffect, time: Duration) {
         self.lasting.insert(index, lasting);
         self.queue.push(self.now + time, Event::FaultStep { fault: index, step: 0 });
     }
@@ -170,14 +170,14 @@ impl World<'_> {
     fn cut(&mut self, index: usize, fault: &Fault) {
         // The plan refers to the present members by position.
         let present = self.present();
-        let leader = self.leader().and_then(|it| present.iter().position(|place| *place == it));
+        let leader = self.leader().and_then(|it| present.iter().position(|slot| *slot == it));
         let Some(CutLinks { mut links, lasting, mode }) = fault.cut_links(leader, present.len())
         else {
             return;
         };
         links.iter_mut().for_each(|(from, to)| (*from, *to) = (present[*from], present[*to]));
         self.counts.note(match fault {
-            Fault::Isolate { target, .. } if target.place(leader) == leader => {
+            Fault::Isolate { target, .. } if target.slot(leader) == leader => {
                 FaultKind::LeaderIsolated
             }
             Fault::Isolate { .. } => FaultKind::FollowerIsolated,
@@ -189,7 +189,7 @@ impl World<'_> {
         });
         links.iter().for_each(|(from, to)| self.links.cut(*from, *to, mode));
         self.recorder.cut(self.now, index, &links, mode != CutMode::Drop);
-        self.last(index, Lasting::Links(links, mode), lasting);
+        self.last(index, FaultEffect::Links(links, mode), lasting);
     }
 
     /// Continues or ends a fault that has a duration.
@@ -197,8 +197,8 @@ impl World<'_> {
         if self.recovery.is_some() {
             return Ok(());
         }
-        if let Some(Lasting::Disk(place)) = self.lasting.get(&index) {
-            return self.replace_lost(index, *place);
+        if let Some(FaultEffect::Disk(slot)) = self.lasting.get(&index) {
+            return self.replace_lost(index, *slot);
         }
         self.go_on(index, step);
         Ok(())
@@ -209,8 +209,8 @@ impl World<'_> {
             if let Some((from, to)) = cuts.get(step) {
                 self.links.cut(*from, *to, *mode);
                 self.recorder.cut(self.now, index, &[(*from, *to)], *mode != CutMode::Drop);
-            } else if let Some(place) = mends.get(step - cuts.len()) {
-                let (from, to) = cuts[*place];
+            } else if let Some(slot) = mends.get(step - cuts.len()) {
+                let (from, to) = cuts[*slot];
                 self.mend(index, from, to, *mode);
             } else {
                 self.recorder.fault_end(self.now, index);
@@ -227,23 +227,23 @@ impl World<'_> {
                 return self.order_late(index, step, *to, *lasting);
             }
             Fault::LateAnswers { lasting } if step < 3 => {
-                return self.answer_late(index, step, *lasting);
+                return self.delay_responses(index, step, *lasting);
             }
             _ => {}
         }
         self.recorder.fault_end(self.now, index);
         match self.lasting.remove(&index) {
-            Some(Lasting::Slow(place)) => self.members[place].slow_factor = 1,
-            Some(Lasting::SlowReceiver(place)) => {
-                self.members[place].receive_delay = Duration::ZERO;
+            Some(FaultEffect::Slow(slot)) => self.members[slot].slow_factor = 1,
+            Some(FaultEffect::SlowReceiver(slot)) => {
+                self.members[slot].receive_delay = Duration::ZERO;
             }
-            Some(Lasting::Links(links, mode)) => {
+            Some(FaultEffect::Links(links, mode)) => {
                 links.into_iter().for_each(|(from, to)| self.mend(index, from, to, mode));
             }
-            Some(Lasting::Usurpation { links, .. }) => {
+            Some(FaultEffect::Usurpation { links, .. }) => {
                 links.into_iter().for_each(|(from, to)| self.mend(index, from, to, CutMode::Drop));
             }
-            Some(Lasting::Disk(_)) | None => {}
+            Some(FaultEffect::Disk(_)) | None => {}
         }
     }
 
@@ -255,8 +255,8 @@ impl World<'_> {
             self.counts.note(FaultKind::Reconnect);
             let entity = (from * self.members.len() + to) as u64;
             let mut order = Stream::new(self.plan.seed, Purpose::Release, entity, fault as u64);
-            for place in (1..held.len()).rev() {
-                held.swap(place, order.place(place + 1));
+            for slot in (1..held.len()).rev() {
+                held.swap(slot, order.index(slot + 1));
             }
         }
         let receiver = self.members[to].id;
@@ -264,14 +264,14 @@ impl World<'_> {
     }
 
     /// Processes the events that were deferred during a pause or a stall, or defers them again.
-    pub(super) fn resume(&mut self, place: usize) {
-        let member = &mut self.members[place];
+    pub(super) fn resume(&mut self, slot: usize) {
+        let member = &mut self.members[slot];
         if member.paused_until <= self.now {
             member.thaw(self.now);
         }
         member.noise.resumes += 1;
         let counter = member.noise.resumes;
-        let mut noise = Stream::new(self.plan.seed, Purpose::Resume, place as u64, counter);
+        let mut noise = Stream::new(self.plan.seed, Purpose::Resume, slot as u64, counter);
         // Peers may have closed connections that were idle during the pause.
         let given_up = noise.chance(MILLION / 2);
         for event in std::mem::take(&mut member.deferred) {
@@ -283,8 +283,8 @@ impl World<'_> {
         }
     }
 
-    fn order_failure(&mut self, place: usize, operation: DiskOperation) {
-        let member = &self.members[place];
+    fn order_failure(&mut self, slot: usize, operation: DiskOperation) {
+        let member = &self.members[slot];
         match operation {
             DiskOperation::LogWrite => member.log.fail_next_write(ErrorKind::StorageFull),
             DiskOperation::LogSync => member.log.fail_next_sync(ErrorKind::Other),

@@ -11,11 +11,11 @@ use quorate_kv_api::{
 use quorate_types::Instant;
 
 use super::World;
-use super::memberships::place_of;
+use super::memberships::slot_of;
 use crate::counts::FaultKind;
 use crate::member::Ticket;
 use crate::network::SLOW_MAX;
-use crate::oracle::history::{self, Call, Ending, Record};
+use crate::oracle::history::{self, Call, CallEnd, Record};
 use crate::oracle::watch;
 use crate::plan::{CutMode, Work};
 use crate::rng::{MILLION, Purpose, Stream};
@@ -36,19 +36,19 @@ pub(super) struct Recovery {
     /// Time when a leader was elected.
     elected: Option<Instant>,
     /// Calls that each of these members has served.
-    proofs: Vec<Proof>,
+    proofs: Vec<RecoveryCalls>,
 }
 
 /// Writes and linearizable reads of a member's clients, in turn.
 #[derive(Clone, Debug, Default)]
-struct Proof {
+struct RecoveryCalls {
     done: usize,
     open: Vec<Ticket>,
 }
 
 /// State of a member that is not among those that must recover first.
 #[derive(Clone, Copy, Debug)]
-enum Away {
+enum AbsentState {
     /// It is turned off if it still runs.
     Down,
     /// It is paused.
@@ -65,56 +65,56 @@ impl World<'_> {
     pub(super) fn heal(&mut self) -> Result<(), Violation> {
         let mut noise = Stream::new(self.plan.seed, Purpose::Recovery, 0, 0);
         let mut order = self.present();
-        for place in (1..order.len()).rev() {
-            order.swap(place, noise.place(place + 1));
+        for slot in (1..order.len()).rev() {
+            order.swap(slot, noise.index(slot + 1));
         }
         // A member without its state may need any of the others.
-        order.sort_by_key(|place| self.members[*place].lacks_state);
-        let decide = |count: &usize| self.can_decide(|place| order[..*count].contains(&place));
+        order.sort_by_key(|slot| self.members[*slot].lacks_state);
+        let decide = |count: &usize| self.can_decide(|slot| order[..*count].contains(&slot));
         order.truncate((1..order.len()).find(decide).unwrap_or(order.len()));
-        let others = (0..self.members.len()).filter(|place| !order.contains(place));
+        let others = (0..self.members.len()).filter(|slot| !order.contains(slot));
         let others: Vec<usize> = others.collect();
         self.work = Work::quick();
         self.lasting.clear();
         self.recovery = Some(Recovery::of(order.clone(), false, self.now));
-        for place in others {
-            if self.is_absent(place) {
+        for slot in others {
+            if self.is_absent(slot) {
                 continue;
             }
             let away = match noise.below(4) {
-                _ if self.members[place].running.is_none() => Away::Down,
-                0 if !self.has_stalled_actor(place) => Away::Down,
-                1 => Away::Paused,
-                2 => Away::CutOff,
-                _ => Away::Deaf,
+                _ if self.members[slot].running.is_none() => AbsentState::Down,
+                0 if !self.has_stalled_actor(slot) => AbsentState::Down,
+                1 => AbsentState::Paused,
+                2 => AbsentState::CutOff,
+                _ => AbsentState::Deaf,
             };
             self.counts.note(FaultKind::Outsider);
-            self.trace.line(self.now, || format!("member {} is away: {away:?}", place + 1));
-            self.put_away(place, away);
+            self.trace.line(self.now, || format!("member {} is away: {away:?}", slot + 1));
+            self.put_away(slot, away);
         }
         self.recover(&order)?;
         self.queue.push(self.now + STEP, Event::Progress);
         Ok(())
     }
 
-    fn put_away(&mut self, place: usize, away: Away) {
+    fn put_away(&mut self, slot: usize, away: AbsentState) {
         match away {
-            Away::Down => {
-                self.crash(place, Duration::ZERO, FaultKind::Crash);
+            AbsentState::Down => {
+                self.crash(slot, Duration::ZERO, FaultKind::Crash);
                 if let Some(recovery) = &mut self.recovery {
-                    recovery.down.push(place);
+                    recovery.down.push(slot);
                 }
             }
-            Away::Paused => self.members[place].paused_until = Instant::MAX,
-            Away::CutOff | Away::Deaf => {}
+            AbsentState::Paused => self.members[slot].paused_until = Instant::MAX,
+            AbsentState::CutOff | AbsentState::Deaf => {}
         }
-        self.recorder.away(self.now, place, matches!(away, Away::Paused));
-        self.queue.lose_messages(place);
-        for other in (0..self.members.len()).filter(|other| *other != place) {
-            self.links.heal(place, other);
-            self.links.cut(other, place, CutMode::Drop);
-            if !matches!(away, Away::Deaf) {
-                self.links.cut(place, other, CutMode::Drop);
+        self.recorder.away(self.now, slot, matches!(away, AbsentState::Paused));
+        self.queue.lose_messages(slot);
+        for other in (0..self.members.len()).filter(|other| *other != slot) {
+            self.links.heal(slot, other);
+            self.links.cut(other, slot, CutMode::Drop);
+            if !matches!(away, AbsentState::Deaf) {
+                self.links.cut(slot, other, CutMode::Drop);
             }
         }
     }
@@ -126,20 +126,20 @@ impl World<'_> {
         for from in who {
             who.iter().for_each(|to| self.links.heal(*from, *to));
         }
-        for place in who {
-            self.members[*place].heal(self.now);
-            self.resume(*place);
-            if self.members[*place].running.is_none() && !self.is_absent(*place) {
-                self.start(*place)?;
+        for slot in who {
+            self.members[*slot].heal(self.now);
+            self.resume(*slot);
+            if self.members[*slot].running.is_none() && !self.is_absent(*slot) {
+                self.start(*slot)?;
             }
         }
         Ok(())
     }
 
     /// Returns whether a member must not be opened yet.
-    pub(super) fn stays_down(&self, place: usize) -> bool {
-        let is_down = |recovery: &Recovery| recovery.down.contains(&place);
-        self.is_absent(place) || self.recovery.as_ref().is_some_and(is_down)
+    pub(super) fn stays_down(&self, slot: usize) -> bool {
+        let is_down = |recovery: &Recovery| recovery.down.contains(&slot);
+        self.is_absent(slot) || self.recovery.as_ref().is_some_and(is_down)
     }
 
     /// Checks the progress of the recovery. Begins the next phase, or ends the run.
@@ -203,32 +203,31 @@ impl World<'_> {
         }
         let present = self.present();
         let Recovery { who, proofs, .. } = recovery;
-        let mut stays = who.iter().map(|place| present.contains(place)).collect::<Vec<_>>();
+        let mut stays = who.iter().map(|slot| present.contains(slot)).collect::<Vec<_>>();
         let mut proofs_stay = stays.clone().into_iter();
         proofs.retain(|_| proofs_stay.next().unwrap_or(false));
         let mut stays = stays.drain(..);
         who.retain(|_| stays.next().unwrap_or(false));
-        recovery.complete || self.can_decide(|place| recovery.who.contains(&place))
+        recovery.complete || self.can_decide(|slot| recovery.who.contains(&slot))
     }
 
     /// Counts the calls that got a response; the others are made again.
-    fn advance(&self, proof: &mut Proof) {
+    fn advance(&self, proof: &mut RecoveryCalls) {
         proof.open.retain(|ticket| {
             let ending = self.history[*ticket].ended.as_ref().map(|(_, ending)| ending);
-            proof.done +=
-                usize::from(matches!(ending, Some(Ending::Answered(_) | Ending::Read(_))));
+            proof.done += usize::from(matches!(ending, Some(CallEnd::Reply(_) | CallEnd::Read(_))));
             ending.is_none()
         });
     }
 
     /// Returns whether the newest term of these members has a leader among them.
     fn leads_among(&self, who: &[usize]) -> bool {
-        let newest = who.iter().max_by_key(|place| {
-            let last = &self.members[**place].last;
+        let newest = who.iter().max_by_key(|slot| {
+            let last = &self.members[**slot].last;
             (last.term, last.leads)
         });
-        newest.is_some_and(|place| {
-            self.members[*place].running.is_some() && self.members[*place].last.leads
+        newest.is_some_and(|slot| {
+            self.members[*slot].running.is_some() && self.members[*slot].last.leads
         })
     }
 
@@ -241,11 +240,11 @@ impl World<'_> {
         }
         self.clear_alarms(&recovery.who)?;
         let Recovery { who, proofs, .. } = &mut recovery;
-        for (place, proof) in who.iter().zip(proofs) {
+        for (slot, proof) in who.iter().zip(proofs) {
             while proof.open.len() < CALLS_AT_ONCE && proof.done + proof.open.len() < wanted {
                 let read = (proof.done + proof.open.len()) % 2 == 1 || self.players.is_some();
-                let call = if read { Call::Range(every_key().into()) } else { proof_write(*place) };
-                let ticket = self.call_of_client(*place, call, Limits::default(), PROOF_TIMEOUT)?;
+                let call = if read { Call::Range(every_key().into()) } else { proof_write(*slot) };
+                let ticket = self.call_of_client(*slot, call, Limits::default(), PROOF_TIMEOUT)?;
                 self.recorder.probe(ticket);
                 proof.open.push(ticket);
             }
@@ -263,8 +262,8 @@ impl World<'_> {
         // A removed member may find no quorum that could notify it, and keeps waiting.
         let mut recent = recent.filter(|record| present.contains(&record.member));
         recovery.proofs.iter().all(|proof| proof.done >= recovery.wanted())
-            && recovery.who.iter().all(|place| self.members[*place].last.applied == commit)
-            && self.newcomer_among(&recovery.who).is_none()
+            && recovery.who.iter().all(|slot| self.members[*slot].last.applied == commit)
+            && self.joiner_among(&recovery.who).is_none()
             && (!recovery.complete
                 || (self.all_have_applied(commit)
                     && self.chores_left().is_none()
@@ -274,13 +273,13 @@ impl World<'_> {
 
     /// Returns a member of this phase that is to get a vote and has none yet. Once it has caught up
     /// it gets its vote, even if another new voter is away.
-    fn newcomer_among(&self, who: &[usize]) -> Option<u64> {
+    fn joiner_among(&self, who: &[usize]) -> Option<u64> {
         let mut members = self.applied.model().cluster().members.iter();
-        members.find(|it| it.is_joining && who.contains(&place_of(it.id))).map(|it| it.id)
+        members.find(|it| it.is_joining && who.contains(&slot_of(it.id))).map(|it| it.id)
     }
 
     fn all_have_applied(&self, commit: u64) -> bool {
-        self.present().into_iter().all(|place| self.members[place].last.applied == commit)
+        self.present().into_iter().all(|slot| self.members[slot].last.applied == commit)
     }
 
     /// Checks that a phase of the recovery stays within its time limit.
@@ -289,7 +288,7 @@ impl World<'_> {
         let (checker, limit) = match recovery.elected {
             _ if recovery.complete => ("liveness-converge", self.converge_max()),
             None => ("liveness-elect", self.elect_max()),
-            Some(_) if self.newcomer_among(&recovery.who).is_some() => {
+            Some(_) if self.joiner_among(&recovery.who).is_some() => {
                 ("liveness-vote", self.elect_max() + SERVE_MAX)
             }
             Some(_) => ("liveness-serve", self.elect_max() + SERVE_MAX),
@@ -312,7 +311,7 @@ impl World<'_> {
         let rate = rate.unwrap_or(MILLION).clamp(1, MILLION);
         let timeouts = match self.plan.newcomers {
             0 => ELECTION_TIMEOUTS,
-            _ => ELECTION_TIMEOUTS + INTRODUCTION_TIMEOUTS,
+            _ => ELECTION_TIMEOUTS + CONTACT_TIMEOUTS,
         };
         let timeout = self.plan.limits.election_timeout * timeouts;
         let nanos = timeout.as_nanos() * u128::from(MILLION) / u128::from(rate);
@@ -339,14 +338,14 @@ impl World<'_> {
     /// Runs the checks that are only possible at the end.
     pub(super) fn check_end(&mut self) -> Result<(), Violation> {
         let mut rows = BTreeMap::new();
-        for place in self.present() {
-            let Some(running) = self.members[place].running.take() else { continue };
+        for slot in self.present() {
+            let Some(running) = self.members[slot].running.take() else { continue };
             self.count_core(&running);
-            self.compare_state(place, &running.machine)?;
-            self.check_rows(place, &running.machine, &mut rows)?;
+            self.compare_state(slot, &running.machine)?;
+            self.check_rows(slot, &running.machine, &mut rows)?;
             let reader = running.machine.kv.store().reader();
             let found = reader.range(&every_key()).map_err(|error| {
-                Violation::new("state-readable", format!("member {}: {error}", place + 1))
+                Violation::new("state-readable", format!("member {}: {error}", slot + 1))
             })?;
             let model = self.applied.model();
             let same = found.kvs.iter().eq(model.keys()) && reader.revision() == model.revision();
@@ -355,23 +354,23 @@ impl World<'_> {
                 let kvs: Vec<KeyValue> = model.keys().cloned().collect();
                 let count = kvs.len() as i64;
                 let expected = RangeResponse { header, count, kvs, more: false };
-                let told = difference(&found, &expected);
-                format!("{told}: the final data of member {}", place + 1)
+                let reported = difference(&found, &expected);
+                format!("{reported}: the final data of member {}", slot + 1)
             })?;
             let members = reader.members();
             let cluster = model.cluster();
             let removed = members.removed().iter().map(|removed| removed.id).collect();
             let same = members.list().eq(&cluster.members) && cluster.removed == removed;
             Violation::unless(same, "members-model", || {
-                format!("member {} ends with {members:?}, expected {cluster:?}", place + 1)
+                format!("member {} ends with {members:?}, expected {cluster:?}", slot + 1)
             })?;
             let hash = reader.hash(0).map_err(|error| {
-                Violation::new("state-readable", format!("member {}: {error}", place + 1))
+                Violation::new("state-readable", format!("member {}: {error}", slot + 1))
             })?;
             let expected = model.hash(0, model.revision(), model.compact_revision());
             Violation::unless(expected.as_ref() == Ok(&hash), "state-model", || {
-                let told = difference(&Ok::<_, KvError>(hash), &expected);
-                format!("{told}: the final hash of member {}", place + 1)
+                let reported = difference(&Ok::<_, KvError>(hash), &expected);
+                format!("{reported}: the final hash of member {}", slot + 1)
             })?;
         }
         history::check(&self.history, &self.applied)?;
@@ -381,7 +380,7 @@ impl World<'_> {
 
 impl Recovery {
     fn of(who: Vec<usize>, complete: bool, since: Instant) -> Self {
-        let proofs = vec![Proof::default(); who.len()];
+        let proofs = vec![RecoveryCalls::default(); who.len()];
         Self { who, complete, down: Vec::new(), since, elected: None, proofs }
     }
 
@@ -393,7 +392,7 @@ impl Recovery {
 
 /// Returns whether a call has ended or only waits for events.
 fn has_ended(record: &Record) -> bool {
-    record.ended.is_some() || matches!(record.call, Call::Watch(_) | Call::TreeWait(_))
+    record.ended.is_some() || matches!(record.call, Call::Watch(_) | Call::V2Wait(_))
 }
 
 fn every_key() -> RangeRequest {
@@ -402,8 +401,8 @@ fn every_key() -> RangeRequest {
 }
 
 /// Returns a write that shows that a member serves. Runs with users' own keys have none of these.
-fn proof_write(place: usize) -> Call {
-    Call::write(PutRequest::new(format!("proof/{place}"), "given"))
+fn proof_write(slot: usize) -> Call {
+    Call::write(PutRequest::new(format!("proof/{slot}"), "given"))
 }
 
 fn millis(time: Duration) -> u64 {
@@ -429,7 +428,7 @@ const ELECTION_TIMEOUTS: u32 = 5;
 
 /// Additional time, in election timeouts, for members that have never run together: they send join
 /// requests after every second one.
-const INTRODUCTION_TIMEOUTS: u32 = 3;
+const CONTACT_TIMEOUTS: u32 = 3;
 
 /// Longest time until everything has ended that was in progress when the faults ended: work of the
 /// slow threads of a slow member, and messages, among them late ones of a leader's earlier

@@ -10,49 +10,49 @@ use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
 use quorate_kv_api::{OpRequest, RangeRequest, RequestOp, TxnRequest};
 
-use crate::actors::stage::Asked;
+use crate::actors::stage::CallKind;
 use crate::member::Ticket;
 use crate::oracle::model::Model;
 
 /// The leases and locks of all actors, which are given by their positions among the parts.
 #[derive(Default)]
-pub(super) struct Holders {
+pub(super) struct HolderTable {
     /// The origin of the code that runs now.
-    pub(super) running: Option<Origin>,
+    pub(super) running: Option<CallOrigin>,
     /// The actor of each background task.
     tasks: BTreeMap<u64, usize>,
     /// The origin of each open call.
-    calls: BTreeMap<Ticket, Origin>,
+    calls: BTreeMap<Ticket, CallOrigin>,
     leases: BTreeMap<i64, Lease>,
     /// The lease of each key that an actor knows to hold.
     locks: BTreeMap<Bytes, i64>,
     /// The last response of each actor since its last turn.
-    responses: BTreeMap<usize, Received>,
+    responses: BTreeMap<usize, ResponseKind>,
     /// Number of the model's changes that were compared with `locks`.
     changes_seen: usize,
 }
 
 /// The thread of an actor, or one of its background tasks.
 #[derive(Clone, Copy)]
-pub(super) struct Origin {
+pub(super) struct CallOrigin {
     pub(super) actor: usize,
     pub(super) task: Option<u64>,
 }
 
 /// The kind of a successful response.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Received {
+pub(super) enum ResponseKind {
     Read,
     Other,
 }
 
 struct Lease {
     /// Its origin renewed it last, or else granted it.
-    keeper: Origin,
+    keeper: CallOrigin,
     ttl: Duration,
 }
 
-impl Holders {
+impl HolderTable {
     /// Records a task of the code that runs now.
     pub(super) fn add_task(&mut self, number: u64) {
         self.tasks.extend(self.running.map(|origin| (number, origin.actor)));
@@ -66,8 +66,8 @@ impl Holders {
     }
 
     /// Returns the origin of the calls of a task, if an actor has started it.
-    pub(super) fn origin_of_task(&self, number: u64) -> Option<Origin> {
-        self.tasks.get(&number).map(|actor| Origin { actor: *actor, task: Some(number) })
+    pub(super) fn origin_of_task(&self, number: u64) -> Option<CallOrigin> {
+        self.tasks.get(&number).map(|actor| CallOrigin { actor: *actor, task: Some(number) })
     }
 
     /// Records a call of the code that runs now.
@@ -81,15 +81,15 @@ impl Holders {
         let (received, lease) = match response {
             Response::Range(_)
             | Response::Command(CommandResponse::Txn(_) | CommandResponse::Restore(_)) => {
-                (Received::Read, None)
+                (ResponseKind::Read, None)
             }
             Response::Command(CommandResponse::LeaseGrant(it)) => {
-                (Received::Other, Some((it.id, it.ttl)))
+                (ResponseKind::Other, Some((it.id, it.ttl)))
             }
             Response::Command(CommandResponse::LeaseKeepAlive(it)) => {
-                (Received::Other, Some((it.id, it.ttl)))
+                (ResponseKind::Other, Some((it.id, it.ttl)))
             }
-            _ => (Received::Other, None),
+            _ => (ResponseKind::Other, None),
         };
         let is_withdrawn = origin.task.is_some_and(|task| !self.tasks.contains_key(&task));
         if let Some((id, ttl)) = lease.filter(|(_, ttl)| *ttl > 0 && !is_withdrawn) {
@@ -102,13 +102,18 @@ impl Holders {
     }
 
     /// Returns the last response that an actor has received since its last turn.
-    pub(super) fn take_response(&mut self, actor: usize) -> Option<Received> {
+    pub(super) fn take_response(&mut self, actor: usize) -> Option<ResponseKind> {
         self.responses.remove(&actor)
     }
 
     /// Records the keys of an actor's leases as locks, except those for which its next `requests`
     /// still contend. Returns how many are new.
-    pub(super) fn note_locks(&mut self, actor: usize, model: &Model, requests: &[&Asked]) -> u64 {
+    pub(super) fn note_locks(
+        &mut self,
+        actor: usize,
+        model: &Model,
+        requests: &[&CallKind],
+    ) -> u64 {
         let is_own = |lease: &Lease| lease.keeper.actor == actor;
         if !self.leases.values().any(is_own) {
             return 0;
@@ -150,11 +155,11 @@ impl Holders {
 }
 
 /// Returns whether a request is a step of waiting for the lock with this key, or of releasing it.
-pub(super) fn contends(request: &Asked, key: &[u8]) -> bool {
+pub(super) fn contends(request: &CallKind, key: &[u8]) -> bool {
     match request {
-        Asked::Query(Query::Watch(_) | Query::WatchNow(_)) => true,
-        Asked::Query(Query::Range(read)) => reads_queue(&read.range, key),
-        Asked::Query(Query::ReadTxn(txn)) | Asked::Command(Command::Txn(txn)) => {
+        CallKind::Query(Query::Watch(_) | Query::WatchNow(_)) => true,
+        CallKind::Query(Query::Range(read)) => reads_queue(&read.range, key),
+        CallKind::Query(Query::ReadTxn(txn)) | CallKind::Command(Command::Txn(txn)) => {
             txn_contends(txn, key)
         }
         _ => false,

@@ -1,4 +1,4 @@
-//! The thread of a member that answers renewals while its state machine is late.
+//! The thread of a member that serves renewals while its state machine is late.
 
 use std::time::Duration;
 
@@ -11,22 +11,22 @@ use quorate_types::{CommittedEntry, LogIndex};
 
 use super::World;
 use crate::member::Ticket;
-use crate::response::Answer;
+use crate::response::LogReply;
 use crate::rng::Stream;
 use crate::violation::Violation;
 
 /// The codec of real members, with the index of the entry in front for the checkers.
-const CODEC: EarlyCodec<Answer> = EarlyCodec {
+const CODEC: EarlyCodec<LogReply> = EarlyCodec {
     is_eligible: RENEWAL_CODEC.is_eligible,
-    encode: |answer| Some(with_index(answer.index, &(RENEWAL_CODEC.encode)(&answer.result)?)),
+    encode: |reply| Some(with_index(reply.index, &(RENEWAL_CODEC.encode)(&reply.result)?)),
     decode: |id, mut bytes| {
         let index = LogIndex::new(bytes.try_get_u64().ok()?);
-        Some(Answer { id, index, result: (RENEWAL_CODEC.decode)(id, bytes)?, is_early: true })
+        Some(LogReply { id, index, result: (RENEWAL_CODEC.decode)(id, bytes)?, is_early: true })
     },
 };
 
 /// Sets up a new core for the commands of its state machine.
-pub(super) fn connect(core: &mut Core<Ticket, Answer>, machine: &StoreMachine) {
+pub(super) fn connect(core: &mut Core<Ticket, LogReply>, machine: &StoreMachine) {
     machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
     core.set_urgent(machine.is_urgent());
     core.set_early_codec(CODEC);
@@ -34,8 +34,8 @@ pub(super) fn connect(core: &mut Core<Ticket, Answer>, machine: &StoreMachine) {
 
 impl World<'_> {
     /// Passes the entries that a member is late with to its lookahead, and the results to its core.
-    pub(super) fn look_ahead(&mut self, place: usize) -> Result<(), Violation> {
-        let member = &mut self.members[place];
+    pub(super) fn look_ahead(&mut self, slot: usize) -> Result<(), Violation> {
+        let member = &mut self.members[slot];
         let now = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
         let entries = running.core.take_late_entries(now).into_iter().map(committed_entry);
@@ -57,7 +57,7 @@ impl World<'_> {
         }
         if !responses.is_empty() {
             running.core.respond_early(responses, now);
-            self.wake_soon(place);
+            self.wake_soon(slot);
         }
         Ok(())
     }
@@ -65,13 +65,13 @@ impl World<'_> {
     /// Returns the additional time that a member takes for a run with these responses.
     pub(super) fn time_of_deletions<'a>(
         &self,
-        answers: impl Iterator<Item = &'a Answer>,
+        responses: impl Iterator<Item = &'a LogReply>,
         noise: &mut Stream,
     ) -> Duration {
         let Some(each) = self.players.as_ref().and_then(|it| it.cast.deletion_time_max) else {
             return Duration::ZERO;
         };
-        let deleted = answers.map(|answer| match &answer.result {
+        let deleted = responses.map(|reply| match &reply.result {
             Ok(CommandResponse::DeleteRange(response)) => response.deleted,
             _ => 0,
         });

@@ -17,11 +17,11 @@ use quorate_types::{Instant, LogIndex};
 use super::World;
 use super::room::MemberRoom;
 use crate::member::Ticket;
-use crate::member::machine::Machine;
-use crate::oracle::duties::{Duties, Step};
+use crate::member::machine::SimMachine;
+use crate::oracle::duties::{Duties, DutyStep};
 use crate::oracle::history::Call;
-use crate::oracle::lease_times::Looks;
-use crate::oracle::maintenance::{Progress, Proposer, Rules};
+use crate::oracle::lease_times::TickTimes;
+use crate::oracle::maintenance::{LogTimes, ProposalRules, Proposer};
 use crate::oracle::state_hash;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
@@ -35,7 +35,7 @@ pub(crate) struct MaintenanceThread {
     given: Arc<GivenAddresses>,
     /// The true time of each look at the leases, by the time of the member's clock.
     true_times: BTreeMap<Instant, Instant>,
-    pub(super) looks: Looks,
+    pub(super) looks: TickTimes,
     duties: Duties,
 }
 
@@ -53,7 +53,7 @@ impl MaintenanceThread {
 /// Times of the log's entries, and work of the recovery that depends on them.
 #[derive(Debug, Default)]
 pub(super) struct LeaseTimes {
-    pub(super) progress: Progress,
+    pub(super) progress: LogTimes,
     /// Calls of the recovery that clear alarms.
     clearing: Vec<Ticket>,
     /// Counts the steps of the maintenance; selects the noise.
@@ -62,7 +62,7 @@ pub(super) struct LeaseTimes {
 
 impl World<'_> {
     /// Returns the configuration of the maintenance for a new incarnation of a member.
-    pub(super) fn housekeeping(&self, place: usize) -> MaintenanceConfig {
+    pub(super) fn housekeeping(&self, slot: usize) -> MaintenanceConfig {
         let mut plan = self.plan.housekeeping.clone();
         if self.players.is_some() {
             (plan.retention, plan.revisions_kept) = (Duration::ZERO, 0);
@@ -71,7 +71,7 @@ impl World<'_> {
             // Actors may write more than steps of single records collect in the time of a recovery.
             plan.sweep_records_max = plan.sweep_records_max.max(20);
         }
-        plan.config(self.members[place].id, self.plan.limits.election_timeout)
+        plan.config(self.members[slot].id, self.plan.limits.election_timeout)
     }
 
     /// Creates the maintenance for a new incarnation of a member.
@@ -97,47 +97,47 @@ impl World<'_> {
             room,
             given,
             true_times,
-            looks: Looks::default(),
+            looks: TickTimes::default(),
             duties,
         }
     }
 
     /// Begins the maintenance of a member.
-    pub(super) fn begin_chores(&mut self, place: usize) {
-        self.next_chores(place, self.now);
+    pub(super) fn begin_chores(&mut self, slot: usize) {
+        self.next_chores(slot, self.now);
     }
 
     /// Schedules the next step at a time or a little later, as with real threads.
-    fn next_chores(&mut self, place: usize, at: Instant) {
-        let counter = self.lease_times.steps.entry(place).or_default();
+    fn next_chores(&mut self, slot: usize, at: Instant) {
+        let counter = self.lease_times.steps.entry(slot).or_default();
         *counter += 1;
-        let mut noise = Stream::new(self.plan.seed, Purpose::Chores, place as u64, *counter);
+        let mut noise = Stream::new(self.plan.seed, Purpose::Chores, slot as u64, *counter);
         let late = match noise.below(8) {
             0 => noise.duration(STEP_MIN, LATE_MAX),
             _ => noise.duration(STEP_MIN, STEP_MIN * 4),
         };
-        let member = &self.members[place];
-        let event = Event::Chores { member: place, life: member.life };
+        let member = &self.members[slot];
+        let event = Event::Chores { member: slot, incarnation: member.incarnation };
         self.queue.push(at.max(self.now) + member.slowed(late), event);
     }
 
     /// Runs the maintenance of a member that is due.
-    pub(super) fn chores(&mut self, place: usize) -> Result<(), Violation> {
-        if self.awaits_repair(place) {
-            self.next_chores(place, self.now + LATE_MAX);
+    pub(super) fn chores(&mut self, slot: usize) -> Result<(), Violation> {
+        if self.awaits_repair(slot) {
+            self.next_chores(slot, self.now + LATE_MAX);
             return Ok(());
         }
-        let member = &mut self.members[place];
+        let member = &mut self.members[slot];
         let local = member.local_time(self.now);
         let Some(running) = &mut member.running else { return Ok(()) };
         let leadership = Leadership { term: running.core.term(), leads: running.core.leads() };
         let revision = running.machine.kv.store().reader().revision();
         let applied = running.machine.kv.applied().index;
-        let survey = running.core.probe().survey;
+        let report = running.core.probe().survey;
         let chores = &mut running.chores;
-        let left = match chores.keeper.advance(local, leadership, survey.as_deref()) {
+        let left = match chores.keeper.advance(local, leadership, report.as_deref()) {
             Ok(left) => left,
-            Err(error) => return self.storage_failed(place, &error.to_string()),
+            Err(error) => return self.storage_failed(slot, &error.to_string()),
         };
         if chores.given.take_published().is_some() {
             member.enrollment.moved_to = None;
@@ -147,7 +147,7 @@ impl World<'_> {
             chores.looks.add(local, leadership.term, applied);
             chores.true_times.entry(local).or_insert(self.now);
         }
-        chores.duties.check(&Step {
+        chores.duties.check(&DutyStep {
             now: local,
             leads: leadership.leads,
             reader: &running.machine.kv.store().reader(),
@@ -157,32 +157,32 @@ impl World<'_> {
         })?;
         let restarts: Vec<_> = left.commands.iter().map(|it| chores.restart_of(it)).collect();
         let next = member.true_time(left.next);
-        self.note_compaction(place);
-        self.next_chores(place, next);
-        let member = place as u64 + 1;
+        self.note_compaction(slot);
+        self.next_chores(slot, next);
+        let member = slot as u64 + 1;
         for (command, since) in left.commands.into_iter().zip(restarts) {
             let proposer = Proposer { member, leads: leadership.leads, revision, since };
-            let rules = Rules {
+            let rules = ProposalRules {
                 plan: self.plan,
                 model: self.applied.model(),
                 progress: &self.lease_times.progress,
                 now: self.now,
             };
             rules.check(&proposer, &command)?;
-            self.check_replacement(&command, survey.as_deref())?;
+            self.check_replacement(&command, report.as_deref())?;
             let call = Call::write(command);
-            self.call(place, call, Limits::default(), CHORE_TIMEOUT)?;
+            self.call(slot, call, Limits::default(), CHORE_TIMEOUT)?;
         }
-        self.keep_history(place)?;
-        self.attend_to_room(place)
+        self.keep_history(slot)?;
+        self.attend_to_room(slot)
     }
 
     /// Records how far a member has compacted and collected garbage.
-    pub(super) fn note_compaction(&mut self, place: usize) {
-        let Some(running) = &self.members[place].running else { return };
+    pub(super) fn note_compaction(&mut self, slot: usize) {
+        let Some(running) = &self.members[slot].running else { return };
         let store = running.machine.kv.store();
-        let look = || (store.reader().compact_revision(), store.sweeper().swept());
-        self.recorder.compaction(self.now, place, look);
+        let look = || (store.reader().compact_revision(), store.garbage_collector().collected());
+        self.recorder.compaction(self.now, slot, look);
     }
 
     /// Records entries that were applied for the first time by any member.
@@ -200,10 +200,10 @@ impl World<'_> {
     /// Checks the remaining time of a lease, which a member measures by its own clock.
     pub(super) fn check_time_left(
         &self,
-        place: usize,
+        slot: usize,
         found: &LeaseTimeToLiveResponse,
     ) -> Result<(), Violation> {
-        let member = &self.members[place];
+        let member = &self.members[slot];
         let Some(running) = &member.running else { return Ok(()) };
         let applied = running.machine.kv.applied().index.get();
         let renewal = self.applied.model().last_renewal(found.id, applied);
@@ -212,10 +212,7 @@ impl World<'_> {
         let looks = &running.chores.looks;
         let fits = looks.may_be_left(now, renewal, self.plan.limits.election_timeout, found.ttl);
         Violation::unless(fits, "lease-time", || {
-            format!(
-                "member {} at {now:?} returns {found:?} after {renewal:?}: {looks:?}",
-                place + 1
-            )
+            format!("member {} at {now:?} returns {found:?} after {renewal:?}: {looks:?}", slot + 1)
         })
     }
 
@@ -233,14 +230,14 @@ impl World<'_> {
             return Ok(());
         }
         let raised = self.applied.model().alarms().to_vec();
-        for (alarm, place) in raised.into_iter().zip(who.iter().cycle()) {
+        for (alarm, slot) in raised.into_iter().zip(who.iter().cycle()) {
             let request = AlarmRequest {
                 action: AlarmAction::Deactivate.into(),
                 member_id: alarm.member_id,
                 alarm: alarm.alarm,
             };
             let call = Call::Write(Command::from(request).to_payload());
-            let ticket = self.call(*place, call, Limits::default(), CHORE_TIMEOUT)?;
+            let ticket = self.call(*slot, call, Limits::default(), CHORE_TIMEOUT)?;
             self.lease_times.clearing.push(ticket);
         }
         Ok(())
@@ -249,11 +246,11 @@ impl World<'_> {
     /// Returns maintenance work that is left after everything is healed; `None` if all is done:
     /// alarms are cleared, leases without renewals have expired, garbage collection is complete.
     pub(super) fn chores_left(&self) -> Option<String> {
-        if let Some(place) = self.present().into_iter().find(|place| self.is_damaged(*place)) {
-            return Some(format!("member {} has not repaired its state", place + 1));
+        if let Some(slot) = self.present().into_iter().find(|slot| self.is_damaged(*slot)) {
+            return Some(format!("member {} has not repaired its state", slot + 1));
         }
-        if let Some(place) = self.full_member() {
-            return Some(format!("member {} has no room for writes", place + 1));
+        if let Some(slot) = self.full_member() {
+            return Some(format!("member {} has no room for writes", slot + 1));
         }
         let model = self.applied.model();
         if self.players.is_none() {
@@ -265,44 +262,47 @@ impl World<'_> {
                 return Some(format!("{short} leases or nodes have not expired"));
             }
         }
-        let store = |member: &crate::member::Member| {
+        let store = |member: &crate::member::SimMember| {
             let running = member.running.as_ref().filter(|it| !it.machine.awaits_repair())?;
             let store = running.machine.kv.store();
-            Some((store.sweeper().swept(), store.reader().compact_revision()))
+            Some((store.garbage_collector().collected(), store.reader().compact_revision()))
         };
-        let behind = self.members.iter().filter_map(store).find(|(swept, target)| swept < target);
-        behind.map(|(swept, target)| format!("garbage collection is at {swept}, not at {target}"))
+        let behind =
+            self.members.iter().filter_map(store).find(|(collected, target)| collected < target);
+        behind.map(|(collected, target)| {
+            format!("garbage collection is at {collected}, not at {target}")
+        })
     }
 
     /// Checks at the end that members store the same rows, byte for byte, and exactly the history
     /// that the model retains after the last compaction; `known` has the hashes by log index.
     pub(super) fn check_rows(
         &self,
-        place: usize,
-        machine: &Machine,
+        slot: usize,
+        machine: &SimMachine,
         known: &mut BTreeMap<u64, u64>,
     ) -> Result<(), Violation> {
         let store = machine.kv.store();
-        if store.sweeper().swept() < store.reader().compact_revision() {
+        if store.garbage_collector().collected() < store.reader().compact_revision() {
             return Ok(());
         }
         let failed = |error: quorate_storage::StorageError| {
-            Violation::new("state-readable", format!("member {}: {error}", place + 1))
+            Violation::new("state-readable", format!("member {}: {error}", slot + 1))
         };
         let index = machine.kv.applied().index.get();
         let hash = state_hash::full_hash(&**store.engine()).map_err(failed)?;
         let same = *known.entry(index).or_insert(hash) == hash;
         Violation::unless(same, "state-agreement", || {
-            format!("member {} ends with different rows than others at index {index}", place + 1)
+            format!("member {} ends with different rows than others at index {index}", slot + 1)
         })?;
         let changes = state_hash::changes(&**store.engine()).map_err(failed)?;
-        let expected = self.applied.model().left_by_sweeps();
+        let expected = self.applied.model().left_by_gc();
         Violation::unless(index != self.applied.last() || changes == expected, "swept", || {
             let compacted = self.applied.model().compact_revision();
             format!(
                 "member {}, compacted at {compacted}, keeps the changes {changes:?} instead of \
                  {expected:?}",
-                place + 1
+                slot + 1
             )
         })
     }

@@ -10,7 +10,7 @@ use quorate_types::Instant;
 use super::World;
 use super::actors::result_of;
 use crate::member::Ticket;
-use crate::oracle::history::{Call, Ending};
+use crate::oracle::history::{Call, CallEnd};
 use crate::plan::{CutMode, Fault};
 use crate::violation::Violation;
 
@@ -30,26 +30,26 @@ impl World<'_> {
         self.now = self.now.max(at);
     }
 
-    pub(crate) fn probe(&self, place: usize) -> Option<Probe> {
-        Some(self.members[place].running.as_ref()?.core.probe())
+    pub(crate) fn probe(&self, slot: usize) -> Option<Probe> {
+        Some(self.members[slot].running.as_ref()?.core.probe())
     }
 
     pub(crate) fn call_by_hand(
         &mut self,
-        place: usize,
+        slot: usize,
         call: Call,
         timeout: Duration,
     ) -> Result<Ticket, Violation> {
-        self.call_of_actor(place, call, timeout)
+        self.call_of_actor(slot, call, timeout)
     }
 
     /// Returns the outcome of a call; `None` while it is open.
     pub(crate) fn outcome(&self, ticket: Ticket) -> Option<Result<Response, Error>> {
         match self.history.get(ticket)?.ending()? {
-            Ending::Failed => Some(Err(Error::TimedOut)),
-            Ending::Unknown => Some(Err(Error::OutcomeUnknown)),
-            Ending::Lost => Some(Err(Error::AnswerLost)),
-            told => Some(result_of(Some(told))),
+            CallEnd::Failed => Some(Err(Error::TimedOut)),
+            CallEnd::Unknown => Some(Err(Error::OutcomeUnknown)),
+            CallEnd::Lost => Some(Err(Error::AnswerLost)),
+            reported => Some(result_of(Some(reported))),
         }
     }
 

@@ -16,7 +16,7 @@ use quorate_storage::EntryKind;
 use quorate_types::{CommittedEntry, LogIndex, MemberId, Term};
 
 use super::World;
-use crate::member::Member;
+use crate::member::SimMember;
 use crate::member::enrollment::{Addresses, address_of, next_address};
 use crate::oracle::history::Call;
 use crate::plan::Target;
@@ -32,12 +32,12 @@ impl World<'_> {
         if self.plan.newcomers == 0 || cluster.members.is_empty() {
             return (0..self.plan.members).collect();
         }
-        let places = cluster.members.iter().map(|member| place_of(member.id));
-        places.filter(|place| self.members[*place].enrollment.is_sound()).collect()
+        let positions = cluster.members.iter().map(|member| slot_of(member.id));
+        positions.filter(|slot| self.members[*slot].enrollment.is_sound()).collect()
     }
 
     /// Returns the member at a position of the plan.
-    pub(super) fn place(&self, planned: usize) -> usize {
+    pub(super) fn slot(&self, planned: usize) -> usize {
         if self.plan.newcomers == 0 {
             return planned;
         }
@@ -48,35 +48,34 @@ impl World<'_> {
     /// Returns the member affected by a fault; `None` if that is the leader and there is none.
     pub(super) fn target(&self, target: Target) -> Option<usize> {
         match target {
-            Target::Member(planned) => Some(self.place(planned)),
+            Target::Member(planned) => Some(self.slot(planned)),
             Target::Leader => self.leader(),
         }
     }
 
     /// Returns the facts that a member has about itself and about the bootstrap members.
-    pub(super) fn facts(&self, place: usize, life: u64, birth: u64) -> MemberFacts {
+    pub(super) fn facts(&self, slot: usize, incarnation: u64, boot_id: u64) -> MemberFacts {
         let own = MemberRecord {
-            data_id: self.members[place].enrollment.data.get(),
-            life,
-            birth,
+            data_id: self.members[slot].enrollment.data.get(),
+            life: incarnation,
+            birth: boot_id,
             version: COMMANDS_VERSION,
-            ..record(place)
+            ..record(slot)
         };
-        MemberFacts { own, founders: self.founders(place) }
+        MemberFacts { own, founders: self.bootstrap_members(slot) }
     }
 
     /// Returns the bootstrap members if this is one of them; otherwise none.
-    pub(super) fn founders(&self, place: usize) -> Vec<MemberRecord> {
-        let founder =
-            |place| MemberRecord { peer_urls: vec![address_of(place, 0)], ..record(place) };
-        let is_founder = place < self.plan.members;
-        (0..self.plan.members).filter(|_| is_founder).map(founder).collect()
+    pub(super) fn bootstrap_members(&self, slot: usize) -> Vec<MemberRecord> {
+        let member = |slot| MemberRecord { peer_urls: vec![address_of(slot, 0)], ..record(slot) };
+        let bootstraps = slot < self.plan.members;
+        (0..self.plan.members).filter(|_| bootstraps).map(member).collect()
     }
 
     /// Returns the addresses that a member is given when it is opened.
-    pub(super) fn given_addresses(&self, place: usize) -> GivenAddresses {
-        let Member { id, enrollment, .. } = &self.members[place];
-        GivenAddresses::new(*id, enrollment.told.clone(), enrollment.moved_to.clone())
+    pub(super) fn given_addresses(&self, slot: usize) -> GivenAddresses {
+        let SimMember { id, enrollment, .. } = &self.members[slot];
+        GivenAddresses::new(*id, enrollment.given.clone(), enrollment.moved_to.clone())
     }
 
     /// Moves all members to new addresses, in half of the cases when all of them have lost power;
@@ -84,47 +83,47 @@ impl World<'_> {
     pub(super) fn move_all(&mut self, fault: usize, present: &[usize]) {
         let entity = MOVES_OF_ALL + fault as u64;
         let mut noise = Stream::new(self.plan.seed, Purpose::Newcomers, entity, 0);
-        let runs = |place: &usize| self.members[*place].running.is_some();
+        let runs = |slot: &usize| self.members[*slot].running.is_some();
         if self.plan.newcomers == 0 || !noise.chance(MILLION / 2) || present.iter().any(runs) {
             return;
         }
         self.counts.moves_of_all += 1;
-        let mut told = BTreeMap::new();
-        for place in present {
-            let enrollment = &mut self.members[*place].enrollment;
-            let address = next_address(*place, enrollment.address());
-            told.insert(name_of(*place), address.clone());
+        let mut reported = BTreeMap::new();
+        for slot in present {
+            let enrollment = &mut self.members[*slot].enrollment;
+            let address = next_address(*slot, enrollment.address());
+            reported.insert(name_of(*slot), address.clone());
             enrollment.return_at(address);
         }
-        for place in present {
-            self.members[*place].enrollment.told = told.clone();
+        for slot in present {
+            self.members[*slot].enrollment.given = reported.clone();
         }
     }
 
     /// Returns the peers of a member that was just opened.
-    pub(super) fn first_peers(&self, place: usize) -> Addresses {
-        let enrollment = &self.members[place].enrollment;
-        if place < self.plan.members {
-            let address = |place: usize| match enrollment.told.get(&name_of(place)) {
-                Some(told) => format!("{},{told}", address_of(place, 0)),
-                None => address_of(place, 0),
+    pub(super) fn first_peers(&self, slot: usize) -> Addresses {
+        let enrollment = &self.members[slot].enrollment;
+        if slot < self.plan.members {
+            let address = |slot: usize| match enrollment.given.get(&name_of(slot)) {
+                Some(reported) => format!("{},{reported}", address_of(slot, 0)),
+                None => address_of(slot, 0),
             };
-            return (0..self.plan.members).map(|place| (place, address(place))).collect();
+            return (0..self.plan.members).map(|slot| (slot, address(slot))).collect();
         }
         enrollment.contacts.clone()
     }
 
     /// Sets the peers that a member communicates with from now on.
-    pub(super) fn serve_peers(&mut self, place: usize, peers: Vec<PeerAddress>) {
-        let address = |peer: PeerAddress| (place_of(peer.member.get()), peer.address);
-        if let Some(running) = self.running(place) {
-            let roster = running.machine.kv.roster();
+    pub(super) fn serve_peers(&mut self, slot: usize, peers: Vec<PeerAddress>) {
+        let address = |peer: PeerAddress| (slot_of(peer.member.get()), peer.address);
+        if let Some(running) = self.running(slot) {
+            let target = running.machine.kv.roster();
             let is_listed = |member: MemberId| {
-                roster.as_ref().is_some_and(|it| it.get(member).is_some() || it.was_removed(member))
+                target.as_ref().is_some_and(|it| it.get(member).is_some() || it.was_removed(member))
             };
-            let was_told = peers.iter().any(|peer| !is_listed(peer.member));
+            let was_notified = peers.iter().any(|peer| !is_listed(peer.member));
             running.peers = peers.into_iter().map(address).collect();
-            self.counts.contacts_used += u64::from(was_told);
+            self.counts.contacts_used += u64::from(was_notified);
         }
     }
 
@@ -151,16 +150,16 @@ impl World<'_> {
         }
         self.members_changed = cluster.changed;
         let address = |member: &MemberRecord| {
-            (place_of(member.id), member.peer_urls.first().cloned().unwrap_or_default())
+            (slot_of(member.id), member.peer_urls.first().cloned().unwrap_or_default())
         };
         let addresses: Addresses = cluster.members.iter().map(address).collect();
-        for (place, address) in &addresses {
-            let enrollment = &mut self.members[*place].enrollment;
+        for (slot, address) in &addresses {
+            let enrollment = &mut self.members[*slot].enrollment;
             enrollment.move_to(address);
             if !enrollment.has_begun {
                 enrollment.has_begun = true;
                 enrollment.contacts = addresses.clone();
-                self.begin_newcomer(*place);
+                self.begin_joiner(*slot);
             }
         }
     }
@@ -196,7 +195,7 @@ impl World<'_> {
             let index = entry.position.index.get();
             let was_joint = self.consensus.memberships.last().is_joint();
             if self.consensus.memberships.applied(member, index, &membership)? {
-                let leader = self.leader().and_then(|place| MemberId::from_u64(place as u64 + 1));
+                let leader = self.leader().and_then(|slot| MemberId::from_u64(slot as u64 + 1));
                 let leaves =
                     leader.is_some_and(|leader| !membership.voters().any(|it| it == leader));
                 self.counts.joint_memberships += u64::from(membership.is_joint());
@@ -211,10 +210,10 @@ impl World<'_> {
     /// that has just stopped may have responded before.
     pub(super) fn check_living_quorum(
         &self,
-        place: usize,
+        slot: usize,
         appends: &[Append],
     ) -> Result<(), Violation> {
-        let Member { running: Some(running), frozen, .. } = &self.members[place] else {
+        let SimMember { running: Some(running), frozen, .. } = &self.members[slot] else {
             return Ok(());
         };
         let entries = appends.iter().flat_map(|append| &append.batch.entries);
@@ -231,12 +230,12 @@ impl World<'_> {
             // Responses count for one election timeout by the leader's clock.
             let counted = self.plan.limits.election_timeout * CLOCK_RATES_RATIO + *frozen;
             let is_alive = |voter: MemberId| {
-                let member = &self.members[place_of(voter.get())];
+                let member = &self.members[slot_of(voter.get())];
                 member.running.is_some() || self.now - member.ended_at <= counted
             };
             Violation::unless(after.has_majority(is_alive), "living-quorum", || {
                 let index = entry.position.index;
-                format!("leader {} changes the votes at {index} to {after:?}", place + 1)
+                format!("leader {} changes the votes at {index} to {after:?}", slot + 1)
             })?;
         }
         Ok(())
@@ -244,36 +243,32 @@ impl World<'_> {
 
     /// Schedules the start of a member that was added, mostly soon. One in five is only started
     /// after all faults have ended; meanwhile others are added.
-    fn begin_newcomer(&mut self, place: usize) {
-        let mut noise = Stream::new(self.plan.seed, Purpose::Newcomers, place as u64, 0);
-        let mut memory = Stream::new(self.plan.seed, Purpose::Newcomers, place as u64, 1);
+    fn begin_joiner(&mut self, slot: usize) {
+        let mut noise = Stream::new(self.plan.seed, Purpose::Newcomers, slot as u64, 0);
+        let mut memory = Stream::new(self.plan.seed, Purpose::Newcomers, slot as u64, 1);
         if memory.below(5) == 0 && self.recovery.is_none() {
             return;
         }
         let late = noise.long_tail(Duration::from_millis(50), Duration::from_secs(10));
-        let event = Event::Restart { member: place, life: self.members[place].life };
+        let event = Event::Restart { member: slot, incarnation: self.members[slot].incarnation };
         self.queue.push(self.now + late, event);
     }
 
     /// Returns whether a member must not be opened: it was not added, or it was notified of its
     /// removal. A member with an old copy of its disk is not opened twice either: its cluster would
     /// consider it a later incarnation of the recorded one.
-    pub(super) fn is_absent(&self, place: usize) -> bool {
-        let Member { enrollment, life, .. } = &self.members[place];
+    pub(super) fn is_absent(&self, slot: usize) -> bool {
+        let SimMember { enrollment, incarnation, .. } = &self.members[slot];
         !enrollment.has_begun
-            || enrollment.is_dismissed
-            || enrollment.last_life.is_some_and(|last| *life > last)
+            || enrollment.is_retired
+            || enrollment.last_incarnation.is_some_and(|last| *incarnation > last)
     }
 
     /// Handles a core that stopped its member. That is only right if the member was removed, or if
     /// its data is lost.
-    pub(super) fn core_stopped(
-        &mut self,
-        place: usize,
-        error: &CoreError,
-    ) -> Result<(), Violation> {
-        let id = place as u64 + 1;
-        let enrollment = &self.members[place].enrollment;
+    pub(super) fn core_stopped(&mut self, slot: usize, error: &CoreError) -> Result<(), Violation> {
+        let id = slot as u64 + 1;
+        let enrollment = &self.members[slot].enrollment;
         let was_removed = self.applied.model().cluster().removed.contains(&id);
         let is_due = match error {
             CoreError::Removed => was_removed,
@@ -292,16 +287,16 @@ impl World<'_> {
         }
         let cause = error.to_string();
         self.trace.line(self.now, || format!("member {id} stopped for good: {cause}"));
-        self.recorder.stopped(self.now, place, &cause);
-        self.end_life(place);
-        self.members[place].enrollment.is_dismissed = true;
+        self.recorder.stopped(self.now, slot, &cause);
+        self.end_incarnation(slot);
+        self.members[slot].enrollment.is_retired = true;
         Ok(())
     }
 
     /// Returns whether the present members can decide, by the newest membership and by the
     /// requested one.
     pub(super) fn can_decide(&self, present: impl Fn(usize) -> bool) -> bool {
-        let present = |member: MemberId| present(place_of(member.get()));
+        let present = |member: MemberId| present(slot_of(member.get()));
         let asked = self.applied.model().cluster().members.iter();
         let asked = asked.filter(|member| !member.is_learner);
         let asked = Membership::of_voters(asked.filter_map(|it| MemberId::from_u64(it.id)));
@@ -314,14 +309,14 @@ impl World<'_> {
     /// that know the commit of the last change are away, that is the previous membership, and its
     /// quorum may need one of them.
     pub(super) fn can_elect(&self, who: &[usize]) -> bool {
-        let end_of_log = |place: usize| {
-            let log = &self.holdings[place].issued;
+        let end_of_log = |slot: usize| {
+            let log = &self.holdings[slot].issued;
             (log.term_at(log.last()), log.last())
         };
-        let newest = who.iter().map(|place| end_of_log(*place)).max();
-        let is_there = |member: MemberId| who.contains(&place_of(member.get()));
-        who.iter().filter(|place| Some(end_of_log(**place)) == newest).any(|place| {
-            let member = &self.members[*place];
+        let newest = who.iter().map(|slot| end_of_log(*slot)).max();
+        let is_there = |member: MemberId| who.contains(&slot_of(member.get()));
+        who.iter().filter(|slot| Some(end_of_log(**slot)) == newest).any(|slot| {
+            let member = &self.members[*slot];
             let counts = member.running.as_ref().map(|running| running.core.probe().membership);
             counts.is_some_and(|it| it.has_voter(member.id) && it.has_majority(is_there))
         })
@@ -338,26 +333,26 @@ impl World<'_> {
             let chosen = cluster.members.iter().filter(move |it| it.is_learner == learners);
             chosen.filter_map(|member| MemberId::from_u64(member.id))
         };
-        for (place, member) in self.members.iter().enumerate() {
+        for (slot, member) in self.members.iter().enumerate() {
             let Some(running) = &member.running else { continue };
             if cluster.members.is_empty() {
                 continue;
             }
-            let known = cluster.members.iter().find(|known| place_of(known.id) == place);
+            let known = cluster.members.iter().find(|known| slot_of(known.id) == slot);
             let Some(known) = known.filter(|_| !member.enrollment.is_lost) else {
-                if self.can_be_dismissed(place, &running.core.probe()) {
-                    return Some(format!("member {} does not know about its removal", place + 1));
+                if self.can_be_notified(slot, &running.core.probe()) {
+                    return Some(format!("member {} does not know about its removal", slot + 1));
                 }
                 continue;
             };
-            let birth = rng(self.plan.seed, Purpose::Core, place as u64, member.life);
-            if known.birth != birth {
-                return Some(format!("another incarnation of member {} is recorded", place + 1));
+            let boot_id = rng(self.plan.seed, Purpose::Core, slot as u64, member.incarnation);
+            if known.boot_id() != boot_id {
+                return Some(format!("another incarnation of member {} is recorded", slot + 1));
             }
             let counts = running.core.probe().membership;
             let agrees = counts.voters().eq(ids(false)) && counts.learners().eq(ids(true));
             if counts.is_joint() || !agrees {
-                return Some(format!("member {} uses the membership {counts:?}", place + 1));
+                return Some(format!("member {} uses the membership {counts:?}", slot + 1));
             }
         }
         None
@@ -366,17 +361,17 @@ impl World<'_> {
     /// Returns whether enough reachable members are left to notify a member of its removal: one if
     /// the member is new, otherwise a majority of its fellow voters, because a single member must
     /// not be trusted.
-    fn can_be_dismissed(&self, place: usize, probe: &Probe) -> bool {
+    fn can_be_notified(&self, slot: usize, probe: &Probe) -> bool {
         let present = self.present();
         let connects = |one, other| self.reaches(one, other) && self.listens(other, one);
-        let tells =
-            |other: usize| other != place && connects(place, other) && connects(other, place);
-        let voters = probe.membership.voters().map(|voter| place_of(voter.get()));
-        let others: Vec<usize> = voters.filter(|voter| *voter != place).collect();
-        let telling = others.iter().filter(|other| present.contains(other) && tells(**other));
+        let notifies =
+            |other: usize| other != slot && connects(slot, other) && connects(other, slot);
+        let voters = probe.membership.voters().map(|voter| slot_of(voter.get()));
+        let others: Vec<usize> = voters.filter(|voter| *voter != slot).collect();
+        let notifiers = others.iter().filter(|other| present.contains(other) && notifies(**other));
         let is_new = probe.term == Term::default() && probe.log_last == LogIndex::default();
-        telling.count() > others.len() / 2
-            || is_new && (present.into_iter().any(tells) || self.has_somebody_to_ask(place))
+        notifiers.count() > others.len() / 2
+            || is_new && (present.into_iter().any(notifies) || self.has_somebody_to_ask(slot))
     }
 }
 
@@ -394,16 +389,16 @@ struct LoggedChange {
 const CLOCK_RATES_RATIO: u32 = 2;
 
 /// Returns the position of a member; ids are positions, counted from 1.
-pub(super) fn place_of(id: u64) -> usize {
+pub(super) fn slot_of(id: u64) -> usize {
     usize::try_from(id - 1).unwrap_or(usize::MAX)
 }
 
 /// Returns the record of a member that was never opened.
-fn record(place: usize) -> MemberRecord {
-    MemberRecord { id: place as u64 + 1, name: name_of(place), ..MemberRecord::default() }
+fn record(slot: usize) -> MemberRecord {
+    MemberRecord { id: slot as u64 + 1, name: name_of(slot), ..MemberRecord::default() }
 }
 
 /// Returns the name of a member.
-pub(super) fn name_of(place: usize) -> String {
-    format!("node {place}")
+pub(super) fn name_of(slot: usize) -> String {
+    format!("node {slot}")
 }

@@ -18,15 +18,16 @@ use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
 
 impl World<'_> {
-    /// Answers a query from an incarnation of a member, and compares the result with the model.
+    /// Serves a query from an incarnation of a member, and compares the result with the model.
     pub(super) fn query_view(
         &self,
-        (place, life): (usize, u64),
+        (slot, incarnation): (usize, u64),
         caller: &Caller,
         query: &ViewQuery,
     ) -> Result<Result<Response, Error>, Violation> {
-        let member = &self.members[place];
-        let Some(running) = member.running.as_ref().filter(|_| member.life == life) else {
+        let member = &self.members[slot];
+        let Some(running) = member.running.as_ref().filter(|_| member.incarnation == incarnation)
+        else {
             return Ok(Err(Error::Stopped(StopCause::Closed)));
         };
         let reader = running.machine.kv.store().reader();
@@ -41,7 +42,7 @@ impl World<'_> {
         };
         let moment = self.applied.moment(reader.applied().index);
         self.applied.model().check_query(caller, query, moment, &result).map_err(|problem| {
-            Violation::new("native-query", format!("{problem}: member {}: {query:?}", place + 1))
+            Violation::new("native-query", format!("{problem}: member {}: {query:?}", slot + 1))
         })?;
         Ok(result.map_err(Error::Refused))
     }
@@ -52,9 +53,9 @@ impl World<'_> {
     }
 
     /// Proposes the time mark and the compaction that are due at a member.
-    pub(super) fn keep_history(&mut self, place: usize) -> Result<(), Violation> {
-        let kept = self.kept_history().filter(|_| !self.awaits_repair(place));
-        let member = &mut self.members[place];
+    pub(super) fn keep_history(&mut self, slot: usize) -> Result<(), Violation> {
+        let kept = self.kept_history().filter(|_| !self.awaits_repair(slot));
+        let member = &mut self.members[slot];
         let local = member.local_time(self.now);
         let (Some(running), Some(kept)) = (&mut member.running, kept) else { return Ok(()) };
         let Some(history) = &mut running.chores.history else { return Ok(()) };
@@ -63,15 +64,15 @@ impl World<'_> {
         running.core.set_time_of_day(self.now - Instant::ZERO, local);
         history.set_other_clocks(others.iter().map(|_| time).collect());
         // The clock of the first member jumps ahead while it knows two others, which outvote it.
-        if place == 0 && others.len() >= 2 {
+        if slot == 0 && others.len() >= 2 {
             time += CLOCK_JUMP;
         }
         let work = match history.step(local, running.core.leads(), || time) {
             Ok(work) => work,
-            Err(error) => return self.storage_failed(place, &error.to_string()),
+            Err(error) => return self.storage_failed(slot, &error.to_string()),
         };
         for command in work.other_commands() {
-            self.call(place, Call::write(command), Limits::default(), CHORE_TIMEOUT)?;
+            self.call(slot, Call::write(command), Limits::default(), CHORE_TIMEOUT)?;
         }
         let Some(compaction) = work.compaction else { return Ok(()) };
         let reached = self.lease_times.progress.reached_at(compaction.revision);
@@ -79,9 +80,9 @@ impl World<'_> {
         let is_old = |reached| self.now - reached + Duration::from_micros(1) >= kept.duration;
         let may_be_full = self.applied.model().history_size_max() >= kept.size.bytes();
         Violation::unless(reached.is_some_and(is_old) || may_be_full, "compaction-early", || {
-            format!("leader {} proposes {compaction:?} of {reached:?} with {kept:?}", place + 1)
+            format!("leader {} proposes {compaction:?} of {reached:?} with {kept:?}", slot + 1)
         })?;
-        self.call(place, Call::write(compaction), Limits::default(), CHORE_TIMEOUT).map(drop)
+        self.call(slot, Call::write(compaction), Limits::default(), CHORE_TIMEOUT).map(drop)
     }
 
     /// Returns after how long dead voters are replaced: in half of the runs with changing members.

@@ -12,17 +12,17 @@ use quorate_types::Task;
 
 use super::World;
 use super::steps::note_limits;
-use super::tree_waits::TreePlace;
+use super::v2_waits::V2Position;
 use crate::member::Ticket;
-use crate::oracle::history::{Call, Ending};
-use crate::response::Found;
+use crate::oracle::history::{Call, CallEnd};
+use crate::response::ReadData;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
 use crate::world::queue::Event;
 
 /// Waiting calls and tasks of all members.
 #[derive(Default)]
-pub(super) struct Parked {
+pub(super) struct ParkedWork {
     /// The registration of each call at its store; `None` while it is about to check again.
     pub(super) calls: BTreeMap<Ticket, ParkedCall>,
     /// Calls that were woken.
@@ -30,11 +30,11 @@ pub(super) struct Parked {
     /// Counts wake-ups; selects the noise.
     wakes: u64,
     /// Background tasks, by number.
-    tasks: BTreeMap<u64, PlacedTask>,
+    tasks: BTreeMap<u64, MemberTask>,
 }
 
 pub(super) struct ParkedCall {
-    place: usize,
+    slot: usize,
     /// Deadline by the clock of its member.
     deadline: Instant,
     registered: Option<quorate_mvcc::Subscription>,
@@ -43,18 +43,18 @@ pub(super) struct ParkedCall {
     /// Position that a watch has reached while it waited.
     reached: Option<WatchPosition>,
     /// The same for a wait on the v2 store.
-    pub(super) tree: TreePlace,
+    pub(super) v2: V2Position,
 }
 
-struct PlacedTask {
-    place: usize,
+struct MemberTask {
+    slot: usize,
     task: Box<dyn Task>,
 }
 
-impl Parked {
+impl ParkedWork {
     /// Returns the calls that wait at a member.
-    pub(super) fn tickets_of(&self, place: usize) -> Vec<Ticket> {
-        let calls = self.calls.iter().filter(|(_, parked)| parked.place == place);
+    pub(super) fn tickets_of(&self, slot: usize) -> Vec<Ticket> {
+        let calls = self.calls.iter().filter(|(_, parked)| parked.slot == slot);
         calls.map(|(ticket, _)| *ticket).collect()
     }
 }
@@ -63,37 +63,37 @@ impl World<'_> {
     /// Begins the wait of a call.
     pub(super) fn park(
         &mut self,
-        place: usize,
+        slot: usize,
         ticket: Ticket,
         timeout: Duration,
     ) -> Result<(), Violation> {
-        let member = &self.members[place];
+        let member = &self.members[slot];
         let deadline = member.local_time(self.now) + timeout;
         let timer = member.true_time(deadline).max(self.now);
         let parked = ParkedCall {
-            place,
+            slot,
             deadline,
             registered: None,
             timer,
             reached: None,
-            tree: TreePlace::default(),
+            v2: V2Position::default(),
         };
         self.parked.calls.insert(ticket, parked);
-        let event = Event::Parked { member: place, life: member.life, ticket };
+        let event = Event::Parked { member: slot, incarnation: member.incarnation, ticket };
         self.queue.push(timer, event);
-        self.try_parked(place, ticket)
+        self.try_parked(slot, ticket)
     }
 
     /// Checks whether a waiting call can end.
-    pub(super) fn try_parked(&mut self, place: usize, ticket: Ticket) -> Result<(), Violation> {
+    pub(super) fn try_parked(&mut self, slot: usize, ticket: Ticket) -> Result<(), Violation> {
         #[cfg(feature = "mutants")]
-        crate::mutants::run_as(Some(place));
-        if self.awaits_repair(place) {
+        crate::mutants::run_as(Some(slot));
+        if self.awaits_repair(slot) {
             return Ok(());
         }
-        let now = self.members[place].local_time(self.now);
-        let is_watch = matches!(self.history[ticket].call, Call::Watch(_) | Call::TreeWait(_));
-        if is_watch && !self.admits(place, ticket)? {
+        let now = self.members[slot].local_time(self.now);
+        let is_watch = matches!(self.history[ticket].call, Call::Watch(_) | Call::V2Wait(_));
+        if is_watch && !self.admits(slot, ticket)? {
             self.parked.calls.remove(&ticket);
         }
         let Some(parked) = self.parked.calls.get_mut(&ticket) else { return Ok(()) };
@@ -107,30 +107,30 @@ impl World<'_> {
         let wake = Box::new(move || {
             woken.lock().unwrap_or_else(PoisonError::into_inner).push(ticket);
         });
-        let Some(running) = self.members[place].running.as_ref() else { return Ok(()) };
+        let Some(running) = self.members[slot].running.as_ref() else { return Ok(()) };
         let reader = running.machine.kv.store().reader();
         let milestone = match &self.history[ticket].call {
             Call::Watch(query) => {
                 let from = reached.unwrap_or(query.from);
                 let query = WatchQuery { from, ..query.clone() };
-                return self.try_watch(place, ticket, &query, (!is_over).then_some(wake));
+                return self.try_watch(slot, ticket, &query, (!is_over).then_some(wake));
             }
-            Call::TreeWait(wait) => {
+            Call::V2Wait(wait) => {
                 let wait = wait.clone();
-                return self.try_tree_wait(place, ticket, wait, is_over);
+                return self.try_v2_wait(slot, ticket, wait, is_over);
             }
             Call::Range(read) => Milestone::Revision(read.at_least.unwrap_or(0)),
-            Call::Swept(revision) => Milestone::Swept(*revision),
+            Call::Collected(revision) => Milestone::Swept(*revision),
             _ => return Ok(()),
         };
         match reader.wait_for(milestone, wake) {
             None => {
                 self.parked.calls.remove(&ticket);
-                self.serve(place, ticket)
+                self.serve(slot, ticket)
             }
             Some(_) if is_over => {
                 self.parked.calls.remove(&ticket);
-                self.answered(ticket, Err(ProposeError::TimedOut))
+                self.on_response(ticket, Err(ProposeError::TimedOut))
             }
             Some(registered) => {
                 self.register(ticket, registered);
@@ -142,12 +142,12 @@ impl World<'_> {
     /// Checks whether there are events for a watch; without a `wake` it does not wait for any.
     fn try_watch(
         &mut self,
-        place: usize,
+        slot: usize,
         ticket: Ticket,
         query: &WatchQuery,
         wake: Option<Box<dyn FnOnce() + Send>>,
     ) -> Result<(), Violation> {
-        let Some(running) = self.members[place].running.as_ref() else { return Ok(()) };
+        let Some(running) = self.members[slot].running.as_ref() else { return Ok(()) };
         let reader = running.machine.kv.store().reader();
         let part = reader.watch_part(query);
         if let Ok(part) = &part {
@@ -156,17 +156,17 @@ impl World<'_> {
         if let (Ok(part), Some(wake)) = (&part, wake)
             && part.events.is_empty()
         {
-            return self.wait_from(place, ticket, query, part, wake);
+            return self.wait_from(slot, ticket, query, part, wake);
         }
         self.parked.calls.remove(&ticket);
-        self.found(place, ticket, part.map(|part| Found::Watch(part.so_far())))
+        self.found(slot, ticket, part.map(|part| ReadData::Watch(part.so_far())))
     }
 
     /// Continues a watch that found no events in a part of the history: it scans the next part
     /// soon, after other calls had their turn, or waits if that was all.
     fn wait_from(
         &mut self,
-        place: usize,
+        slot: usize,
         ticket: Ticket,
         query: &WatchQuery,
         part: &WatchBatch,
@@ -179,7 +179,7 @@ impl World<'_> {
             wake();
             return Ok(());
         }
-        let Some(running) = self.members[place].running.as_ref() else { return Ok(()) };
+        let Some(running) = self.members[slot].running.as_ref() else { return Ok(()) };
         let query = WatchQuery { from: part.next, ..query.clone() };
         let reader = running.machine.kv.store().reader();
         match reader.wait_for_events(&query, wake) {
@@ -189,7 +189,7 @@ impl World<'_> {
             }
             Err(error) => {
                 self.parked.calls.remove(&ticket);
-                self.found(place, ticket, Err(error.into()))
+                self.found(slot, ticket, Err(error.into()))
             }
         }
     }
@@ -204,11 +204,12 @@ impl World<'_> {
     pub(super) fn look_at_deadline(&mut self, ticket: Ticket) {
         let Some(parked) = self.parked.calls.get_mut(&ticket) else { return };
         // The clock may have stood still, which moves the deadline.
-        let member = &self.members[parked.place];
+        let member = &self.members[parked.slot];
         let timer = member.true_time(parked.deadline).max(self.now + SHORTEST_STEP);
         if timer > parked.timer {
             parked.timer = timer;
-            let event = Event::Parked { member: parked.place, life: member.life, ticket };
+            let event =
+                Event::Parked { member: parked.slot, incarnation: member.incarnation, ticket };
             self.queue.push(timer, event);
         }
     }
@@ -219,25 +220,31 @@ impl World<'_> {
             std::mem::take(&mut *self.parked.woken.lock().unwrap_or_else(PoisonError::into_inner));
         for ticket in woken {
             let Some(parked) = self.parked.calls.get(&ticket) else { continue };
-            let place = parked.place;
+            let slot = parked.slot;
             self.parked.wakes += 1;
             let mut noise =
-                Stream::new(self.plan.seed, Purpose::Parked, place as u64, self.parked.wakes);
+                Stream::new(self.plan.seed, Purpose::Parked, slot as u64, self.parked.wakes);
             let delay = noise.duration(Duration::ZERO, WAKE_DELAY_MAX);
-            let life = self.members[place].life;
-            self.queue.push(self.now + delay, Event::Parked { member: place, life, ticket });
+            let incarnation = self.members[slot].incarnation;
+            self.queue.push(self.now + delay, Event::Parked { member: slot, incarnation, ticket });
         }
     }
 
     /// Adds a background task of a client to its member.
-    pub(super) fn add_task(&mut self, place: usize, life: u64, number: u64, task: Box<dyn Task>) {
-        let member = &self.members[place];
-        if member.life != life || member.running.is_none() {
+    pub(super) fn add_task(
+        &mut self,
+        slot: usize,
+        incarnation: u64,
+        number: u64,
+        task: Box<dyn Task>,
+    ) {
+        let member = &self.members[slot];
+        if member.incarnation != incarnation || member.running.is_none() {
             return;
         }
         self.holders.add_task(number);
-        self.parked.tasks.insert(number, PlacedTask { place, task });
-        self.queue.push(self.now, Event::Task { member: place, life, number });
+        self.parked.tasks.insert(number, MemberTask { slot, task });
+        self.queue.push(self.now, Event::Task { member: slot, incarnation, number });
     }
 
     /// Cancels a task, if it has not ended.
@@ -248,22 +255,22 @@ impl World<'_> {
     }
 
     /// Runs a task of a member that is due.
-    pub(super) fn step_task(&mut self, place: usize, number: u64) -> Result<(), Violation> {
+    pub(super) fn step_task(&mut self, slot: usize, number: u64) -> Result<(), Violation> {
         let now = self.now;
-        let life = self.members[place].life;
+        let incarnation = self.members[slot].incarnation;
         let origin = self.holders.origin_of_task(number);
-        let event = Event::Task { member: place, life, number };
+        let event = Event::Task { member: slot, incarnation, number };
         if origin.is_some_and(|origin| self.stalls.defers(origin.actor, event)) {
             return Ok(());
         }
         if let Some(stage) = &self.stage {
-            stage.tell_time(now);
+            stage.set_time(now);
         }
-        let Some(placed) = self.parked.tasks.get_mut(&number) else { return Ok(()) };
-        match placed.task.step(now) {
+        let Some(parked) = self.parked.tasks.get_mut(&number) else { return Ok(()) };
+        match parked.task.step(now) {
             Some(next) => {
                 let at = next.max(now + SHORTEST_STEP);
-                self.queue.push(at, Event::Task { member: place, life, number });
+                self.queue.push(at, Event::Task { member: slot, incarnation, number });
             }
             None => {
                 self.parked.tasks.remove(&number);
@@ -276,12 +283,12 @@ impl World<'_> {
     }
 
     /// Drops all waiting calls and tasks of a member at the end of its incarnation.
-    pub(super) fn drop_parked(&mut self, place: usize) {
-        for ticket in self.parked.tickets_of(place) {
+    pub(super) fn drop_parked(&mut self, slot: usize) {
+        for ticket in self.parked.tickets_of(slot) {
             self.parked.calls.remove(&ticket);
-            self.end_call(ticket, Ending::Failed);
+            self.end_call(ticket, CallEnd::Failed);
         }
-        self.parked.tasks.retain(|_, placed| placed.place != place);
+        self.parked.tasks.retain(|_, parked| parked.slot != slot);
     }
 }
 

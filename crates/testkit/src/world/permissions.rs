@@ -6,34 +6,34 @@ use quorate_kv_api::{AUTH_VERSION, AuthInfo, AuthQuery, Caller, KvError};
 use quorate_mvcc::{Operation, RequestError};
 
 use super::World;
-use crate::actors::stage::Asked;
+use crate::actors::stage::CallKind;
 use crate::member::Ticket;
-use crate::oracle::history::Ending;
+use crate::oracle::history::CallEnd;
 use crate::timeline::describe_record;
 use crate::violation::Violation;
 
 /// A request with a caller other than the application.
-pub(super) struct Restricted {
+pub(super) struct RestrictedCall {
     pub(super) caller: Caller,
-    pub(super) request: Asked,
+    pub(super) request: CallKind,
 }
 
 impl World<'_> {
     /// Returns whether a member lets a call continue, and ends the call otherwise.
-    pub(super) fn admits(&mut self, place: usize, ticket: Ticket) -> Result<bool, Violation> {
-        let Some(Restricted { caller, request }) = self.restricted.get(&ticket) else {
+    pub(super) fn admits(&mut self, slot: usize, ticket: Ticket) -> Result<bool, Violation> {
+        let Some(RestrictedCall { caller, request }) = self.restricted.get(&ticket) else {
             return Ok(true);
         };
-        let Some(running) = &self.members[place].running else { return Ok(true) };
+        let Some(running) = &self.members[slot].running else { return Ok(true) };
         let reader = running.machine.kv.store().reader();
         let is_checked_later =
             reader.members().version() >= AUTH_VERSION || running.machine.awaits_repair();
-        if matches!(request, Asked::Command(_)) && is_checked_later {
+        if matches!(request, CallKind::Command(_)) && is_checked_later {
             return Ok(true);
         }
         let operation = match request {
-            Asked::Command(command) => Operation::Apply(command),
-            Asked::Query(query) => Operation::of(query),
+            CallKind::Command(command) => Operation::Apply(command),
+            CallKind::Query(query) => Operation::of(query),
         };
         let found = match reader.authorized(caller, operation, || Ok(())) {
             Ok(()) => Ok(()),
@@ -50,20 +50,21 @@ impl World<'_> {
         if let Some(completer) = self.callers.remove(&ticket) {
             completer.complete(Err(Error::Refused(cause.into())));
         }
-        self.end_call(ticket, Ending::Failed);
+        self.end_call(ticket, CallEnd::Failed);
         Ok(false)
     }
 
     /// Reads users and roles from an incarnation of a member, and compares them with the model.
     pub(super) fn query_auth(
         &self,
-        place: usize,
-        life: u64,
+        slot: usize,
+        incarnation: u64,
         caller: &Caller,
         query: &AuthQuery,
     ) -> Result<Result<AuthInfo, Error>, Violation> {
-        let member = &self.members[place];
-        let Some(running) = member.running.as_ref().filter(|_| member.life == life) else {
+        let member = &self.members[slot];
+        let Some(running) = member.running.as_ref().filter(|_| member.incarnation == incarnation)
+        else {
             return Ok(Err(Error::Stopped(StopCause::Closed)));
         };
         let reader = running.machine.kv.store().reader();

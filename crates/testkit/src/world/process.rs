@@ -13,13 +13,13 @@ use quorate_types::{ClusterId, Instant, MemberId};
 use super::World;
 use super::faults::{failed_operation, kind_of_failure};
 use crate::counts::FaultKind;
-use crate::member::machine::Machine;
-use crate::member::{Repair, Running};
+use crate::member::machine::SimMachine;
+use crate::member::{SimProcess, SimRepair};
 use crate::oracle::consensus::LastSeen;
-use crate::oracle::flush::Flushes;
+use crate::oracle::flush::FlushOracle;
 use crate::oracle::invariants::{check_log_kept, check_vote_kept};
 use crate::oracle::log_terms::LogTerms;
-use crate::oracle::logged::Logged;
+use crate::oracle::logged::LeaderLog;
 use crate::plan::Step;
 use crate::rng::{Purpose, Stream, rng};
 use crate::sabotage::Sabotage;
@@ -28,21 +28,21 @@ use crate::world::queue::Event;
 
 impl World<'_> {
     /// Opens a member with the content of its disk.
-    pub(super) fn start(&mut self, place: usize) -> Result<(), Violation> {
+    pub(super) fn start(&mut self, slot: usize) -> Result<(), Violation> {
         self.counts.starts += 1;
-        if std::mem::take(&mut self.members[place].is_discarded) {
-            self.holdings[place].durable_applied = 0;
+        if std::mem::take(&mut self.members[slot].is_discarded) {
+            self.holdings[slot].durable_applied = 0;
         }
-        let incarnation = self.members[place].log.state().incarnation;
-        match self.open(place) {
+        let incarnation = self.members[slot].log.state().incarnation;
+        match self.open(slot) {
             Ok(running) => {
-                self.check_incarnation(place, incarnation)?;
+                self.check_incarnation(slot, incarnation)?;
                 let applied = running.machine.kv.applied().index.get();
-                self.check_opened(place, &running)?;
-                let mirror = self.read_log(place)?;
-                let id = place as u64 + 1;
+                self.check_opened(slot, &running)?;
+                let mirror = self.read_log(slot)?;
+                let id = slot as u64 + 1;
                 let commit = self.consensus.commit();
-                let holdings = &mut self.holdings[place];
+                let holdings = &mut self.holdings[slot];
                 let before = &holdings.durable;
                 let probe = running.core.probe();
                 check_vote_kept(id, before.hard_state, mirror.hard_state, &probe)?;
@@ -52,35 +52,35 @@ impl World<'_> {
                 holdings.durable = mirror;
                 holdings.durable_applied = applied;
                 let term = holdings.durable.hard_state.term.get();
-                let member = &mut self.members[place];
+                let member = &mut self.members[slot];
                 member.last = LastSeen { term, applied, ..LastSeen::default() };
                 member.running = Some(running);
                 member.enrollment.has_begun = true;
-                let life = member.life;
+                let run = member.incarnation;
                 self.trace
-                    .line(self.now, || format!("member {} opened, incarnation {life}", place + 1));
-                self.recorder.opened(self.now, place, life);
-                self.receive_stale(place);
-                let member = &mut self.members[place];
+                    .line(self.now, || format!("member {} opened, incarnation {run}", slot + 1));
+                self.recorder.opened(self.now, slot, run);
+                self.receive_stale(slot);
+                let member = &mut self.members[slot];
                 if let Some((up, down)) = member.crash_loop.pop_front() {
-                    let event = Event::LoopCrash { member: place, life, down };
+                    let event = Event::LoopCrash { member: slot, incarnation: run, down };
                     self.queue.push(self.now + up, event);
                 }
-                if !self.reached(place, Step::Opened) {
-                    self.begin_chores(place);
-                    self.schedule_wake(place);
+                if !self.reached(slot, Step::Opened) {
+                    self.begin_chores(slot);
+                    self.schedule_wake(slot);
                 }
                 Ok(())
             }
-            Err(cause) => self.storage_failed(place, &cause),
+            Err(cause) => self.storage_failed(slot, &cause),
         }
     }
 
     /// Schedules messages of earlier incarnations to and from a member that was just opened.
-    fn receive_stale(&mut self, place: usize) {
-        let life = self.members[place].life;
-        let mut noise = Stream::new(self.plan.seed, Purpose::Stale, place as u64, life);
-        for (from, to, bytes) in self.links.take_stale(place) {
+    fn receive_stale(&mut self, slot: usize) {
+        let incarnation = self.members[slot].incarnation;
+        let mut noise = Stream::new(self.plan.seed, Purpose::Stale, slot as u64, incarnation);
+        for (from, to, bytes) in self.links.take_stale(slot) {
             let at = self.now + noise.duration(Duration::ZERO, STALE_WITHIN);
             if self.members[to].running.is_some() {
                 self.counts.note(FaultKind::StaleMessage);
@@ -89,29 +89,29 @@ impl World<'_> {
         }
     }
 
-    fn open(&mut self, place: usize) -> Result<Running, String> {
+    fn open(&mut self, slot: usize) -> Result<SimProcess, String> {
         #[cfg(feature = "mutants")]
-        crate::mutants::run_as(Some(place));
-        self.copy_disk(place);
-        self.note_via(place);
-        self.open_stores(place)
+        crate::mutants::run_as(Some(slot));
+        self.copy_disk(slot);
+        self.note_via(slot);
+        self.open_stores(slot)
     }
 
     /// Opens the stores of a member, and its core on them.
-    fn open_stores(&mut self, place: usize) -> Result<Running, String> {
-        let housekeeping = self.housekeeping(place);
-        let given = Arc::new(self.given_addresses(place));
-        let contacts = given.with_own(self.contacts(place));
-        let founders = self.founders(place);
-        let member = &mut self.members[place];
+    fn open_stores(&mut self, slot: usize) -> Result<SimProcess, String> {
+        let housekeeping = self.housekeeping(slot);
+        let given = Arc::new(self.given_addresses(slot));
+        let contacts = given.with_own(self.contacts(slot));
+        let bootstrap_members = self.bootstrap_members(slot);
+        let member = &mut self.members[slot];
         let limits = &self.plan.limits;
-        let machine = Machine::open(&member.engine, place, limits, given.clone(), self.sabotage)
+        let machine = SimMachine::open(&member.engine, slot, limits, given.clone(), self.sabotage)
             .map_err(|e| e.to_string())?
-            .bootstrapping(founders);
+            .bootstrapping(bootstrap_members);
         let tuning = limits.tuning();
         let rate_limit = tuning.snapshot_rate_max.map(|rate| RateLimit::new(rate, self.now));
         let mut found = member.recover(&machine, &tuning)?;
-        let birth = rng(self.plan.seed, Purpose::Core, place as u64, member.life);
+        let boot_id = rng(self.plan.seed, Purpose::Core, slot as u64, member.incarnation);
         let data = member.enrollment.data;
         let incarnation = begin(&mut member.log, data).map_err(|e| e.to_string())?;
         if self.sabotage == Some(Sabotage::ForgetVote) {
@@ -129,7 +129,7 @@ impl World<'_> {
             roster: machine.kv.roster(),
             data: Some(data),
             version: COMMANDS_VERSION,
-            seed: birth,
+            seed: boot_id,
             tuning,
         };
         let mut core =
@@ -138,13 +138,13 @@ impl World<'_> {
         let former = member.enrollment.moved_to.as_ref().map(|_| member.enrollment.listed.clone());
         let address = OwnAddress { present: String::new(), former };
         core.set_own_address(address, member.local_time(self.now));
-        let facts = self.facts(place, incarnation, birth);
-        Ok(Running {
-            repair: Repair::new(core.is_state_damaged()),
+        let facts = self.facts(slot, incarnation, boot_id);
+        Ok(SimProcess {
+            repair: SimRepair::new(core.is_state_damaged()),
             core,
-            peers: self.first_peers(place),
-            flushes: Flushes::opened(machine.kv.applied().index.get()),
-            logged: Logged::default(),
+            peers: self.first_peers(slot),
+            flushes: FlushOracle::opened(machine.kv.applied().index.get()),
+            logged: LeaderLog::default(),
             flusher: machine.kv.flusher(),
             stager: machine.kv.stager(),
             lookahead: machine.kv.early_responses().map(|(lookahead, _)| lookahead),
@@ -170,15 +170,15 @@ impl World<'_> {
     }
 
     /// Returns the log of a member; all of it is persisted once it was opened.
-    fn read_log(&mut self, place: usize) -> Result<LogTerms, Violation> {
-        let log = &self.members[place].log;
+    fn read_log(&mut self, slot: usize) -> Result<LogTerms, Violation> {
+        let log = &self.members[slot].log;
         let state = log.state();
         let first = state.start.index.next();
         let end = state.last.next();
         let mut entries = Vec::new();
         if first < end {
             entries = log.reader().entries(first, end, u64::MAX).map_err(|error| {
-                Violation::new("log-readable", format!("member {}: {error}", place + 1))
+                Violation::new("log-readable", format!("member {}: {error}", slot + 1))
             })?;
         }
         let size: u64 = entries.iter().map(|entry| entry.data.len() as u64).sum();
@@ -187,69 +187,69 @@ impl World<'_> {
         }
         let mut mirror = LogTerms::starting(&state);
         let batch = LogBatch { entries, ..LogBatch::default() };
-        self.consensus.appended(place as u64 + 1, &batch, &mirror)?;
+        self.consensus.appended(slot as u64 + 1, &batch, &mirror)?;
         mirror.append(&batch);
         Ok(mirror)
     }
 
     /// Checks that a member has recorded its new incarnation before it does anything.
-    fn check_incarnation(&self, place: usize, before: u64) -> Result<(), Violation> {
-        let now = self.members[place].log.state().incarnation;
+    fn check_incarnation(&self, slot: usize, before: u64) -> Result<(), Violation> {
+        let now = self.members[slot].log.state().incarnation;
         Violation::unless(now > before, "incarnation-durable", || {
-            format!("member {} runs again, and its log still has incarnation {now}", place + 1)
+            format!("member {} runs again, and its log still has incarnation {now}", slot + 1)
         })
     }
 
     /// Checks that the state of an opened member equals that of others, and that no persisted data
     /// is missing.
-    fn check_opened(&mut self, place: usize, running: &Running) -> Result<(), Violation> {
+    fn check_opened(&mut self, slot: usize, running: &SimProcess) -> Result<(), Violation> {
         let applied = running.machine.kv.applied().index.get();
-        let holdings = &self.holdings[place];
+        let holdings = &self.holdings[slot];
         Violation::unless(applied >= holdings.durable_applied, "durable-state", || {
             let durable = holdings.durable_applied;
-            format!("member {} opens at {applied}, persisted was {durable}", place + 1)
+            format!("member {} opens at {applied}, persisted was {durable}", slot + 1)
         })?;
         Violation::unless(applied <= self.applied.last(), "durable-state", || {
-            format!("member {} opens at {applied}, which no member has applied", place + 1)
+            format!("member {} opens at {applied}, which no member has applied", slot + 1)
         })?;
-        let state = self.members[place].log.state();
+        let state = self.members[slot].log.state();
         let durable = holdings.durable.hard_state.term;
         Violation::unless(state.hard_state.term >= durable, "term-durable", || {
-            format!("member {} opens with {:?}, persisted was term {durable}", place + 1, state)
+            format!("member {} opens with {:?}, persisted was term {durable}", slot + 1, state)
         })?;
-        self.compare_state(place, &running.machine)
+        self.compare_state(slot, &running.machine)
     }
 
     /// Compares the whole state of a member with that of others at the same index.
     pub(super) fn compare_state(
         &mut self,
-        place: usize,
-        machine: &Machine,
+        slot: usize,
+        machine: &SimMachine,
     ) -> Result<(), Violation> {
         self.counts.states_compared += 1;
         let index = machine.kv.applied().index.get();
         let revision = machine.kv.store().reader().revision();
-        self.revisions.stands(place as u64 + 1, index, revision)?;
+        self.revisions.stands(slot as u64 + 1, index, revision)?;
         let hash = machine.state_hash().map_err(|error| {
-            Violation::new("state-readable", format!("member {}: {error:?}", place + 1))
+            Violation::new("state-readable", format!("member {}: {error:?}", slot + 1))
         })?;
         self.trace.fold(hash);
-        self.applied.state(place as u64 + 1, index, hash)
+        self.applied.state(slot as u64 + 1, index, hash)
     }
 
     /// Turns a member off. The surviving part of the unsynced bytes is random.
-    pub(super) fn crash(&mut self, place: usize, down: Duration, kind: FaultKind) {
-        if self.members[place].running.is_none() {
+    pub(super) fn crash(&mut self, slot: usize, down: Duration, kind: FaultKind) {
+        if self.members[slot].running.is_none() {
             return;
         }
         self.counts.crashes += 1;
-        self.recorder.crashed(self.now, place);
+        self.recorder.crashed(self.now, slot);
         self.counts.note(kind);
-        self.end_life(place);
-        let member = &mut self.members[place];
+        self.end_incarnation(slot);
+        let member = &mut self.members[slot];
         member.noise.crashes += 1;
         let counter = member.noise.crashes;
-        let mut noise = Stream::new(self.plan.seed, Purpose::Crash, place as u64, counter);
+        let mut noise = Stream::new(self.plan.seed, Purpose::Crash, slot as u64, counter);
         let log = member.log.unsynced_batches();
         let state = member.engine.unflushed_batches();
         let log_kept = kept(&mut noise, log);
@@ -271,72 +271,72 @@ impl World<'_> {
             format!(
                 "member {} crashed, kept {log_kept} of {log} and {state_kept} of {state} batches, \
                  and {torn} entries",
-                place + 1
+                slot + 1
             )
         });
-        self.restart_after(place, down);
+        self.restart_after(slot, down);
     }
 
     /// Handles a failed disk operation: the member must stop, and only a planned failure of this
     /// operation excuses it. Its process ends, so unsynced data may survive or not.
-    pub(super) fn storage_failed(&mut self, place: usize, cause: &str) -> Result<(), Violation> {
-        let member = &mut self.members[place];
+    pub(super) fn storage_failed(&mut self, slot: usize, cause: &str) -> Result<(), Violation> {
+        let member = &mut self.members[slot];
         let ordered = failed_operation(cause)
             .and_then(|operation| Some((operation, member.take_failure(operation)?)));
         let Some((operation, down)) = ordered else {
-            let detail = format!("member {} failed without an injected fault: {cause}", place + 1);
+            let detail = format!("member {} failed without an injected fault: {cause}", slot + 1);
             return Err(Violation::new("storage", detail));
         };
-        self.trace.line(self.now, || format!("member {} stopped: {cause}", place + 1));
-        self.recorder.stopped(self.now, place, cause);
-        self.end_life(place);
-        let member = &mut self.members[place];
+        self.trace.line(self.now, || format!("member {} stopped: {cause}", slot + 1));
+        self.recorder.stopped(self.now, slot, cause);
+        self.end_incarnation(slot);
+        let member = &mut self.members[slot];
         member.noise.failures += 1;
         let counter = member.noise.failures;
-        let mut noise = Stream::new(self.plan.seed, Purpose::DiskFailure, place as u64, counter);
+        let mut noise = Stream::new(self.plan.seed, Purpose::DiskFailure, slot as u64, counter);
         let unsynced = member.log.unsynced_batches();
         let log_kept = kept(&mut noise, unsynced);
         member.log.crash_keeping(log_kept);
         member.engine.crash_keeping(kept(&mut noise, member.engine.unflushed_batches()));
         self.counts.note(kind_of_failure(operation, log_kept < unsynced));
-        self.restart_after(place, down);
+        self.restart_after(slot, down);
         Ok(())
     }
 
     /// Closes a member: its log and apply threads finish their queues, nothing more is sent, and
     /// both stores are closed with all their data.
-    pub(super) fn reopen(&mut self, place: usize, down: Duration) -> Result<(), Violation> {
-        self.finish_log(place)?;
-        self.finish_applies(place)?;
-        if self.crash_now.is_some() || self.members[place].running.is_none() {
+    pub(super) fn reopen(&mut self, slot: usize, down: Duration) -> Result<(), Violation> {
+        self.finish_log(slot)?;
+        self.finish_applies(slot)?;
+        if self.crash_now.is_some() || self.members[slot].running.is_none() {
             return Ok(());
         }
         self.counts.note(FaultKind::Reopen);
-        self.end_life(place);
-        let member = &mut self.members[place];
+        self.end_incarnation(slot);
+        let member = &mut self.members[slot];
         member.log.reopen();
         member.engine.reopen();
-        self.trace.line(self.now, || format!("member {} closed", place + 1));
-        self.restart_after(place, down);
+        self.trace.line(self.now, || format!("member {} closed", slot + 1));
+        self.restart_after(slot, down);
         Ok(())
     }
 
     /// Ends the threads of a member and everything that waits for it.
-    pub(super) fn end_life(&mut self, place: usize) {
-        if let Some(running) = self.members[place].running.take() {
+    pub(super) fn end_incarnation(&mut self, slot: usize) {
+        if let Some(running) = self.members[slot].running.take() {
             self.count_core(&running);
-            self.members[place].ended_at = self.now;
+            self.members[slot].ended_at = self.now;
         }
-        let member = &mut self.members[place];
+        let member = &mut self.members[slot];
         member.last.leads = false;
         member.paused_until = Instant::ZERO;
-        self.resume(place);
-        self.drop_parked(place);
-        self.abandon_calls(place);
+        self.resume(slot);
+        self.drop_parked(slot);
+        self.abandon_calls(slot);
     }
 
     /// Adds the counters of a core to those of the run.
-    pub(super) fn count_core(&mut self, running: &Running) {
+    pub(super) fn count_core(&mut self, running: &SimProcess) {
         let counters = running.core.probe().counters;
         self.counts.progress_repaired += counters.progress_repaired;
         self.counts.messages_refused += counters.messages_refused;
@@ -348,16 +348,16 @@ impl World<'_> {
         self.counts.read_requests_dropped += counters.read_requests_dropped;
     }
 
-    fn restart_after(&mut self, place: usize, down: Duration) {
+    fn restart_after(&mut self, slot: usize, down: Duration) {
         let down = if self.recovery.is_some() { Duration::ZERO } else { down };
         if down < Duration::from_millis(100) {
             self.counts.note(FaultKind::RestartQuick);
         } else if down > Duration::from_secs(3) {
             self.counts.note(FaultKind::RestartLate);
         }
-        let member = &mut self.members[place];
-        member.life += 1;
-        let event = Event::Restart { member: place, life: member.life };
+        let member = &mut self.members[slot];
+        member.incarnation += 1;
+        let event = Event::Restart { member: slot, incarnation: member.incarnation };
         self.queue.push(self.now + down, event);
     }
 }

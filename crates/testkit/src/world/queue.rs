@@ -23,49 +23,49 @@ pub(crate) enum Event {
     /// A pause or a stall of a member may be over.
     Resume(usize),
     /// A member loses power as part of a crash loop.
-    LoopCrash { member: usize, life: u64, down: Duration },
+    LoopCrash { member: usize, incarnation: u64, down: Duration },
     /// A message arrives, in whatever incarnation the receiver is.
     Message { from: usize, to: usize, bytes: Bytes },
     /// A join request of a member arrives at another one; `to` is the intended receiver.
-    Introduced { from: usize, life: u64, to: Option<MemberId>, receiver: usize, request: Bytes },
+    Contact { from: usize, incarnation: u64, to: Option<MemberId>, slot: usize, request: Bytes },
     /// The response to a member's join request arrives.
-    Answered { member: usize, life: u64, to: Option<MemberId>, answer: Bytes },
+    Response { member: usize, incarnation: u64, to: Option<MemberId>, reply: Bytes },
     /// A member's transport noticed losses.
     Unreachable { member: usize, peer: usize },
     /// A member's consensus thread reads its inbox.
-    Wake { member: usize, life: u64 },
+    Wake { member: usize, incarnation: u64 },
     /// A timer of a member's consensus thread is due.
-    Timer { member: usize, life: u64 },
+    Timer { member: usize, incarnation: u64 },
     /// A member's log thread has finished a group of writes.
-    LogDone { member: usize, life: u64 },
+    LogDone { member: usize, incarnation: u64 },
     /// A member's apply thread has finished a piece of work.
-    ApplyDone { member: usize, life: u64 },
+    ApplyDone { member: usize, incarnation: u64 },
     /// A member's flush thread has finished.
-    FlushDone { member: usize, life: u64, position: LogPosition, early: bool },
+    FlushDone { member: usize, incarnation: u64, position: LogPosition, early: bool },
     /// A member's fetch thread has finished.
-    FetchDone { member: usize, life: u64, fetch: Fetch },
+    FetchDone { member: usize, incarnation: u64, fetch: Fetch },
     /// A snapshot stream advances by one block.
     BulkStep(u64),
     /// A snapshot stream has made no progress since this step and reaches its timeout.
     BulkIdle { transfer: u64, step: u64 },
     /// A snapshot stream has ended for its sender.
-    BulkEnd { member: usize, life: u64, transfer: u64, end: SnapshotEnd },
+    BulkEnd { member: usize, incarnation: u64, transfer: u64, end: SnapshotEnd },
     /// The receiver of a snapshot notices that the stream broke.
-    BulkLost { member: usize, life: u64, from: usize },
+    BulkLost { member: usize, incarnation: u64, from: usize },
     /// A member is opened again.
-    Restart { member: usize, life: u64 },
+    Restart { member: usize, incarnation: u64 },
     /// Faults are over: everything is healed.
     Heal,
     /// Checks whether the healed cluster has recovered.
     Progress,
     /// Checks whether a call that waits at a member can end.
-    Parked { member: usize, life: u64, ticket: usize },
+    Parked { member: usize, incarnation: u64, ticket: usize },
     /// A background task of a member is due.
-    Task { member: usize, life: u64, number: u64 },
+    Task { member: usize, incarnation: u64, number: u64 },
     /// A watcher continues, if this is still its step.
     Watcher { watcher: usize, step: u64 },
     /// A member runs its background maintenance.
-    Chores { member: usize, life: u64 },
+    Chores { member: usize, incarnation: u64 },
     /// An actor gets its turn, if it is still in that wait. Its process is that of a member, and is
     /// paused with it.
     Turn { member: usize, actor: usize, number: u64 },
@@ -106,8 +106,8 @@ impl Event {
             Self::Watcher { .. } => 30,
             Self::Chores { .. } => 23,
             Self::Administrators => 24,
-            Self::Introduced { .. } => 25,
-            Self::Answered { .. } => 26,
+            Self::Contact { .. } => 25,
+            Self::Response { .. } => 26,
         }
     }
 
@@ -115,22 +115,22 @@ impl Event {
     pub(crate) fn member(&self) -> Option<(usize, Option<u64>)> {
         match self {
             Self::Message { to, .. } => Some((*to, None)),
-            Self::Introduced { receiver, .. } => Some((*receiver, None)),
+            Self::Contact { slot, .. } => Some((*slot, None)),
             Self::Turn { member, .. } | Self::StallEnd { member, .. } => Some((*member, None)),
             Self::Unreachable { member, .. } => Some((*member, None)),
-            Self::Wake { member, life }
-            | Self::Timer { member, life }
-            | Self::LogDone { member, life }
-            | Self::ApplyDone { member, life }
-            | Self::FlushDone { member, life, .. }
-            | Self::FetchDone { member, life, .. }
-            | Self::LoopCrash { member, life, .. }
-            | Self::Parked { member, life, .. }
-            | Self::Task { member, life, .. }
-            | Self::Chores { member, life }
-            | Self::Answered { member, life, .. }
-            | Self::BulkLost { member, life, .. }
-            | Self::BulkEnd { member, life, .. } => Some((*member, Some(*life))),
+            Self::Wake { member, incarnation }
+            | Self::Timer { member, incarnation }
+            | Self::LogDone { member, incarnation }
+            | Self::ApplyDone { member, incarnation }
+            | Self::FlushDone { member, incarnation, .. }
+            | Self::FetchDone { member, incarnation, .. }
+            | Self::LoopCrash { member, incarnation, .. }
+            | Self::Parked { member, incarnation, .. }
+            | Self::Task { member, incarnation, .. }
+            | Self::Chores { member, incarnation }
+            | Self::Response { member, incarnation, .. }
+            | Self::BulkLost { member, incarnation, .. }
+            | Self::BulkEnd { member, incarnation, .. } => Some((*member, Some(*incarnation))),
             _ => None,
         }
     }
@@ -149,21 +149,21 @@ impl Event {
 
 /// Events ordered by time; the seed determines the order of events at the same time.
 #[derive(Debug)]
-pub(crate) struct Queue {
+pub(crate) struct EventQueue {
     seed: u64,
-    heap: BinaryHeap<Scheduled>,
+    heap: BinaryHeap<QueuedEvent>,
     sequence: u64,
 }
 
 #[derive(Debug)]
-struct Scheduled {
+struct QueuedEvent {
     at: Instant,
     order: u64,
     sequence: u64,
     event: Event,
 }
 
-impl Queue {
+impl EventQueue {
     pub(crate) fn new(seed: u64) -> Self {
         Self { seed, heap: BinaryHeap::new(), sequence: 0 }
     }
@@ -171,13 +171,13 @@ impl Queue {
     pub(crate) fn push(&mut self, at: Instant, event: Event) {
         self.sequence += 1;
         let order = rng(self.seed, Purpose::Order, 0, self.sequence);
-        self.heap.push(Scheduled { at, order, sequence: self.sequence, event });
+        self.heap.push(QueuedEvent { at, order, sequence: self.sequence, event });
     }
 
     /// Drops the messages in flight from or to a member.
-    pub(crate) fn lose_messages(&mut self, place: usize) {
+    pub(crate) fn lose_messages(&mut self, slot: usize) {
         self.heap.retain(|scheduled| match &scheduled.event {
-            Event::Message { from, to, .. } => *from != place && *to != place,
+            Event::Message { from, to, .. } => *from != slot && *to != slot,
             _ => true,
         });
     }
@@ -191,7 +191,7 @@ impl Queue {
     }
 }
 
-impl Ord for Scheduled {
+impl Ord for QueuedEvent {
     /// Compares in reverse, because the heap returns its greatest element first.
     fn cmp(&self, other: &Self) -> Ordering {
         let key = |scheduled: &Self| (scheduled.at, scheduled.order, scheduled.sequence);
@@ -199,19 +199,19 @@ impl Ord for Scheduled {
     }
 }
 
-impl PartialOrd for Scheduled {
+impl PartialOrd for QueuedEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Scheduled {
+impl PartialEq for QueuedEvent {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Scheduled {}
+impl Eq for QueuedEvent {}
 
 #[cfg(test)]
 mod tests {
@@ -220,13 +220,13 @@ mod tests {
     #[test]
     fn events_are_ordered_by_time_and_then_by_the_seed() {
         let order = |seed| {
-            let mut queue = Queue::new(seed);
+            let mut queue = EventQueue::new(seed);
             for (at, event) in [(5, 1), (3, 2), (5, 3), (5, 4), (5, 5)] {
                 queue.push(Instant::from_nanos(at), Event::Operation(event));
             }
             std::iter::from_fn(|| queue.pop())
                 .map(|(_, event)| match event {
-                    Event::Operation(place) => place,
+                    Event::Operation(slot) => slot,
                     _ => 0,
                 })
                 .collect::<Vec<_>>()

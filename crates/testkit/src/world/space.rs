@@ -11,10 +11,10 @@ use quorate_types::ByteSize;
 
 use super::World;
 use super::clients::refusal;
-use crate::actors::actor::Space;
-use crate::actors::stage::Asked;
+use crate::actors::actor::QuotaUsage;
+use crate::actors::stage::CallKind;
 use crate::member::Ticket;
-use crate::oracle::history::{Call, Ending};
+use crate::oracle::history::{Call, CallEnd};
 use crate::oracle::model::takes_space;
 use crate::violation::Violation;
 
@@ -23,41 +23,40 @@ impl World<'_> {
     /// room, and raises the alarm for the quota.
     pub(super) fn call_of_client(
         &mut self,
-        place: usize,
+        slot: usize,
         call: Call,
         limits: Limits,
         timeout: Duration,
     ) -> Result<Ticket, Violation> {
         if refusal(&call, &limits).is_some() {
-            return self.call(place, call, limits, timeout);
+            return self.call(slot, call, limits, timeout);
         }
-        if self.lacks_room(place, &call)? {
+        if self.lacks_room(slot, &call)? {
             self.counts.refused_for_space += 1;
-        } else if self.has_no_room(place, &call)? {
-            self.raise_alarm(place)?;
+        } else if self.has_no_room(slot, &call)? {
+            self.raise_alarm(slot)?;
         } else {
-            return self.call(place, call, limits, timeout);
+            return self.call(slot, call, limits, timeout);
         }
-        let ticket = self.record_call(place, &call, limits);
-        self.end_call(ticket, Ending::Refused(KvError::NoSpace));
+        let ticket = self.record_call(slot, &call, limits);
+        self.end_call(ticket, CallEnd::Refused(KvError::NoSpace));
         Ok(ticket)
     }
 
-    fn raise_alarm(&mut self, place: usize) -> Result<(), Violation> {
+    fn raise_alarm(&mut self, slot: usize) -> Result<(), Violation> {
         self.counts.refused_for_space += 1;
-        let alarm = SpaceQuota::alarm_command(self.members[place].id);
-        self.call(place, Call::write(alarm), Limits::default(), CALL_TIMEOUT).map(drop)
+        let alarm = SpaceQuota::alarm_command(self.members[slot].id);
+        self.call(slot, Call::write(alarm), Limits::default(), CALL_TIMEOUT).map(drop)
     }
 
     /// Returns why a member refuses the request of an actor for lack of space, if it does. A
     /// restore gets the room that is left instead.
     pub(super) fn refusal_for_space(
         &mut self,
-        place: usize,
-        request: &mut Asked,
+        slot: usize,
+        request: &mut CallKind,
     ) -> Result<Option<KvError>, Violation> {
-        let (Some(size), Some(running)) = (self.size_of(place), &self.members[place].running)
-        else {
+        let (Some(size), Some(running)) = (self.size_of(slot), &self.members[slot].running) else {
             return Ok(None);
         };
         if running.machine.awaits_repair() {
@@ -65,11 +64,11 @@ impl World<'_> {
         }
         let reader = running.machine.kv.store().reader();
         let unreadable = |error: RequestError| Violation::new("state-readable", error.to_string());
-        let Asked::Command(command) = request else { return Ok(None) };
+        let CallKind::Command(command) = request else { return Ok(None) };
         let counted = self.quota().counted_write(&reader, command).map_err(unreadable)?;
         let command = counted.as_ref().unwrap_or(command);
-        if self.has_no_room(place, &Call::write(command.clone()))? {
-            self.raise_alarm(place)?;
+        if self.has_no_room(slot, &Call::write(command.clone()))? {
+            self.raise_alarm(slot)?;
             return Ok(Some(KvError::NoSpace));
         }
         match self.quota().check_old_versions(&reader, command, || size) {
@@ -88,14 +87,14 @@ impl World<'_> {
         Some(self.plan.limits.space_quota).filter(|size| copes && *size > 0)
     }
 
-    pub(super) fn space_of(&self, place: usize) -> Space {
-        Space { size: self.size_of(place).unwrap_or(0), quota: self.quota_size().unwrap_or(0) }
+    pub(super) fn space_of(&self, slot: usize) -> QuotaUsage {
+        QuotaUsage { size: self.size_of(slot).unwrap_or(0), quota: self.quota_size().unwrap_or(0) }
     }
 
     /// Returns whether a member refuses a call because of its quota. This is compared with the
     /// model's own rule about commands that need space.
-    fn has_no_room(&self, place: usize, call: &Call) -> Result<bool, Violation> {
-        let (Some(size), Call::Write(payload)) = (self.size_of(place), call) else {
+    fn has_no_room(&self, slot: usize, call: &Call) -> Result<bool, Violation> {
+        let (Some(size), Call::Write(payload)) = (self.size_of(slot), call) else {
             return Ok(false);
         };
         let quota = self.plan.limits.space_quota;
@@ -103,14 +102,14 @@ impl World<'_> {
         let refused = self.quota().lacks_room(&command, || size);
         let takes_space = takes_space(&command);
         Violation::unless(refused || !takes_space || size < quota, "space-quota", || {
-            format!("member {} accepts a write with {size} of {quota} bytes in use", place + 1)
+            format!("member {} accepts a write with {size} of {quota} bytes in use", slot + 1)
         })?;
         Ok(refused)
     }
 
     /// Returns the size of a member's store in bytes, if it runs and there is a quota.
-    fn size_of(&self, place: usize) -> Option<u64> {
-        let running = self.members[place].running.as_ref()?;
+    fn size_of(&self, slot: usize) -> Option<u64> {
+        let running = self.members[slot].running.as_ref()?;
         self.quota_size().map(|_| running.machine.kv.store().reader().size_bytes())
     }
 
@@ -122,8 +121,8 @@ impl World<'_> {
         }
         let scarcity = self.scarcity().unwrap_or_default();
         let half = self.plan.limits.space_quota.min(scarcity.state_size_max()) / 2;
-        let is_short = |place: &&usize| self.size_of(**place).is_some_and(|size| size >= half);
-        let Some(place) = who.iter().find(is_short).copied() else { return Ok(()) };
+        let is_short = |slot: &&usize| self.size_of(**slot).is_some_and(|size| size >= half);
+        let Some(slot) = who.iter().find(is_short).copied() else { return Ok(()) };
         if self.making_room.is_some_and(|ticket| self.history[ticket].ended.is_none()) {
             return Ok(());
         }
@@ -138,7 +137,7 @@ impl World<'_> {
         } else {
             return Ok(());
         };
-        let ticket = self.call_of_client(place, call, Limits::default(), CALL_TIMEOUT)?;
+        let ticket = self.call_of_client(slot, call, Limits::default(), CALL_TIMEOUT)?;
         self.making_room = Some(ticket);
         Ok(())
     }

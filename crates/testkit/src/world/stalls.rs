@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::World;
-use super::holders::{Received, contends};
-use crate::actors::stage::{Ask, Asked};
+use super::holders::{ResponseKind, contends};
+use crate::actors::stage::{ActorOp, CallKind};
 use crate::counts::FaultKind;
 use crate::plan::{Fault, Target};
 use crate::rng::{MILLION, Purpose, Stream};
@@ -32,14 +32,14 @@ struct Stall {
     /// How long the stall goes on after the locks are gone; `None` once they are.
     linger: Option<Duration>,
     /// The requests that the actor has made and that were not sent yet.
-    asks: Vec<Ask>,
+    asks: Vec<ActorOp>,
     /// The turns of the actor and the steps of its tasks that are overdue.
     events: Vec<Event>,
 }
 
 /// A moment at which an application relies on a lock.
 #[derive(Clone, Copy)]
-enum Moment {
+enum StallPoint {
     Locked,
     Read,
     /// After every check that the application can make before a write.
@@ -57,9 +57,9 @@ impl Stalls {
     }
 
     /// Keeps a request of a stalled actor; returns every other ask.
-    pub(super) fn pass(&mut self, actor: usize, ask: Ask) -> Option<Ask> {
+    pub(super) fn pass(&mut self, actor: usize, ask: ActorOp) -> Option<ActorOp> {
         match self.present.get_mut(&actor) {
-            Some(stall) if matches!(ask, Ask::Request { .. }) => {
+            Some(stall) if matches!(ask, ActorOp::Request { .. }) => {
                 stall.asks.push(ask);
                 None
             }
@@ -100,7 +100,7 @@ impl World<'_> {
 
     /// Follows an actor's turn, which has made `asks`, and stalls the actor if a fault waits for
     /// that.
-    pub(super) fn aim_at(&mut self, actor: usize, asks: &[Ask]) {
+    pub(super) fn aim_at(&mut self, actor: usize, asks: &[ActorOp]) {
         let Some(players) = &self.players else { return };
         let member = players.cast.node(actor);
         let is_playing = players.cast.unfinished().contains(&actor);
@@ -115,9 +115,9 @@ impl World<'_> {
         let mut noise = Stream::new(self.plan.seed, Purpose::Turn, NOISE + actor as u64, *counter);
         // Not always the first moment, or an actor that takes its lock once would only stall there.
         let (chance, when) = match moment {
-            Moment::Locked => (MILLION / 4, "after it took a lock"),
-            Moment::Read => (MILLION * 2 / 3, "after a read"),
-            Moment::Writing => (MILLION * 2 / 3, "before a write"),
+            StallPoint::Locked => (MILLION / 4, "after it took a lock"),
+            StallPoint::Read => (MILLION * 2 / 3, "after a read"),
+            StallPoint::Writing => (MILLION * 2 / 3, "before a write"),
         };
         if !noise.chance(chance) {
             return;
@@ -136,28 +136,28 @@ impl World<'_> {
     }
 
     /// Records the locks that an actor holds after its turn, and returns how it relies on them.
-    fn moment_of(&mut self, actor: usize, asks: &[Ask]) -> Option<Moment> {
+    fn moment_of(&mut self, actor: usize, asks: &[ActorOp]) -> Option<StallPoint> {
         let requests = asks.iter().filter_map(|ask| match ask {
-            Ask::Request { request, .. } if !request.needs_users() => Some(request),
+            ActorOp::Request { request, .. } if !request.needs_users() => Some(request),
             _ => None,
         });
-        let requests: Vec<&Asked> = requests.collect();
+        let requests: Vec<&CallKind> = requests.collect();
         let received = self.holders.take_response(actor);
         let model = self.applied.model();
         let new = received.map_or(0, |_| self.holders.note_locks(actor, model, &requests));
         self.counts.locks_held += new;
         let is_in_use = |key: &[u8]| !requests.iter().any(|request| contends(request, key));
         let holds = self.holders.locks_of(actor).any(|(key, _)| is_in_use(key));
-        let writes = requests.iter().any(|request| matches!(request, Asked::Command(_)));
-        let reads = received == Some(Received::Read);
+        let writes = requests.iter().any(|request| matches!(request, CallKind::Command(_)));
+        let reads = received == Some(ResponseKind::Read);
         let had_read = self.stalls.readers.remove(&actor);
         if holds && !writes && (reads || had_read) {
             self.stalls.readers.insert(actor);
         }
         match (holds, new > 0, reads, writes && had_read) {
-            (true, true, _, _) => Some(Moment::Locked),
-            (true, _, true, _) => Some(Moment::Read),
-            (true, _, _, true) => Some(Moment::Writing),
+            (true, true, _, _) => Some(StallPoint::Locked),
+            (true, _, true, _) => Some(StallPoint::Read),
+            (true, _, _, true) => Some(StallPoint::Writing),
             _ => None,
         }
     }

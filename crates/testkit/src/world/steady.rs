@@ -14,7 +14,7 @@ use crate::violation::Violation;
 use crate::world::queue::Event;
 
 /// The state of a steady run.
-pub(super) struct Steady {
+pub(super) struct SteadyRun {
     conditions: Conditions,
     phase: Phase,
 }
@@ -36,7 +36,7 @@ enum Phase {
     Over,
 }
 
-impl Steady {
+impl SteadyRun {
     pub(super) fn new(conditions: Conditions) -> Self {
         Self { conditions, phase: Phase::Setup }
     }
@@ -45,7 +45,7 @@ impl Steady {
 impl World<'_> {
     /// Returns the steady conditions that hold now.
     pub(super) fn conditions(&self) -> Option<&Conditions> {
-        let Steady { conditions, phase } = self.steady.as_ref()?;
+        let SteadyRun { conditions, phase } = self.steady.as_ref()?;
         match phase {
             Phase::Setup => conditions.hold_from_start.then_some(conditions),
             Phase::Calls { .. } | Phase::Failover { .. } => Some(conditions),
@@ -55,9 +55,9 @@ impl World<'_> {
 
     /// Ends the faults, unless this is a steady run that has not passed all its phases.
     pub(super) fn heal_when_due(&mut self) -> Result<(), Violation> {
-        let Some(Steady { conditions, phase }) = self.steady.take() else { return self.heal() };
+        let Some(SteadyRun { conditions, phase }) = self.steady.take() else { return self.heal() };
         let phase = self.advance_steady(&conditions, phase)?;
-        self.steady = Some(Steady { conditions, phase });
+        self.steady = Some(SteadyRun { conditions, phase });
         if matches!(phase, Phase::Over) {
             return self.heal();
         }
@@ -70,7 +70,7 @@ impl World<'_> {
         conditions: &Conditions,
         phase: Phase,
     ) -> Result<Phase, Violation> {
-        let present = self.leader().map(|place| (place, self.members[place].last.term));
+        let present = self.leader().map(|slot| (slot, self.members[slot].last.term));
         match (phase, present) {
             (Phase::Setup, Some((leader, term))) => {
                 let until = self.now + conditions.limit(self.plan) * CALLS_LIMITS;

@@ -3,8 +3,8 @@
 use prost::Message;
 use quorate_kv_api::Read;
 use quorate_kv_api::{
-    Event, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, TreeRead, TreeResponse,
-    TxnRequest, TxnResponse,
+    Event, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, TxnRequest, TxnResponse,
+    V2Read, V2Response,
 };
 use quorate_mvcc::{Reader, RequestError, StoreHash, WatchBatch, WatchPosition};
 use quorate_types::Instant;
@@ -14,14 +14,14 @@ use crate::plan::Limits;
 
 /// Executes one read in steps, as a real member does. No step depends on events between them,
 /// because all steps read from one view of the store; so they run without a pause.
-pub(super) struct Steps {
+pub(super) struct ReadSteps {
     records_max: usize,
     /// Number of steps that left work to do.
     reads_paused: u64,
     hashes_paused: u64,
 }
 
-impl Steps {
+impl ReadSteps {
     pub(super) fn new(records_max: usize) -> Self {
         Self { records_max, reads_paused: 0, hashes_paused: 0 }
     }
@@ -57,13 +57,13 @@ impl Steps {
         to_end(&mut self.reads_paused, || reading.step(self.records_max))
     }
 
-    pub(super) fn tree(
+    pub(super) fn v2(
         &mut self,
         reader: &Reader,
-        read: &TreeRead,
+        read: &V2Read,
         now: Instant,
-    ) -> Result<TreeResponse, RequestError> {
-        let mut reading = reader.tree_reading(read, now)?;
+    ) -> Result<V2Response, RequestError> {
+        let mut reading = reader.v2_reading(read, now)?;
         to_end(&mut self.reads_paused, || reading.step(self.records_max))
     }
 

@@ -2,14 +2,14 @@
 //!
 //! - A member that the leader relies on restarts among others that can elect a leader.
 //! - An order to lead arrives after the leader has given up waiting for its effect.
-//! - Answers arrive at a leader that is cut off, long after they were sent.
+//! - Responses arrive at a leader that is cut off, long after they were sent.
 
 use std::time::Duration;
 
 use quorate_raft_node::core::Input;
 
 use super::World;
-use super::faults::Lasting;
+use super::faults::FaultEffect;
 use crate::counts::FaultKind;
 use crate::oracle::history::Call;
 use crate::plan::{CutMode, Fault};
@@ -20,15 +20,15 @@ impl World<'_> {
     /// write nothing for a time, so that the other side could win an election.
     pub(super) fn usurp(&mut self, index: usize, witness: usize, wait: Duration) {
         let present = self.present();
-        let witness = self.place(witness);
+        let witness = self.slot(witness);
         let count = present.len();
         let Some(leader) = self.leader().filter(|leader| *leader != witness && count > 2) else {
             return;
         };
-        let rest = present.iter().copied().filter(|place| ![leader, witness].contains(place));
+        let rest = present.iter().copied().filter(|slot| ![leader, witness].contains(slot));
         let loyal: Vec<usize> = std::iter::once(leader).chain(rest).take(count / 2).collect();
         let others = present.iter().copied();
-        let others = others.filter(|place| *place != witness && !loyal.contains(place));
+        let others = others.filter(|slot| *slot != witness && !loyal.contains(slot));
         let links = others.flat_map(|other| both_ways(&loyal, other)).collect();
         self.quiet_until = self.now + wait;
         self.cut_more(index, links, loyal);
@@ -37,14 +37,14 @@ impl World<'_> {
 
     /// Restarts the witness, and connects it only to the other side.
     pub(super) fn turn_witness(&mut self, index: usize, witness: usize, lasting: Duration) {
-        let Some(Lasting::Usurpation { links, loyal }) = self.lasting.remove(&index) else {
+        let Some(FaultEffect::Usurpation { links, loyal }) = self.lasting.remove(&index) else {
             return;
         };
-        let witness = self.place(witness);
+        let witness = self.slot(witness);
         self.counts.note(FaultKind::Usurpation);
         self.crash(witness, RESTART_TIME, FaultKind::Crash);
         let cut = both_ways(&loyal, witness).collect();
-        self.lasting.insert(index, Lasting::Usurpation { links, loyal: loyal.clone() });
+        self.lasting.insert(index, FaultEffect::Usurpation { links, loyal: loyal.clone() });
         self.cut_more(index, cut, loyal);
         self.queue.push(self.now + lasting, Event::FaultStep { fault: index, step: 2 });
     }
@@ -67,15 +67,15 @@ impl World<'_> {
                 self.quiet_until = next + wait;
             }
             (1, _) => {
-                let to = self.place(to);
+                let to = self.slot(to);
                 let Some(leader) = self.leader().filter(|leader| *leader != to) else { return };
                 self.links.cut(leader, to, CutMode::Hold);
                 self.recorder.cut(self.now, index, &[(leader, to)], true);
-                self.lasting.insert(index, Lasting::Links(vec![(leader, to)], CutMode::Hold));
+                self.lasting.insert(index, FaultEffect::Links(vec![(leader, to)], CutMode::Hold));
                 let to = self.members[to].id;
-                self.tell(leader, Input::TransferLeader { to });
+                self.notify(leader, Input::TransferLeader { to });
             }
-            (_, Some(Lasting::Links(links, mode))) => {
+            (_, Some(FaultEffect::Links(links, mode))) => {
                 self.counts.note(FaultKind::LateOrder);
                 let (leader, to) = links[0];
                 let mut at = self.now;
@@ -95,12 +95,12 @@ impl World<'_> {
 
     /// Takes a step of [`Fault::LateAnswers`](crate::Fault::LateAnswers): delays what the leader
     /// receives, delays it more, cuts the leader off.
-    pub(super) fn answer_late(&mut self, index: usize, step: usize, lasting: Duration) {
+    pub(super) fn delay_responses(&mut self, index: usize, step: usize, lasting: Duration) {
         // A leader that hears nothing for an election timeout steps down. So the delay grows by
         // less than that at a time.
         let delay = self.plan.limits.election_timeout * 3 / 4;
         let leader = match self.lasting.remove(&index) {
-            Some(Lasting::SlowReceiver(leader)) => Some(leader),
+            Some(FaultEffect::SlowReceiver(leader)) => Some(leader),
             _ => self.leader().filter(|_| step == 0),
         };
         let Some(leader) = leader else { return };
@@ -108,7 +108,7 @@ impl World<'_> {
         if step < 2 {
             self.members[leader].receive_delay += delay;
             self.recorder.slowed(self.now, leader, index);
-            self.lasting.insert(index, Lasting::SlowReceiver(leader));
+            self.lasting.insert(index, FaultEffect::SlowReceiver(leader));
         } else {
             self.counts.note(FaultKind::LateAnswers);
             self.members[leader].receive_delay = Duration::ZERO;
@@ -119,23 +119,23 @@ impl World<'_> {
     }
 
     /// Cuts a member off from all others until the fault ends.
-    fn cut_off(&mut self, index: usize, place: usize) {
-        let others: Vec<usize> = self.present().into_iter().filter(|it| *it != place).collect();
-        let links: Vec<(usize, usize)> = both_ways(&others, place).collect();
+    fn cut_off(&mut self, index: usize, slot: usize) {
+        let others: Vec<usize> = self.present().into_iter().filter(|it| *it != slot).collect();
+        let links: Vec<(usize, usize)> = both_ways(&others, slot).collect();
         links.iter().for_each(|(from, to)| self.links.cut(*from, *to, CutMode::Drop));
         self.recorder.cut(self.now, index, &links, false);
-        self.lasting.insert(index, Lasting::Links(links, CutMode::Drop));
+        self.lasting.insert(index, FaultEffect::Links(links, CutMode::Drop));
     }
 
     fn cut_more(&mut self, index: usize, cut: Vec<(usize, usize)>, loyal: Vec<usize>) {
         cut.iter().for_each(|(from, to)| self.links.cut(*from, *to, CutMode::Drop));
         self.recorder.cut(self.now, index, &cut, false);
         let mut links = match self.lasting.remove(&index) {
-            Some(Lasting::Usurpation { links, .. }) => links,
+            Some(FaultEffect::Usurpation { links, .. }) => links,
             _ => Vec::new(),
         };
         links.extend(cut);
-        self.lasting.insert(index, Lasting::Usurpation { links, loyal });
+        self.lasting.insert(index, FaultEffect::Usurpation { links, loyal });
     }
 
     /// Returns whether a call must wait because clients must not write now.
@@ -149,9 +149,9 @@ pub(super) fn is_usurpation(fault: &Fault) -> bool {
     matches!(fault, Fault::Usurpation { .. } | Fault::LateOrder { .. } | Fault::LateAnswers { .. })
 }
 
-/// The links between `place` and each of `others`, in both directions.
-fn both_ways(others: &[usize], place: usize) -> impl Iterator<Item = (usize, usize)> {
-    others.iter().flat_map(move |other| [(*other, place), (place, *other)])
+/// The links between `slot` and each of `others`, in both directions.
+fn both_ways(others: &[usize], slot: usize) -> impl Iterator<Item = (usize, usize)> {
+    others.iter().flat_map(move |other| [(*other, slot), (slot, *other)])
 }
 
 /// Long enough for all members to have what was written.

@@ -9,18 +9,18 @@ use quorate_types::Instant;
 
 use super::World;
 use crate::member::Ticket;
-use crate::oracle::history::{Call, Ending};
+use crate::oracle::history::{Call, CallEnd};
 use crate::oracle::watch::Chain;
 use crate::plan::{Plan, WatchStart};
-use crate::response::Found;
+use crate::response::ReadData;
 use crate::rng::{Purpose, Stream};
 use crate::violation::Violation;
 use crate::world::queue::Event;
 
 /// The watchers of a run.
 #[derive(Default)]
-pub(super) struct Watchers {
-    list: Vec<Watcher>,
+pub(super) struct SimWatchers {
+    list: Vec<SimWatcher>,
     /// The watcher of each open call.
     waiting: BTreeMap<Ticket, usize>,
     /// Time since which only watchers have to catch up.
@@ -28,7 +28,7 @@ pub(super) struct Watchers {
 }
 
 /// One watcher.
-struct Watcher {
+struct SimWatcher {
     /// The member that it calls.
     member: usize,
     /// Member and incarnation that it called last.
@@ -47,9 +47,9 @@ struct Watcher {
     has_ended: bool,
 }
 
-impl Watchers {
+impl SimWatchers {
     pub(super) fn new(plan: &Plan) -> Self {
-        let watcher = |member| Watcher {
+        let watcher = |member| SimWatcher {
             member,
             asked: None,
             from: None,
@@ -65,7 +65,8 @@ impl Watchers {
 
     /// Returns the calls of each watcher.
     pub(super) fn chains(&self) -> Vec<Chain> {
-        let chain = |watcher: &Watcher| Chain { from: watcher.from, calls: watcher.calls.clone() };
+        let chain =
+            |watcher: &SimWatcher| Chain { from: watcher.from, calls: watcher.calls.clone() };
         self.list.iter().map(chain).collect()
     }
 }
@@ -88,11 +89,11 @@ impl World<'_> {
         }
         self.leave_removed(number);
         let watcher = &mut self.watchers.list[number];
-        let place = watcher.member;
+        let slot = watcher.member;
         if watcher.query.is_none()
             && let WatchStart::Revision(start) = watch.from
         {
-            let revision = start.resolve(self.members[place].seen.revision()).max(0);
+            let revision = start.resolve(self.members[slot].seen.revision()).max(0);
             watcher.from = Some(revision);
             watcher.query = Some(watch.query(revision));
         }
@@ -106,16 +107,16 @@ impl World<'_> {
             Some(query) if looks => Call::WatchNow(query),
             Some(query) => Call::Watch(query),
         };
-        let life = (place, self.members[place].life);
-        if watcher.query.is_some() && self.members[place].running.is_some() {
-            let asked = watcher.asked.replace(life);
-            self.counts.watch_resumes += u64::from(asked.is_some_and(|asked| asked != life));
+        let incarnation = (slot, self.members[slot].incarnation);
+        if watcher.query.is_some() && self.members[slot].running.is_some() {
+            let asked = watcher.asked.replace(incarnation);
+            self.counts.watch_resumes += u64::from(asked.is_some_and(|asked| asked != incarnation));
         }
         // The call may end at once, so its watcher is recorded first.
         let ticket = self.history.len();
         watcher.calls.push(ticket);
         self.watchers.waiting.insert(ticket, number);
-        let begun = self.call_of_actor(place, call, watch.patience)?;
+        let begun = self.call_of_actor(slot, call, watch.patience)?;
         assert_eq!(begun, ticket, "calls are numbered in order");
         Ok(())
     }
@@ -125,14 +126,14 @@ impl World<'_> {
     fn leave_removed(&mut self, number: usize) {
         let present = self.present();
         let watcher = &mut self.watchers.list[number];
-        let after = |place: &&usize| **place >= watcher.member;
+        let after = |slot: &&usize| **slot >= watcher.member;
         if let Some(next) = present.iter().find(after).or(present.first()) {
             watcher.member = *next;
         }
     }
 
     /// Handles the end of a watcher's call: the watcher continues from there.
-    pub(super) fn tell_watcher(&mut self, ticket: Ticket) {
+    pub(super) fn notify_watcher(&mut self, ticket: Ticket) {
         let Some(number) = self.watchers.waiting.remove(&ticket) else { return };
         let watch = &self.plan.watches[number];
         let watcher = &mut self.watchers.list[number];
@@ -141,11 +142,11 @@ impl World<'_> {
         let mut noise = Stream::new(self.plan.seed, Purpose::Watcher, entity, watcher.step);
         let mut delay = noise.duration(SHORTEST_DELAY, SHORTEST_DELAY * 4);
         match self.history[ticket].ending() {
-            Some(Ending::Read(Ok(Found::Range(range)))) => {
+            Some(CallEnd::Read(Ok(ReadData::Range(range)))) => {
                 let revision = range.header.revision;
                 watcher.query = Some(watch.query(revision + 1));
             }
-            Some(Ending::Read(Ok(Found::Watch(batch)))) => {
+            Some(CallEnd::Read(Ok(ReadData::Watch(batch)))) => {
                 if let Some(query) = &mut watcher.query {
                     query.from = batch.next;
                 }
@@ -158,18 +159,18 @@ impl World<'_> {
                     delay += noise.duration(Duration::ZERO, watch.pace);
                 }
             }
-            Some(Ending::Read(Err(KvError::Compacted { compact_revision, .. }))) => {
+            Some(CallEnd::Read(Err(KvError::Compacted { compact_revision, .. }))) => {
                 // The events in between are lost; the watcher continues with the rest.
                 if let Some(query) = &mut watcher.query {
                     query.from = WatchPosition::at(*compact_revision).max(query.from);
                 }
                 delay += noise.duration(Duration::ZERO, RETRY_MAX);
             }
-            Some(Ending::Read(_) | Ending::Refused(_)) => {
+            Some(CallEnd::Read(_) | CallEnd::Refused(_)) => {
                 watcher.has_ended = true;
                 return;
             }
-            Some(Ending::Failed | Ending::Unknown | Ending::Lost | Ending::Answered(_)) | None => {
+            Some(CallEnd::Failed | CallEnd::Unknown | CallEnd::Lost | CallEnd::Reply(_)) | None => {
                 delay += noise.duration(Duration::ZERO, RETRY_MAX);
                 watcher.is_idle = false;
                 if watch.moves {
@@ -195,7 +196,7 @@ impl World<'_> {
             }
         };
         let head = self.applied.model().revision();
-        let is_late = |watcher: &Watcher| {
+        let is_late = |watcher: &SimWatcher| {
             let begun = !watcher.calls.is_empty() && !watcher.has_ended;
             begun && watcher.query.as_ref().is_none_or(|query| query.from.revision <= head)
         };

@@ -208,10 +208,10 @@ impl Nemesis for LongCrash {
     }
 }
 
-type Use = fn(&Client, &Session) -> Result<(), quorate::Error>;
+type SessionUse = fn(&Client, &Session) -> Result<(), quorate::Error>;
 
 /// Calls that report the end of a session, each with another error.
-const USES: [Use; 2] = [
+const USES: [SessionUse; 2] = [
     |_, session| Mutex::new(session, "lock").lock().wait().map(drop),
     |db, session| db.put_with(put("k", "v").lease(session.lease())).wait().map(drop),
 ];

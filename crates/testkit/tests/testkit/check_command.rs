@@ -46,7 +46,7 @@ fn a_valid_history_exits_with_zero_in_every_format() {
 #[test]
 fn every_model_can_be_selected() {
     let event = |kind: &str, rest: &str| format!("{{:process 0 :type :{kind} {rest}}}\n");
-    let call = |asked: &str, told: &str| event("invoke", asked) + &event("ok", told);
+    let call = |asked: &str, reported: &str| event("invoke", asked) + &event("ok", reported);
     let lock = call(":f :acquire", ":f :acquire");
     assert_eq!(check(&lock, &["--model", "mutex"]).0, 0);
     assert_eq!(check(&lock.repeat(2), &["--model", "mutex"]).0, 1);

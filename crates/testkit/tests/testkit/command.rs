@@ -80,27 +80,28 @@ fn unreadable_plans_are_rejected() {
 #[test]
 fn seeds_without_a_violation_succeed() {
     let output = simulate(&["run", "--seeds", "0..3", "--time", "2s", "--members", "3..4"]);
-    let told = text(&output.stdout);
-    assert_eq!(output.status.code(), Some(0), "{told}");
-    assert!(told.contains(" elections") && told.contains("3 seeds in "), "{told}");
+    let reported = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(0), "{reported}");
+    assert!(reported.contains(" elections") && reported.contains("3 seeds in "), "{reported}");
     let quiet = simulate(&["run", "--seeds", "5", "--time", "2s", "--faults", "none"]);
     assert!(text(&quiet.stdout).contains("           0 pauses\n"));
 }
 
 #[test]
 fn the_usual_mix_has_all_features_and_their_plans_are_replayed() {
-    let told = |words: &[&str]| text(&simulate(words).stdout);
-    let has_locks =
-        |told: String| told.contains(" locks held\n") && !told.contains(" 0 locks held");
-    assert!(has_locks(told(&["run", "--seeds", "9", "--faults", "none"])));
-    assert!(!has_locks(told(&["run", "--seeds", "9", "--workload", "operations"])));
+    let reported = |words: &[&str]| text(&simulate(words).stdout);
+    let has_locks = |reported: String| {
+        reported.contains(" locks held\n") && !reported.contains(" 0 locks held")
+    };
+    assert!(has_locks(reported(&["run", "--seeds", "9", "--faults", "none"])));
+    assert!(!has_locks(reported(&["run", "--seeds", "9", "--workload", "operations"])));
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("plan.json");
     let options = Options::default();
     let plan = together::plan(9, &options);
     std::fs::write(&file, plan.to_json()).expect("the folder can be written");
     let hash = together::run(&plan, &options).expect("no promise is broken").trace_hash;
-    let replayed = told(&["replay", &file.display().to_string()]);
+    let replayed = reported(&["replay", &file.display().to_string()]);
     assert!(replayed.contains(&format!("trace hash {hash:016x}")), "{replayed}");
 }
 
@@ -120,39 +121,39 @@ fn read_plan(file: &Path) -> Plan {
 
 #[test]
 fn a_violation_is_saved_shown_replayed_and_shrunk_from_its_file() {
-    let (folder, told) = find_bug();
-    check_report_and_replay(&folder, &told);
+    let (folder, reported) = find_bug();
+    check_report_and_replay(&folder, &reported);
     check_shrinking(&folder);
 }
 
-fn check_report_and_replay(folder: &TempDir, told: &str) {
+fn check_report_and_replay(folder: &TempDir, reported: &str) {
     let file = |name: &str| folder.path().join(name);
-    // What went wrong, the details, the place, and how to reproduce it.
+    // What went wrong, the details, the location, and how to reproduce it.
     let report: Vec<&str> =
-        told.lines().skip_while(|line| !line.starts_with("VIOLATION ")).collect();
+        reported.lines().skip_while(|line| !line.starts_with("VIOLATION ")).collect();
     assert_eq!(
         report[0],
         "VIOLATION A call did not see a write that had been acknowledged before it began."
     );
     assert!(
         report[1].starts_with("found revision ") && report[1].contains(", expected "),
-        "{told}"
+        "{reported}"
     );
-    assert!(report[2].starts_with("Found by `real-time-order`, "), "{told}");
-    assert!(report[3].starts_with("Run again with simulate replay "), "{told}");
+    assert!(report[2].starts_with("Found by `real-time-order`, "), "{reported}");
+    assert!(report[3].starts_with("Run again with simulate replay "), "{reported}");
     let small = read_plan(&file("plan.json"));
     let full = read_plan(&file("plan-full.json"));
     assert!(small.operations.len() < full.operations.len());
     assert_eq!(small.origin(), full.seed);
     let timeline = std::fs::read_to_string(file("timeline.txt")).expect("it was written");
-    assert!(told.contains(timeline.trim_end()), "the timeline is printed");
+    assert!(reported.contains(timeline.trim_end()), "the timeline is printed");
     assert!(
         timeline.lines().count() <= 30 && timeline.contains("  VIOLATION  A call did not see ")
     );
     assert!(timeline.starts_with(&format!("seed {}, ", full.seed)), "{timeline}");
     check_page(&file("timeline.html"), small.members);
     // The last line is the command that reproduces it.
-    let last = told.trim_end().lines().last().expect("something was printed");
+    let last = reported.trim_end().lines().last().expect("something was printed");
     let plan = file("plan.json").display().to_string();
     assert_eq!(last, format!("simulate replay {plan} --sabotage ReadAsLeader"));
     let words: Vec<&str> = last.split(' ').skip(1).collect();
@@ -164,11 +165,11 @@ fn check_report_and_replay(folder: &TempDir, told: &str) {
     let page_name = page.display().to_string();
     let sound = simulate(&["replay", &plan, "--trace", "--html", &page_name]);
     assert_eq!(sound.status.code(), Some(0));
-    let told = text(&sound.stdout);
+    let reported = text(&sound.stdout);
     // Shrinking has a time limit, so the leader of the plan depends on the speed of the machine.
-    let has_message = |from: usize| told.contains(&format!("message {from} -> 2: "));
-    assert!(told.contains("no promise was broken: "), "{told}");
-    assert!((1..=small.members).any(has_message), "{told}");
+    let has_message = |from: usize| reported.contains(&format!("message {from} -> 2: "));
+    assert!(reported.contains("no promise was broken: "), "{reported}");
+    assert!((1..=small.members).any(has_message), "{reported}");
     check_page(&page, small.members);
 }
 
@@ -201,9 +202,9 @@ fn check_shrinking(folder: &TempDir) {
     let bug = ["--sabotage", "ReadAsLeader"];
     let words = ["shrink", &full, "--out", &small, "--runs", "200"];
     let output = simulate(&[&words, &bug[..]].concat());
-    let told = text(&output.stdout);
-    assert_eq!(output.status.code(), Some(0), "{told}");
-    assert!(told.contains(" were left after 200 runs, in "), "{told}");
+    let reported = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(0), "{reported}");
+    assert!(reported.contains(" were left after 200 runs, in "), "{reported}");
     let full = read_plan(full.as_ref());
     let small = read_plan(small.as_ref());
     assert!(small.operations.len() + small.faults.len() < full.operations.len());
@@ -215,7 +216,7 @@ fn check_shrinking(folder: &TempDir) {
 #[test]
 fn runs_are_compared_with_those_of_a_second_process() {
     let output = simulate(&["determinism", "--seeds", "0..2", "--time", "2s", "--members", "3"]);
-    let told = text(&output.stdout);
-    assert_eq!(output.status.code(), Some(0), "{told}");
-    assert_eq!(told, "2 seeds ran the same twice, the second time in another process\n");
+    let reported = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(0), "{reported}");
+    assert_eq!(reported, "2 seeds ran the same twice, the second time in another process\n");
 }

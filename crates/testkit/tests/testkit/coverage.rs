@@ -173,7 +173,7 @@ fn every_row_of_the_table_refers_to_existing_code() {
         };
         assert!(exists, "{call} does not exist");
     }
-    let draw = ["draw", "watches", "faults", "trees"]
+    let draw = ["draw", "watches", "faults", "v2"]
         .map(|file| source(&format!("testkit/src/plan/{file}.rs")))
         .concat();
     let checkers =

@@ -256,7 +256,7 @@ fn seeds_that_once_raised_false_alarms() {
             panic!("{failure}");
         }
     }
-    check_plan(include_str!("../plans/late_heartbeats_of_an_earlier_life.json"));
+    check_plan(include_str!("../plans/late_heartbeats_of_an_earlier_incarnation.json"));
 }
 
 /// A call waited at a member for a revision, and the member's clock stood still before the call's
@@ -277,8 +277,8 @@ fn a_watch_in_pieces_from_the_compact_revision() {
 /// data, and only asked the bootstrap members whether it still belonged to the cluster. They had
 /// been removed, so it waited for ever.
 #[test]
-fn a_lost_disk_when_all_founders_have_gone() {
-    check_plan(include_str!("../plans/a_lost_disk_when_all_founders_have_gone.json"));
+fn a_lost_disk_when_all_bootstrap_members_have_gone() {
+    check_plan(include_str!("../plans/a_lost_disk_when_all_bootstrap_members_have_gone.json"));
 }
 
 /// Seed 332 with `memberships=high,lost-disks=high`: a disk was set back to a time when its member

@@ -45,7 +45,7 @@ fn write(me: &Actor) -> Result<(), ActorError> {
 }
 
 /// Reads available events; a new watch continues after them.
-type Take = fn(&mut Watcher, &Actor) -> Result<Vec<Event>, Error>;
+type EventReader = fn(&mut Watcher, &Actor) -> Result<Vec<Event>, Error>;
 
 fn one_response(watcher: &mut Watcher, _: &Actor) -> Result<Vec<Event>, Error> {
     watcher.next().map_or(Ok(Vec::new()), |response| Ok(response?.events))
@@ -57,7 +57,9 @@ fn within_a_time(watcher: &mut Watcher, me: &Actor) -> Result<Vec<Event>, Error>
         None => {
             let from = watcher.next_revision();
             match watcher.progress().wait()? {
-                Some(told) => assert!(from <= told + 1, "progress {told} is before {from}"),
+                Some(reported) => {
+                    assert!(from <= reported + 1, "progress {reported} is before {from}")
+                }
                 None => assert!(from > 0),
             }
             Ok(Vec::new())
@@ -71,7 +73,7 @@ fn single_events(watcher: &mut Watcher, _: &Actor) -> Result<Vec<Event>, Error> 
 
 /// Watches from the first revision until the last number has arrived. Each time the node stops, a
 /// new watch of the restarted node continues where the old one ended.
-fn watch(me: &Actor, take: Take) -> Result<(), ActorError> {
+fn watch(me: &Actor, take: EventReader) -> Result<(), ActorError> {
     let mut revision = 1;
     let mut last = None;
     let mut stops: u64 = 0;
@@ -106,12 +108,12 @@ fn watch(me: &Actor, take: Take) -> Result<(), ActorError> {
 /// Checks that each number arrives once and in order, with its previous value; returns the number.
 fn check_next(me: &Actor, last: Option<u64>, event: &Event) -> Result<u64, ActorError> {
     let number = |value: &[u8]| String::from_utf8_lossy(value).parse::<u64>().ok();
-    let told = number(&event.kv.value);
-    let Some(told) = told else { return Err(ActorError::broken(format!("{event:?}"))) };
+    let reported = number(&event.kv.value);
+    let Some(reported) = reported else { return Err(ActorError::broken(format!("{event:?}"))) };
     let before = event.prev_kv.as_ref().and_then(|kv| number(&kv.value));
     ensure!(before == last, "{me:?} received {last:?} before {event:?}");
-    ensure!(told == last.map_or(0, |last| last + 1), "{last:?}, then {told}");
-    Ok(told)
+    ensure!(reported == last.map_or(0, |last| last + 1), "{last:?}, then {reported}");
+    Ok(reported)
 }
 
 fn numbers(faults: Faults) -> Sim {

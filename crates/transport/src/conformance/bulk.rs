@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_types::MemberId;
 
 use super::recorder::BulkPlan;
-use super::{Member, Network, foreign, members, pattern};
+use super::{Network, TestMember, foreign, members, pattern};
 use crate::{BulkSink, TransportError};
 
 /// Checks that a stream without content arrives with its header.
@@ -138,8 +138,8 @@ pub fn needs_a_reachable_peer(network: &dyn Network) {
 
 /// Checks that no stream opens to another cluster.
 pub fn needs_the_same_cluster(network: &dyn Network) {
-    let own = Member::start(network, network.cluster(), 1);
-    let stranger = Member::start(network, foreign(network), 2);
+    let own = TestMember::start(network, network.cluster(), 1);
+    let stranger = TestMember::start(network, foreign(network), 2);
     let opened = own.transport.open_bulk(stranger.id, Bytes::new(), 0);
     let error = opened.err().expect("a stranger takes no stream");
     assert!(
@@ -182,7 +182,7 @@ fn assert_finish_fails(network: &dyn Network, plan: BulkPlan, size: usize) {
     assert!(error.is_outcome_unknown(), "the receiver may have kept what it read");
 }
 
-pub(super) fn open(from: &Member, to: MemberId, header: &'static str) -> Box<dyn BulkSink> {
+pub(super) fn open(from: &TestMember, to: MemberId, header: &'static str) -> Box<dyn BulkSink> {
     let header = Bytes::from_static(header.as_bytes());
     let opened = from.transport.open_bulk(to, header, SIZE_MAX);
     opened.unwrap_or_else(|error| panic!("member {} opens a stream to {to}: {error}", from.id))

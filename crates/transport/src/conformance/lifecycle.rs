@@ -9,13 +9,13 @@ use bytes::Bytes;
 use quorate_types::MemberId;
 
 use super::bulk::open;
-use super::{Member, Network, members, pattern};
+use super::{Network, TestMember, members, pattern};
 use crate::{Inbox, TransportError};
 
 /// Checks that a transport starts once and stops for good, and that calls after the stop do
 /// nothing.
 pub fn starts_once(network: &dyn Network) {
-    let member = Member::start(network, network.cluster(), 1);
+    let member = TestMember::start(network, network.cluster(), 1);
     let inbox = || Arc::clone(&member.recorder) as Arc<dyn Inbox>;
     assert!(matches!(member.transport.start(inbox()), Err(TransportError::AlreadyStarted)));
     member.transport.stop();
@@ -75,8 +75,8 @@ pub fn stops_in_the_middle_of_bulk(network: &dyn Network) {
 
 /// Checks that an inbox may stop its own transport.
 pub fn stops_from_within_an_inbox_call(network: &dyn Network) {
-    let sender = Member::start(network, network.cluster(), 1);
-    let stopper = Member::start(network, network.cluster(), 2);
+    let sender = TestMember::start(network, network.cluster(), 1);
+    let stopper = TestMember::start(network, network.cluster(), 2);
     let transport = Arc::clone(&stopper.transport);
     stopper.recorder.seen().act = Some(Box::new(move || transport.stop()));
     sender.send_until_arrived(&stopper, &Bytes::from_static(b"stop"));
@@ -87,21 +87,21 @@ pub fn stops_from_within_an_inbox_call(network: &dyn Network) {
 /// Checks that a stopped member can join again, and that messages and bulk streams work both ways
 /// then.
 pub fn rejoins_after_stop(network: &dyn Network) {
-    let stays = Member::start(network, network.cluster(), 1);
-    for life in 0..3_u8 {
-        let returns = Member::start(network, network.cluster(), 2);
-        let message = Bytes::from(vec![life]);
+    let stays = TestMember::start(network, network.cluster(), 1);
+    for run in 0..3_u8 {
+        let returns = TestMember::start(network, network.cluster(), 2);
+        let message = Bytes::from(vec![run]);
         stays.send_until_arrived(&returns, &message);
         returns.send_until_arrived(&stays, &message);
         let finished = open(&stays, returns.id, "again").finish();
-        assert!(finished.is_ok(), "life {life}: {finished:?}");
+        assert!(finished.is_ok(), "life {run}: {finished:?}");
         stop_and_close(&returns);
         stays.transport.send(returns.id, Bytes::from_static(b"while away"));
         assert_eq!(returns.recorder.seen().calls_after_close, 0);
     }
 }
 
-fn stop_and_close(member: &Member) {
+fn stop_and_close(member: &TestMember) {
     member.transport.stop();
     member.recorder.seen().closed = true;
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use quorate_types::MemberId;
 
-use super::{Member, Network, foreign, members, pattern};
+use super::{Network, TestMember, foreign, members, pattern};
 use crate::TransportError;
 
 /// Checks that messages of all sizes arrive unaltered between all members.
@@ -38,7 +38,7 @@ pub fn to_unknown_peers_are_dropped(network: &dyn Network) {
 /// each other's addresses.
 pub fn stay_in_their_cluster(network: &dyn Network) {
     let members = members(network, 2);
-    let stranger = Member::start(network, foreign(network), 3);
+    let stranger = TestMember::start(network, foreign(network), 3);
     for _ in 0..10 {
         stranger.transport.send(members[0].id, Bytes::from_static(b"foreign"));
         members[0].transport.send(stranger.id, Bytes::from_static(b"foreign"));
@@ -56,7 +56,7 @@ pub fn stay_in_their_cluster(network: &dyn Network) {
 pub fn of_strangers_are_refused(network: &dyn Network) {
     let members = members(network, 2);
     let id = MemberId::new(9);
-    let stranger = Member::run(id, network.join_unknown(id));
+    let stranger = TestMember::run(id, network.join_unknown(id));
     for _ in 0..10 {
         stranger.transport.send(members[0].id, Bytes::from_static(b"strange"));
     }

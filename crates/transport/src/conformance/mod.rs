@@ -1,13 +1,13 @@
 //! A test suite that every implementation of [`Transport`] must pass.
 //!
 //! Implement [`Network`], and call every function of [`messages`], [`bulk`], [`peers`],
-//! [`introductions`] and [`lifecycle`] with a fresh one, or call [`run_all`]. The functions panic
-//! with the reason if the transport fails. They assume a network without faults that loses messages
-//! only where [`Transport`] allows it. So they repeat a message until it arrives, and accept
-//! duplicates and any order.
+//! [`contact_requests`] and [`lifecycle`] with a fresh one, or call [`run_all`]. The functions
+//! panic with the reason if the transport fails. They assume a network without faults that loses
+//! messages only where [`Transport`] allows it. So they repeat a message until it arrives, and
+//! accept duplicates and any order.
 
 pub mod bulk;
-pub mod introductions;
+pub mod contact_requests;
 pub mod lifecycle;
 pub mod messages;
 pub mod peers;
@@ -20,6 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{ByteSize, ClusterId, MemberId};
 
+#[expect(deprecated, reason = "the released paths")]
+pub use crate::compat::introductions;
 pub use recorder::Recorder;
 
 use crate::{Transport, TransportError};
@@ -47,7 +49,7 @@ pub trait Network: Sync {
     ///
     /// # Errors
     ///
-    /// The same as [`tcp::introduce`](crate::tcp::introduce).
+    /// The same as [`tcp::contact`](crate::tcp::contact).
     fn introduce(
         &self,
         address: &str,
@@ -93,12 +95,12 @@ pub const CHECKS: &[(&str, Check)] = &[
     ("peers::are_hung_up_on_once_left_out", peers::are_hung_up_on_once_left_out),
     ("peers::notice_nothing_of_others", peers::notice_nothing_of_others),
     ("peers::are_named_at_any_time", peers::are_named_at_any_time),
-    ("introductions::are_answered", introductions::are_answered),
-    ("introductions::are_refused", introductions::are_refused),
-    ("introductions::are_given_up_in_time", introductions::are_given_up_in_time),
-    ("introductions::keep_no_peer_out", introductions::keep_no_peer_out),
-    ("introductions::end_when_the_member_stops", introductions::end_when_the_member_stops),
-    ("introductions::of_members_who_are_unknown", introductions::of_members_who_are_unknown),
+    ("contact_requests::get_responses", contact_requests::get_responses),
+    ("contact_requests::are_refused", contact_requests::are_refused),
+    ("contact_requests::are_given_up_in_time", contact_requests::are_given_up_in_time),
+    ("contact_requests::keep_no_peer_out", contact_requests::keep_no_peer_out),
+    ("contact_requests::end_when_the_member_stops", contact_requests::end_when_the_member_stops),
+    ("contact_requests::of_members_who_are_unknown", contact_requests::of_members_who_are_unknown),
     ("lifecycle::starts_once", lifecycle::starts_once),
     ("lifecycle::stops_while_busy", lifecycle::stops_while_busy),
     ("lifecycle::stops_in_the_middle_of_bulk", lifecycle::stops_in_the_middle_of_bulk),
@@ -119,13 +121,13 @@ pub fn run_all(make: &dyn Fn() -> Box<dyn Network>) {
 }
 
 /// A started member.
-struct Member {
+struct TestMember {
     id: MemberId,
     transport: Arc<dyn Transport>,
     recorder: Arc<Recorder>,
 }
 
-impl Member {
+impl TestMember {
     fn start(network: &dyn Network, cluster: ClusterId, id: u64) -> Self {
         let id = MemberId::new(id);
         Self::run(id, network.join(cluster, id))
@@ -139,7 +141,7 @@ impl Member {
     }
 
     /// Sends `message` to `to` repeatedly until it arrives.
-    fn send_until_arrived(&self, to: &Member, message: &Bytes) {
+    fn send_until_arrived(&self, to: &TestMember, message: &Bytes) {
         let what = format!("a message of {} bytes from {} to {}", message.len(), self.id, to.id);
         let from = self.id;
         to.recorder.wait_while_doing(
@@ -150,7 +152,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for TestMember {
     fn drop(&mut self) {
         self.recorder.open_gate();
         self.transport.stop();
@@ -163,8 +165,8 @@ fn foreign(network: &dyn Network) -> ClusterId {
 }
 
 /// Starts the members 1 to `count` of one cluster.
-fn members(network: &dyn Network, count: u64) -> Vec<Member> {
-    (1..=count).map(|id| Member::start(network, network.cluster(), id)).collect()
+fn members(network: &dyn Network, count: u64) -> Vec<TestMember> {
+    (1..=count).map(|id| TestMember::start(network, network.cluster(), id)).collect()
 }
 
 /// Returns `size` bytes that encode their position, so that reordered content is detected.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_types::MemberId;
 
 use super::bulk::{assert_finished, open};
-use super::{Member, Network, members};
+use super::{Network, TestMember, members};
 use crate::{PeerAddress, TransportError};
 
 /// Checks that a member connects with a new peer after `set_peers`, and that other members still
@@ -15,7 +15,7 @@ use crate::{PeerAddress, TransportError};
 pub fn are_served_once_named(network: &dyn Network) {
     let members = members(network, 2);
     let id = MemberId::new(9);
-    let new = Member::run(id, network.join_unknown(id));
+    let new = TestMember::run(id, network.join_unknown(id));
     assert_unreachable(&new, members[0].id);
     members[0].transport.set_peers(&named(network, &[2, 9]));
     new.send_until_arrived(&members[0], &Bytes::from_static(b"here I am"));
@@ -77,11 +77,11 @@ pub fn notice_nothing_of_others(network: &dyn Network) {
 /// Checks that peers can be set before the start, by several threads at once, within an inbox call,
 /// and after the stop.
 pub fn are_named_at_any_time(network: &dyn Network) {
-    let first = Member::start(network, network.cluster(), 1);
+    let first = TestMember::start(network, network.cluster(), 1);
     let id = MemberId::new(2);
     let transport = network.join(network.cluster(), id);
     transport.set_peers(&[]);
-    let second = Member::run(id, Arc::clone(&transport));
+    let second = TestMember::run(id, Arc::clone(&transport));
     assert_unreachable(&second, first.id);
 
     let named = named(network, &[1]);
@@ -120,7 +120,7 @@ fn named(network: &dyn Network, ids: &[u64]) -> Vec<PeerAddress> {
     ids.map(|member| PeerAddress { member, address: network.address(member) }).collect()
 }
 
-fn assert_unreachable(from: &Member, to: MemberId) {
+fn assert_unreachable(from: &TestMember, to: MemberId) {
     let error = from.transport.open_bulk(to, Bytes::new(), 0).err().expect("there is no way");
     assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");
 }

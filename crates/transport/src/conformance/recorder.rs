@@ -38,11 +38,12 @@ pub struct Seen {
     pub bulk_plan: BulkPlan,
     /// All requests of unknown peers, in order of arrival.
     pub introduced: Vec<Bytes>,
-    /// The answer to requests of unknown peers; by default, the request itself.
+    /// The response to requests of unknown peers; by default, the request itself.
     pub introduction: Option<Result<Bytes, String>>,
     /// Requests of unknown peers block until this is cleared.
     pub introductions_stalled: bool,
-    /// All answers to this member's own requests, with the member that each request was meant for.
+    /// All responses to this member's own requests, with the member that each request was meant
+    /// for.
     pub answered: Vec<(Option<MemberId>, Bytes)>,
     /// Called once, within the next message call and before the message is recorded.
     pub act: Option<Box<dyn FnOnce() + Send>>,
@@ -208,8 +209,8 @@ impl Inbox for Recorder {
     }
 
     /// This call may come after `stop` returned, too.
-    fn answered(&self, to: Option<MemberId>, answer: Bytes) {
-        self.seen.lock().answered.push((to, answer));
+    fn answered(&self, to: Option<MemberId>, response: Bytes) {
+        self.seen.lock().answered.push((to, response));
         self.changed.notify_all();
     }
 }

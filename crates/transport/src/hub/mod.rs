@@ -18,7 +18,7 @@
 //! assert_eq!(hub.stats().dropped_away, 1);
 //! ```
 
-mod introduction;
+mod contact;
 mod pipe;
 mod rules;
 mod slot;
@@ -39,11 +39,11 @@ pub use rules::{DELAY_MAX, LinkRules, PPM, REORDER_DELAY_MAX};
 pub use stats::HubStats;
 
 use self::pipe::{Pipe, PipeSink, PipeSource};
-use self::rules::{Fate, Faults};
-use self::slot::{Network, Slot};
-use self::timer::Timer;
+use self::rules::{DeliveryTimes, HubFaults};
+use self::slot::{MemberTable, Slot};
+use self::timer::DelayTimer;
 use crate::bulk::{check_announced, verdict_of};
-use crate::mailbox::{Letter, Mailbox, size};
+use crate::mailbox::{Envelope, Mailbox, size};
 use crate::{
     BULK_SIZE_MAX, BulkSink, Inbox, MESSAGE_SIZE_MAX, PeerAddress, QUEUE_COUNT_MAX, QUEUE_SIZE_MAX,
     Transport, TransportError,
@@ -72,7 +72,7 @@ pub struct HubConfig {
 /// transports does.
 #[derive(Clone)]
 pub struct Hub {
-    shared: Arc<Switchboard>,
+    shared: Arc<HubState>,
 }
 
 impl std::fmt::Debug for Hub {
@@ -83,7 +83,7 @@ impl std::fmt::Debug for Hub {
 
 /// One member's connection to a [`Hub`]. Dropping it stops it.
 pub struct HubTransport {
-    shared: Arc<Switchboard>,
+    shared: Arc<HubState>,
     slot: Arc<Slot>,
     started: AtomicBool,
     stopped: AtomicBool,
@@ -95,13 +95,13 @@ impl std::fmt::Debug for HubTransport {
     }
 }
 
-struct Switchboard {
+struct HubState {
     config: HubConfig,
-    network: Arc<Network>,
-    faults: Mutex<Faults>,
+    network: Arc<MemberTable>,
+    faults: Mutex<HubFaults>,
     /// Whether `faults` contains any; read without the lock for every message.
     faulty: AtomicBool,
-    timer: Timer,
+    timer: DelayTimer,
     /// The number of bulk streams opened so far; numbers the streams, so that the newest is known.
     streams: AtomicU64,
 }
@@ -129,12 +129,12 @@ impl Hub {
     }
 
     fn build(config: HubConfig) -> Self {
-        let network = Arc::new(Network::default());
-        let shared = Switchboard {
+        let network = Arc::new(MemberTable::default());
+        let shared = HubState {
             config,
-            timer: Timer::new(Arc::clone(&network)),
+            timer: DelayTimer::new(Arc::clone(&network)),
             network,
-            faults: Mutex::new(Faults::new(config.seed)),
+            faults: Mutex::new(HubFaults::new(config.seed)),
             faulty: AtomicBool::new(false),
             streams: AtomicU64::new(0),
         };
@@ -155,7 +155,7 @@ impl Hub {
     }
 
     /// Does the same as [`Hub::join`], and lets unknown peers send requests to the member under
-    /// `name`, see [`Hub::introduce`]. Peers need no names.
+    /// `name`, see [`Hub::contact`]. Peers need no names.
     pub fn join_as(
         &self,
         name: &str,
@@ -214,7 +214,7 @@ impl Hub {
 
     /// Removes all rules, cuts and isolations. Messages that are already delayed stay delayed.
     pub fn heal(&self) {
-        self.shared.change_faults(Faults::heal);
+        self.shared.change_faults(HubFaults::heal);
     }
 
     /// Returns the members of `cluster` that run and are not [isolated](Self::isolate), in
@@ -242,8 +242,8 @@ impl Default for Hub {
     }
 }
 
-impl Switchboard {
-    fn change_faults(&self, change: impl FnOnce(&mut Faults)) {
+impl HubState {
+    fn change_faults(&self, change: impl FnOnce(&mut HubFaults)) {
         let mut faults = self.faults.lock();
         change(&mut faults);
         self.faulty.store(!faults.is_empty(), Ordering::SeqCst);
@@ -262,22 +262,22 @@ impl Switchboard {
     }
 
     /// Sends a message according to the rules in force.
-    fn send_with_faults(&self, to: &Arc<Slot>, letter: Letter) {
+    fn send_with_faults(&self, to: &Arc<Slot>, letter: Envelope) {
         let counters = &self.network.counters;
         let fate = self.faults.lock().fate(letter.peer, to.member);
         match fate {
-            Fate::Lost => counters.dropped_by_rule.add(1),
-            Fate::Once(delay) => self.send_after(delay, to, letter),
-            Fate::Twice(first, second) => {
+            DeliveryTimes::Lost => counters.dropped_by_rule.add(1),
+            DeliveryTimes::Once(delay) => self.send_after(delay, to, letter),
+            DeliveryTimes::Twice(first, second) => {
                 counters.duplicated.add(1);
-                let copy = Letter { peer: letter.peer, message: letter.message.clone() };
+                let copy = Envelope { peer: letter.peer, message: letter.message.clone() };
                 self.send_after(first, to, letter);
                 self.send_after(second, to, copy);
             }
         }
     }
 
-    fn send_after(&self, delay: Duration, to: &Arc<Slot>, letter: Letter) {
+    fn send_after(&self, delay: Duration, to: &Arc<Slot>, letter: Envelope) {
         if delay.is_zero() {
             self.network.deliver(to, letter);
         } else {
@@ -387,7 +387,7 @@ impl Transport for HubTransport {
         if self.check_heard_by(&slot).is_err() {
             return;
         }
-        let letter = Letter { peer: self.slot.member, message };
+        let letter = Envelope { peer: self.slot.member, message };
         if shared.faulty.load(Ordering::Relaxed) {
             shared.send_with_faults(&slot, letter);
         } else {
@@ -435,7 +435,7 @@ impl Transport for HubTransport {
             let end = move || older.break_off("the sender opened a newer stream");
             let Some(_turn) = receiver.turns.claim(from, number, end) else { return };
             let verdict = inbox.bulk(from, header, &mut source);
-            pipe.answer(verdict_of(verdict, &mut source));
+            pipe.respond(verdict_of(verdict, &mut source));
         };
         let spawned = slot.threads.spawn(name, THREAD_COUNT_MAX, body);
         spawned.map_err(|error| away(Some(Arc::new(error))))?;
@@ -449,7 +449,7 @@ impl Transport for HubTransport {
 
     fn introduce(&self, to: Option<MemberId>, address: &str, request: Bytes) {
         let hub = Hub { shared: Arc::clone(&self.shared) };
-        hub.introduce_member(&self.slot, to, address, request);
+        hub.contact_member(&self.slot, to, address, request);
     }
 
     /// See [`Transport::stop`]; when called from within an [`Inbox`] call, it does not wait for

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::{Condvar, Mutex};
 use quorate_types::MemberId;
 
-use crate::bulk::Allowance;
+use crate::bulk::SizeGuard;
 use crate::{BULK_CHUNK_SIZE_MAX, BulkSink, BulkSource, TransportError};
 
 /// The state that sender and receiver share. It needs no timeout: whatever ends one side notifies
@@ -29,7 +29,7 @@ struct PipeState {
     /// Why the stream broke. Never changes once set.
     broken: Option<&'static str>,
     /// The receiver's result; `Err` contains the reason of a refusal.
-    answer: Option<Result<(), String>>,
+    response: Option<Result<(), String>>,
 }
 
 impl Pipe {
@@ -38,10 +38,10 @@ impl Pipe {
     }
 
     /// Makes all current and later calls of both ends fail, unless the receiver has already
-    /// answered.
+    /// responded.
     pub(super) fn break_off(&self, why: &'static str) {
         let mut state = self.state.lock();
-        if state.answer.is_none() && state.broken.is_none() {
+        if state.response.is_none() && state.broken.is_none() {
             state.broken = Some(why);
             state.chunks.clear();
         }
@@ -50,9 +50,9 @@ impl Pipe {
     }
 
     /// Sets the receiver's result and notifies the sender.
-    pub(super) fn answer(&self, answer: Result<(), String>) {
+    pub(super) fn respond(&self, response: Result<(), String>) {
         let mut state = self.state.lock();
-        state.answer = Some(answer);
+        state.response = Some(response);
         state.chunks.clear();
         drop(state);
         self.changed.notify_all();
@@ -62,9 +62,9 @@ impl Pipe {
         let mut state = self.state.lock();
         loop {
             state.check()?;
-            if let Some(answer) = &state.answer {
+            if let Some(response) = &state.response {
                 let early = Err("the receiver stopped reading before the end".to_owned());
-                return answer.clone().and(early);
+                return response.clone().and(early);
             }
             if state.chunks.len() < CHUNK_COUNT_MAX {
                 break;
@@ -100,8 +100,8 @@ impl Pipe {
         self.changed.notify_all();
         loop {
             state.check()?;
-            if let Some(answer) = &state.answer {
-                return answer.clone();
+            if let Some(response) = &state.response {
+                return response.clone();
             }
             self.changed.wait(&mut state);
         }
@@ -117,13 +117,13 @@ impl PipeState {
 /// The writing end.
 pub(super) struct PipeSink {
     pipe: Arc<Pipe>,
-    allowance: Allowance,
+    allowance: SizeGuard,
     chunk: BytesMut,
 }
 
 impl PipeSink {
     pub(super) fn new(pipe: Arc<Pipe>, size_max: u64) -> Self {
-        Self { pipe, allowance: Allowance::new(size_max), chunk: BytesMut::new() }
+        Self { pipe, allowance: SizeGuard::new(size_max), chunk: BytesMut::new() }
     }
 }
 
@@ -162,7 +162,7 @@ impl Drop for PipeSink {
     }
 }
 
-/// The reading end. Dropping it before [`Pipe::answer`] breaks the stream.
+/// The reading end. Dropping it before [`Pipe::respond`] breaks the stream.
 pub(super) struct PipeSource {
     pipe: Arc<Pipe>,
     chunk: Bytes,

@@ -67,7 +67,7 @@ impl LinkRules {
 }
 
 /// The faults in force.
-pub(crate) struct Faults {
+pub(crate) struct HubFaults {
     links: BTreeMap<(MemberId, MemberId), LinkRules>,
     isolated: BTreeSet<MemberId>,
     random: SplitMix64,
@@ -75,13 +75,13 @@ pub(crate) struct Faults {
 
 /// When the copies of one message arrive, if at all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum DeliveryTimes {
     Lost,
     Once(Duration),
     Twice(Duration, Duration),
 }
 
-impl Faults {
+impl HubFaults {
     pub(crate) fn new(seed: u64) -> Self {
         Self { links: BTreeMap::new(), isolated: BTreeSet::new(), random: SplitMix64::new(seed) }
     }
@@ -122,21 +122,21 @@ impl Faults {
 
     /// Decides the fate of one message. Draws the same number of random numbers for every message
     /// of a link with rules.
-    pub(crate) fn fate(&mut self, from: MemberId, to: MemberId) -> Fate {
+    pub(crate) fn fate(&mut self, from: MemberId, to: MemberId) -> DeliveryTimes {
         if self.is_cut(from, to) {
-            return Fate::Lost;
+            return DeliveryTimes::Lost;
         }
         let Some(rules) = self.links.get(&(from, to)).copied() else {
-            return Fate::Once(Duration::ZERO);
+            return DeliveryTimes::Once(Duration::ZERO);
         };
         let lost = self.happens(rules.drop_ppm);
         let twice = self.happens(rules.duplicate_ppm);
         let first = self.delay(&rules);
         let second = self.delay(&rules);
         match (lost, twice) {
-            (true, _) => Fate::Lost,
-            (false, false) => Fate::Once(first),
-            (false, true) => Fate::Twice(first, second),
+            (true, _) => DeliveryTimes::Lost,
+            (false, false) => DeliveryTimes::Once(first),
+            (false, true) => DeliveryTimes::Twice(first, second),
         }
     }
 
@@ -168,8 +168,8 @@ mod tests {
     const A: MemberId = MemberId::new(1);
     const B: MemberId = MemberId::new(2);
 
-    fn fates(rules: LinkRules) -> Vec<Fate> {
-        let mut faults = Faults::new(7);
+    fn fates(rules: LinkRules) -> Vec<DeliveryTimes> {
+        let mut faults = HubFaults::new(7);
         faults.set(A, B, rules);
         (0..1_000).map(|_| faults.fate(A, B)).collect()
     }
@@ -200,18 +200,18 @@ mod tests {
     #[test]
     fn certain_and_impossible_faults_are_exact() {
         let rules = LinkRules::default();
-        assert!(fates(rules).iter().all(|fate| *fate == Fate::Once(Duration::ZERO)));
+        assert!(fates(rules).iter().all(|fate| *fate == DeliveryTimes::Once(Duration::ZERO)));
         let lost = LinkRules { drop_ppm: PPM, ..rules };
-        assert!(fates(lost).iter().all(|fate| *fate == Fate::Lost));
+        assert!(fates(lost).iter().all(|fate| *fate == DeliveryTimes::Lost));
         let twice = LinkRules { duplicate_ppm: PPM, ..rules };
-        let both = Fate::Twice(Duration::ZERO, Duration::ZERO);
+        let both = DeliveryTimes::Twice(Duration::ZERO, Duration::ZERO);
         assert!(fates(twice).iter().all(|fate| *fate == both));
     }
 
     #[test]
     fn faults_match_their_probability_and_repeat_with_the_seed() {
         let rules = LinkRules { drop_ppm: PPM / 4, ..LinkRules::default() };
-        let lost = fates(rules).iter().filter(|fate| **fate == Fate::Lost).count();
+        let lost = fates(rules).iter().filter(|fate| **fate == DeliveryTimes::Lost).count();
         assert!((200..300).contains(&lost), "lost {lost} of 1000");
         assert_eq!(fates(rules), fates(rules));
     }
@@ -222,14 +222,16 @@ mod tests {
         let max = Duration::from_millis(3);
         let rules = LinkRules { delay_min: min, delay_max: max, ..LinkRules::default() };
         for fate in fates(rules) {
-            let Fate::Once(delay) = fate else { panic!("only delays were asked for: {fate:?}") };
+            let DeliveryTimes::Once(delay) = fate else {
+                panic!("only delays were asked for: {fate:?}")
+            };
             assert!(delay >= min && delay <= max, "delay {delay:?}");
         }
     }
 
     #[test]
     fn isolation_cuts_both_ways_until_healed() {
-        let mut faults = Faults::new(7);
+        let mut faults = HubFaults::new(7);
         faults.isolate(A);
         assert!(faults.is_cut(A, B) && faults.is_cut(B, A) && !faults.is_cut(A, A));
         faults.cut(B, B);

@@ -9,20 +9,20 @@ use parking_lot::{Mutex, RwLock};
 use quorate_types::{ClusterId, MemberId};
 
 use super::pipe::Pipe;
-use super::stats::Counters;
+use super::stats::HubCounters;
 use crate::Inbox;
-use crate::mailbox::{Batch, Letter, Mailbox, Pushed, Wake};
+use crate::mailbox::{Envelope, MailBatch, Mailbox, PushResult, WakeReason};
 use crate::notices::NoticeLimit;
-use crate::stop::Stop;
-use crate::strangers::Strangers;
+use crate::stop::StopFlag;
+use crate::strangers::ContactLimit;
 use crate::threads::ThreadGroup;
-use crate::turns::Turns;
+use crate::turns::KeyLocks;
 
 /// The running members of one hub.
 #[derive(Default)]
-pub(super) struct Network {
+pub(super) struct MemberTable {
     pub(super) slots: RwLock<HashMap<MemberId, Arc<Slot>>>,
-    pub(super) counters: Counters,
+    pub(super) counters: HubCounters,
 }
 
 /// One run of one member, from `join` to `stop`.
@@ -40,35 +40,35 @@ pub(super) struct Slot {
     pub(super) inbox: Mutex<Option<Arc<dyn Inbox>>>,
     pub(super) mailbox: Mailbox,
     pub(super) threads: ThreadGroup,
-    /// Ends the waiting of unknown peers for an answer.
-    pub(super) stop: Stop,
+    /// Ends the waiting of unknown peers for a response.
+    pub(super) stop: StopFlag,
     /// Slots for the requests of unknown peers that this member handles.
-    pub(super) strangers: Arc<Strangers>,
+    pub(super) strangers: Arc<ContactLimit>,
     /// Slots for this member's own requests to members that may not know it.
-    pub(super) introductions: Arc<Strangers>,
+    pub(super) contacts: Arc<ContactLimit>,
     /// Incoming bulk streams, at most one of each peer.
-    pub(super) turns: Turns<MemberId>,
+    pub(super) turns: KeyLocks<MemberId>,
     notices: NoticeLimit,
     /// Open bulk streams from and to this member. `None` once stopped.
     pipes: Mutex<Option<Vec<Weak<Pipe>>>>,
 }
 
-impl Network {
+impl MemberTable {
     /// Queues `letter` for `to`. The letter's peer is its sender.
-    pub(super) fn deliver(&self, to: &Slot, letter: Letter) {
+    pub(super) fn deliver(&self, to: &Slot, letter: Envelope) {
         let from = letter.peer;
         match to.mailbox.push(letter) {
-            Pushed::Queued => {}
-            Pushed::Closed => self.counters.dropped_away.add(1),
-            Pushed::Displaced(count) => {
+            PushResult::Queued => {}
+            PushResult::Closed => self.counters.dropped_away.add(1),
+            PushResult::Displaced(count) => {
                 self.counters.dropped_queue_full.add(count);
-                self.tell_lost(from, to.member);
+                self.report_lost(from, to.member);
             }
         }
     }
 
     /// Notifies `from` that messages to `to` are being lost.
-    pub(super) fn tell_lost(&self, from: MemberId, to: MemberId) {
+    pub(super) fn report_lost(&self, from: MemberId, to: MemberId) {
         let slot = self.slots.read().get(&from).cloned();
         let Some(slot) = slot else { return };
         // Locked until the notice about `to` is recorded, so that no record of a removed peer
@@ -81,17 +81,17 @@ impl Network {
 
     /// Runs the delivering thread of `slot`.
     pub(super) fn run(&self, slot: &Slot, inbox: &dyn Inbox) {
-        let mut batch = Batch::default();
-        while slot.mailbox.wait(None) == Wake::Filled {
+        let mut batch = MailBatch::default();
+        while slot.mailbox.wait(None) == WakeReason::Filled {
             slot.mailbox.drain(&mut batch);
             for peer in batch.lost.drain(..) {
                 if slot.running.load(Ordering::Relaxed) {
                     inbox.unreachable(peer);
                 }
             }
-            for place in 0..batch.queues.len() {
-                let peer = batch.queues[place].peer;
-                while let Some(message) = batch.queues[place].messages.pop_front() {
+            for index in 0..batch.queues.len() {
+                let peer = batch.queues[index].peer;
+                while let Some(message) = batch.queues[index].messages.pop_front() {
                     if !slot.running.load(Ordering::Relaxed) {
                         self.counters.dropped_away.add(1 + batch.count());
                         return;
@@ -150,10 +150,10 @@ impl Slot {
             inbox: Mutex::new(None),
             mailbox,
             threads: ThreadGroup::default(),
-            stop: Stop::new(),
+            stop: StopFlag::new(),
             strangers: Arc::default(),
-            introductions: Arc::default(),
-            turns: Turns::new(),
+            contacts: Arc::default(),
+            turns: KeyLocks::new(),
             notices: NoticeLimit::default(),
             pipes: Mutex::new(Some(Vec::new())),
         }
@@ -165,7 +165,7 @@ impl Slot {
     }
 
     /// Removes the queues of former peers.
-    fn forget_strangers(&self, batch: &mut Batch) {
+    fn forget_strangers(&self, batch: &mut MailBatch) {
         let peers = self.peers.read();
         batch.queues.retain(|queue| peers.contains(&queue.peer));
     }
@@ -192,7 +192,7 @@ impl Slot {
     pub(super) fn close(&self) -> u64 {
         self.running.store(false, Ordering::SeqCst);
         self.threads.close();
-        self.stop.tell();
+        self.stop.set();
         self.turns.close();
         let pipes = self.pipes.lock().take();
         for pipe in pipes.iter().flatten().filter_map(Weak::upgrade) {

@@ -28,7 +28,7 @@ pub struct HubStats {
 }
 
 #[derive(Default)]
-pub(super) struct Counters {
+pub(super) struct HubCounters {
     pub(super) sent: Counter,
     pub(super) delivered: Counter,
     pub(super) dropped_queue_full: Counter,
@@ -40,7 +40,7 @@ pub(super) struct Counters {
     pub(super) refused_too_large: Counter,
 }
 
-impl Counters {
+impl HubCounters {
     pub(super) fn read(&self) -> HubStats {
         HubStats {
             sent: self.sent.read(),

@@ -8,45 +8,45 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::slot::{Network, Slot};
-use crate::mailbox::Letter;
+use super::slot::{MemberTable, Slot};
+use crate::mailbox::Envelope;
 
 /// A message that is not due yet.
-struct Delayed {
+struct DelayedMessage {
     due: Instant,
     /// Orders messages that are due at the same time.
     sequence: u64,
     to: Arc<Slot>,
-    letter: Letter,
+    letter: Envelope,
 }
 
-pub(super) struct Timer {
+pub(super) struct DelayTimer {
     shared: Arc<DelayQueue>,
 }
 
 struct DelayQueue {
-    network: Arc<Network>,
-    state: Mutex<Queue>,
+    network: Arc<MemberTable>,
+    state: Mutex<DelayHeap>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
-    heap: BinaryHeap<Delayed>,
+struct DelayHeap {
+    heap: BinaryHeap<DelayedMessage>,
     sequence: u64,
     /// The thread that empties the heap. It clears this and ends when the heap is empty.
     thread: Option<JoinHandle<()>>,
 }
 
-impl Timer {
-    pub(super) fn new(network: Arc<Network>) -> Self {
+impl DelayTimer {
+    pub(super) fn new(network: Arc<MemberTable>) -> Self {
         let shared = DelayQueue { network, state: Mutex::default(), changed: Condvar::new() };
         Self { shared: Arc::new(shared) }
     }
 
     /// Delivers `letter` to `to` after `delay`, or at once if [`DELAYED_COUNT_MAX`] messages are
     /// already waiting.
-    pub(super) fn delay(&self, delay: Duration, to: Arc<Slot>, letter: Letter) {
+    pub(super) fn delay(&self, delay: Duration, to: Arc<Slot>, letter: Envelope) {
         let mut state = self.shared.state.lock();
         let full = state.heap.len() >= DELAYED_COUNT_MAX;
         if full || (state.thread.is_none() && !self.run(&mut state)) {
@@ -56,7 +56,7 @@ impl Timer {
         }
         let sequence = state.sequence;
         state.sequence += 1;
-        let delayed = Delayed { due: Instant::now() + delay, sequence, to, letter };
+        let delayed = DelayedMessage { due: Instant::now() + delay, sequence, to, letter };
         let first = state.heap.peek().is_none_or(|first| delayed.due < first.due);
         state.heap.push(delayed);
         drop(state);
@@ -66,7 +66,7 @@ impl Timer {
     }
 
     /// Starts the thread; returns false if the operating system refuses.
-    fn run(&self, state: &mut Queue) -> bool {
+    fn run(&self, state: &mut DelayHeap) -> bool {
         let shared = Arc::clone(&self.shared);
         let name = "quorate-hub-timer".to_owned();
         state.thread = thread::Builder::new().name(name).spawn(move || shared.deliver_all()).ok();
@@ -74,7 +74,7 @@ impl Timer {
     }
 }
 
-impl Drop for Timer {
+impl Drop for DelayTimer {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         state.heap.clear();
@@ -100,7 +100,7 @@ impl DelayQueue {
                 self.changed.wait_until(&mut state, due);
                 continue;
             }
-            let Some(Delayed { to, letter, .. }) = state.heap.pop() else { continue };
+            let Some(DelayedMessage { to, letter, .. }) = state.heap.pop() else { continue };
             drop(state);
             self.network.deliver(&to, letter);
             state = self.state.lock();
@@ -108,26 +108,26 @@ impl DelayQueue {
     }
 }
 
-impl Ord for Delayed {
+impl Ord for DelayedMessage {
     /// The heap returns the greatest element first, which must be the earliest.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.due, other.sequence).cmp(&(self.due, self.sequence))
     }
 }
 
-impl PartialOrd for Delayed {
+impl PartialOrd for DelayedMessage {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Delayed {
+impl PartialEq for DelayedMessage {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Delayed {}
+impl Eq for DelayedMessage {}
 
 /// The most messages that can be delayed at the same time: ten seconds of a busy network. Further
 /// messages are delivered at once.

@@ -12,20 +12,20 @@ use super::config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX};
 use super::connection::Connection;
 use super::endpoint::{Endpoint, malformed_from, unreachable};
 use super::frames::{FrameError, FrameReader, FrameWriter};
-use super::lobby::LobbyPlace;
+use super::handshakes::HandshakeSlot;
 use super::security::Side;
 use super::tls::explain;
 use super::wire::{
-    Answer, AnswerCode, FrameKind, HELLO_SIZE, Hello, HelloError, StreamKind, WIRE_VERSION,
-    frame_header, introduction_hello, is_tls_hello,
+    FrameKind, HELLO_SIZE, Hello, HelloError, HelloReply, ReplyCode, StreamKind, WIRE_VERSION,
+    contact_hello, frame_header, is_tls_hello,
 };
-use super::{bulk, introduction, pages};
+use super::{bulk, contact, pages};
 use crate::events::defer;
 use crate::{Inbox, TlsFault, TransportError};
 
 /// Runs the accepting thread.
 pub(super) fn run(shared: &Arc<Endpoint>, listener: &TcpListener, inbox: &Arc<dyn Inbox>) {
-    while !shared.stop.is_told() {
+    while !shared.stop.is_set() {
         match listener.accept() {
             Ok((stream, _)) => take(shared, stream, inbox),
             // Out of file descriptors, or the caller closed the connection already: an immediate
@@ -48,19 +48,19 @@ pub(super) fn listen_error(address: &str, error: io::Error) -> TransportError {
 fn take(shared: &Arc<Endpoint>, stream: TcpStream, inbox: &Arc<dyn Inbox>) {
     // A caller that has disconnected already is not an error.
     let Ok(connection) = shared.registry.add(stream) else { return };
-    let (place, displaced) = shared.lobby.enter(&connection);
+    let (slot, displaced) = shared.handshakes.enter(&connection);
     let shared_too = Arc::clone(shared);
     let inbox = Arc::clone(inbox);
     let name = format!("quorate-tcp-{}-reader", shared.config.member);
     let spawned = shared.readers.spawn(name, READER_COUNT_MAX, move || {
         let mut connection = connection;
-        if let Err(error) = serve(&shared_too, &mut connection, place, inbox.as_ref())
-            && !shared_too.stop.is_told()
+        if let Err(error) = serve(&shared_too, &mut connection, slot, inbox.as_ref())
+            && !shared_too.stop.is_set()
         {
             shared_too.counters.note(error);
         }
     });
-    if (displaced || spawned.is_err()) && !shared.stop.is_told() {
+    if (displaced || spawned.is_err()) && !shared.stop.is_set() {
         shared.counters.refused_busy.add(1);
     }
 }
@@ -68,7 +68,7 @@ fn take(shared: &Arc<Endpoint>, stream: TcpStream, inbox: &Arc<dyn Inbox>) {
 fn serve(
     shared: &Endpoint,
     connection: &mut Connection,
-    place: LobbyPlace,
+    slot: HandshakeSlot,
     inbox: &dyn Inbox,
 ) -> Result<(), TransportError> {
     let mut bytes = [0; HELLO_SIZE];
@@ -89,12 +89,12 @@ fn serve(
         shared.counters.note_handshake(&error);
         return Ok(());
     }
-    if bytes == introduction_hello() {
-        return introduction::receive(shared, connection, place, deadline, inbox);
+    if bytes == contact_hello() {
+        return contact::receive(shared, connection, slot, deadline, inbox);
     }
     let greeted = greet(shared, connection, &bytes)?;
     let Some(Hello { from, kind, .. }) = greeted else { return Ok(()) };
-    drop(place);
+    drop(slot);
     let caller = shared.peer(from).filter(|_| kind == StreamKind::Message);
     let _reading = caller.map(|peer| peer.note_caller(&shared.config));
     let registry = Arc::clone(&shared.registry);
@@ -104,7 +104,7 @@ fn serve(
     if turn.is_none() || !shared.is_peer(from) {
         return Ok(());
     }
-    answer(shared, connection, AnswerCode::Welcome);
+    send_reply(shared, connection, ReplyCode::Welcome);
     shared.counters.connections_accepted.add(1);
     let member = shared.config.member;
     defer(Level::INFO, move || info!(%member, peer = %from, ?kind, "a peer has connected"));
@@ -129,7 +129,7 @@ fn greet(
             counters.refused_version.add(1);
             let detail = format!("version {version}, expected {WIRE_VERSION}");
             *counters.last_error.lock() = Some(from_address(connection, detail));
-            answer(shared, connection, AnswerCode::UnsupportedVersion);
+            send_reply(shared, connection, ReplyCode::UnsupportedVersion);
             return Ok(None);
         }
         Err(HelloError::Malformed(_)) if is_tls_hello(bytes) => {
@@ -142,19 +142,19 @@ fn greet(
         let found = Some(hello.cluster);
         let peer = connection.address.clone();
         counters.note(TransportError::ForeignCluster { peer, expected, found });
-        (&counters.refused_foreign, AnswerCode::ForeignCluster)
+        (&counters.refused_foreign, ReplyCode::ForeignCluster)
     } else if hello.to != config.member {
-        (&counters.refused_wrong_member, AnswerCode::WrongMember)
+        (&counters.refused_wrong_member, ReplyCode::WrongMember)
     } else if let Some(peer) = shared.peer(hello.from) {
         return match shared.check(connection, &peer) {
             Ok(()) => Ok(Some(hello)),
             Err(fault) => Err(untrusted(shared, connection, fault)),
         };
     } else {
-        (&counters.refused_unknown, AnswerCode::UnknownCaller)
+        (&counters.refused_unknown, ReplyCode::UnknownCaller)
     };
     counter.add(1);
-    answer(shared, connection, code);
+    send_reply(shared, connection, code);
     Ok(None)
 }
 
@@ -179,32 +179,32 @@ fn not_secured(
     }
 }
 
-/// Sends a caller the answer that it is refused for `fault`, and returns that as an error.
+/// Sends a caller the reply that it is refused for `fault`, and returns that as an error.
 pub(super) fn untrusted(
     shared: &Endpoint,
     connection: &Connection,
     fault: TlsFault,
 ) -> TransportError {
     let code = match fault {
-        TlsFault::PlaintextCaller | TlsFault::PlaintextListener => AnswerCode::OtherSecurity,
-        TlsFault::NotAllowed => AnswerCode::NotAllowed,
-        _ => AnswerCode::OtherCertificate,
+        TlsFault::PlaintextCaller | TlsFault::PlaintextListener => ReplyCode::OtherSecurity,
+        TlsFault::NotAllowed => ReplyCode::NotAllowed,
+        _ => ReplyCode::OtherCertificate,
     };
-    answer(shared, connection, code);
+    send_reply(shared, connection, code);
     part(connection);
     TransportError::Untrusted { peer: connection.address.clone(), fault, cause: None }
 }
 
-/// Closes a refused connection so that the caller can still read the answer, even if it has sent
+/// Closes a refused connection so that the caller can still read the reply, even if it has sent
 /// more than was read.
 fn part(connection: &Connection) {
     connection.close_write();
     connection.linger(Instant::now() + PARTING_TIME_MAX, PARTING_SIZE_MAX);
 }
 
-/// Sends an answer. A failure means that the connection is broken, which the next read reports.
-pub(super) fn answer(shared: &Endpoint, connection: &Connection, code: AnswerCode) {
-    let bytes = Answer { code, version: WIRE_VERSION }.encode();
+/// Sends a reply. A failure means that the connection is broken, which the next read reports.
+pub(super) fn send_reply(shared: &Endpoint, connection: &Connection, code: ReplyCode) {
+    let bytes = HelloReply { code, version: WIRE_VERSION }.encode();
     let mut stream = connection;
     let _ = connection
         .set_write_timeout(shared.config.tuning.handshake_timeout)
@@ -223,7 +223,7 @@ fn read_messages(
         .and_then(|()| connection.set_write_timeout(config.tuning.write_timeout))
         .map_err(|error| unreachable(from, error))?;
     let interval = config.tuning.keep_alive_interval;
-    let incoming = Incoming { connection, interval, confirmed: Instant::now() };
+    let incoming = InboundStream { connection, interval, confirmed: Instant::now() };
     let mut reader = FrameReader::new(incoming, config);
     let mut writer = FrameWriter::new(connection);
     loop {
@@ -233,7 +233,7 @@ fn read_messages(
             Err(FrameError::Malformed(what)) => return Err(malformed_from(from, what.0)),
             Err(FrameError::Io(error)) => return Err(unreachable(from, error)),
         };
-        if shared.stop.is_told() {
+        if shared.stop.is_set() {
             return Ok(());
         }
         match frame.kind {
@@ -255,14 +255,14 @@ fn read_messages(
 
 /// A connection that sends keep-alives while it receives much data. On a narrow link, those of the
 /// caller wait behind that data, and it would give up the connection.
-struct Incoming<'a> {
+struct InboundStream<'a> {
     connection: &'a Connection,
     interval: Duration,
     /// When the last of these keep-alives was sent.
     confirmed: Instant,
 }
 
-impl Read for Incoming<'_> {
+impl Read for InboundStream<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let size = self.connection.read(bytes)?;
         if size >= SEGMENT_SIZE_MIN && self.confirmed.elapsed() >= self.interval {
@@ -289,6 +289,6 @@ const PARTING_TIME_MAX: Duration = Duration::from_secs(1);
 const PARTING_SIZE_MAX: usize = 64 * 1024;
 
 /// For every peer and kind of stream one reader and one thread that waits for its turn, plus the
-/// connections in their handshake; twice that, for threads that were told to stop and have not
+/// connections in their handshake; twice that, for threads that were asked to stop and have not
 /// ended yet.
 const READER_COUNT_MAX: usize = 2 * (4 * PEER_COUNT_MAX + HANDSHAKE_COUNT_MAX as usize);

@@ -10,22 +10,22 @@ use quorate_types::MemberId;
 use super::connection::Connection;
 use super::endpoint::{Endpoint, malformed_from, unreachable};
 use super::frames::{FrameError, FrameReader, FrameWriter};
-use super::pace::Paced;
+use super::pace::PacedStream;
 use super::peer::Peer;
 use super::wire::{
-    BULK_HEAD_SIZE_MIN, BulkEnd, BulkHead, Frame, FrameKind, Malformed, StreamKind,
-    VERDICT_SIZE_MAX, decode_verdict, encode_verdict,
+    BULK_HEAD_SIZE_MIN, BulkEnd, BulkHead, Frame, FrameKind, StreamKind, VERDICT_SIZE_MAX,
+    WireError, decode_verdict, encode_verdict,
 };
-use crate::bulk::{Allowance, check_announced, verdict_of};
+use crate::bulk::{SizeGuard, check_announced, verdict_of};
 use crate::{BULK_CHUNK_SIZE_MAX, BulkSink, BulkSource, Inbox, TransportError};
 
 /// The writing end. Dropping it closes the connection: a receiver that has read no end frame by
 /// then knows that the stream is broken.
 struct TcpSink {
     shared: Arc<Endpoint>,
-    writer: FrameWriter<Paced<Connection>>,
+    writer: FrameWriter<PacedStream<Connection>>,
     peer: MemberId,
-    allowance: Allowance,
+    allowance: SizeGuard,
     chunk: Vec<u8>,
     end: BulkEnd,
 }
@@ -35,7 +35,7 @@ struct TcpSource<'a> {
     shared: &'a Endpoint,
     reader: FrameReader<&'a Connection>,
     peer: MemberId,
-    allowance: Allowance,
+    allowance: SizeGuard,
     chunk: Bytes,
     found: BulkEnd,
     state: SourceState,
@@ -63,9 +63,9 @@ pub(super) fn open(
         .map_err(|error| unreachable(peer, error))?;
     let mut sink = TcpSink {
         shared: Arc::clone(shared),
-        writer: FrameWriter::new(Paced::new(connection, shared.config.pace())),
+        writer: FrameWriter::new(PacedStream::new(connection, shared.config.pace())),
         peer,
-        allowance: Allowance::new(size_max),
+        allowance: SizeGuard::new(size_max),
         chunk: Vec::new(),
         end: BulkEnd::default(),
     };
@@ -93,7 +93,7 @@ pub(super) fn receive(
         Err(FrameError::Malformed(what)) => return Err(malformed_from(from, what.0)),
         Err(FrameError::Io(error)) => return Err(unreachable(from, error)),
     };
-    if shared.stop.is_told() {
+    if shared.stop.is_set() {
         return Ok(());
     }
     let verdict = check_announced(head.size_max, config.bulk_size_max).and_then(|()| {
@@ -101,7 +101,7 @@ pub(super) fn receive(
             shared,
             reader,
             peer: from,
-            allowance: Allowance::new(head.size_max),
+            allowance: SizeGuard::new(head.size_max),
             chunk: Bytes::new(),
             found: BulkEnd::default(),
             state: SourceState::Open,
@@ -111,7 +111,7 @@ pub(super) fn receive(
     });
     let mut writer = FrameWriter::new(connection);
     writer
-        .add(FrameKind::BulkAnswer, &encode_verdict(&verdict))
+        .add(FrameKind::BulkReply, &encode_verdict(&verdict))
         .and_then(|()| writer.flush())
         .map_err(|error| unreachable(from, error))?;
     connection.close_write();
@@ -129,7 +129,7 @@ fn read_head(
         Some(Frame { kind: FrameKind::BulkHead, payload }) => Ok(Some(BulkHead::decode(payload)?)),
         Some(frame) => {
             let detail = format!("{:?} frame, expected BulkHead", frame.kind);
-            Err(FrameError::Malformed(Malformed(detail)))
+            Err(FrameError::Malformed(WireError(detail)))
         }
         None => Ok(None),
     }
@@ -149,10 +149,10 @@ impl TcpSink {
         let config = &self.shared.config;
         connection.set_read_timeout(config.tuning.bulk_answer_timeout)?;
         match FrameReader::new(connection, config).wait(VERDICT_SIZE_MAX)? {
-            Some(Frame { kind: FrameKind::BulkAnswer, payload }) => Ok(decode_verdict(&payload)?),
+            Some(Frame { kind: FrameKind::BulkReply, payload }) => Ok(decode_verdict(&payload)?),
             Some(frame) => {
-                let detail = format!("{:?} frame, expected BulkAnswer", frame.kind);
-                Err(FrameError::Malformed(Malformed(detail)))
+                let detail = format!("{:?} frame, expected BulkReply", frame.kind);
+                Err(FrameError::Malformed(WireError(detail)))
             }
             None => Err(FrameError::Io(io::ErrorKind::UnexpectedEof.into())),
         }
@@ -266,8 +266,8 @@ impl BulkSource for TcpSource<'_> {}
 
 const BULK_CHUNK_SIZE_LIMIT: u64 = BULK_CHUNK_SIZE_MAX as u64;
 
-/// How long a receiver that has answered waits for the sender to close. Closing a socket with
-/// unread bytes would reset the connection and discard the answer.
+/// How long a receiver that has responded waits for the sender to close. Closing a socket with
+/// unread bytes would reset the connection and discard the reply.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How many bytes the receiver reads meanwhile: those that were in flight. A sender that keeps

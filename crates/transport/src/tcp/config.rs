@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_types::{ByteSize, ClusterId, MemberId};
 
-use super::pace::Pace;
+use super::pace::WaitBudget;
 use super::security::Security;
 use super::tuning::TcpTuning;
 use crate::{BULK_SIZE_MAX, MESSAGE_SIZE_MAX, TransportError};
@@ -92,8 +92,8 @@ impl TcpConfig {
     }
 
     /// Returns the limits for slow peers.
-    pub(super) fn pace(&self) -> Pace {
-        Pace::new(self.tuning.progress_timeout, self.tuning.progress_rate_min)
+    pub(super) fn pace(&self) -> WaitBudget {
+        WaitBudget::new(self.tuning.progress_timeout, self.tuning.progress_rate_min)
     }
 
     fn validate_peers(&self) -> Result<(), TransportError> {

@@ -13,17 +13,17 @@ use std::time::{Duration, Instant};
 use crossbeam::channel;
 use parking_lot::Mutex;
 
-use super::line::{Line, TIMEOUT_MIN};
-use super::pace::Pace;
-use super::security::{Claim, Side};
-use super::tls::{Session, Source};
+use super::line::{RawSocket, TIMEOUT_MIN};
+use super::pace::WaitBudget;
+use super::security::{PeerClaim, Side};
+use super::tls::{CertSource, Session};
 use crate::TlsFault;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 
 /// An open socket with Nagle's algorithm disabled. Dropping it closes it in both directions.
 pub(super) struct Connection {
     stream: Arc<TcpStream>,
-    registry: Arc<Registry>,
+    registry: Arc<SocketSet>,
     id: u64,
     session: Option<Session>,
     /// The other end's address, for messages to people.
@@ -32,7 +32,7 @@ pub(super) struct Connection {
 
 /// How long connecting may take.
 #[derive(Clone, Copy)]
-pub(super) enum Patience {
+pub(super) enum DialTimeout {
     /// The timeout for each address of a name.
     Each(Duration),
     /// The deadline for everything, including name resolution; the addresses share the time.
@@ -41,19 +41,19 @@ pub(super) enum Patience {
 
 /// Open sockets that are closed together: all incoming ones, or all to one peer.
 #[derive(Default)]
-pub(super) struct Registry {
-    open: Mutex<Open>,
+pub(super) struct SocketSet {
+    open: Mutex<OpenSockets>,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenSockets {
     streams: HashMap<u64, Arc<TcpStream>>,
     id_last: u64,
     closed: bool,
 }
 
-impl Registry {
-    /// Registers `stream`; refuses it after [`Registry::close_all`].
+impl SocketSet {
+    /// Registers `stream`; refuses it after [`SocketSet::close_all`].
     pub(super) fn add(self: &Arc<Self>, stream: TcpStream) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
         let mut address = stream.peer_addr()?;
@@ -93,7 +93,7 @@ impl Registry {
 }
 
 impl Connection {
-    /// Returns the socket's id for [`Registry::close`]; later sockets have greater ids.
+    /// Returns the socket's id for [`SocketSet::close`]; later sockets have greater ids.
     pub(super) fn id(&self) -> u64 {
         self.id
     }
@@ -112,7 +112,7 @@ impl Connection {
     /// Closes the writing direction; what the peer still sends can be read.
     pub(super) fn close_write(&self) {
         if let Some(session) = &self.session {
-            session.take_leave(Line::new(&self.stream, None));
+            session.take_leave(RawSocket::new(&self.stream, None));
         }
         let _ = self.stream.shutdown(Shutdown::Write);
     }
@@ -129,24 +129,24 @@ impl Connection {
 
     /// Fills `bytes` before `deadline`, also if the bytes arrive one at a time.
     pub(super) fn read_exact_by(&self, bytes: &mut [u8], deadline: Instant) -> io::Result<()> {
-        Timed { connection: self, deadline }.read_exact(bytes)
+        TimedStream { connection: self, deadline }.read_exact(bytes)
     }
 
     /// Writes all of `bytes` before `deadline`, also if the peer reads slowly.
     pub(super) fn write_all_by(&self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
-        Timed { connection: self, deadline }.write_all(bytes)
+        TimedStream { connection: self, deadline }.write_all(bytes)
     }
 
     /// Does the TLS handshake, if this member uses TLS, before `deadline`. Everything that follows
     /// is encrypted.
     pub(super) fn secure(
         &mut self,
-        source: Option<&Source>,
+        source: Option<&CertSource>,
         side: Side,
-        pace: Pace,
+        pace: WaitBudget,
         deadline: Instant,
     ) -> io::Result<()> {
-        let line = Line::new(&self.stream, Some(deadline));
+        let line = RawSocket::new(&self.stream, Some(deadline));
         self.session = source.map(|source| source.establish(side, pace, line)).transpose()?;
         Ok(())
     }
@@ -154,9 +154,9 @@ impl Connection {
     /// Does the connecting side's part of [`Connection::secure`] and [`Connection::check`].
     pub(super) fn secure_call(
         &mut self,
-        source: Option<&Source>,
-        claim: &Claim<'_>,
-        pace: Pace,
+        source: Option<&CertSource>,
+        claim: &PeerClaim<'_>,
+        pace: WaitBudget,
         deadline: Instant,
     ) -> io::Result<()> {
         self.secure(source, Side::Caller, pace, deadline)?;
@@ -165,12 +165,12 @@ impl Connection {
 
     /// Checks the peer's certificate against its claimed identity. Without TLS, every claim is
     /// accepted.
-    pub(super) fn check(&self, claim: &Claim<'_>) -> Result<(), TlsFault> {
+    pub(super) fn check(&self, claim: &PeerClaim<'_>) -> Result<(), TlsFault> {
         self.session.as_ref().map_or(Ok(()), |session| session.check(claim))
     }
 
     /// Reads some bytes from the peer.
-    fn hear(&self, mut line: Line<'_>, bytes: &mut [u8]) -> io::Result<usize> {
+    fn hear(&self, mut line: RawSocket<'_>, bytes: &mut [u8]) -> io::Result<usize> {
         if let Some(session) = &self.session {
             return session.read(line, bytes);
         }
@@ -178,7 +178,7 @@ impl Connection {
     }
 
     /// Writes some of `bytes` to the peer.
-    fn say(&self, mut line: Line<'_>, bytes: &[u8]) -> io::Result<usize> {
+    fn say(&self, mut line: RawSocket<'_>, bytes: &[u8]) -> io::Result<usize> {
         if let Some(session) = &self.session {
             return session.write(line, bytes);
         }
@@ -205,21 +205,21 @@ impl Connection {
 }
 
 /// A connection with one deadline for all its reads and writes.
-struct Timed<'a> {
+struct TimedStream<'a> {
     connection: &'a Connection,
     deadline: Instant,
 }
 
-impl Read for Timed<'_> {
+impl Read for TimedStream<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let line = Line::new(&self.connection.stream, Some(self.deadline));
+        let line = RawSocket::new(&self.connection.stream, Some(self.deadline));
         self.connection.hear(line, bytes)
     }
 }
 
-impl Write for Timed<'_> {
+impl Write for TimedStream<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let line = Line::new(&self.connection.stream, Some(self.deadline));
+        let line = RawSocket::new(&self.connection.stream, Some(self.deadline));
         self.connection.say(line, bytes)
     }
 
@@ -230,13 +230,13 @@ impl Write for Timed<'_> {
 
 impl Read for &Connection {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.hear(Line::new(&self.stream, None), bytes)
+        self.hear(RawSocket::new(&self.stream, None), bytes)
     }
 }
 
 impl Write for &Connection {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.say(Line::new(&self.stream, None), bytes)
+        self.say(RawSocket::new(&self.stream, None), bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -265,20 +265,24 @@ impl Drop for Connection {
 /// `address`. Runs on a thread of its own, because neither name resolution nor connecting can be
 /// interrupted. When `stop` is signalled or the time is up, that thread is abandoned and ends by
 /// itself: it holds nothing but the socket.
-pub(super) fn dial(address: String, patience: Patience, stop: &Stop) -> io::Result<TcpStream> {
+pub(super) fn dial(
+    address: String,
+    timeout: DialTimeout,
+    stop: &StopFlag,
+) -> io::Result<TcpStream> {
     let (sender, receiver) = channel::bounded(1);
     thread::Builder::new().name("quorate-tcp-dial".to_owned()).spawn(move || {
         // This fails if the caller has given up, which is harmless.
-        let _ = sender.send(connect(&address, patience));
+        let _ = sender.send(connect(&address, timeout));
     })?;
-    let deadline = match patience {
-        Patience::Each(_) => None,
-        Patience::Until(deadline) => Some(deadline),
+    let deadline = match timeout {
+        DialTimeout::Each(_) => None,
+        DialTimeout::Until(deadline) => Some(deadline),
     };
     stop.receive(&receiver, deadline)?
 }
 
-fn connect(addresses: &str, patience: Patience) -> io::Result<TcpStream> {
+fn connect(addresses: &str, timeout: DialTimeout) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     let mut names: Vec<&str> = addresses.split(',').take(NAME_COUNT_MAX).collect();
     names.reverse();
@@ -293,7 +297,7 @@ fn connect(addresses: &str, patience: Patience) -> io::Result<TcpStream> {
         found.reverse();
         while let Some(address) = found.pop() {
             let others = found.len() + names.len();
-            match TcpStream::connect_timeout(&address, patience.share(others)) {
+            match TcpStream::connect_timeout(&address, timeout.share(others)) {
                 Ok(stream) => return Ok(stream),
                 Err(error) => last = error,
             }
@@ -302,7 +306,7 @@ fn connect(addresses: &str, patience: Patience) -> io::Result<TcpStream> {
     Err(last)
 }
 
-impl Patience {
+impl DialTimeout {
     /// Returns the time for one address if `others` are left to try. Never zero, which sockets
     /// refuse as a timeout.
     fn share(self, others: usize) -> Duration {

@@ -11,32 +11,32 @@ use parking_lot::{Mutex, RwLock};
 use quorate_types::{MemberId, SplitMix64};
 
 use super::config::{PEER_COUNT_MAX, TcpConfig};
-use super::connection::{Connection, Patience, Registry, dial};
-use super::lobby::Lobby;
-use super::pages::Pages;
+use super::connection::{Connection, DialTimeout, SocketSet, dial};
+use super::handshakes::PendingHandshakes;
+use super::pages::PageHandler;
 use super::peer::Peer;
-use super::security::Claim;
-use super::stats::Counters;
-use super::tls::{Source, explain};
-use super::wire::{ANSWER_SIZE, Answer, AnswerCode, Hello, StreamKind};
-use crate::mailbox::{Batch, Mailbox, Wake};
+use super::security::PeerClaim;
+use super::stats::TcpCounters;
+use super::tls::{CertSource, explain};
+use super::wire::{Hello, HelloReply, REPLY_SIZE, ReplyCode, StreamKind};
+use crate::mailbox::{MailBatch, Mailbox, WakeReason};
 use crate::notices::NoticeLimit;
-use crate::stop::Stop;
-use crate::strangers::Strangers;
+use crate::stop::StopFlag;
+use crate::strangers::ContactLimit;
 use crate::threads::ThreadGroup;
-use crate::turns::Turns;
+use crate::turns::KeyLocks;
 use crate::{Inbox, PeerAddress, TlsFault, TransportError};
 
 pub(super) struct Endpoint {
     pub(super) config: TcpConfig,
     /// The TLS credentials, if connections are encrypted.
-    pub(super) tls: Option<Source>,
-    pub(super) counters: Counters,
-    pub(super) stop: Stop,
+    pub(super) tls: Option<CertSource>,
+    pub(super) counters: TcpCounters,
+    pub(super) stop: StopFlag,
     /// True between `start` and `stop`; read for every message.
     pub(super) running: AtomicBool,
     /// Incoming connections.
-    pub(super) registry: Arc<Registry>,
+    pub(super) registry: Arc<SocketSet>,
     /// The peers that this member sends to and accepts connections from. Empty once stopped.
     peers: RwLock<HashMap<MemberId, Arc<Peer>>>,
     /// Writers and monitors of outgoing connections, and the notifier.
@@ -44,17 +44,17 @@ pub(super) struct Endpoint {
     /// Readers of incoming connections.
     pub(super) readers: ThreadGroup,
     /// Slots for incoming connections until their handshake is complete.
-    pub(super) lobby: Arc<Lobby>,
+    pub(super) handshakes: Arc<PendingHandshakes>,
     /// The pages for HTTP requests, if there are any.
-    pub(super) pages: OnceLock<Pages>,
+    pub(super) pages: OnceLock<PageHandler>,
     /// Slots for the requests of unknown peers that this member handles.
-    pub(super) strangers: Arc<Strangers>,
+    pub(super) strangers: Arc<ContactLimit>,
     /// Slots for this member's own requests to members that may not know it.
-    pub(super) introductions: Arc<Strangers>,
-    /// Receives the answers to this member's own requests; set by `start`.
+    pub(super) contacts: Arc<ContactLimit>,
+    /// Receives the responses to this member's own requests; set by `start`.
     pub(super) inbox: OnceLock<Weak<dyn Inbox>>,
     /// Incoming connections of peers: one for each peer and kind of stream.
-    pub(super) turns: Turns<(MemberId, StreamKind)>,
+    pub(super) turns: KeyLocks<(MemberId, StreamKind)>,
     /// Peers that the notifier reports to the inbox as unreachable. Never contains letters.
     pub(super) notices: Mailbox,
     notice_limit: NoticeLimit,
@@ -67,7 +67,8 @@ impl Endpoint {
         let tls = config.security.open(Some((config.cluster, config.member)))?;
         let seed = config.seed ^ config.member.get().rotate_left(32) ^ config.cluster.get();
         let registry = Arc::default();
-        let lobby = Lobby::new(Arc::clone(&registry), config.tuning.handshake_count_max);
+        let handshakes =
+            PendingHandshakes::new(Arc::clone(&registry), config.tuning.handshake_count_max);
         let peers = config.peers.iter().map(|(member, address)| {
             (*member, Arc::new(Peer::new(*member, address.clone(), &config)))
         });
@@ -75,18 +76,18 @@ impl Endpoint {
             peers: RwLock::new(peers.collect()),
             config,
             tls,
-            counters: Counters::default(),
-            stop: Stop::new(),
+            counters: TcpCounters::default(),
+            stop: StopFlag::new(),
             running: AtomicBool::new(false),
-            lobby: Arc::new(lobby),
+            handshakes: Arc::new(handshakes),
             pages: OnceLock::new(),
             registry,
             workers: ThreadGroup::default(),
             readers: ThreadGroup::default(),
             strangers: Arc::default(),
-            introductions: Arc::default(),
+            contacts: Arc::default(),
             inbox: OnceLock::new(),
-            turns: Turns::new(),
+            turns: KeyLocks::new(),
             notices: Mailbox::new(1, 0),
             notice_limit: NoticeLimit::default(),
             random: Mutex::new(SplitMix64::new(seed)),
@@ -95,7 +96,7 @@ impl Endpoint {
 
     /// Makes the notifier report to the inbox that messages to `peer` are being lost, at a limited
     /// rate.
-    pub(super) fn tell_lost(&self, peer: MemberId) {
+    pub(super) fn report_lost(&self, peer: MemberId) {
         // Locked until the notice is recorded, so that no record of a removed peer remains.
         let peers = self.peers.read();
         if peers.contains_key(&peer) && self.notice_limit.admits(peer, Instant::now()) {
@@ -105,32 +106,32 @@ impl Endpoint {
 
     /// Runs the notifier thread, which calls the inbox so that no sender has to.
     pub(super) fn run_notifier(&self, inbox: &dyn Inbox) {
-        let mut batch = Batch::default();
-        while self.notices.wait(None) == Wake::Filled {
+        let mut batch = MailBatch::default();
+        while self.notices.wait(None) == WakeReason::Filled {
             self.notices.drain(&mut batch);
             for peer in batch.lost.drain(..) {
-                if !self.stop.is_told() {
+                if !self.stop.is_set() {
                     inbox.unreachable(peer);
                 }
             }
         }
     }
 
-    /// Connects to `peer` and does the handshake, on the first of its addresses that answers
+    /// Connects to `peer` and does the handshake, on the first of its addresses that responds
     /// correctly. Another program may listen on the others.
     pub(super) fn open(&self, peer: &Peer, kind: StreamKind) -> Result<Connection, TransportError> {
-        let mut failures = Failures::default();
+        let mut failures = DialErrors::default();
         let counters = &self.counters;
-        for (place, address) in peer.addresses() {
+        for (index, address) in peer.addresses() {
             match self.open_at(peer, address, kind) {
                 Ok(connection) => {
-                    peer.answered_at(place);
+                    peer.reached_at(index);
                     counters.connections_opened.add(1);
                     return Ok(connection);
                 }
                 Err(error) => failures.add(address, error),
             }
-            if self.stop.is_told() || peer.is_closed() {
+            if self.stop.is_set() || peer.is_closed() {
                 break;
             }
         }
@@ -144,13 +145,13 @@ impl Endpoint {
         address: &str,
         kind: StreamKind,
     ) -> Result<Connection, TransportError> {
-        let patience = Patience::Each(self.config.tuning.connect_timeout);
-        let mut connection = dial(address.to_owned(), patience, &self.stop)
+        let timeout = DialTimeout::Each(self.config.tuning.connect_timeout);
+        let mut connection = dial(address.to_owned(), timeout, &self.stop)
             .and_then(|stream| peer.calls.add(stream))
             .map_err(|error| unreachable(peer.member, error))?;
         let deadline = Instant::now() + self.config.tuning.handshake_timeout;
         let ids = Some((self.config.cluster, peer.member));
-        let claim = Claim { ids, address: Some(&peer.address) };
+        let claim = PeerClaim { ids, address: Some(&peer.address) };
         connection
             .secure_call(self.tls.as_ref(), &claim, self.config.pace(), deadline)
             .map_err(|error| self.not_greeted(peer.member, error))?;
@@ -168,33 +169,33 @@ impl Endpoint {
     ) -> Result<(), TransportError> {
         let config = &self.config;
         let hello = Hello { cluster: config.cluster, from: config.member, to: peer, kind };
-        let mut bytes = [0; ANSWER_SIZE];
+        let mut bytes = [0; REPLY_SIZE];
         connection
             .write_all_by(&hello.encode(), deadline)
             .and_then(|()| connection.read_exact_by(&mut bytes, deadline))
             .map_err(|error| self.not_greeted(peer, error))?;
-        let answer =
-            Answer::decode(&bytes).map_err(|malformed| malformed_from(peer, malformed.0))?;
-        let (kind, text) = match answer.code {
-            AnswerCode::Welcome => return Ok(()),
-            AnswerCode::OtherCertificate | AnswerCode::NotAllowed | AnswerCode::OtherSecurity => {
-                return Err(distrusted(format!("member {peer}"), answer.code));
+        let reply =
+            HelloReply::decode(&bytes).map_err(|malformed| malformed_from(peer, malformed.0))?;
+        let (kind, text) = match reply.code {
+            ReplyCode::Welcome => return Ok(()),
+            ReplyCode::OtherCertificate | ReplyCode::NotAllowed | ReplyCode::OtherSecurity => {
+                return Err(distrusted(format!("member {peer}"), reply.code));
             }
-            AnswerCode::ForeignCluster => {
+            ReplyCode::ForeignCluster => {
                 return Err(TransportError::ForeignCluster {
                     peer: format!("member {peer}"),
                     expected: config.cluster,
                     found: None,
                 });
             }
-            AnswerCode::WrongMember => {
+            ReplyCode::WrongMember => {
                 (io::ErrorKind::AddrNotAvailable, "another member uses this address".to_owned())
             }
-            AnswerCode::UnknownCaller => {
+            ReplyCode::UnknownCaller => {
                 (io::ErrorKind::PermissionDenied, "the peer does not know this member".to_owned())
             }
-            AnswerCode::UnsupportedVersion => {
-                let text = format!("the peer uses protocol version {}", answer.version);
+            ReplyCode::UnsupportedVersion => {
+                let text = format!("the peer uses protocol version {}", reply.version);
                 (io::ErrorKind::Unsupported, text)
             }
         };
@@ -216,7 +217,7 @@ impl Endpoint {
     /// Checks the certificate of a caller that claims to be `peer`.
     pub(super) fn check(&self, connection: &Connection, peer: &Peer) -> Result<(), TlsFault> {
         let ids = Some((self.config.cluster, peer.member));
-        connection.check(&Claim { ids, address: Some(&peer.address) })
+        connection.check(&PeerClaim { ids, address: Some(&peer.address) })
     }
 
     /// Returns whether `member` is a peer.
@@ -234,8 +235,8 @@ impl Endpoint {
             None => self.counters.dropped_away.add(1),
             Some(peer) if peer.address.is_empty() => {
                 self.counters.dropped_unreachable.add(1);
-                peer.note_failure(self, Failures::default().into_error(to));
-                self.tell_lost(to);
+                peer.note_failure(self, DialErrors::default().into_error(to));
+                self.report_lost(to);
             }
             Some(peer) => peer.send(self, message),
         }
@@ -246,7 +247,7 @@ impl Endpoint {
         let named: BTreeMap<_, _> = named.iter().map(|peer| (peer.member, &peer.address)).collect();
         // One lock for everything, so that concurrent calls take effect one after the other.
         let mut peers = self.peers.write();
-        if self.stop.is_told() {
+        if self.stop.is_set() {
             return;
         }
         let known: Vec<_> = peers.keys().copied().collect();
@@ -269,7 +270,7 @@ impl Endpoint {
     /// Adds a peer or changes its address.
     pub(super) fn set_peer(&self, member: MemberId, address: String) -> Result<(), TransportError> {
         let mut peers = self.peers.write();
-        if self.stop.is_told() {
+        if self.stop.is_set() {
             return Err(TransportError::Stopped);
         }
         self.set_in(&mut peers, member, address)
@@ -324,9 +325,9 @@ impl Endpoint {
     }
 }
 
-/// Why a peer did not answer on any of its addresses.
+/// Why a peer did not respond on any of its addresses.
 #[derive(Default)]
-struct Failures {
+struct DialErrors {
     /// The addresses that could not be reached, each with the reason.
     unreachable: Vec<String>,
     kind: Option<io::ErrorKind>,
@@ -334,7 +335,7 @@ struct Failures {
     other: Option<TransportError>,
 }
 
-impl Failures {
+impl DialErrors {
     fn add(&mut self, address: &str, error: TransportError) {
         match error {
             TransportError::Unreachable { cause: Some(cause), .. } => {
@@ -358,13 +359,13 @@ impl Failures {
     }
 }
 
-/// Returns the error for an answer of `peer` that refuses this member's certificate or its lack of
+/// Returns the error for a reply of `peer` that refuses this member's certificate or its lack of
 /// TLS.
-pub(super) fn distrusted(peer: String, code: AnswerCode) -> TransportError {
+pub(super) fn distrusted(peer: String, code: ReplyCode) -> TransportError {
     let fault = match code {
-        AnswerCode::NotAllowed => TlsFault::NotAllowed,
-        // Only a caller without TLS can read this answer.
-        AnswerCode::OtherSecurity => TlsFault::PlaintextCaller,
+        ReplyCode::NotAllowed => TlsFault::NotAllowed,
+        // Only a caller without TLS can read this reply.
+        ReplyCode::OtherSecurity => TlsFault::PlaintextCaller,
         _ => TlsFault::OtherMember,
     };
     TransportError::Distrusted { peer, fault, cause: None }

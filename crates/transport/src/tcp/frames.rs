@@ -5,26 +5,28 @@ use std::io::{self, BufReader, Read, Write};
 use bytes::Bytes;
 
 use super::config::TcpConfig;
-use super::pace::Paced;
+use super::pace::PacedStream;
 use super::wire::{
-    FRAME_HEADER_SIZE, Frame, FrameKind, Malformed, frame_header, open_frame, payload_size,
+    FRAME_HEADER_SIZE, Frame, FrameKind, WireError, frame_header, open_frame, payload_size,
 };
 
 /// Why no frame could be read.
 #[derive(Debug)]
 pub(super) enum FrameError {
     Io(io::Error),
-    Malformed(Malformed),
+    Malformed(WireError),
 }
 
 /// Splits a byte stream into frames.
 pub(super) struct FrameReader<R> {
-    reader: BufReader<Paced<R>>,
+    reader: BufReader<PacedStream<R>>,
 }
 
 impl<R: Read> FrameReader<R> {
     pub(super) fn new(stream: R, config: &TcpConfig) -> Self {
-        Self { reader: BufReader::with_capacity(BUFFER_SIZE, Paced::new(stream, config.pace())) }
+        Self {
+            reader: BufReader::with_capacity(BUFFER_SIZE, PacedStream::new(stream, config.pace())),
+        }
     }
 
     /// Does the same as [`FrameReader::read`] while no frame is due: the first byte may take until
@@ -80,14 +82,14 @@ impl From<io::Error> for FrameError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             // The TLS library uses this kind for data that it cannot decode.
-            io::ErrorKind::InvalidData => Self::Malformed(Malformed(error.to_string())),
+            io::ErrorKind::InvalidData => Self::Malformed(WireError(error.to_string())),
             _ => Self::Io(error),
         }
     }
 }
 
-impl From<Malformed> for FrameError {
-    fn from(malformed: Malformed) -> Self {
+impl From<WireError> for FrameError {
+    fn from(malformed: WireError) -> Self {
         Self::Malformed(malformed)
     }
 }
@@ -228,12 +230,12 @@ mod tests {
         #[test]
         fn a_damaged_frame_yields_no_message(
             payload in prop::collection::vec(any::<u8>(), 0..200),
-            place in any::<prop::sample::Index>(),
+            index in any::<prop::sample::Index>(),
             change in 1..=u8::MAX,
         ) {
             let mut bytes = written(&[&payload, b"second"]);
-            let place = place.index(bytes.len());
-            bytes[place] ^= change;
+            let index = index.index(bytes.len());
+            bytes[index] ^= change;
             let mut reader = reader(&bytes);
             while let Ok(Some(frame)) = reader.read(1_000) {
                 prop_assert!(frame.payload == payload || frame.payload == b"second"[..]);

@@ -9,12 +9,12 @@ use crate::stop::late;
 /// A socket with a deadline for everything, or without one, in which case the socket's own timeouts
 /// limit each read and write.
 #[derive(Clone, Copy)]
-pub(super) struct Line<'a> {
+pub(super) struct RawSocket<'a> {
     stream: &'a TcpStream,
     deadline: Option<Instant>,
 }
 
-impl<'a> Line<'a> {
+impl<'a> RawSocket<'a> {
     pub(super) fn new(stream: &'a TcpStream, deadline: Option<Instant>) -> Self {
         Self { stream, deadline }
     }
@@ -47,13 +47,13 @@ impl<'a> Line<'a> {
     }
 }
 
-impl Read for Line<'_> {
+impl Read for RawSocket<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.wait(TcpStream::set_read_timeout, |mut stream| stream.read(bytes))
     }
 }
 
-impl Write for Line<'_> {
+impl Write for RawSocket<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait(TcpStream::set_write_timeout, |mut stream| stream.write(bytes))
     }

@@ -9,7 +9,7 @@
 //! Only known peers are accepted, each with one connection for messages and one for a bulk stream;
 //! a newer connection replaces the older one. Connections in their handshake have a small number of
 //! slots, and learn nothing about the cluster. An unknown peer may send one request, see
-//! [`introduce`].
+//! [`contact`].
 //!
 //! [`Security`] selects how members authenticate each other: with TLS, where both sides present a
 //! certificate, or not at all, and then every caller is trusted.
@@ -30,12 +30,12 @@ mod accept;
 mod bulk;
 mod config;
 mod connection;
-mod doors;
+mod contact;
 mod endpoint;
 mod frames;
-mod introduction;
+mod handshakes;
 mod line;
-mod lobby;
+mod listeners;
 mod pace;
 mod pages;
 mod peer;
@@ -59,8 +59,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_types::MemberId;
 
+#[expect(deprecated, reason = "the released paths")]
+pub use crate::compat::introduce;
 pub use config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX, TcpConfig};
-pub use introduction::introduce;
+pub use contact::contact;
 pub use presence::{Presence, find_presence, runs_other_cluster};
 pub use security::Security;
 pub use stats::TcpStats;
@@ -69,10 +71,10 @@ pub use tls::{Pem, SharedSecret, Tls, TlsConfig};
 pub use tuning::TcpTuning;
 pub use wire::WIRE_VERSION;
 
-use self::doors::{Accepting, Door};
 use self::endpoint::Endpoint;
+use self::listeners::{AcceptThread, PeerListener};
 use self::peer::WORKER_COUNT_MAX;
-use self::tls::Source;
+use self::tls::CertSource;
 use crate::mailbox::size;
 use crate::{BulkSink, Inbox, PeerAddress, Transport, TransportError};
 
@@ -80,7 +82,7 @@ use crate::{BulkSink, Inbox, PeerAddress, Transport, TransportError};
 pub struct TcpTransport {
     shared: Arc<Endpoint>,
     local_addr: SocketAddr,
-    life: Mutex<Life>,
+    lifecycle: Mutex<Lifecycle>,
 }
 
 impl std::fmt::Debug for TcpTransport {
@@ -89,9 +91,9 @@ impl std::fmt::Debug for TcpTransport {
     }
 }
 
-enum Life {
-    Bound(Vec<Door>),
-    Running(Vec<Accepting>),
+enum Lifecycle {
+    Bound(Vec<PeerListener>),
+    Running(Vec<AcceptThread>),
     Stopped,
 }
 
@@ -107,9 +109,9 @@ impl TcpTransport {
     pub fn bind(config: TcpConfig) -> Result<Self, TransportError> {
         config.validate()?;
         let shared = Arc::new(Endpoint::new(config)?);
-        let doors = Door::bind_all(&shared.config.listen)?;
-        let local_addr = doors.first().expect("a text has a first part").address;
-        Ok(Self { shared, local_addr, life: Mutex::new(Life::Bound(doors)) })
+        let listeners = PeerListener::bind_all(&shared.config.listen)?;
+        let local_addr = listeners.first().expect("a text has a first part").address;
+        Ok(Self { shared, local_addr, lifecycle: Mutex::new(Lifecycle::Bound(listeners)) })
     }
 
     /// Returns the address that the member listens on, with the actual port; the first of several
@@ -147,8 +149,8 @@ impl TcpTransport {
     pub fn stats(&self) -> TcpStats {
         let tls = self.shared.tls.as_ref();
         TcpStats {
-            certificate_expiry: tls.and_then(Source::certificate_expiry),
-            tls_files_refused: tls.map_or(0, Source::failures),
+            certificate_expiry: tls.and_then(CertSource::certificate_expiry),
+            tls_files_refused: tls.map_or(0, CertSource::failures),
             ..self.shared.counters.read()
         }
     }
@@ -157,9 +159,9 @@ impl TcpTransport {
     /// accepting threads among them.
     fn run(
         &self,
-        doors: Vec<Door>,
+        listeners: Vec<PeerListener>,
         inbox: &Arc<dyn Inbox>,
-        accepting: &mut Vec<Accepting>,
+        accepting: &mut Vec<AcceptThread>,
     ) -> Result<(), TransportError> {
         let failed = |error| accept::listen_error(&self.shared.config.listen, error);
         self.shared.inbox.get_or_init(|| Arc::downgrade(inbox));
@@ -168,8 +170,8 @@ impl TcpTransport {
         let name = format!("quorate-tcp-{}-notifier", self.shared.config.member);
         let body = move || shared.run_notifier(notified.as_ref());
         self.shared.workers.spawn(name, WORKER_COUNT_MAX, body).map_err(failed)?;
-        for door in doors {
-            accepting.push(door.open(&self.shared, inbox)?);
+        for listener in listeners {
+            accepting.push(listener.open(&self.shared, inbox)?);
         }
         Ok(())
     }
@@ -183,20 +185,20 @@ impl Transport for TcpTransport {
     /// See [`Transport::start`]. The address was bound by [`TcpTransport::bind`], so
     /// [`TransportError::Listen`] means that a thread could not be started.
     fn start(&self, inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
-        let mut life = self.life.lock();
-        let doors = match std::mem::replace(&mut *life, Life::Stopped) {
-            Life::Bound(doors) => doors,
-            Life::Running(accepting) => {
-                *life = Life::Running(accepting);
+        let mut lifecycle = self.lifecycle.lock();
+        let listeners = match std::mem::replace(&mut *lifecycle, Lifecycle::Stopped) {
+            Lifecycle::Bound(listeners) => listeners,
+            Lifecycle::Running(accepting) => {
+                *lifecycle = Lifecycle::Running(accepting);
                 return Err(TransportError::AlreadyStarted);
             }
-            Life::Stopped => return Err(TransportError::Stopped),
+            Lifecycle::Stopped => return Err(TransportError::Stopped),
         };
         let mut accepting = Vec::new();
-        let started = self.run(doors, &inbox, &mut accepting);
-        *life = Life::Running(accepting);
+        let started = self.run(listeners, &inbox, &mut accepting);
+        *lifecycle = Lifecycle::Running(accepting);
         if let Err(error) = started {
-            drop(life);
+            drop(lifecycle);
             self.stop();
             return Err(error);
         }
@@ -243,7 +245,7 @@ impl Transport for TcpTransport {
 
     fn introduce(&self, to: Option<MemberId>, address: &str, request: Bytes) {
         if self.is_running() && !address.is_empty() {
-            introduction::introduce_member(&self.shared, to, address, request);
+            contact::contact_member(&self.shared, to, address, request);
         }
     }
 
@@ -252,16 +254,16 @@ impl Transport for TcpTransport {
     fn stop(&self) {
         let shared = &self.shared;
         shared.running.store(false, Ordering::SeqCst);
-        shared.stop.tell();
-        let life = std::mem::replace(&mut *self.life.lock(), Life::Stopped);
+        shared.stop.set();
+        let lifecycle = std::mem::replace(&mut *self.lifecycle.lock(), Lifecycle::Stopped);
         shared.workers.close();
         shared.readers.close();
         shared.registry.close_all();
         shared.turns.close();
         shared.notices.close();
         shared.forget_all();
-        if let Life::Running(accepting) = life {
-            accepting.iter().for_each(Accepting::end);
+        if let Lifecycle::Running(accepting) = lifecycle {
+            accepting.iter().for_each(AcceptThread::end);
         }
         shared.workers.join();
         shared.readers.join();

@@ -12,28 +12,28 @@ use quorate_types::ByteSize;
 /// a slow connection that keeps to the rate may carry any amount of data. The budget is checked
 /// after each wait only, so the error may come late by one socket timeout.
 #[derive(Clone)]
-pub(super) struct Pace {
-    patience_max: Duration,
+pub(super) struct WaitBudget {
+    credit_max: Duration,
     rate_min: u64,
-    patience: Duration,
+    credit: Duration,
 }
 
-/// A stream that fails when the peer is slower than its [`Pace`].
-pub(super) struct Paced<S> {
+/// A stream that fails when the peer is slower than its [`WaitBudget`].
+pub(super) struct PacedStream<S> {
     stream: S,
-    pace: Pace,
+    pace: WaitBudget,
     /// Nothing is due: the next read may take as long as the socket's timeout allows.
     idle: bool,
 }
 
-impl Pace {
-    pub(super) fn new(patience_max: Duration, rate_min: ByteSize) -> Self {
-        Self { patience_max, rate_min: rate_min.bytes(), patience: patience_max }
+impl WaitBudget {
+    pub(super) fn new(credit_max: Duration, rate_min: ByteSize) -> Self {
+        Self { credit_max, rate_min: rate_min.bytes(), credit: credit_max }
     }
 
     /// Refills the budget while nothing is due.
     pub(super) fn rest(&mut self) {
-        self.patience = self.patience_max;
+        self.credit = self.credit_max;
     }
 
     /// Accounts for one wait that transferred `size` bytes. Fails if the budget is used up.
@@ -41,15 +41,15 @@ impl Pace {
         let nanos = u128::try_from(size).expect("memory has fewer than 2^128 bytes") * NANOS
             / u128::from(self.rate_min);
         let earned = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        let left = self.patience.saturating_add(earned).checked_sub(waited);
+        let left = self.credit.saturating_add(earned).checked_sub(waited);
         let slow = || io::Error::new(io::ErrorKind::TimedOut, "the peer is too slow");
-        self.patience = left.ok_or_else(slow)?.min(self.patience_max);
+        self.credit = left.ok_or_else(slow)?.min(self.credit_max);
         Ok(())
     }
 }
 
-impl<S> Paced<S> {
-    pub(super) fn new(stream: S, pace: Pace) -> Self {
+impl<S> PacedStream<S> {
+    pub(super) fn new(stream: S, pace: WaitBudget) -> Self {
         Self { stream, pace, idle: false }
     }
 
@@ -65,7 +65,7 @@ impl<S> Paced<S> {
     }
 }
 
-impl<S: Read> Read for Paced<S> {
+impl<S: Read> Read for PacedStream<S> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         if std::mem::take(&mut self.idle) {
             return self.stream.read(bytes);
@@ -77,7 +77,7 @@ impl<S: Read> Read for Paced<S> {
     }
 }
 
-impl<S: Write> Write for Paced<S> {
+impl<S: Write> Write for PacedStream<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let begun = Instant::now();
         let size = self.stream.write(bytes)?;
@@ -99,7 +99,7 @@ mod tests {
     /// Returns how many of the waits, each in seconds and bytes, stay within a budget of 10 s at
     /// 100 bytes per second.
     fn passed(waits: &[(u64, usize)]) -> usize {
-        let mut pace = Pace::new(Duration::from_secs(10), ByteSize::new(100));
+        let mut pace = WaitBudget::new(Duration::from_secs(10), ByteSize::new(100));
         let settle = |(waited, size): &&(u64, usize)| {
             pace.settle(Duration::from_secs(*waited), *size).is_ok()
         };

@@ -4,17 +4,21 @@ use std::io;
 use std::time::Instant;
 
 use super::connection::Connection;
-use super::security::Claim;
+use super::security::PeerClaim;
 
 /// Returns the JSON text of the page at a path, if there is one.
-pub(super) type Pages = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
+pub(super) type PageHandler = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// The first bytes of a request. No handshake of a member begins with them.
 pub(super) const GET: &[u8] = b"GET ";
 
 /// Reads the rest of a request after [`GET`], and responds to it.
-pub(super) fn respond(connection: &Connection, pages: &Pages, deadline: Instant) -> io::Result<()> {
-    connection.check(&Claim { ids: None, address: None }).map_err(io::Error::other)?;
+pub(super) fn respond(
+    connection: &Connection,
+    pages: &PageHandler,
+    deadline: Instant,
+) -> io::Result<()> {
+    connection.check(&PeerClaim { ids: None, address: None }).map_err(io::Error::other)?;
     let mut head = Vec::new();
     while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
         if head.len() == HEAD_SIZE_MAX {

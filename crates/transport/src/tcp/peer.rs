@@ -11,15 +11,15 @@ use quorate_types::{MemberId, SplitMix64};
 use tracing::{Level, info};
 
 use super::config::{PEER_COUNT_MAX, TcpConfig};
-use super::connection::{Connection, Registry};
+use super::connection::{Connection, SocketSet};
 use super::endpoint::{Endpoint, malformed_from, unreachable};
 use super::frames::{FrameError, FrameReader, FrameWriter};
-use super::pace::Paced;
-use super::shortcut::Shortcut;
+use super::pace::PacedStream;
+use super::shortcut::DirectWriter;
 use super::wire::{FrameKind, StreamKind};
 use crate::TransportError;
 use crate::events::defer;
-use crate::mailbox::{Batch, Letter, Mailbox, Pushed, Wake};
+use crate::mailbox::{Envelope, MailBatch, Mailbox, PushResult, WakeReason};
 
 /// A peer at one address. When its address changes, a new `Peer` replaces it.
 pub(super) struct Peer {
@@ -27,13 +27,13 @@ pub(super) struct Peer {
     /// `host:port`, or several separated by commas; empty if the peer connects to this member, but
     /// not the other way round.
     pub(super) address: String,
-    /// The index of the address that answered last.
-    answered: AtomicUsize,
+    /// The index of the address that responded last.
+    last_address: AtomicUsize,
     mailbox: Mailbox,
     /// The writer holds this lock from draining the mailbox until it has written the messages.
-    shortcut: Mutex<Shortcut>,
+    shortcut: Mutex<DirectWriter>,
     /// The connections to the peer, for messages and for bulk streams.
-    pub(super) calls: Arc<Registry>,
+    pub(super) calls: Arc<SocketSet>,
     /// Whether the writer is running or being started.
     served: AtomicBool,
     /// The number of failed connections since the last success.
@@ -56,7 +56,7 @@ impl Peer {
         Self {
             member,
             address,
-            answered: AtomicUsize::new(0),
+            last_address: AtomicUsize::new(0),
             mailbox: Mailbox::new(count_max, config.tuning.queue_size_max.bytes()),
             shortcut: Mutex::default(),
             calls: Arc::default(),
@@ -98,15 +98,15 @@ impl Peer {
             }
             return;
         }
-        match self.mailbox.push(Letter { peer: self.member, message }) {
-            Pushed::Queued => {}
-            Pushed::Closed => {
+        match self.mailbox.push(Envelope { peer: self.member, message }) {
+            PushResult::Queued => {}
+            PushResult::Closed => {
                 shared.counters.dropped_away.add(1);
                 return;
             }
-            Pushed::Displaced(count) => {
+            PushResult::Displaced(count) => {
                 shared.counters.dropped_queue_full.add(count);
-                shared.tell_lost(self.member);
+                shared.report_lost(self.member);
             }
         }
         if !self.served.load(Ordering::Relaxed) && !self.served.swap(true, Ordering::SeqCst) {
@@ -114,17 +114,17 @@ impl Peer {
         }
     }
 
-    /// Returns the addresses with their indexes, beginning with the one that answered last.
+    /// Returns the addresses with their indexes, beginning with the one that responded last.
     pub(super) fn addresses(&self) -> impl Iterator<Item = (usize, &str)> {
         let all = || self.address.split(',').enumerate().filter(|(_, it)| !it.is_empty());
-        let last = self.answered.load(Ordering::Relaxed);
-        let first = all().filter(move |(place, _)| *place == last);
-        first.chain(all().filter(move |(place, _)| *place != last)).take(ADDRESS_COUNT_MAX)
+        let last = self.last_address.load(Ordering::Relaxed);
+        let first = all().filter(move |(index, _)| *index == last);
+        first.chain(all().filter(move |(index, _)| *index != last)).take(ADDRESS_COUNT_MAX)
     }
 
-    /// Records that the peer answered at the address with this index.
-    pub(super) fn answered_at(&self, place: usize) {
-        self.answered.store(place, Ordering::Relaxed);
+    /// Records that the peer responded at the address with this index.
+    pub(super) fn reached_at(&self, index: usize) {
+        self.last_address.store(index, Ordering::Relaxed);
     }
 
     /// Returns whether the peer was removed or its address changed.
@@ -155,7 +155,7 @@ impl Peer {
     /// Runs the writer thread.
     fn run(self: &Arc<Self>, shared: &Arc<Endpoint>) {
         let mut backoff = Backoff::new(&shared.config);
-        while self.mailbox.wait(None) == Wake::Filled {
+        while self.mailbox.wait(None) == WakeReason::Filled {
             let begun = Instant::now();
             let opened = shared.open(self, StreamKind::Message);
             let stood = opened.is_ok();
@@ -176,7 +176,7 @@ impl Peer {
                 continue;
             }
             let pause = backoff.next(&mut shared.random.lock());
-            if self.mailbox.wait_closed(Instant::now() + pause) == Wake::Closed {
+            if self.mailbox.wait_closed(Instant::now() + pause) == WakeReason::Closed {
                 return;
             }
         }
@@ -186,14 +186,14 @@ impl Peer {
     /// peer is reachable again. Failures 1, 2, 4, 8 and so on are logged, so that an absent peer
     /// does not flood the log.
     fn lose(&self, shared: &Endpoint, error: TransportError) {
-        if self.mailbox.is_closed() || shared.stop.is_told() {
+        if self.mailbox.is_closed() || shared.stop.is_set() {
             return;
         }
-        let mut batch = Batch::default();
+        let mut batch = MailBatch::default();
         self.mailbox.drain(&mut batch);
         shared.counters.dropped_unreachable.add(batch.count());
         self.note_failure(shared, error);
-        shared.tell_lost(self.member);
+        shared.report_lost(self.member);
     }
 
     /// Records why the peer cannot be reached. Failures 1, 2, 4, 8 and so on are logged.
@@ -218,14 +218,14 @@ impl Peer {
         let written = self.watch(shared, &link).and_then(|()| self.write(shared, &link));
         *self.link.lock() = None;
         link.break_off();
-        *self.shortcut.lock() = Shortcut::default();
+        *self.shortcut.lock() = DirectWriter::default();
         if let Err(error) = written
             && !self.mailbox.is_closed()
         {
             shared.counters.connections_lost.add(1);
             shared.counters.note(unreachable(self.member, error));
         }
-        shared.tell_lost(self.member);
+        shared.report_lost(self.member);
     }
 
     /// Starts the monitor thread, which notices when the peer closes the connection or stops
@@ -240,19 +240,19 @@ impl Peer {
                 shared_too.counters.note(error);
             }
             link.break_off();
-            shared_too.tell_lost(peer.member);
+            shared_too.report_lost(peer.member);
         })
     }
 
     fn write(&self, shared: &Endpoint, link: &Link) -> Result<(), io::Error> {
         let config = &shared.config;
         link.connection.set_write_timeout(config.tuning.write_timeout)?;
-        let mut writer = FrameWriter::new(Paced::new(&link.connection, config.pace()));
-        *self.shortcut.lock() = Shortcut::to(link.connection.plain_stream());
-        let mut batch = Batch::default();
+        let mut writer = FrameWriter::new(PacedStream::new(&link.connection, config.pace()));
+        *self.shortcut.lock() = DirectWriter::to(link.connection.plain_stream());
+        let mut batch = MailBatch::default();
         let mut keep_alive = Instant::now() + config.tuning.keep_alive_interval;
         loop {
-            if self.mailbox.wait(Some(keep_alive)) == Wake::Closed {
+            if self.mailbox.wait(Some(keep_alive)) == WakeReason::Closed {
                 return Ok(());
             }
             if link.broken.load(Ordering::SeqCst) {
@@ -286,7 +286,7 @@ fn is_absence(error: &TransportError) -> bool {
 
 fn write_batch<W: io::Write>(
     writer: &mut FrameWriter<W>,
-    batch: &mut Batch,
+    batch: &mut MailBatch,
 ) -> Result<(), io::Error> {
     for message in batch.queues.iter_mut().flat_map(|queue| queue.messages.drain(..)) {
         writer.add(FrameKind::Message, &message)?;
@@ -303,7 +303,7 @@ impl Link {
     /// Reads keep-alives until the peer closes the connection, is silent for too long, or sends
     /// something else.
     fn watch(&self, shared: &Endpoint, peer: MemberId) -> Result<(), TransportError> {
-        let timeout = shared.config.tuning.answer_timeout();
+        let timeout = shared.config.tuning.reply_timeout();
         self.connection.set_read_timeout(timeout).map_err(|error| unreachable(peer, error))?;
         let mut reader = FrameReader::new(&self.connection, &shared.config);
         loop {
@@ -382,7 +382,7 @@ mod tests {
             assert_eq!((stats.connections_failed, stats.dropped_unreachable), (count, count));
             assert!(matches!(stats.last_error, Some(TransportError::Unreachable { .. })));
         }
-        assert_eq!(endpoint.notices.wait(None), Wake::Filled, "the inbox will be told");
+        assert_eq!(endpoint.notices.wait(None), WakeReason::Filled, "the inbox will be told");
     }
 
     #[test]

@@ -5,21 +5,21 @@ use std::time::{Duration, Instant};
 
 use quorate_types::{ClusterId, MemberId};
 
-use super::connection::{Patience, Registry, dial};
-use super::pace::Pace;
+use super::connection::{DialTimeout, SocketSet, dial};
+use super::pace::WaitBudget;
 use super::security::{Security, Side};
-use super::tls::Source;
+use super::tls::CertSource;
 use super::tuning::{PROGRESS_RATE_MIN, PROGRESS_TIMEOUT};
-use super::wire::{ANSWER_SIZE, Answer, AnswerCode, Hello, StreamKind};
+use super::wire::{Hello, HelloReply, REPLY_SIZE, ReplyCode, StreamKind};
 use crate::TransportError;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use crate::strangers::deadline_after;
 
 /// The kind of program that runs at an address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Presence {
-    /// No member of the cluster: nothing answers in time, or something else does, such as a member
+    /// No member of the cluster: nothing responds in time, or something else does, such as a member
     /// of another cluster.
     Absent,
     /// A member of an unknown cluster, because its TLS settings or its version differ.
@@ -33,7 +33,7 @@ pub enum Presence {
 /// and not be running. `security` must be that of the cluster. The contacted member notices only a
 /// connection that it refuses.
 ///
-/// Blocks for at most `timeout`, which an address without an answer uses up.
+/// Blocks for at most `timeout`, which an address without a reply uses up.
 ///
 /// # Errors
 ///
@@ -47,42 +47,43 @@ pub fn find_presence(
     let source = security.open(Some((cluster, member)))?;
     let deadline = deadline_after(timeout);
     // The hello names the same member as sender and receiver, which no real connection does. So
-    // every member of the cluster answers `WrongMember`, and no connection of a peer is replaced.
+    // every member of the cluster responds to `WrongMember`, and no connection of a peer is
+    // replaced.
     let hello = Hello { cluster, from: member, to: member, kind: StreamKind::Message };
-    let answered = call(address, &hello, source.as_ref(), deadline);
+    let result = call(address, &hello, source.as_ref(), deadline);
     // Without TLS, a member reveals at least that it is one.
-    let answered = match source {
-        Some(_) => answered.or_else(|| call(address, &hello, None, deadline)),
-        None => answered,
+    let result = match source {
+        Some(_) => result.or_else(|| call(address, &hello, None, deadline)),
+        None => result,
     };
-    Ok(match answered {
-        None | Some(AnswerCode::ForeignCluster) => Presence::Absent,
-        Some(AnswerCode::OtherSecurity | AnswerCode::UnsupportedVersion) => Presence::Unrecognized,
+    Ok(match result {
+        None | Some(ReplyCode::ForeignCluster) => Presence::Absent,
+        Some(ReplyCode::OtherSecurity | ReplyCode::UnsupportedVersion) => Presence::Unrecognized,
         Some(
-            AnswerCode::Welcome
-            | AnswerCode::WrongMember
-            | AnswerCode::UnknownCaller
-            | AnswerCode::OtherCertificate
-            | AnswerCode::NotAllowed,
+            ReplyCode::Welcome
+            | ReplyCode::WrongMember
+            | ReplyCode::UnknownCaller
+            | ReplyCode::OtherCertificate
+            | ReplyCode::NotAllowed,
         ) => Presence::Member,
     })
 }
 
-/// Returns the answer to a handshake, if a member answers it.
+/// Returns the reply to a handshake, if a member responds to it.
 fn call(
     address: &str,
     hello: &Hello,
-    source: Option<&Source>,
+    source: Option<&CertSource>,
     deadline: Instant,
-) -> Option<AnswerCode> {
-    let stream = dial(address.to_owned(), Patience::Until(deadline), &Stop::new()).ok()?;
-    let mut connection = Arc::<Registry>::default().add(stream).ok()?;
-    let pace = Pace::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
+) -> Option<ReplyCode> {
+    let stream = dial(address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new()).ok()?;
+    let mut connection = Arc::<SocketSet>::default().add(stream).ok()?;
+    let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
     connection.secure(source, Side::Caller, pace, deadline).ok()?;
-    let mut bytes = [0; ANSWER_SIZE];
+    let mut bytes = [0; REPLY_SIZE];
     connection.write_all_by(&hello.encode(), deadline).ok()?;
     connection.read_exact_by(&mut bytes, deadline).ok()?;
-    Answer::decode(&bytes).ok().map(|answer| answer.code)
+    HelloReply::decode(&bytes).ok().map(|reply| reply.code)
 }
 
 /// Returns whether a member of another cluster than `cluster` runs at `address`. The arguments are
@@ -95,6 +96,6 @@ pub fn runs_other_cluster(
 ) -> bool {
     let Ok(source) = security.open(Some((cluster, member))) else { return false };
     let hello = Hello { cluster, from: member, to: member, kind: StreamKind::Message };
-    let answered = call(address, &hello, source.as_ref(), deadline_after(timeout));
-    matches!(answered, Some(AnswerCode::ForeignCluster))
+    let result = call(address, &hello, source.as_ref(), deadline_after(timeout));
+    matches!(result, Some(ReplyCode::ForeignCluster))
 }

@@ -2,7 +2,7 @@
 
 use quorate_types::{ClusterId, MemberId};
 
-use super::tls::Source;
+use super::tls::CertSource;
 #[cfg(feature = "tls")]
 use super::tls::{Issuer, SharedSecret, Tls};
 use crate::TransportError;
@@ -32,7 +32,7 @@ pub(super) enum Side {
 /// The identity that the other side claims, or is expected to have.
 #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only TLS asks"))]
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim<'a> {
+pub(super) struct PeerClaim<'a> {
     /// Both ids; `None` if the other side has none yet, or if they are not known.
     pub(super) ids: Option<(ClusterId, MemberId)>,
     /// The other side's address: `host:port`, or several separated by commas. `None` for an unknown
@@ -54,17 +54,17 @@ impl Security {
     pub(super) fn open(
         &self,
         member: Option<(ClusterId, MemberId)>,
-    ) -> Result<Option<Source>, TransportError> {
+    ) -> Result<Option<CertSource>, TransportError> {
         match self {
             Self::Insecure => Ok(None),
             #[cfg(feature = "tls")]
             Self::Tls(tls) => {
                 tls.reload()?;
-                Ok(Some(Source::Files(tls.clone())))
+                Ok(Some(CertSource::Files(tls.clone())))
             }
             #[cfg(feature = "tls")]
             Self::SharedSecret(secret) => {
-                Ok(Some(Source::Secret(Issuer::new(secret.clone(), member)?)))
+                Ok(Some(CertSource::Secret(Issuer::new(secret.clone(), member)?)))
             }
         }
     }

@@ -8,13 +8,13 @@ use super::wire::{FrameKind, frame_header};
 
 /// Direct access to the socket of a connection; by default to none.
 #[derive(Default)]
-pub(super) struct Shortcut {
+pub(super) struct DirectWriter {
     stream: Option<Arc<TcpStream>>,
     /// The end of a frame that did not fit into the socket. It must be written before any other.
     rest: Vec<u8>,
 }
 
-impl Shortcut {
+impl DirectWriter {
     pub(super) fn to(stream: Option<Arc<TcpStream>>) -> Self {
         Self { stream, rest: Vec::new() }
     }
@@ -66,7 +66,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = Arc::new(TcpStream::connect(listener.local_addr().unwrap()).unwrap());
         let (mut peer, _) = listener.accept().unwrap();
-        let mut shortcut = Shortcut::to(Some(Arc::clone(&stream)));
+        let mut shortcut = DirectWriter::to(Some(Arc::clone(&stream)));
         assert!(!shortcut.send(&[0; MESSAGE_SIZE_MAX + 1]));
         let message = [7; MESSAGE_SIZE_MAX - 1];
         let sent = std::iter::repeat_with(|| shortcut.send(&message)).take_while(|it| *it).count();

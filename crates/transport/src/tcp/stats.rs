@@ -74,7 +74,7 @@ pub struct TcpStats {
 }
 
 #[derive(Default)]
-pub(super) struct Counters {
+pub(super) struct TcpCounters {
     pub(super) sent: Counter,
     pub(super) written: Counter,
     pub(super) delivered: Counter,
@@ -92,29 +92,29 @@ pub(super) struct Counters {
     pub(super) refused_wrong_member: Counter,
     pub(super) refused_version: Counter,
     pub(super) refused_busy: Counter,
-    pub(super) introductions: Counter,
+    pub(super) contacts: Counter,
     pub(super) handshakes_timed_out: Counter,
     pub(super) malformed: Counter,
     untrusted: Mutex<BTreeMap<TlsFault, u64>>,
     distrusted: Mutex<BTreeMap<TlsFault, u64>>,
     pub(super) last_error: Mutex<Option<TransportError>>,
-    told: Told,
+    throttle: LogThrottle,
 }
 
 /// Limits the rate of logged errors, so that a caller that connects again and again does not flood
 /// the log.
-struct Told {
+struct LogThrottle {
     begun: Instant,
     errors: Throttle,
 }
 
-impl Default for Told {
+impl Default for LogThrottle {
     fn default() -> Self {
         Self { begun: Instant::now(), errors: Throttle::new(Duration::from_secs(1)) }
     }
 }
 
-impl Counters {
+impl TcpCounters {
     pub(super) fn read(&self) -> TcpStats {
         TcpStats {
             sent: self.sent.read(),
@@ -134,7 +134,7 @@ impl Counters {
             refused_wrong_member: self.refused_wrong_member.read(),
             refused_version: self.refused_version.read(),
             refused_busy: self.refused_busy.read(),
-            introductions: self.introductions.read(),
+            introductions: self.contacts.read(),
             handshakes_timed_out: self.handshakes_timed_out.read(),
             untrusted: self.untrusted.lock().clone(),
             distrusted: self.distrusted.lock().clone(),
@@ -156,8 +156,8 @@ impl Counters {
 
     /// Records `error` and logs it, unless another one was logged less than a second ago.
     pub(super) fn note(&self, error: TransportError) {
-        let now = quorate_types::Instant::ZERO + self.told.begun.elapsed();
-        if let Some(left_out) = self.told.errors.pass(now) {
+        let now = quorate_types::Instant::ZERO + self.throttle.begun.elapsed();
+        if let Some(left_out) = self.throttle.errors.pass(now) {
             let error = error.clone();
             defer(Level::WARN, move || {
                 let error = &error as &dyn Error;

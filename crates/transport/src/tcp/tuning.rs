@@ -85,9 +85,9 @@ impl Default for TcpTuning {
 }
 
 impl TcpTuning {
-    /// Returns how long the caller of a connection waits for the answer to a keep-alive. The called
+    /// Returns how long the caller of a connection waits for the reply to a keep-alive. The called
     /// member waits longer, because callers of earlier versions send fewer of them.
-    pub(super) fn answer_timeout(&self) -> Duration {
+    pub(super) fn reply_timeout(&self) -> Duration {
         (self.idle_timeout / 3).max(self.keep_alive_interval * 2)
     }
 }

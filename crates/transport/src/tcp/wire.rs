@@ -1,4 +1,4 @@
-//! The bytes exchanged between two members: handshake, answer and frames. `docs/wire_format.md` has
+//! The bytes exchanged between two members: handshake, reply and frames. `docs/wire_format.md` has
 //! the tables.
 //!
 //! All numbers are big-endian, all checksums CRC-32C. This module consists of pure functions and
@@ -11,17 +11,17 @@ use quorate_types::{ClusterId, MemberId};
 pub const WIRE_VERSION: u16 = 2;
 
 /// The version in the handshake of an unknown peer, used for nothing else. A member without support
-/// for such requests answers it with `UnsupportedVersion`, like any unknown version, so the caller
-/// learns reliably that the member is too old; with another magic or kind of stream, such a member
-/// would just close the connection. The handshake between peers must skip this version number when
-/// it changes.
-const INTRODUCTION_VERSION: u16 = 3;
+/// for such requests responds to it with `UnsupportedVersion`, like any unknown version, so the
+/// caller learns reliably that the member is too old; with another magic or kind of stream, such a
+/// member would just close the connection. The handshake between peers must skip this version
+/// number when it changes.
+const CONTACT_VERSION: u16 = 3;
 
 /// The length of a handshake in bytes, the same in every version.
 pub(crate) const HELLO_SIZE: usize = 40;
 
-/// The length of the answer to a handshake in bytes, the same in every version.
-pub(crate) const ANSWER_SIZE: usize = 12;
+/// The length of the reply to a handshake in bytes, the same in every version.
+pub(crate) const REPLY_SIZE: usize = 12;
 
 /// The bytes before a frame's payload: length, checksum, group and kind.
 pub(crate) const FRAME_HEADER_SIZE: usize = 13;
@@ -47,7 +47,7 @@ pub(crate) struct Hello {
 
 /// The result of a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum AnswerCode {
+pub(crate) enum ReplyCode {
     Welcome = 0,
     /// The caller belongs to another cluster.
     ForeignCluster = 1,
@@ -67,8 +67,8 @@ pub(crate) enum AnswerCode {
 /// The reply to a [`Hello`]. It reveals nothing about the sender, since the caller may be unknown;
 /// a welcome only confirms the cluster and the member in the hello.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Answer {
-    pub(crate) code: AnswerCode,
+pub(crate) struct HelloReply {
+    pub(crate) code: ReplyCode,
     pub(crate) version: u16,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Answer {
 pub(crate) enum FrameKind {
     /// One message.
     Message = 1,
-    /// No payload; the member that accepted the connection answers it with the same.
+    /// No payload; the member that accepted the connection responds to it with the same.
     KeepAlive = 2,
     /// The head of a bulk stream, its first frame: [`BulkHead`].
     BulkHead = 3,
@@ -86,11 +86,11 @@ pub(crate) enum FrameKind {
     /// The end of a bulk stream: [`BulkEnd`].
     BulkEnd = 5,
     /// The receiver's result: one byte, 0 for accepted and 1 for refused, then the reason in UTF-8.
-    BulkAnswer = 6,
+    BulkReply = 6,
     /// A request of an unknown peer.
-    Introduction = 7,
-    /// The answer to that request: [`IntroductionAnswer`].
-    IntroductionAnswer = 8,
+    ContactRequest = 7,
+    /// The reply to that request: [`ContactResponse`].
+    ContactResponse = 8,
 }
 
 /// A frame with a correct checksum.
@@ -116,9 +116,9 @@ pub(crate) struct BulkEnd {
     pub(crate) checksum: u32,
 }
 
-/// The answer to a request of an unknown peer.
+/// The reply to a request of an unknown peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum IntroductionAnswer {
+pub(crate) enum ContactResponse {
     Given(Bytes),
     /// The reason, for people.
     Refused(String),
@@ -128,13 +128,13 @@ pub(crate) enum IntroductionAnswer {
 
 /// Why bytes are invalid: the expected and the found value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Malformed(pub(crate) String);
+pub(crate) struct WireError(pub(crate) String);
 
 /// Why a handshake could not be decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum HelloError {
     /// Not a handshake of any version.
-    Malformed(Malformed),
+    Malformed(WireError),
     /// A handshake of another version, which is given here.
     Version(u16),
 }
@@ -159,7 +159,7 @@ impl Hello {
         if version != WIRE_VERSION {
             return Err(HelloError::Version(version));
         }
-        let malformed = |what: &str| HelloError::Malformed(Malformed(what.to_owned()));
+        let malformed = |what: &str| HelloError::Malformed(WireError(what.to_owned()));
         let kind = match bytes[6] {
             1 => StreamKind::Message,
             2 => StreamKind::Bulk,
@@ -177,36 +177,36 @@ impl Hello {
 
 /// Returns the handshake of an unknown peer. It is always the same, since the caller has no ids and
 /// asks for no certain member.
-pub(crate) fn introduction_hello() -> [u8; HELLO_SIZE] {
+pub(crate) fn contact_hello() -> [u8; HELLO_SIZE] {
     let mut bytes = [0; HELLO_SIZE];
     bytes[..4].copy_from_slice(&HELLO_MAGIC);
-    bytes[4..6].copy_from_slice(&INTRODUCTION_VERSION.to_be_bytes());
+    bytes[4..6].copy_from_slice(&CONTACT_VERSION.to_be_bytes());
     seal(&mut bytes);
     bytes
 }
 
-impl Answer {
-    pub(crate) fn encode(&self) -> [u8; ANSWER_SIZE] {
-        let mut bytes = [0; ANSWER_SIZE];
-        bytes[..4].copy_from_slice(&ANSWER_MAGIC);
+impl HelloReply {
+    pub(crate) fn encode(&self) -> [u8; REPLY_SIZE] {
+        let mut bytes = [0; REPLY_SIZE];
+        bytes[..4].copy_from_slice(&REPLY_MAGIC);
         bytes[4..6].copy_from_slice(&self.version.to_be_bytes());
         bytes[6] = self.code as u8;
         seal(&mut bytes);
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8; ANSWER_SIZE]) -> Result<Self, Malformed> {
-        open(bytes, ANSWER_MAGIC)?;
+    pub(crate) fn decode(bytes: &[u8; REPLY_SIZE]) -> Result<Self, WireError> {
+        open(bytes, REPLY_MAGIC)?;
         let code = match bytes[6] {
-            0 => AnswerCode::Welcome,
-            1 => AnswerCode::ForeignCluster,
-            2 => AnswerCode::WrongMember,
-            3 => AnswerCode::UnsupportedVersion,
-            4 => AnswerCode::UnknownCaller,
-            5 => AnswerCode::OtherCertificate,
-            6 => AnswerCode::NotAllowed,
-            7 => AnswerCode::OtherSecurity,
-            other => return Err(Malformed(format!("answer code {other}"))),
+            0 => ReplyCode::Welcome,
+            1 => ReplyCode::ForeignCluster,
+            2 => ReplyCode::WrongMember,
+            3 => ReplyCode::UnsupportedVersion,
+            4 => ReplyCode::UnknownCaller,
+            5 => ReplyCode::OtherCertificate,
+            6 => ReplyCode::NotAllowed,
+            7 => ReplyCode::OtherSecurity,
+            other => return Err(WireError(format!("answer code {other}"))),
         };
         Ok(Self { code, version: u16_at(bytes, 4) })
     }
@@ -220,9 +220,9 @@ impl FrameKind {
             3 => Self::BulkHead,
             4 => Self::BulkChunk,
             5 => Self::BulkEnd,
-            6 => Self::BulkAnswer,
-            7 => Self::Introduction,
-            8 => Self::IntroductionAnswer,
+            6 => Self::BulkReply,
+            7 => Self::ContactRequest,
+            8 => Self::ContactResponse,
             _ => return None,
         })
     }
@@ -251,27 +251,27 @@ pub(crate) fn frame_header(kind: FrameKind, payload: &[u8]) -> [u8; FRAME_HEADER
 pub(crate) fn payload_size(
     header: &[u8; FRAME_HEADER_SIZE],
     size_max: u64,
-) -> Result<usize, Malformed> {
+) -> Result<usize, WireError> {
     let length = u64::from(u32_at(header, 0));
     if length == 0 || length - 1 > size_max {
-        return Err(Malformed(format!("frame of {length} bytes, expected 1 to {}", size_max + 1)));
+        return Err(WireError(format!("frame of {length} bytes, expected 1 to {}", size_max + 1)));
     }
-    usize::try_from(length - 1).map_err(|_| Malformed(format!("frame of {length} bytes")))
+    usize::try_from(length - 1).map_err(|_| WireError(format!("frame of {length} bytes")))
 }
 
 /// Checks the checksum, group and kind of a complete frame.
 pub(crate) fn open_frame(
     header: &[u8; FRAME_HEADER_SIZE],
     payload: Bytes,
-) -> Result<Frame, Malformed> {
+) -> Result<Frame, WireError> {
     let expected = u32_at(header, 4);
     let found = frame_checksum(header, &payload);
     if expected != found {
-        return Err(Malformed(format!("frame checksum {expected:08x}, computed {found:08x}")));
+        return Err(WireError(format!("frame checksum {expected:08x}, computed {found:08x}")));
     }
     check_group(u32_at(header, 8))?;
     let kind = FrameKind::from_u8(header[12]);
-    let kind = kind.ok_or_else(|| Malformed(format!("frame kind {}", header[12])))?;
+    let kind = kind.ok_or_else(|| WireError(format!("frame kind {}", header[12])))?;
     Ok(Frame { kind, payload })
 }
 
@@ -280,9 +280,9 @@ impl BulkHead {
         [&size_max.to_be_bytes(), header].concat()
     }
 
-    pub(crate) fn decode(mut payload: Bytes) -> Result<Self, Malformed> {
+    pub(crate) fn decode(mut payload: Bytes) -> Result<Self, WireError> {
         if payload.len() < BULK_HEAD_SIZE_MIN {
-            return Err(Malformed(format!("bulk head of {} bytes", payload.len())));
+            return Err(WireError(format!("bulk head of {} bytes", payload.len())));
         }
         let header = payload.split_off(BULK_HEAD_SIZE_MIN);
         Ok(Self { size_max: u64_at(&payload, 0), header })
@@ -303,15 +303,15 @@ impl BulkEnd {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let bytes: &[u8; 12] = bytes
             .try_into()
-            .map_err(|_| Malformed(format!("bulk end of {} bytes, expected 12", bytes.len())))?;
+            .map_err(|_| WireError(format!("bulk end of {} bytes, expected 12", bytes.len())))?;
         Ok(Self { size: u64_at(bytes, 0), checksum: u32_at(bytes, 8) })
     }
 }
 
-/// Returns the payload of a [`FrameKind::BulkAnswer`]. A long reason is truncated.
+/// Returns the payload of a [`FrameKind::BulkReply`]. A long reason is truncated.
 pub(crate) fn encode_verdict(verdict: &Result<(), String>) -> Vec<u8> {
     match verdict {
         Ok(()) => vec![0],
@@ -324,31 +324,31 @@ fn encode_refusal(reason: &str) -> Vec<u8> {
     [&[1], &reason.as_bytes()[..end]].concat()
 }
 
-/// Decodes the payload of a [`FrameKind::BulkAnswer`].
-pub(crate) fn decode_verdict(payload: &[u8]) -> Result<Result<(), String>, Malformed> {
+/// Decodes the payload of a [`FrameKind::BulkReply`].
+pub(crate) fn decode_verdict(payload: &[u8]) -> Result<Result<(), String>, WireError> {
     match payload.split_first() {
         Some((0, [])) => Ok(Ok(())),
         Some((1, reason)) => Ok(Err(String::from_utf8_lossy(reason).into_owned())),
-        _ => Err(Malformed(format!("bulk answer of {} bytes", payload.len()))),
+        _ => Err(WireError(format!("bulk answer of {} bytes", payload.len()))),
     }
 }
 
-impl IntroductionAnswer {
-    /// Returns the payload of a [`FrameKind::IntroductionAnswer`]. A long reason is truncated.
+impl ContactResponse {
+    /// Returns the payload of a [`FrameKind::ContactResponse`]. A long reason is truncated.
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Given(answer) => [&[0], answer.as_ref()].concat(),
+            Self::Given(reply) => [&[0], reply.as_ref()].concat(),
             Self::Refused(reason) => encode_refusal(reason),
             Self::Busy => vec![2],
         }
     }
 
-    pub(crate) fn decode(payload: Bytes) -> Result<Self, Malformed> {
+    pub(crate) fn decode(payload: Bytes) -> Result<Self, WireError> {
         match payload.split_first() {
             Some((0, _)) => Ok(Self::Given(payload.slice(1..))),
             Some((1, reason)) => Ok(Self::Refused(String::from_utf8_lossy(reason).into_owned())),
             Some((2, [])) => Ok(Self::Busy),
-            _ => Err(Malformed(format!("introduction answer of {} bytes", payload.len()))),
+            _ => Err(WireError(format!("introduction answer of {} bytes", payload.len()))),
         }
     }
 }
@@ -356,7 +356,7 @@ impl IntroductionAnswer {
 /// The length of a [`BulkHead`] without a header: the announced size.
 pub(crate) const BULK_HEAD_SIZE_MIN: usize = 8;
 
-/// The longest payload of a [`FrameKind::BulkAnswer`]: the code and the reason.
+/// The longest payload of a [`FrameKind::BulkReply`]: the code and the reason.
 pub(crate) const VERDICT_SIZE_MAX: u64 = REASON_SIZE_MAX as u64 + 1;
 
 fn frame_checksum(header: &[u8; FRAME_HEADER_SIZE], payload: &[u8]) -> u32 {
@@ -372,31 +372,31 @@ fn seal(bytes: &mut [u8]) {
 }
 
 /// Checks the magic and the checksum that [`seal`] wrote.
-fn open(bytes: &[u8], magic: [u8; 4]) -> Result<(), Malformed> {
+fn open(bytes: &[u8], magic: [u8; 4]) -> Result<(), WireError> {
     if bytes[..4] != magic {
-        return Err(Malformed(format!("magic {:02x?}, expected {magic:02x?}", &bytes[..4])));
+        return Err(WireError(format!("magic {:02x?}, expected {magic:02x?}", &bytes[..4])));
     }
     let end = bytes.len() - 4;
     let expected = u32_at(bytes, end);
     let found = crc32c::crc32c(&bytes[..end]);
     if expected != found {
-        return Err(Malformed(format!("handshake checksum {expected:08x}, computed {found:08x}")));
+        return Err(WireError(format!("handshake checksum {expected:08x}, computed {found:08x}")));
     }
     Ok(())
 }
 
-fn check_group(group: u32) -> Result<(), Malformed> {
-    if group == GROUP { Ok(()) } else { Err(Malformed(format!("group {group}, expected {GROUP}"))) }
+fn check_group(group: u32) -> Result<(), WireError> {
+    if group == GROUP { Ok(()) } else { Err(WireError(format!("group {group}, expected {GROUP}"))) }
 }
 
-fn cluster_at(bytes: &[u8], offset: usize) -> Result<ClusterId, Malformed> {
+fn cluster_at(bytes: &[u8], offset: usize) -> Result<ClusterId, WireError> {
     let id = ClusterId::from_u64(u64_at(bytes, offset));
-    id.ok_or_else(|| Malformed("cluster id 0".to_owned()))
+    id.ok_or_else(|| WireError("cluster id 0".to_owned()))
 }
 
-fn member_at(bytes: &[u8], offset: usize) -> Result<MemberId, Malformed> {
+fn member_at(bytes: &[u8], offset: usize) -> Result<MemberId, WireError> {
     let id = MemberId::from_u64(u64_at(bytes, offset));
-    id.ok_or_else(|| Malformed("member id 0".to_owned()))
+    id.ok_or_else(|| WireError("member id 0".to_owned()))
 }
 
 fn u16_at(bytes: &[u8], offset: usize) -> u16 {
@@ -418,7 +418,7 @@ fn array_at<const N: usize>(bytes: &[u8], offset: usize) -> [u8; N] {
 }
 
 const HELLO_MAGIC: [u8; 4] = *b"QRTH";
-const ANSWER_MAGIC: [u8; 4] = *b"QRTA";
+const REPLY_MAGIC: [u8; 4] = *b"QRTA";
 
 /// The longest reason of a refusal in bytes: room for a line of text, but too small to exhaust
 /// memory.

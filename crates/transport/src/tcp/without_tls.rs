@@ -4,21 +4,21 @@
 use std::io;
 use std::time::SystemTime;
 
-use super::line::Line;
-use super::pace::Pace;
-use super::security::{Claim, Side};
+use super::line::RawSocket;
+use super::pace::WaitBudget;
+use super::security::{PeerClaim, Side};
 use crate::{TlsFault, TransportError};
 
-pub(super) enum Source {}
+pub(super) enum CertSource {}
 
 pub(super) enum Session {}
 
-impl Source {
+impl CertSource {
     pub(super) fn establish(
         &self,
         _side: Side,
-        _pace: Pace,
-        _line: Line<'_>,
+        _pace: WaitBudget,
+        _line: RawSocket<'_>,
     ) -> io::Result<Session> {
         match *self {}
     }
@@ -33,19 +33,19 @@ impl Source {
 }
 
 impl Session {
-    pub(super) fn check(&self, _claim: &Claim<'_>) -> Result<(), TlsFault> {
+    pub(super) fn check(&self, _claim: &PeerClaim<'_>) -> Result<(), TlsFault> {
         match *self {}
     }
 
-    pub(super) fn read(&self, _line: Line<'_>, _bytes: &mut [u8]) -> io::Result<usize> {
+    pub(super) fn read(&self, _line: RawSocket<'_>, _bytes: &mut [u8]) -> io::Result<usize> {
         match *self {}
     }
 
-    pub(super) fn write(&self, _line: Line<'_>, _bytes: &[u8]) -> io::Result<usize> {
+    pub(super) fn write(&self, _line: RawSocket<'_>, _bytes: &[u8]) -> io::Result<usize> {
         match *self {}
     }
 
-    pub(super) fn take_leave(&self, _line: Line<'_>) {
+    pub(super) fn take_leave(&self, _line: RawSocket<'_>) {
         match *self {}
     }
 }

@@ -14,7 +14,7 @@ pub(crate) struct Authority {
 }
 
 /// A certificate with its key.
-pub(crate) struct Issued {
+pub(crate) struct TestCert {
     pub(crate) certificate: String,
     pub(crate) key: String,
 }
@@ -32,14 +32,14 @@ impl Authority {
     }
 
     /// Returns a certificate for a member on this machine; `change` can modify it.
-    pub(crate) fn issue(&self, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+    pub(crate) fn issue(&self, change: impl FnOnce(&mut CertificateParams)) -> TestCert {
         let mut own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("it is an address");
         own.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         change(&mut own);
         let key = KeyPair::generate().expect("there are random numbers");
         let certificate = own.signed_by(&key, &self.signer).expect("it can be signed");
-        Issued {
+        TestCert {
             certificate: pem("CERTIFICATE", certificate.der()),
             key: pem("PRIVATE KEY", key.serialized_der()),
         }
@@ -74,14 +74,14 @@ impl Authority {
 /// Encodes bytes as PEM (RFC 7468).
 fn pem(what: &str, der: &[u8]) -> String {
     let mut text = format!("-----BEGIN {what}-----\n");
-    for (place, three) in der.chunks(3).enumerate() {
+    for (position, three) in der.chunks(3).enumerate() {
         let bits = three.iter().fold(0, |bits, byte| bits << 8 | usize::from(*byte));
         let bits = bits << (8 * (3 - three.len()));
         for digit in 0..4 {
             let index = bits >> (18 - 6 * digit) & 63;
             text.push(if digit > three.len() { '=' } else { char::from(BASE64[index]) });
         }
-        if place % 16 == 15 {
+        if position % 16 == 15 {
             text.push('\n');
         }
     }
@@ -90,7 +90,7 @@ fn pem(what: &str, der: &[u8]) -> String {
 
 const BASE64: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-impl Issued {
+impl TestCert {
     pub(crate) fn trusting(&self, authorities: &[&Authority]) -> TlsConfig {
         let authorities: String = authorities.iter().map(|authority| &*authority.pem).collect();
         TlsConfig {

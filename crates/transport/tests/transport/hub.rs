@@ -52,7 +52,7 @@ impl Network for HubNetwork {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, TransportError> {
-        self.0.introduce(address, request, timeout)
+        self.0.contact(address, request, timeout)
     }
 
     fn bulk_size_max(&self) -> ByteSize {
@@ -250,7 +250,7 @@ fn messages_of_another_cluster_are_refused_and_counted() {
 #[test]
 fn unknown_callers_reach_a_running_member_by_name() {
     let hub = Hub::new();
-    let ask = |name| hub.introduce(name, Bytes::from_static(b"?"), Duration::from_secs(60));
+    let ask = |name| hub.contact(name, Bytes::from_static(b"?"), Duration::from_secs(60));
     let assert_nobody = |name| {
         let error = ask(name).expect_err("no member has this name");
         assert!(matches!(error, TransportError::AddressUnreachable { .. }), "{error:?}");
@@ -278,9 +278,9 @@ fn unknown_callers_reach_a_running_member_by_name() {
 }
 
 /// An inbox without support for requests of unknown peers.
-struct Plain;
+struct PlainInbox;
 
-impl Inbox for Plain {
+impl Inbox for PlainInbox {
     fn message(&self, _from: MemberId, _message: Bytes) {}
 
     fn bulk(
@@ -299,8 +299,8 @@ impl Inbox for Plain {
 fn an_inbox_refuses_unknown_peers_by_default() {
     let hub = Hub::new();
     let member = hub.join_as("plain", CLUSTER, MemberId::new(1), []);
-    member.start(Arc::new(Plain)).expect("the place is free");
-    let refused = hub.introduce("plain", Bytes::new(), Duration::from_secs(60));
+    member.start(Arc::new(PlainInbox)).expect("the place is free");
+    let refused = hub.contact("plain", Bytes::new(), Duration::from_secs(60));
     let error = refused.expect_err("it knows no strangers");
     assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
     assert!(!error.is_retryable());

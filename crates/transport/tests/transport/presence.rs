@@ -46,7 +46,7 @@ fn a_running_member_is_found_without_disturbing_it() {
 fn other_programs_are_reported_as_absent() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let address = listener.local_addr().expect("it is bound").to_string();
-    // The operating system accepts the connection, and nothing answers.
+    // The operating system accepts the connection, and nothing responds.
     let begun = Instant::now();
     let silent = presence(&address, cluster(), &Security::Insecure, Duration::from_millis(100));
     assert_eq!(silent, Presence::Absent);

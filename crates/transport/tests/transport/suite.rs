@@ -35,8 +35,8 @@ macro_rules! run_conformance {
             peers:
                 are_served_once_named are_hung_up_on_once_left_out notice_nothing_of_others
                 are_named_at_any_time;
-            introductions:
-                are_answered are_refused are_given_up_in_time keep_no_peer_out
+            contact_requests:
+                get_responses are_refused are_given_up_in_time keep_no_peer_out
                 end_when_the_member_stops of_members_who_are_unknown;
             lifecycle:
                 starts_once stops_while_busy stops_in_the_middle_of_bulk

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver};
 use quorate_transport::conformance::{Network, Recorder};
-use quorate_transport::tcp::{Security, TcpConfig, TcpTransport, introduce};
+use quorate_transport::tcp::{Security, TcpConfig, TcpTransport, contact};
 use quorate_transport::{BulkSource, Inbox, PeerAddress, Transport, TransportError};
 use quorate_types::{ByteSize, ClusterId, MemberId};
 
@@ -24,7 +24,7 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_secs(30);
 /// A network of members on loopback that know each other's addresses.
 pub(crate) struct TcpNetwork {
     security: Security,
-    members: Mutex<BTreeMap<MemberId, Place>>,
+    members: Mutex<BTreeMap<MemberId, MemberAddress>>,
 }
 
 impl TcpNetwork {
@@ -34,9 +34,9 @@ impl TcpNetwork {
 }
 
 /// The address of a member, which all its runs use, and those runs.
-struct Place {
+struct MemberAddress {
     address: SocketAddr,
-    lives: Vec<Arc<TcpTransport>>,
+    runs: Vec<Arc<TcpTransport>>,
 }
 
 impl Network for TcpNetwork {
@@ -46,7 +46,7 @@ impl Network for TcpNetwork {
 
     fn join(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport> {
         let mut members = self.members.lock().expect("no check panicked");
-        let listen = members.get(&member).map(|place| place.address.to_string());
+        let listen = members.get(&member).map(|known| known.address.to_string());
         let mut config = config(member);
         config.cluster = cluster;
         config.security = self.security.clone();
@@ -54,18 +54,18 @@ impl Network for TcpNetwork {
         config.peers = members
             .iter()
             .filter(|(id, _)| **id != member)
-            .map(|(id, place)| (*id, place.address.to_string()))
+            .map(|(id, known)| (*id, known.address.to_string()))
             .collect();
         let transport = Arc::new(bind(config));
         let address = transport.local_addr();
-        for (_, place) in members.iter().filter(|(id, _)| **id != member) {
-            for life in &place.lives {
+        for (_, known) in members.iter().filter(|(id, _)| **id != member) {
+            for run in &known.runs {
                 // Stopped transports return an error here.
-                let _ = life.set_peer(member, address.to_string());
+                let _ = run.set_peer(member, address.to_string());
             }
         }
-        let place = members.entry(member).or_insert(Place { address, lives: Vec::new() });
-        place.lives.push(Arc::clone(&transport));
+        let known = members.entry(member).or_insert(MemberAddress { address, runs: Vec::new() });
+        known.runs.push(Arc::clone(&transport));
         transport
     }
 
@@ -75,8 +75,8 @@ impl Network for TcpNetwork {
         config.security = self.security.clone();
         config.peers = members.iter().map(|(id, p)| (*id, p.address.to_string())).collect();
         let transport = Arc::new(bind(config));
-        let place = Place { address: transport.local_addr(), lives: Vec::new() };
-        members.insert(member, place);
+        let known = MemberAddress { address: transport.local_addr(), runs: Vec::new() };
+        members.insert(member, known);
         transport
     }
 
@@ -90,7 +90,7 @@ impl Network for TcpNetwork {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, TransportError> {
-        introduce(address, request, &self.security, timeout)
+        contact(address, request, &self.security, timeout)
     }
 
     fn bulk_size_max(&self) -> ByteSize {
@@ -103,8 +103,8 @@ impl Network for TcpNetwork {
 
     fn refused_too_large(&self) -> u64 {
         let members = self.members.lock().expect("no check panicked");
-        let lives = members.values().flat_map(|place| &place.lives);
-        lives.map(|life| life.stats().refused_too_large).sum()
+        let runs = members.values().flat_map(|known| &known.runs);
+        runs.map(|run| run.stats().refused_too_large).sum()
     }
 }
 
@@ -336,7 +336,7 @@ fn backoff_limits_attempts_to_reach_an_absent_peer() {
 
 #[test]
 fn removing_a_peer_ends_its_handshake() {
-    // The operating system accepts the connection, but nothing answers.
+    // The operating system accepts the connection, but nothing responds.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let mut config = config(MemberId::new(1));
     config.tuning.handshake_timeout = Duration::from_secs(300);
@@ -408,16 +408,16 @@ fn host_names_are_resolved() {
 }
 
 /// An inbox that blocks messages of one peer until it is released.
-struct Full {
+struct BlockingInbox {
     peer: MemberId,
     room: Receiver<()>,
     recorder: Arc<Recorder>,
 }
 
-impl Inbox for Full {
+impl Inbox for BlockingInbox {
     fn message(&self, from: MemberId, message: Bytes) {
         if from == self.peer {
-            let _told = self.room.recv();
+            let _result = self.room.recv();
         }
         self.recorder.message(from, message);
     }
@@ -439,10 +439,10 @@ impl Inbox for Full {
 #[test]
 fn an_inbox_that_blocks_one_peer_receives_from_others() {
     let receiver = bind(config_with_peers(MemberId::new(2), &[1, 3]));
-    let (told, room) = channel::bounded(0);
+    let (release, room) = channel::bounded(0);
     let recorder = Arc::new(Recorder::new());
     let peer = MemberId::new(1);
-    let inbox = Full { peer, room, recorder: recorder.clone() };
+    let inbox = BlockingInbox { peer, room, recorder: recorder.clone() };
     receiver.start(Arc::new(inbox)).expect("threads can be started");
     let sender = |id| {
         let mut config = config(MemberId::new(id));
@@ -465,7 +465,7 @@ fn an_inbox_that_blocks_one_peer_receives_from_others() {
         |seen| seen.messages.iter().any(|(from, _)| *from == quiet.id),
     );
     assert!(recorder.seen().messages.iter().all(|(from, _)| *from == quiet.id));
-    drop(told);
+    drop(release);
     recorder.wait("the other peer", |seen| seen.messages.iter().any(|(from, _)| *from == peer));
 }
 

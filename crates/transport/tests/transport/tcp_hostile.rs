@@ -71,14 +71,14 @@ pub(crate) fn connect(member: &Member) -> TcpStream {
     stream
 }
 
-/// Sends a handshake and returns the code of the answer, which must reveal nothing else.
+/// Sends a handshake and returns the code of the reply, which must reveal nothing else.
 pub(crate) fn greet(stream: &mut (impl Read + Write), hello: Hello) -> u8 {
     stream.write_all(&hello.encode()).expect("the socket takes a few bytes");
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).expect("every handshake is answered");
-    let code = answer[6];
-    assert_eq!(answer[..8], [b'Q', b'R', b'T', b'A', 0, 2, code, 0]);
-    assert_eq!(answer[8..], crc32c::crc32c(&answer[..8]).to_be_bytes());
+    let mut reply = [0; 12];
+    stream.read_exact(&mut reply).expect("every handshake is answered");
+    let code = reply[6];
+    assert_eq!(reply[..8], [b'Q', b'R', b'T', b'A', 0, 2, code, 0]);
+    assert_eq!(reply[8..], crc32c::crc32c(&reply[..8]).to_be_bytes());
     code
 }
 
@@ -144,13 +144,13 @@ fn a_hand_written_message_arrives() {
 }
 
 #[test]
-fn a_keep_alive_is_answered() {
+fn a_keep_alive_gets_a_response() {
     let [_, second] = pair();
     let mut stream = welcome(&second, MESSAGE);
     stream.write_all(&frame(2, b"")).expect("the socket takes a few bytes");
-    let mut answer = [0; 13];
-    stream.read_exact(&mut answer).expect("the answer comes");
-    assert_eq!(answer.to_vec(), frame(2, b""));
+    let mut reply = [0; 13];
+    stream.read_exact(&mut reply).expect("the answer comes");
+    assert_eq!(reply.to_vec(), frame(2, b""));
 }
 
 fn check_malformed(kind: u8, bytes: &[u8]) {
@@ -193,9 +193,9 @@ fn check_bulk_fails(frames: &[Vec<u8>], malformed: u64) {
     stream.shutdown(Shutdown::Write).expect("it is open");
     second.recorder.wait("the stream to fail", |seen| seen.bulk.len() == 1);
     assert!(second.recorder.seen().bulk[0].2.is_err(), "the stream looks complete");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("the answer comes");
-    assert_eq!(answer[12..14], [6, 1], "the answer is a refusal");
+    let mut reply = Vec::new();
+    stream.read_to_end(&mut reply).expect("the answer comes");
+    assert_eq!(reply[12..14], [6, 1], "the answer is a refusal");
     assert_eq!(second.transport.stats().malformed, malformed);
 }
 
@@ -310,7 +310,7 @@ fn stop_does_not_wait_for_silent_connections() {
     let mut config = config_with_peers(MemberId::new(2), &[9]);
     config.tuning.handshake_timeout = Duration::from_secs(300);
     config.tuning.idle_timeout = Duration::from_secs(600);
-    // The operating system accepts the connection, but nothing answers.
+    // The operating system accepts the connection, but nothing responds.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let address = deaf.local_addr().expect("it is bound").to_string();
     config.peers.insert(MemberId::new(1), address);
@@ -336,10 +336,10 @@ fn a_peer_without_keep_alives_is_reported_unreachable() {
     let member = Member::start(config);
     member.transport.send(MemberId::new(2), Bytes::from_static(b"hello?"));
     let (mut stream, _) = silent.accept().expect("the member calls");
-    let mut answer = b"QRTA\0\x02\0\0".to_vec();
-    answer.extend(crc32c::crc32c(&answer).to_be_bytes());
+    let mut reply = b"QRTA\0\x02\0\0".to_vec();
+    reply.extend(crc32c::crc32c(&reply).to_be_bytes());
     stream.read_exact(&mut [0; 40]).expect("the handshake comes");
-    stream.write_all(&answer).expect("the socket takes a few bytes");
+    stream.write_all(&reply).expect("the socket takes a few bytes");
     member.recorder.wait("the silence to be told", |seen| !seen.unreachable.is_empty());
 }
 

@@ -25,7 +25,7 @@ fn start(handshake_timeout: Duration) -> (Member, TcpListener) {
 }
 
 /// Makes the member send a message, and returns the new connection on which it arrives.
-fn answer_call(member: &Member, peer: &TcpListener) -> TcpStream {
+fn await_call(member: &Member, peer: &TcpListener) -> TcpStream {
     member.transport.send(PEER, Bytes::from_static(b"hello"));
     let mut stream = accept_call(peer);
     assert_receives_hello(&mut stream);
@@ -35,10 +35,10 @@ fn answer_call(member: &Member, peer: &TcpListener) -> TcpStream {
 fn accept_call(peer: &TcpListener) -> TcpStream {
     let (mut stream, _) = peer.accept().expect("loopback works");
     stream.set_read_timeout(Some(WAIT_MAX)).expect("loopback works");
-    let mut answer = b"QRTA\0\x02\0\0".to_vec();
-    answer.extend(crc32c::crc32c(&answer).to_be_bytes());
+    let mut reply = b"QRTA\0\x02\0\0".to_vec();
+    reply.extend(crc32c::crc32c(&reply).to_be_bytes());
     stream.read_exact(&mut [0; 40]).expect("loopback works");
-    stream.write_all(&answer).expect("loopback works");
+    stream.write_all(&reply).expect("loopback works");
     stream
 }
 
@@ -53,7 +53,7 @@ fn assert_receives_hello(stream: &mut TcpStream) {
 fn connection_to_a_peer_that_connects_again_is_replaced() {
     let young = Duration::from_secs(3);
     let (member, peer) = start(young);
-    let mut dead = answer_call(&member, &peer);
+    let mut dead = await_call(&member, &peer);
     std::thread::sleep(young);
     let _first = welcome(&member, MESSAGE);
     member.transport.send(PEER, Bytes::from_static(b"hello"));
@@ -61,13 +61,13 @@ fn connection_to_a_peer_that_connects_again_is_replaced() {
     let _second = welcome(&member, MESSAGE);
     assert_closed(&mut dead);
     wait_until("the loss", || member.transport.stats().connections_lost == 1);
-    answer_call(&member, &peer);
+    await_call(&member, &peer);
 }
 
 #[test]
 fn young_connection_stays_when_its_peer_connects_again() {
     let (member, peer) = start(Duration::from_secs(300));
-    let mut stream = answer_call(&member, &peer);
+    let mut stream = await_call(&member, &peer);
     let _both = [welcome(&member, MESSAGE), welcome(&member, MESSAGE)];
     member.transport.send(PEER, Bytes::from_static(b"hello"));
     assert_receives_hello(&mut stream);

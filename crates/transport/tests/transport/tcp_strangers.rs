@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_transport::tcp::{Security, introduce};
+use quorate_transport::tcp::{Security, contact};
 use quorate_transport::{Transport, TransportError};
 use quorate_types::MemberId;
 
@@ -16,7 +16,7 @@ use crate::tcp::{Member, WAIT_MAX, config_with_peers, pair, wait_until};
 use crate::tcp_hostile::{MESSAGE, assert_closed, connect, frame, frame_of_group, welcome};
 
 fn ask(address: &str, request: Bytes, timeout: Duration) -> Result<Bytes, TransportError> {
-    introduce(address, request, &Security::Insecure, timeout)
+    contact(address, request, &Security::Insecure, timeout)
 }
 
 /// Returns the handshake of an unknown peer.
@@ -27,8 +27,8 @@ fn hello() -> Vec<u8> {
     bytes
 }
 
-/// Returns the answer to a handshake.
-fn answer(code: u8) -> Vec<u8> {
+/// Returns the reply to a handshake.
+fn reply(code: u8) -> Vec<u8> {
     let mut bytes = vec![b'Q', b'R', b'T', b'A', 0, 2, code, 0];
     bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
     bytes
@@ -40,17 +40,17 @@ fn stranger(member: &Member) -> TcpStream {
     stream.write_all(&hello()).expect("the socket takes a few bytes");
     let mut found = [0; 12];
     stream.read_exact(&mut found).expect("the answer comes");
-    assert_eq!(found.to_vec(), answer(0));
+    assert_eq!(found.to_vec(), reply(0));
     stream
 }
 
-fn is_answered(member: &Member) -> bool {
+fn gets_reply(member: &Member) -> bool {
     let request = Bytes::from_static(b"may I?");
     ask(&member.address(), request.clone(), WAIT_MAX).ok() == Some(request)
 }
 
 #[test]
-fn a_hand_written_request_is_answered() {
+fn a_hand_written_request_gets_a_response() {
     let [_, second] = pair();
     let mut stream = stranger(&second);
     stream.write_all(&frame(7, b"by hand")).expect("the socket takes a few bytes");
@@ -89,7 +89,7 @@ fn a_malformed_request_does_not_reach_the_inbox() {
         wait_until("the count", || second.transport.stats().malformed == count);
     }
     assert!(second.recorder.seen().introduced.is_empty());
-    assert!(is_answered(&second));
+    assert!(gets_reply(&second));
     first.send_until_arrived(&second, "unharmed");
 }
 
@@ -109,7 +109,7 @@ fn callers_without_a_request_do_not_keep_others_out() {
     let mut peer = welcome(&member, MESSAGE);
     peer.write_all(&frame(1, b"let in")).expect("the socket takes a few bytes");
     member.recorder.wait("the message", |seen| seen.messages.len() == 1);
-    assert!(is_answered(&member));
+    assert!(gets_reply(&member));
     strangers[..60].iter_mut().for_each(assert_closed);
     assert_eq!(member.recorder.seen().introduced.len(), 1);
 }
@@ -143,7 +143,7 @@ fn a_disconnected_caller_releases_its_slot() {
         second.recorder.wait("the request", |seen| seen.introduced.len() == count);
     }
     second.recorder.open_gate();
-    wait_until("their places to be free", || is_answered(&second));
+    wait_until("their places to be free", || gets_reply(&second));
     second.recorder.seen().introductions_stalled = true;
     let mut stream = stranger(&second);
     stream.write_all(&frame(7, b"stay")).expect("the socket takes a few bytes");
@@ -164,43 +164,43 @@ fn ask_one_who_says(said: &[u8], more: &[u8]) -> TransportError {
             stream.read_exact(&mut found).expect("the handshake comes");
             assert_eq!(found.to_vec(), hello());
             stream.write_all(said).expect("the socket takes a few bytes");
-            if said == answer(0) {
+            if said == reply(0) {
                 let request = frame(7, b"hello?");
                 stream.read_exact(&mut vec![0; request.len()]).expect("the request comes");
                 stream.write_all(more).expect("the socket takes a few bytes");
             }
         });
-        let answer = ask(&address, Bytes::from_static(b"hello?"), WAIT_MAX);
-        answer.expect_err("that is no answer")
+        let reply = ask(&address, Bytes::from_static(b"hello?"), WAIT_MAX);
+        reply.expect_err("that is no answer")
     })
 }
 
 #[test]
-fn a_member_without_support_for_introductions_is_recognized() {
-    let error = ask_one_who_says(&answer(3), b"");
+fn a_member_without_support_for_contact_requests_is_recognized() {
+    let error = ask_one_who_says(&reply(3), b"");
     assert!(matches!(error, TransportError::UnsupportedVersion { found: 2, .. }), "{error:?}");
     assert!(!error.is_retryable());
 }
 
 #[test]
-fn invalid_answers_give_specific_errors() {
+fn invalid_responses_give_specific_errors() {
     let malformed = |said: &[u8], more: &[u8]| {
         let error = ask_one_who_says(said, more);
         assert!(matches!(error, TransportError::MalformedFrame { .. }), "{error:?}");
     };
     malformed(b"HTTP/1.1 400 Bad Request\r\n", b"");
-    malformed(&answer(1), b"");
-    malformed(&answer(9), b"");
-    malformed(&answer(0), b"HTTP/1.1 400 Bad Request\r\n");
-    malformed(&answer(0), &frame(8, b""));
-    malformed(&answer(0), &frame(8, b"\x03what?"));
-    malformed(&answer(0), &frame(1, b"\0a message"));
-    malformed(&answer(0), &frame(8, &[0; 64 * 1024 + 2])[..13]);
-    let error = ask_one_who_says(&answer(0)[..5], b"");
+    malformed(&reply(1), b"");
+    malformed(&reply(9), b"");
+    malformed(&reply(0), b"HTTP/1.1 400 Bad Request\r\n");
+    malformed(&reply(0), &frame(8, b""));
+    malformed(&reply(0), &frame(8, b"\x03what?"));
+    malformed(&reply(0), &frame(1, b"\0a message"));
+    malformed(&reply(0), &frame(8, &[0; 64 * 1024 + 2])[..13]);
+    let error = ask_one_who_says(&reply(0)[..5], b"");
     assert!(matches!(error, TransportError::AddressUnreachable { .. }), "{error:?}");
-    let error = ask_one_who_says(&answer(0), &frame(8, b"\0an answer")[..15]);
+    let error = ask_one_who_says(&reply(0), &frame(8, b"\0an answer")[..15]);
     assert!(matches!(error, TransportError::AnswerLost { .. }), "{error:?}");
-    let error = ask_one_who_says(&answer(0), &frame(8, b"\x02"));
+    let error = ask_one_who_says(&reply(0), &frame(8, b"\x02"));
     assert!(matches!(error, TransportError::Busy { .. }), "{error:?}");
 }
 
@@ -227,6 +227,6 @@ fn a_member_is_reached_by_host_name() {
     let [_, second] = pair();
     let address = format!("localhost:{}", second.transport.local_addr().port());
     let request = Bytes::from_static(b"by name");
-    let answer = ask(&address, request.clone(), Duration::MAX).expect("it is there");
-    assert_eq!(answer, request);
+    let reply = ask(&address, request.clone(), Duration::MAX).expect("it is there");
+    assert_eq!(reply, request);
 }

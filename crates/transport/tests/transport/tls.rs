@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use bytes::Bytes;
-use quorate_transport::tcp::{Pem, Security, TcpConfig, TcpTransport, Tls, TlsConfig, introduce};
+use quorate_transport::tcp::{Pem, Security, TcpConfig, TcpTransport, Tls, TlsConfig, contact};
 use quorate_transport::{TlsFault, Transport, TransportError};
 use quorate_types::MemberId;
 
@@ -46,8 +46,8 @@ fn members_with_certificates_of_one_authority_connect() {
     let security: Security = Tls::new(authority.member()).into();
     let first = first(security.clone(), &second);
     first.send_until_arrived(&second, "safe");
-    let answer = introduce(&second.address(), Bytes::from_static(b"me"), &security, WAIT_MAX);
-    assert_eq!(answer.expect("a stranger with a certificate is heard"), b"me"[..]);
+    let response = contact(&second.address(), Bytes::from_static(b"me"), &security, WAIT_MAX);
+    assert_eq!(response.expect("a stranger with a certificate is heard"), b"me"[..]);
     let mine = first.transport.stats();
     let theirs = second.transport.stats();
     assert!(mine.untrusted.is_empty() && theirs.untrusted.is_empty(), "{mine:?}, {theirs:?}");
@@ -105,7 +105,7 @@ fn both_members_must_use_tls_or_neither() {
     wait_until("the count", || counts(&plain, TlsFault::PlaintextListener));
 
     for (member, security) in [(&safe, Security::Insecure), (&plain, secret())] {
-        let error = introduce(&member.address(), Bytes::new(), &security, WAIT_MAX);
+        let error = contact(&member.address(), Bytes::new(), &security, WAIT_MAX);
         assert!(
             error.expect_err("the caller is refused").to_string().contains("the connecting member")
         );
@@ -122,7 +122,7 @@ fn members_with_different_secrets_do_not_connect() {
     wait_until("the count", || {
         second.transport.stats().distrusted.contains_key(&TlsFault::UnknownAuthority)
     });
-    let error = introduce(&second.address(), Bytes::new(), &other, WAIT_MAX);
+    let error = contact(&second.address(), Bytes::new(), &other, WAIT_MAX);
     assert!(matches!(error, Err(TransportError::Untrusted { fault, .. }) if fault == unknown));
 }
 

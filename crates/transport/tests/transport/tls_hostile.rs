@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::authority::{Authority, Issued};
+use crate::authority::{Authority, TestCert};
 use crate::tcp::{Member, WAIT_MAX, config_with_peers, wait_until};
 use crate::tcp_hostile::{BadLine, Hello, MESSAGE, assert_closed, connect, frame, greet};
 use crate::tls::{first, second};
@@ -23,7 +23,7 @@ use crate::tls::{first, second};
 type Stream = StreamOwned<ClientConnection, TcpStream>;
 
 /// Returns a caller that trusts `authority` and presents the certificate `shown`, if any.
-fn caller(authority: &Authority, shown: Option<&Issued>) -> ClientConnection {
+fn caller(authority: &Authority, shown: Option<&TestCert>) -> ClientConnection {
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(authority.pem.as_bytes()).expect("a certificate");
     roots.add(root).expect("an authority");
@@ -33,7 +33,7 @@ fn caller(authority: &Authority, shown: Option<&Issued>) -> ClientConnection {
         .with_root_certificates(roots);
     let config = match shown {
         None => config.with_no_client_auth(),
-        Some(Issued { certificate, key }) => {
+        Some(TestCert { certificate, key }) => {
             let shown = CertificateDer::from_pem_slice(certificate.as_bytes()).expect("one");
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).expect("a key");
             config.with_client_auth_cert(vec![shown], key).expect("they fit together")
@@ -48,7 +48,7 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn call(member: &Member, authority: &Authority, shown: Option<&Issued>) -> Stream {
+fn call(member: &Member, authority: &Authority, shown: Option<&TestCert>) -> Stream {
     StreamOwned::new(caller(authority, shown), connect(member))
 }
 
@@ -229,7 +229,7 @@ fn a_truncated_or_altered_record_is_not_delivered() {
 }
 
 #[test]
-fn a_key_update_is_answered_at_once() {
+fn a_key_update_gets_a_response_at_once() {
     let authority = Authority::new("the operator");
     let member = second(safe(authority.member()));
     let mut stream = welcomed(&member, &authority);
@@ -242,9 +242,9 @@ fn a_key_update_is_answered_at_once() {
         assert_eq!(state.plaintext_bytes_to_read(), 0);
     }
     stream.write_all(&frame(2, b"")).expect("the socket takes a few bytes");
-    let mut answer = [0; 13];
-    stream.read_exact(&mut answer).expect("the answer comes");
-    assert_eq!(answer.to_vec(), frame(2, b""));
+    let mut response = [0; 13];
+    stream.read_exact(&mut response).expect("the answer comes");
+    assert_eq!(response.to_vec(), frame(2, b""));
     member.recorder.wait("the messages", |seen| seen.messages.len() == 3);
 }
 

@@ -81,12 +81,12 @@ impl Drop for Folder {
 struct Caller(Child);
 
 impl Caller {
-    /// Returns the member's answer; empty if it refuses the caller.
+    /// Returns the member's reply; empty if it refuses the caller.
     fn hear(&mut self) -> Vec<u8> {
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let heard = self.0.stdout.as_mut().expect("it is a pipe");
-        heard.take(12).read_to_end(&mut answer).expect("a pipe can be read");
-        answer
+        heard.take(12).read_to_end(&mut response).expect("a pipe can be read");
+        response
     }
 }
 
@@ -104,8 +104,8 @@ fn openssl_connects_with_certificates_of_the_manual() {
     let member = second(folder.security("b"));
     let peer = first(folder.security("a"), &member);
     peer.send_until_arrived(&member, "with certificates of the manual");
-    let answer = folder.call(&member, &["-cert", "a.pem", "-key", "a.key"]).hear();
-    assert_eq!(answer[..8], *b"QRTA\0\x02\0\0", "the caller is welcome");
+    let response = folder.call(&member, &["-cert", "a.pem", "-key", "a.key"]).hear();
+    assert_eq!(response[..8], *b"QRTA\0\x02\0\0", "the caller is welcome");
     for (fault, arguments) in [
         (TlsFault::NoCertificate, &[][..]),
         (TlsFault::Revoked, &["-cert", "c.pem", "-key", "c.key"]),

@@ -13,11 +13,11 @@ use tokio::time::{sleep, timeout};
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::main]
 async fn main() -> Outcome {
-    timeout(PATIENCE, scenario()).await?
+    timeout(TIMEOUT, scenario()).await?
 }
 
 async fn scenario() -> Outcome {
@@ -53,15 +53,15 @@ async fn killed(endpoints: &[&str]) -> Outcome {
     let lease = client.lease_grant(60, None).await?.id();
     client.put("killed/lease", "1", Some(PutOptions::new().with_lease(lease))).await?;
     let mut next = client.put("killed/a", "0", None).await?.header().expect("a header").revision();
-    for place in 0..endpoints.len() {
-        let mut one = connect(&endpoints[place..=place]).await?;
+    for index in 0..endpoints.len() {
+        let mut one = connect(&endpoints[index..=index]).await?;
         let options = WatchOptions::new().with_start_revision(next);
         let mut broken = one.watch("killed/a", Some(options.clone())).await?;
         event(&mut broken).await?;
-        order(&format!("kill/{place}")).await?;
+        order(&format!("kill/{index}")).await?;
         assert!(event(&mut broken).await.is_err(), "a stream outlived its member");
 
-        let text = format!("without {place}");
+        let text = format!("without {index}");
         until(async || client.clone().put("killed/a", text.as_str(), None).await).await;
         let options = WatchOptions::new().with_start_revision(next + 1);
         let mut going_on =
@@ -69,7 +69,7 @@ async fn killed(endpoints: &[&str]) -> Outcome {
         let (value, revision) = event(&mut going_on).await?;
         assert_eq!(value, text);
         next = revision;
-        order(&format!("start/{place}")).await?;
+        order(&format!("start/{index}")).await?;
     }
     let kept = until(async || client.clone().get("killed/lease", None).await).await;
     assert_eq!(kept.count(), 1);
@@ -79,8 +79,8 @@ async fn killed(endpoints: &[&str]) -> Outcome {
 /// Returns the next event of a watch: its value and its revision.
 async fn event(stream: &mut WatchStream) -> Outcome<(String, i64)> {
     loop {
-        let answer = stream.message().await?.ok_or("the stream has ended")?;
-        if let Some(kv) = answer.events().first().and_then(|event| event.kv()) {
+        let response = stream.message().await?.ok_or("the stream has ended")?;
+        if let Some(kv) = response.events().first().and_then(|event| event.kv()) {
             return Ok((kv.value_str()?.to_owned(), kv.mod_revision()));
         }
     }
@@ -90,7 +90,7 @@ async fn event(stream: &mut WatchStream) -> Outcome<(String, i64)> {
 async fn until<T>(call: impl AsyncFn() -> Result<T, Error>) -> T {
     loop {
         match call().await {
-            Ok(answer) => return answer,
+            Ok(response) => return response,
             Err(error) => println!("once more: {error}"),
         }
         sleep(Duration::from_millis(50)).await;
@@ -102,8 +102,8 @@ async fn order(what: &str) -> Outcome {
     let control = std::env::var("CONTROL")?;
     let mut stream = TcpStream::connect(control.trim_start_matches("http://")).await?;
     stream.write_all(format!("GET /{what} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    assert!(answer.contains(" 200 "), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    assert!(response.contains(" 200 "), "{response}");
     Ok(())
 }

@@ -50,7 +50,7 @@ pub async fn elections(client: &mut Client) -> Outcome {
     Ok(())
 }
 
-fn leader(answer: Option<etcd_client::LeaderResponse>) -> Outcome<String> {
-    let answer = answer.ok_or("the stream has ended")?;
-    Ok(answer.kv().ok_or("there is no leader")?.value_str()?.to_owned())
+fn leader(response: Option<etcd_client::LeaderResponse>) -> Outcome<String> {
+    let response = response.ok_or("the stream has ended")?;
+    Ok(response.kv().ok_or("there is no leader")?.value_str()?.to_owned())
 }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use quorate_kv_api::KeySpan;
 
-use super::{Draw, OpenWatch, Outlook, Planned};
-use crate::operation::Answer;
-use crate::watch::{WITHOUT_DELETES, WITHOUT_PUTS, WatchCreateRequest, Watched};
+use super::{Draw, OpenWatch, Outlook, PlannedOp};
+use crate::operation::OpResult;
+use crate::watch::{WITHOUT_DELETES, WITHOUT_PUTS, WatchCreateRequest, WatchLog};
 
 pub(super) fn create(draw: &mut Draw, outlook: &Outlook) -> WatchCreateRequest {
     let key = draw.key();
@@ -31,8 +31,8 @@ pub(super) fn create(draw: &mut Draw, outlook: &Outlook) -> WatchCreateRequest {
     }
 }
 
-pub(super) fn is_refused(answer: &Answer) -> bool {
-    !matches!(answer, Answer::Watched(Watched::Began))
+pub(super) fn is_refused(response: &OpResult) -> bool {
+    !matches!(response, OpResult::Watched(WatchLog::Began))
 }
 
 /// Returns a watch that began when the store was at `revision`.
@@ -46,6 +46,6 @@ pub(super) fn open(number: u64, request: &WatchCreateRequest, revision: i64) -> 
 }
 
 /// Returns operations that create a last event for the watch and end it.
-pub(super) fn end(watch: &OpenWatch) -> impl Iterator<Item = Planned> + use<> {
-    [Planned::Fence(watch.clone()), Planned::WatchEnd(watch.number)].into_iter()
+pub(super) fn end(watch: &OpenWatch) -> impl Iterator<Item = PlannedOp> + use<> {
+    [PlannedOp::Fence(watch.clone()), PlannedOp::WatchEnd(watch.number)].into_iter()
 }

@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Asked, Both, pick, without};
+use super::{AuthCall, Both, pick, without};
 use crate::generate::Draw;
 
 pub(super) fn compare(both: &mut Both<'_>, draw: &mut Draw, operations: u64) -> Result<(), String> {
@@ -23,7 +23,7 @@ pub(super) fn compare(both: &mut Both<'_>, draw: &mut Draw, operations: u64) -> 
         let basic = format!("Basic {}", BASE64_STANDARD.encode(login));
         let authorization = (!login.is_empty()).then(|| [basic.clone(), basic]);
         let method: Method = method.parse().map_err(|_| method)?;
-        both.ask(&Asked { method, uri: format!("/v2/{uri}"), body, authorization }, plain)?;
+        both.ask(&AuthCall { method, uri: format!("/v2/{uri}"), body, authorization }, plain)?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Asked, Both, pick, without};
+use super::{AuthCall, Both, pick, without};
 use crate::etcd::Version;
 use crate::generate::Draw;
 
@@ -24,7 +24,7 @@ pub(super) fn compare(
     let mut tokens: BTreeMap<&str, [String; 2]> = BTreeMap::new();
     let mut ask = |path: &str, body: Value, authorization| {
         both.ask(
-            &Asked { method: Method::POST, uri: format!("/v3/{path}"), body, authorization },
+            &AuthCall { method: Method::POST, uri: format!("/v3/{path}"), body, authorization },
             plain,
         )
     };
@@ -39,10 +39,10 @@ pub(super) fn compare(
             }
         }
         let (path, body) = if manages { management(draw) } else { keys(draw) };
-        let [answer, _] = ask(path, body, tokens.get(user).cloned())?;
-        if answer["code"] == UNAUTHENTICATED {
+        let [response, _] = ask(path, body, tokens.get(user).cloned())?;
+        if response["code"] == UNAUTHENTICATED {
             tokens.remove(user);
-        } else if path == "auth/disable" && answer["code"].is_null() {
+        } else if path == "auth/disable" && response["code"].is_null() {
             // etcd before 3.5.10 refuses tokens while authentication is disabled.
             tokens.clear();
             if version >= Version(3, 5, 0) {

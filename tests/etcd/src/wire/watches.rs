@@ -9,7 +9,7 @@ use tonic::{Status, Streaming};
 
 use super::Wire;
 use crate::watch::{
-    WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse, Watched, over,
+    WatchCancelRequest, WatchCreateRequest, WatchLog, WatchRequest, WatchResponse, over,
 };
 
 /// An open stream.
@@ -43,7 +43,7 @@ impl Watches {
     }
 
     /// Returns the outcome of the last requested watch.
-    pub(super) fn begun(&mut self, wire: &Wire, number: u64) -> Result<Watched, Status> {
+    pub(super) fn begun(&mut self, wire: &Wire, number: u64) -> Result<WatchLog, Status> {
         let first = self.next(wire, |response| response.created)?;
         if first.canceled {
             return Ok(over(&first));
@@ -52,7 +52,7 @@ impl Watches {
             return Err(Status::internal(format!("two watches are called {}", first.watch_id)));
         }
         self.ids.insert(number, first.watch_id);
-        Ok(Watched::Began)
+        Ok(WatchLog::Began)
     }
 
     /// Ends a watch once it has received an event of `revision`.
@@ -61,7 +61,7 @@ impl Watches {
         wire: &Wire,
         number: u64,
         revision: i64,
-    ) -> Result<Watched, Status> {
+    ) -> Result<WatchLog, Status> {
         let id = self.ids.remove(&number).ok_or_else(|| Status::internal("no such watch"))?;
         let mut events: Vec<Event> = Vec::new();
         while events.last().is_none_or(|event| event.revision() < revision) {
@@ -77,7 +77,7 @@ impl Watches {
         if !last.canceled || !last.events.is_empty() || last.compact_revision != 0 {
             return Err(Status::internal(format!("a watch that is cancelled says {last:?}")));
         }
-        Ok(Watched::Events(events))
+        Ok(WatchLog::Events(events))
     }
 
     /// Returns the next response that is `wanted`; earlier ones are kept.
@@ -86,8 +86,8 @@ impl Watches {
         wire: &Wire,
         wanted: impl Fn(&WatchResponse) -> bool,
     ) -> Result<WatchResponse, Status> {
-        if let Some(place) = self.held.iter().position(&wanted) {
-            return Ok(self.held.remove(place).expect("it is there"));
+        if let Some(index) = self.held.iter().position(&wanted) {
+            return Ok(self.held.remove(index).expect("it is there"));
         }
         loop {
             let response = wire.next(&mut self.responses)?;

@@ -11,11 +11,11 @@ use tokio::runtime::Builder;
 use tonic::Status;
 use tonic::transport::Endpoint;
 
-use crate::{PATIENCE, Served, call};
+use crate::{TIMEOUT, TestGateway, call};
 
 /// `LockRequest`, and `CampaignRequest` without a value.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Place {
+struct EntryRequest {
     #[prost(bytes = "bytes", tag = "1")]
     name: Bytes,
     #[prost(int64, tag = "2")]
@@ -23,46 +23,46 @@ struct Place {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Answer {
+struct EntryResponse {
     #[prost(message, tag = "1")]
     header: Option<ResponseHeader>,
 }
 
 const CALLS: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
-/// A queue that never moves, because the first place is never released.
+/// A queue that never moves, because the first entry is never released.
 struct Line {
-    served: Served,
+    served: TestGateway,
     path: &'static str,
 }
 
 impl Line {
     fn new(path: &'static str) -> Self {
-        let line = Self { served: Served::new(), path };
+        let line = Self { served: TestGateway::new(), path };
         let first = line.stand();
         line.served.runtime.block_on(first).expect("the queue was empty");
         line
     }
 
     /// Joins the queue.
-    fn stand(&self) -> impl Future<Output = Result<Answer, Status>> + Send + use<> {
-        call(self.served.connect(), self.path, self.place())
+    fn stand(&self) -> impl Future<Output = Result<EntryResponse, Status>> + Send + use<> {
+        call(self.served.connect(), self.path, self.entry())
     }
 
     /// Returns a request with a lease that outlives the test.
-    fn place(&self) -> Place {
+    fn entry(&self) -> EntryRequest {
         let lease = self.served.node.lease_grant(3_600).wait().expect("it is served").id;
-        Place { name: "line".into(), lease }
+        EntryRequest { name: "line".into(), lease }
     }
 
     fn count(&self) -> i64 {
-        let places = self.served.node.range(Range::prefix("line/").count_only());
-        places.wait().expect("it is served").count
+        let entries = self.served.node.range(Range::prefix("line/").count_only());
+        entries.wait().expect("it is served").count
     }
 
     /// Waits until the queue has this length.
     fn until(&self, count: i64) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while self.count() != count {
             assert!(Instant::now() < until, "{}: {} places", self.path, self.count());
             // Connections of clients only make progress here.
@@ -92,11 +92,11 @@ fn a_disconnected_client_leaves_the_queue() {
     for path in CALLS {
         let line = Line::new(path);
         let address = line.served.gateway.urls()[0].clone();
-        let place = line.place();
+        let entry = line.entry();
         let client = Builder::new_current_thread().enable_all().build().expect("it starts");
         client.block_on(async {
             let channel = Endpoint::from_shared(address).expect("it is a URL").connect_lazy();
-            tokio::spawn(call::<Answer>(channel, path, place));
+            tokio::spawn(call::<EntryResponse>(channel, path, entry));
             while line.count() != 2 {
                 tokio::time::sleep(POLL).await;
             }
@@ -112,7 +112,7 @@ fn a_disconnected_json_client_leaves_the_queue() {
     for (path, json) in CALLS.into_iter().zip(["lock/lock", "election/campaign"]) {
         let line = Line::new(path);
         let address = line.served.gateway.urls()[0].trim_start_matches("http://").to_owned();
-        let body = format!(r#"{{"name":"bGluZQ==","lease":"{}"}}"#, line.place().lease);
+        let body = format!(r#"{{"name":"bGluZQ==","lease":"{}"}}"#, line.entry().lease);
         let mut stream = TcpStream::connect(address).expect("it listens");
         let head = format!("POST /v3/{json} HTTP/1.1\r\nHost: any\r\n");
         write!(stream, "{head}Content-Length: {}\r\n\r\n{body}", body.len()).expect("it reads");

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 
 use self::chains::Case;
 use self::issuing::{Form, Subject, pem};
-use crate::{PATIENCE, WORKS, peers};
+use crate::{TIMEOUT, WORKS, peers};
 
 #[test]
 fn clients_are_accepted_and_refused_as_by_etcd() {
@@ -116,7 +116,7 @@ fn visit(url: &str, client: &Arc<ClientConfig>) -> Option<HandshakeKind> {
     let mut connection = ClientConnection::new(client.clone(), loopback()).expect(WORKS);
     let mut socket = TcpStream::connect(url.trim_start_matches("https://")).expect(WORKS);
     socket.set_nodelay(true).expect(WORKS);
-    socket.set_read_timeout(Some(PATIENCE)).expect(WORKS);
+    socket.set_read_timeout(Some(TIMEOUT)).expect(WORKS);
     let mut stream = Stream::new(&mut connection, &mut socket);
     let mut status = [0; 12];
     let sent = stream.write_all(b"GET /version HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
@@ -144,7 +144,7 @@ fn is_accepted_by_etcdctl(peer: &Binary, case: &Case) -> bool {
         .stderr(Stdio::null())
         .spawn()
         .expect(WORKS);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut accepted = listener.accept();
     while accepted.is_err() && Instant::now() < deadline {
         std::thread::sleep(std::time::Duration::from_millis(2));
@@ -153,7 +153,7 @@ fn is_accepted_by_etcdctl(peer: &Binary, case: &Case) -> bool {
     let is_accepted = accepted.and_then(|(mut socket, _)| {
         socket.set_nonblocking(false)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         let mut connection = ServerConnection::new(Arc::new(config)).expect(WORKS);
         Ok(Stream::new(&mut connection, &mut socket).read_exact(&mut [0]).is_ok())
     });

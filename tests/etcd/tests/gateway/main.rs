@@ -20,13 +20,13 @@ use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 /// A member in memory, and everything that clients need to call it.
-struct Served {
+struct TestGateway {
     node: Node,
     gateway: Gateway,
     runtime: Runtime,
 }
 
-impl Served {
+impl TestGateway {
     fn new() -> Self {
         let node = Node::open(Config::in_memory(&MemoryData::new())).expect("memory is there");
         let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve();
@@ -44,11 +44,11 @@ impl Served {
 }
 
 /// Calls a method with one response.
-async fn call<Answer: Message + Default + 'static>(
+async fn call<Reply: Message + Default + 'static>(
     channel: Channel,
     path: &'static str,
     request: impl Message + 'static,
-) -> Result<Answer, Status> {
+) -> Result<Reply, Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::from_static(path);
@@ -57,17 +57,17 @@ async fn call<Answer: Message + Default + 'static>(
 }
 
 /// Calls a method with a stream of responses.
-async fn stream<Answer: Message + Default + 'static>(
+async fn stream<Reply: Message + Default + 'static>(
     channel: Channel,
     path: &'static str,
     request: impl Message + 'static,
-) -> Result<Streaming<Answer>, Status> {
+) -> Result<Streaming<Reply>, Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::from_static(path);
     let codec = ProstCodec::default();
-    let answers = client.server_streaming(Request::new(request), path, codec).await;
-    answers.map(tonic::Response::into_inner)
+    let responses = client.server_streaming(Request::new(request), path, codec).await;
+    responses.map(tonic::Response::into_inner)
 }
 
 /// Returns every etcd of this machine.
@@ -81,4 +81,4 @@ fn peers() -> Vec<Binary> {
 const WORKS: &str = "the test's own step works";
 
 /// Longer than any step takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use quorate::KeyValue;
 use quorate::api::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use tonic::{Code, Status};
 
-use crate::{Served, call, schema, stream};
+use crate::{TestGateway, call, schema, stream};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Part {
@@ -13,12 +13,12 @@ struct Part {
 }
 
 /// Returns all parts of a response.
-fn parts(served: &Served, request: RangeRequest) -> Result<Vec<RangeResponse>, Status> {
+fn parts(served: &TestGateway, request: RangeRequest) -> Result<Vec<RangeResponse>, Status> {
     served.runtime.block_on(async {
         let path = "/etcdserverpb.KV/RangeStream";
-        let mut answers = stream::<Part>(served.connect(), path, request).await?;
+        let mut responses = stream::<Part>(served.connect(), path, request).await?;
         let mut parts = Vec::new();
-        while let Some(part) = answers.message().await? {
+        while let Some(part) = responses.message().await? {
             parts.push(part.range_response.expect("a part has an answer"));
         }
         Ok(parts)
@@ -27,7 +27,7 @@ fn parts(served: &Served, request: RangeRequest) -> Result<Vec<RangeResponse>, S
 
 /// Checks that all parts together equal the response in one piece, and that only the last part
 /// contains more than keys.
-fn check(served: &Served, request: RangeRequest, several: bool) {
+fn check(served: &TestGateway, request: RangeRequest, several: bool) {
     let whole = call(served.connect(), "/etcdserverpb.KV/Range", request.clone());
     let mut whole: RangeResponse = served.runtime.block_on(whole).expect("it is served");
     let mut parts = parts(served, request).expect("it is served");
@@ -45,7 +45,7 @@ fn check(served: &Served, request: RangeRequest, several: bool) {
 
 #[test]
 fn all_parts_together_equal_the_response_in_one_piece() {
-    let served = Served::new();
+    let served = TestGateway::new();
     for number in 0..300 {
         served.node.put(format!("row/{number:03}"), "x").wait().expect("it is served");
     }
@@ -71,7 +71,7 @@ fn all_parts_together_equal_the_response_in_one_piece() {
 
 #[test]
 fn only_the_last_part_has_a_header_and_it_names_the_revision_of_the_keys() {
-    let served = Served::new();
+    let served = TestGateway::new();
     let mut revision = 0;
     // More than the buffers of a connection hold, so the last part is read after the put below.
     for number in 0..80 {

@@ -3,7 +3,7 @@
 use tokio_stream::once;
 use tonic_reflection::pb::{v1, v1alpha};
 
-use crate::Served;
+use crate::TestGateway;
 
 const SERVICES: [&str; 9] = [
     "etcdserverpb.Auth",
@@ -30,9 +30,9 @@ macro_rules! check {
                 message_request: Some(request),
             };
             $served.runtime.block_on(async {
-                let answers = client.server_reflection_info(once(request)).await;
-                let answer = answers.expect("it is served").into_inner().message().await;
-                answer.expect("it is answered").and_then(|it| it.message_response)
+                let responses = client.server_reflection_info(once(request)).await;
+                let response = responses.expect("it is served").into_inner().message().await;
+                response.expect("it is answered").and_then(|it| it.message_response)
             })
         };
         match ask(MessageRequest::ListServices(String::new())) {
@@ -55,7 +55,7 @@ macro_rules! check {
 
 #[test]
 fn services_and_messages_are_described() {
-    let served = Served::new();
+    let served = TestGateway::new();
     check!(served, v1);
     check!(served, v1alpha);
 }

@@ -16,7 +16,7 @@ use quorate::hub::Hub;
 use quorate::members::NewMember;
 use quorate::{ByteSize, Cluster, Config, MemoryData, Node};
 use quorate_etcd_tests::etcd::{Etcd, Version};
-use quorate_etcd_tests::gateway::Served;
+use quorate_etcd_tests::gateway::TestServer;
 use tokio::runtime::Builder;
 use tokio_stream::StreamExt as _;
 use tonic::client::Grpc;
@@ -25,11 +25,11 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::{ProstCodec, ProstEncoder};
 
-use crate::{PATIENCE, WORKS, peers};
+use crate::{TIMEOUT, WORKS, peers};
 
 #[test]
 fn every_response_has_the_fields_that_etcd_sends() {
-    let served = Served::open_as(config());
+    let served = TestServer::open_as(config());
     run(served.unwrap().url(), None);
     for peer in peers() {
         let etcd = Etcd::start_with(&peer, &["--bcrypt-cost=4"]).unwrap();
@@ -41,16 +41,16 @@ fn every_response_has_the_fields_that_etcd_sends() {
 fn a_promotion_has_the_fields_of_other_changes_of_members() {
     let hub = Hub::new();
     let config = |name| config().named(name).in_process(&hub);
-    let served = Served::open_as(config("a").cluster(Cluster::of_names("c", ["a"]))).unwrap();
+    let served = TestServer::open_as(config("a").cluster(Cluster::of_names("c", ["a"]))).unwrap();
     let added = served.node().add_member(NewMember::at("b").learner()).wait().unwrap();
     let _learner = Node::open(config("b").join("a")).unwrap();
     let request = format!(r#"{{"ID":"{}"}}"#, added.id);
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let endpoint = Endpoint::from_shared(served.url().to_owned()).unwrap();
     let channel = runtime.block_on(endpoint.connect()).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let responses = loop {
-        let mut noted = Noted::default();
+        let mut noted = SavedValues::default();
         match runtime.block_on(noted.call(channel.clone(), "MemberPromote", &request, 1)) {
             Ok(responses) => break responses,
             Err(refusal) => assert!(Instant::now() < deadline, "{refusal}"),
@@ -91,14 +91,14 @@ fn run(url: &str, etcd: Option<Version>) {
     let runtime = Builder::new_current_thread().enable_all().build().expect(WORKS);
     let endpoint = Endpoint::from_shared(url.to_owned()).expect(WORKS);
     let channel = runtime.block_on(endpoint.connect()).expect(WORKS);
-    let mut noted = Noted::default();
+    let mut noted = SavedValues::default();
     let mut wrong = Vec::new();
     for [name, requests, expected] in steps() {
         let count = expected.split(" | ").count();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let found = loop {
             let call = noted.call(channel.clone(), name, requests, count);
-            match runtime.block_on(async { tokio::time::timeout(PATIENCE, call).await }) {
+            match runtime.block_on(async { tokio::time::timeout(TIMEOUT, call).await }) {
                 // Changes of members are refused for a moment after a start or another change.
                 Ok(Err(it)) if it.code() == Code::Unavailable && Instant::now() < deadline => {
                     std::thread::sleep(std::time::Duration::from_millis(100));
@@ -123,13 +123,13 @@ fn run(url: &str, etcd: Option<Version>) {
 
 /// Values of responses that later requests need.
 #[derive(Default)]
-struct Noted {
+struct SavedValues {
     token: Option<String>,
     /// The text in JSON for each `$name` of the script.
     values: Vec<(&'static str, String)>,
 }
 
-impl Noted {
+impl SavedValues {
     async fn call(
         &mut self,
         channel: Channel,
@@ -181,7 +181,7 @@ pub(crate) async fn open(
     let path = PathAndQuery::try_from(format!("/{}/{name}", method.parent_service().full_name()));
     let mut client = Grpc::new(channel).max_decoding_message_size(usize::MAX);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let responses = client.streaming(request, path.expect(WORKS), Described(method.output()));
+    let responses = client.streaming(request, path.expect(WORKS), DynamicCodec(method.output()));
     Ok(responses.await?.into_inner())
 }
 
@@ -217,9 +217,9 @@ static SCHEMA: LazyLock<DescriptorPool> = LazyLock::new(|| {
 
 /// Decodes responses by their description.
 #[derive(Clone)]
-struct Described(MessageDescriptor);
+struct DynamicCodec(MessageDescriptor);
 
-impl Codec for Described {
+impl Codec for DynamicCodec {
     type Encode = DynamicMessage;
     type Decode = DynamicMessage;
     type Encoder = ProstEncoder<DynamicMessage>;
@@ -234,7 +234,7 @@ impl Codec for Described {
     }
 }
 
-impl Decoder for Described {
+impl Decoder for DynamicCodec {
     type Item = DynamicMessage;
     type Error = Status;
 

@@ -12,15 +12,15 @@ use tonic::Request;
 use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 
-use crate::messages::Raw;
-use crate::{Victim, memory, open_files, until};
+use crate::messages::RawCodec;
+use crate::{TestTarget, memory, open_files, until};
 
 #[test]
 fn silent_connections_are_closed_and_block_no_others() {
     let short = Duration::from_secs(1);
     let bounds =
         ClientLimits { handshake_timeout: short, header_timeout: short, ..ClientLimits::default() };
-    let victim = Victim::new(bounds);
+    let victim = TestTarget::new(bounds);
     let before = open_files();
     let begin = |number: usize| {
         let mut stream = TcpStream::connect(victim.address()).expect("it listens");
@@ -43,7 +43,7 @@ fn silent_connections_are_closed_and_block_no_others() {
 
 #[test]
 fn unclosed_streams_leave_no_resources_behind() {
-    let victim = Victim::new(ClientLimits::default());
+    let victim = TestTarget::new(ClientLimits::default());
     let before = open_files();
     let visit = || {
         // Everything that the client has opened is dropped with the runtime.
@@ -80,9 +80,9 @@ async fn open_and_drop(url: &str, count: usize) {
             tokio_stream::once(create),
             tokio_stream::pending::<bytes::Bytes>(),
         );
-        let opened = client.streaming(Request::new(requests), path, Raw).await;
-        let mut answers = opened.expect("it is served").into_inner();
-        answers.message().await.expect("it is served").expect("a watch begins");
+        let opened = client.streaming(Request::new(requests), path, RawCodec).await;
+        let mut responses = opened.expect("it is served").into_inner();
+        responses.message().await.expect("it is served").expect("a watch begins");
     }
 }
 

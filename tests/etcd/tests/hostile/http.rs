@@ -7,28 +7,28 @@ use std::time::Duration;
 use quorate_etcd_tests::generate::Draw;
 use quorate_gateway::ClientLimits;
 
-use crate::Victim;
+use crate::TestTarget;
 
 #[test]
 fn requests_with_wrong_bytes_get_a_response_or_a_closed_connection() {
     let short = Duration::from_millis(300);
     let bounds =
         ClientLimits { handshake_timeout: short, header_timeout: short, ..ClientLimits::default() };
-    let victim = Victim::new(bounds);
+    let victim = TestTarget::new(bounds);
     let mut draw = Draw::new(2);
     for round in 0..ROUNDS {
         let request = TEMPLATES[round % TEMPLATES.len()].as_bytes();
         let sent = spoiled(&mut draw, request);
         let mut stream = TcpStream::connect(victim.address()).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("it is a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("it is a socket");
         // The server may close the connection before everything is written.
         let _ = stream.write_all(&sent).and_then(|()| stream.shutdown(std::net::Shutdown::Write));
-        let mut answer = Vec::new();
-        if let Err(error) = stream.read_to_end(&mut answer) {
+        let mut response = Vec::new();
+        if let Err(error) = stream.read_to_end(&mut response) {
             let is_over = error.kind() == std::io::ErrorKind::ConnectionReset;
             assert!(is_over, "{}: {error}", String::from_utf8_lossy(&sent));
         }
-        let text = String::from_utf8_lossy(&answer);
+        let text = String::from_utf8_lossy(&response);
         let status = text.strip_prefix("HTTP/1.1 ").and_then(|text| text.get(..3));
         assert!(
             status.is_none_or(|status| EXPECTED.contains(&status)),
@@ -44,17 +44,17 @@ fn requests_with_wrong_bytes_get_a_response_or_a_closed_connection() {
 fn spoiled(draw: &mut Draw, request: &[u8]) -> Vec<u8> {
     let mut bytes = request.to_vec();
     for _ in 0..=draw.below(4) {
-        let place = draw.below(bytes.len().max(1));
+        let offset = draw.below(bytes.len().max(1));
         match draw.below(5) {
             _ if bytes.is_empty() => {}
-            0 => bytes[place] = draw.below(256) as u8,
-            1 => drop(bytes.remove(place)),
-            2 => bytes.insert(place, draw.below(256) as u8),
-            3 => bytes.truncate(place),
+            0 => bytes[offset] = draw.below(256) as u8,
+            1 => drop(bytes.remove(offset)),
+            2 => bytes.insert(offset, draw.below(256) as u8),
+            3 => bytes.truncate(offset),
             _ => {
-                let end = (place + draw.below(40)).min(bytes.len());
-                let part = bytes[place..end].repeat(3);
-                bytes.splice(place..end, part);
+                let end = (offset + draw.below(40)).min(bytes.len());
+                let part = bytes[offset..end].repeat(3);
+                bytes.splice(offset..end, part);
             }
         }
     }
@@ -62,7 +62,7 @@ fn spoiled(draw: &mut Draw, request: &[u8]) -> Vec<u8> {
 }
 
 const ROUNDS: usize = 1_500;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 const TEMPLATES: [&str; 5] = [
     "POST /v3/kv/txn HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 102\r\n\r\n\

@@ -11,19 +11,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_etcd_tests::gateway::Served;
+use quorate_etcd_tests::gateway::TestServer;
 use quorate_etcd_tests::wire::Wire;
 use quorate_gateway::ClientLimits;
 
 /// A gateway under test. Only one exists at a time, because the open files of the process are
 /// counted.
-struct Victim {
-    served: Served,
+struct TestTarget {
+    served: TestServer,
     panics_before: usize,
     _alone: MutexGuard<'static, ()>,
 }
 
-impl Victim {
+impl TestTarget {
     fn new(bounds: ClientLimits) -> Self {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
@@ -36,7 +36,7 @@ impl Victim {
         // A failed test reports its own error.
         let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         let panics_before = PANICS.load(Ordering::Relaxed);
-        let served = Served::open_with(bounds).expect("there is a free port");
+        let served = TestServer::open_with(bounds).expect("there is a free port");
         Self { served, panics_before, _alone: alone }
     }
 

@@ -13,11 +13,11 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 
-use crate::Victim;
+use crate::TestTarget;
 
 #[test]
 fn meaningless_messages_get_a_response() {
-    let victim = Victim::new(ClientLimits::default());
+    let victim = TestTarget::new(ClientLimits::default());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("there are threads");
     let endpoint = Endpoint::from_shared(victim.url().to_owned()).expect("it is an address");
@@ -28,9 +28,9 @@ fn meaningless_messages_get_a_response() {
             for _ in 0..MESSAGES {
                 client.ready().await.expect("it stays connected");
                 let request = Request::new(tokio_stream::once(message(&mut draw, 3)));
-                let call = client.streaming(request, path.clone(), Raw);
+                let call = client.streaming(request, path.clone(), RawCodec);
                 // Some calls never end; the client cancels them.
-                if let Ok(Err(status)) = tokio::time::timeout(PATIENCE, call).await {
+                if let Ok(Err(status)) = tokio::time::timeout(TIMEOUT, call).await {
                     assert!(EXPECTED.contains(&status.code()), "{path}: {status}");
                 }
             }
@@ -82,9 +82,9 @@ fn message(draw: &mut Draw, depth: usize) -> Bytes {
 
 /// Encodes and decodes messages as raw bytes.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Raw;
+pub(crate) struct RawCodec;
 
-impl Codec for Raw {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -99,7 +99,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -109,7 +109,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -120,7 +120,7 @@ impl Decoder for Raw {
 
 /// Number of messages for each call.
 const MESSAGES: usize = 60;
-const PATIENCE: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_millis(50);
 const NUMBERS: [u64; 7] = [0, 1, 2, 7, 1 << 31, i64::MAX as u64, u64::MAX];
 /// Codes that are permitted for an invalid message. `Internal` is returned for messages that cannot
 /// be decoded, `Unknown` for what etcd's locks and elections refuse.

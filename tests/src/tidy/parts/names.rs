@@ -54,14 +54,14 @@ impl RootNames {
         })
     }
 
-    fn add_import(&mut self, tree: &UseTree, first: Option<&Ident>) {
-        let (name, source) = match tree {
+    fn add_import(&mut self, token: &UseTree, first: Option<&Ident>) {
+        let (name, source) = match token {
             UseTree::Path(path) => {
                 let is_root = path.ident == "crate" || path.ident == "self";
                 return self.add_import(&path.tree, first.or((!is_root).then_some(&path.ident)));
             }
             UseTree::Group(group) => {
-                return group.items.iter().for_each(|tree| self.add_import(tree, first));
+                return group.items.iter().for_each(|token| self.add_import(token, first));
             }
             UseTree::Name(name) => (&name.ident, &name.ident),
             UseTree::Rename(rename) => (&rename.rename, &rename.ident),

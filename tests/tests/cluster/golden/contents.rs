@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use quorate::api::AlarmType;
-use quorate::tree::{TreeNode, TreeWait};
+use quorate::v2::{V2Node, V2Wait};
 use quorate::{Error, KeyValue, Node, Range, Watch};
 
 /// Describes the keys, their history since the last compaction, leases, alarms, members and the v2
@@ -41,7 +41,7 @@ pub(crate) fn contents(node: &Node) -> Result<String, Error> {
         line(&mut text, format!("hash at {revision}: {}", hash.hash));
     }
     leases_and_alarms(node, &mut text)?;
-    tree(node, &mut text)?;
+    v2(node, &mut text)?;
     Ok(text)
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn contents(node: &Node) -> Result<String, Error> {
 fn members(node: &Node, text: &mut String) -> Result<(), Error> {
     let started = Instant::now();
     let mut known = node.members().wait()?;
-    while known.version == 0 || known.members.iter().any(|member| member.life == 0) {
+    while known.version == 0 || known.members.iter().any(|member| member.incarnation() == 0) {
         assert!(
             started.elapsed() < Duration::from_secs(60),
             "the members are not known: {known:?}"
@@ -83,15 +83,15 @@ fn leases_and_alarms(node: &Node, text: &mut String) -> Result<(), Error> {
     Ok(())
 }
 
-fn tree(node: &Node, text: &mut String) -> Result<(), Error> {
-    let tree = node.tree();
-    let read = tree.list("/").wait()?;
+fn v2(node: &Node, text: &mut String) -> Result<(), Error> {
+    let v2 = node.v2();
+    let read = v2.list("/").wait()?;
     line(text, format!("tree at index {}", read.index));
     below(&read.event.node, text);
     let mut index = 1;
     while index <= read.index {
         let path = "/".to_owned();
-        let news = tree.peek(TreeWait { path, recursive: true, index }).wait()?;
+        let news = v2.peek(V2Wait { path, recursive: true, index }).wait()?;
         let Some(event) = news.event else { break };
         let before = event.prev_node.as_ref().map(node_line).unwrap_or_default();
         let action = event.action;
@@ -101,15 +101,15 @@ fn tree(node: &Node, text: &mut String) -> Result<(), Error> {
     Ok(())
 }
 
-fn below(node: &TreeNode, text: &mut String) {
+fn below(node: &V2Node, text: &mut String) {
     for node in &node.nodes {
         line(text, format!("  {}", node_line(node)));
         below(node, text);
     }
 }
 
-fn node_line(node: &TreeNode) -> String {
-    let TreeNode { path, value, created_index, modified_index, .. } = node;
+fn node_line(node: &V2Node) -> String {
+    let V2Node { path, value, created_index, modified_index, .. } = node;
     let value = value.as_ref().map(|value| value.escape_ascii().to_string()).unwrap_or_default();
     let ttl = node.ttl.map(|ttl| format!(" for {} s", ttl.granted)).unwrap_or_default();
     let kind = if node.is_dir { "/" } else { "" };

@@ -1,4 +1,4 @@
-//! Random calls on random stores: their cost is bounded by their answer and the changes.
+//! Random calls on random stores: their cost is bounded by their response and the changes.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -14,7 +14,7 @@ use super::subject::{COUNTED_KEYS, KINDS, Kind, Subject, key, prefix};
 const PREFIXES: [&str; 3] = ["a/", "b/", "c/"];
 const KEYS: u64 = 1_500;
 
-/// A store with a random past, and the source of random calls.
+/// A store with a random history, and the source of random calls.
 struct Case {
     subject: Subject,
     random: SplitMix64,
@@ -171,7 +171,7 @@ fn for_all(calls: usize, check: impl Fn(&mut Case)) {
 }
 
 #[test]
-fn ranges_and_counts_cost_their_answer_and_the_changes_since() {
+fn ranges_and_counts_cost_their_response_and_the_changes_since() {
     for_all(50, |case| {
         // Only the first count of a store looks at every key.
         let all = RangeRequest { range_end: "\0".into(), ..RangeRequest::key("\0") };
@@ -191,7 +191,7 @@ fn ranges_and_counts_cost_their_answer_and_the_changes_since() {
 }
 
 #[test]
-fn watches_and_histories_cost_their_answer_and_the_changes_since() {
+fn watches_and_histories_cost_their_response_and_the_changes_since() {
     for_all(25, |case| {
         let span = case.keys().span();
         let after = case.revision();
@@ -215,8 +215,8 @@ fn differences_cost_the_changes_between_their_revisions() {
         let subject = &case.subject;
         let sides = [query.from, query.to].map(|at| subject.keys_at(&span, at));
         let put_of = |side: usize, key| {
-            let place = sides[side].binary_search_by_key(&key, |(key, _)| key);
-            place.ok().map(|place| sides[side][place].1)
+            let index = sides[side].binary_search_by_key(&key, |(key, _)| key);
+            index.ok().map(|index| sides[side][index].1)
         };
         let keys: BTreeSet<_> = sides.iter().flatten().map(|(key, _)| key).collect();
         let all = keys.into_iter().map(|key| (key.clone(), put_of(0, key), put_of(1, key)));

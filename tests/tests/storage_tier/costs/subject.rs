@@ -130,7 +130,7 @@ impl Subject {
     }
 
     pub(super) fn collect_garbage(&self) {
-        while self.store.sweeper().step(1_000).expect("the disk works") {}
+        while self.store.garbage_collector().step(1_000).expect("the disk works") {}
     }
 
     pub(super) fn flush(&self) {

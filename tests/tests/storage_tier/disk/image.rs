@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use quorate_types::SplitMix64;
 
+use super::file_tree::{DirEntry, FileTree, Node, ROOT};
 use super::recording::{Change, Recording};
-use super::tree::{Node, Place, ROOT, Tree};
 
 /// What happens to changes that were not synced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -54,34 +54,34 @@ struct Disk<'a> {
     /// [`Loss::Tail`]: number of surviving changes. [`Loss::Journaled`]: the same for names.
     cut: usize,
     /// Names with a lost change: later changes of them depend on it.
-    lost: BTreeSet<Place>,
+    lost: BTreeSet<DirEntry>,
 }
 
 impl Recording {
     /// Returns the folder after all changes.
-    pub(crate) fn end(&self) -> Tree {
+    pub(crate) fn end(&self) -> FileTree {
         self.image(Outage { after: self.changes.len(), loss: Loss::Nothing, seed: 0 })
     }
 
     /// Returns the content of the disk after `outage`.
-    pub(crate) fn image(&self, outage: Outage) -> Tree {
+    pub(crate) fn image(&self, outage: Outage) -> FileTree {
         let mut disk = Disk::new(self, outage);
-        let mut tree = self.start.clone();
-        let mut sizes: Vec<Option<usize>> = vec![None; tree.nodes.len()];
+        let mut files = self.start.clone();
+        let mut sizes: Vec<Option<usize>> = vec![None; files.nodes.len()];
         for (index, change) in disk.changes.iter().enumerate() {
             match change {
-                Change::Enter { place, node } if disk.has_name(index, &[place], *node) => {
-                    tree.enter(place, *node);
+                Change::Enter { entry, node } if disk.has_name(index, &[entry], *node) => {
+                    files.enter(entry, *node);
                 }
-                Change::Leave { place } if disk.has_name(index, &[place], ROOT) => {
-                    tree.leave(place);
+                Change::Leave { entry } if disk.has_name(index, &[entry], ROOT) => {
+                    files.leave(entry);
                 }
                 Change::Move { from, to, node } if disk.has_name(index, &[from, to], *node) => {
-                    tree.leave(from);
-                    tree.enter(to, *node);
+                    files.leave(from);
+                    files.enter(to, *node);
                 }
                 Change::Write { node, offset, bytes } => {
-                    let file = tree.bytes_mut(*node);
+                    let file = files.bytes_mut(*node);
                     let size = sizes[*node].get_or_insert(file.len());
                     let bytes = &bytes[..disk.size_written(index, *node, bytes.len())];
                     disk.write(index, *node, file, *offset, bytes);
@@ -90,7 +90,7 @@ impl Recording {
                     }
                 }
                 Change::Resize { node, size: new } => {
-                    let file = tree.bytes_mut(*node);
+                    let file = files.bytes_mut(*node);
                     let size = sizes[*node].get_or_insert(file.len());
                     if disk.has_size(index, *node) {
                         *size = *new;
@@ -101,7 +101,7 @@ impl Recording {
                     }
                 }
                 Change::Extend { node, size: new } => {
-                    let size = sizes[*node].get_or_insert(tree.bytes_mut(*node).len());
+                    let size = sizes[*node].get_or_insert(files.bytes_mut(*node).len());
                     if disk.has_size(index, *node) {
                         *size = (*new).max(*size);
                     }
@@ -111,10 +111,10 @@ impl Recording {
         }
         for (node, size) in sizes.into_iter().enumerate() {
             if let Some(size) = size {
-                tree.bytes_mut(node).resize(size, 0);
+                files.bytes_mut(node).resize(size, 0);
             }
         }
-        tree
+        files
     }
 }
 
@@ -133,10 +133,10 @@ impl<'a> Disk<'a> {
                     journaled = journaled.max(named[*node].min(*begun));
                 }
                 Change::Unsynced { node, begun } => given_up[*node] = synced[*node]..*begun,
-                Change::Enter { place, node } => {
-                    (named[*node], named[place.folder]) = (index + 1, index + 1);
+                Change::Enter { entry, node } => {
+                    (named[*node], named[entry.folder]) = (index + 1, index + 1);
                 }
-                Change::Leave { place } => named[place.folder] = index + 1,
+                Change::Leave { entry } => named[entry.folder] = index + 1,
                 Change::Move { from, to, node } => {
                     for node in [from.folder, to.folder, *node] {
                         named[node] = index + 1;
@@ -159,9 +159,9 @@ impl<'a> Disk<'a> {
     }
 
     /// Returns whether a change of names survives.
-    fn has_name(&mut self, index: usize, places: &[&Place], node: Node) -> bool {
-        let is_synced = places.iter().any(|place| self.is_synced(index, place.folder));
-        let is_lost = || places.iter().any(|place| self.lost.contains(place));
+    fn has_name(&mut self, index: usize, entries: &[&DirEntry], node: Node) -> bool {
+        let is_synced = entries.iter().any(|entry| self.is_synced(index, entry.folder));
+        let is_lost = || entries.iter().any(|entry| self.lost.contains(entry));
         let is_there = is_synced
             || match self.outage.loss {
                 Loss::Nothing => true,
@@ -169,11 +169,11 @@ impl<'a> Disk<'a> {
                 Loss::Tail | Loss::Journaled => index < self.cut,
                 Loss::Scattered => !is_lost() && self.draw(index, node, NAME).below(2) == 0,
             };
-        for place in places {
+        for entry in entries {
             if is_there {
-                self.lost.remove(place);
+                self.lost.remove(entry);
             } else {
-                self.lost.insert((*place).clone());
+                self.lost.insert((*entry).clone());
             }
         }
         is_there
@@ -208,22 +208,22 @@ impl<'a> Disk<'a> {
             file[offset..end].copy_from_slice(bytes);
             return;
         }
-        let mut place = offset;
-        while place < end {
-            let next = end.min((place / SECTOR + 1) * SECTOR);
-            if index < self.reach(node, self.unit(node, place)) || self.is_torn(index, node) {
-                file[place..next].copy_from_slice(&bytes[place - offset..next - offset]);
+        let mut at = offset;
+        while at < end {
+            let next = end.min((at / SECTOR + 1) * SECTOR);
+            if index < self.reach(node, self.unit(node, at)) || self.is_torn(index, node) {
+                file[at..next].copy_from_slice(&bytes[at - offset..next - offset]);
             }
-            place = next;
+            at = next;
         }
     }
 
     /// Returns the unit that is written together with this position of a file: its page, or its
     /// sector in the quarter of the pages that are torn.
-    fn unit(&self, node: Node, place: usize) -> u64 {
-        let page = (place / PAGE) as u64;
+    fn unit(&self, node: Node, entry: usize) -> u64 {
+        let page = (entry / PAGE) as u64;
         let is_torn = self.draw(node, 0, page).below(4) == 0;
-        if is_torn { TORN | (place / SECTOR) as u64 } else { page }
+        if is_torn { TORN | (entry / SECTOR) as u64 } else { page }
     }
 
     /// Returns the last change that a part of a file includes: a page is written in its state at

@@ -5,17 +5,17 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::tree::{Content, Node, Place, Tree};
+use super::file_tree::{Content, DirEntry, FileTree, Node};
 
 /// A change of the disk, or another recorded event.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     /// A name refers to a node from now on: a new file or folder, or a further name of a file.
-    Enter { place: Place, node: Node },
+    Enter { entry: DirEntry, node: Node },
     /// A name was removed.
-    Leave { place: Place },
+    Leave { entry: DirEntry },
     /// A file or folder was renamed; the previous node of the new name loses it.
-    Move { from: Place, to: Place, node: Node },
+    Move { from: DirEntry, to: DirEntry, node: Node },
     /// Bytes were written at `offset`.
     Write { node: Node, offset: usize, bytes: Vec<u8> },
     /// A file was truncated, or extended with zeros.
@@ -40,7 +40,7 @@ pub(crate) enum Change {
 pub(crate) struct Recording {
     /// The initial folder, including all files and folders that were created later, still without
     /// names.
-    pub(crate) start: Tree,
+    pub(crate) start: FileTree,
     pub(crate) changes: Vec<Change>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Recording {
 struct Reader {
     folder: PathBuf,
     /// The folder after the changes that were read.
-    tree: Tree,
+    files: FileTree,
     /// The present node of each inode number, because these are reused.
     inodes: HashMap<u64, Node>,
     /// Start positions of the syncs in progress.
@@ -58,11 +58,11 @@ struct Reader {
 impl Recording {
     /// Records the changes that `run` makes in the folder while it writes the journal.
     pub(crate) fn of(folder: &Path, journal: &Path, run: impl FnOnce()) -> io::Result<Self> {
-        let (mut start, inodes) = Tree::read(folder)?;
+        let (mut start, inodes) = FileTree::read(folder)?;
         run();
-        let tree = start.clone();
+        let files = start.clone();
         let syncs = HashMap::new();
-        let mut reader = Reader { folder: folder.to_owned(), tree, inodes, syncs };
+        let mut reader = Reader { folder: folder.to_owned(), files, inodes, syncs };
         let journal = fs::read(journal)?;
         let mut rest = &journal[..];
         let mut changes = Vec::new();
@@ -71,7 +71,7 @@ impl Recording {
             let change = reader.change(&record, changes.len());
             changes.push(change);
         }
-        let later = reader.tree.nodes[start.nodes.len()..].iter().map(|content| match content {
+        let later = reader.files.nodes[start.nodes.len()..].iter().map(|content| match content {
             Content::File(_) => Content::File(Vec::new()),
             Content::Folder(_) => Content::Folder(Default::default()),
         });
@@ -130,15 +130,15 @@ impl Reader {
             1 => self.create(record, Content::File(Vec::new())),
             2 => self.create(record, Content::Folder(Default::default())),
             3 => {
-                let node = self.tree.at(&self.place(record.path)).expect("it has a name");
-                Change::Enter { place: self.place(Path::new(text(record.data))), node }
+                let node = self.files.at(&self.entry(record.path)).expect("it has a name");
+                Change::Enter { entry: self.entry(Path::new(text(record.data))), node }
             }
             4 => {
-                let from = self.place(record.path);
-                let node = self.tree.at(&from).expect("what is renamed has a name");
-                Change::Move { from, to: self.place(Path::new(text(record.data))), node }
+                let from = self.entry(record.path);
+                let node = self.files.at(&from).expect("what is renamed has a name");
+                Change::Move { from, to: self.entry(Path::new(text(record.data))), node }
             }
-            5 => Change::Leave { place: self.place(record.path) },
+            5 => Change::Leave { entry: self.entry(record.path) },
             6 => {
                 Change::Write { node: self.node(record), offset: number, bytes: record.data.into() }
             }
@@ -163,11 +163,11 @@ impl Reader {
         };
         // Only names and sizes matter here, not the content.
         match &change {
-            Change::Enter { place, node } => self.tree.enter(place, *node),
-            Change::Leave { place } => self.tree.leave(place),
+            Change::Enter { entry, node } => self.files.enter(entry, *node),
+            Change::Leave { entry } => self.files.leave(entry),
             Change::Move { from, to, node } => {
-                self.tree.leave(from);
-                self.tree.enter(to, *node);
+                self.files.leave(from);
+                self.files.enter(to, *node);
             }
             _ => {}
         }
@@ -175,10 +175,10 @@ impl Reader {
     }
 
     fn create(&mut self, record: &Record<'_>, content: Content) -> Change {
-        let node = self.tree.nodes.len();
-        self.tree.nodes.push(content);
+        let node = self.files.nodes.len();
+        self.files.nodes.push(content);
         self.inodes.insert(record.inode, node);
-        Change::Enter { place: self.place(record.path), node }
+        Change::Enter { entry: self.entry(record.path), node }
     }
 
     fn node(&self, record: &Record<'_>) -> Node {
@@ -186,8 +186,8 @@ impl Reader {
         *node.unwrap_or_else(|| panic!("{} was never created", record.path.display()))
     }
 
-    fn place(&self, path: &Path) -> Place {
-        self.tree.place(self.below(path))
+    fn entry(&self, path: &Path) -> DirEntry {
+        self.files.entry(self.below(path))
     }
 
     fn below<'a>(&self, path: &'a Path) -> &'a Path {

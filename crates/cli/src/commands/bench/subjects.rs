@@ -10,7 +10,7 @@ use quorate::Client;
 use quorate_discovery::grpc::Connection;
 use quorate_kv_api::{PutRequest, RangeRequest, RangeResponse};
 
-use crate::arguments::Access;
+use crate::arguments::ClusterAccess;
 use crate::failure::Failure;
 use crate::remote::Remote;
 
@@ -23,7 +23,7 @@ pub(super) enum Request {
 }
 
 #[derive(Clone)]
-pub(super) enum Subject {
+pub(super) enum BenchSubject {
     /// A member in this process.
     Linked(Client),
     /// A server behind gRPC.
@@ -48,7 +48,7 @@ impl Request {
     }
 }
 
-impl Subject {
+impl BenchSubject {
     pub(super) async fn call(&self, request: Request, number: usize) -> Result<(), Failure> {
         let key = format!("bench/{number:014}");
         let connection = match (self, request) {
@@ -95,7 +95,7 @@ impl Etcd {
         let mut process = Process(command.spawn().map_err(failed)?);
         let begun = Instant::now();
         loop {
-            let failure = match Remote::connect(&client, &Access::default()) {
+            let failure = match Remote::connect(&client, &ClusterAccess::default()) {
                 Ok(remote) => return Ok(Some(Self { remote, version, _process: process })),
                 Err(failure) => failure,
             };

@@ -10,12 +10,12 @@ use super::download;
 use super::replica::{DIFFERENT, Replica, is_overtaken};
 use crate::arguments;
 use crate::failure::Failure;
-use crate::remote::{Remote, Stop};
+use crate::remote::{Remote, StopReason};
 use crate::report::{Output, Record};
 use crate::source::{Scratch, as_url};
 
 /// The parts of an import that outlive a connection.
-struct Following<'a> {
+struct LiveImport<'a> {
     config: Config,
     scratch: &'a Scratch,
     is_switch: bool,
@@ -40,7 +40,7 @@ pub(super) fn run(
     let mut import = Import::resume(&config)?;
     let mut remote = Remote::connect(url, &arguments.access)?;
     let mut following =
-        Following { config, scratch, is_switch: arguments.switch, out, failures: 0 };
+        LiveImport { config, scratch, is_switch: arguments.switch, out, failures: 0 };
     let mut attempt = following.attempt(&mut import, &remote);
     let hash = loop {
         match attempt {
@@ -55,9 +55,9 @@ pub(super) fn run(
     out.say(&text, &state("switched").with("revision", revision).with("hash", hash))
 }
 
-impl Following<'_> {
+impl LiveImport<'_> {
     /// Works until the connection fails. Returns the final hash if the copy can be completed.
-    fn attempt(&mut self, import: &mut Option<Import>, remote: &Remote) -> Result<u32, Stop> {
+    fn attempt(&mut self, import: &mut Option<Import>, remote: &Remote) -> Result<u32, StopReason> {
         let header = remote.header()?;
         let source = ClusterId::from_u64(header.cluster_id);
         let source = source.ok_or_else(|| Failure::new("the source does not name its cluster"))?;
@@ -91,15 +91,15 @@ impl Following<'_> {
     /// Prepares the next attempt, unless it would be pointless.
     fn recover(
         &mut self,
-        stop: Stop,
+        stop: StopReason,
         import: &mut Option<Import>,
         remote: &Remote,
     ) -> Result<(), Failure> {
         self.failures = self.failures.saturating_add(1);
         let is_overtaken = is_overtaken(&stop);
         // During the switch, an operator waits and the applications are down.
-        let has_patience = !self.is_switch || self.failures <= SWITCH_ATTEMPTS_MAX;
-        let is_final = !(is_overtaken || stop.is_temporary()) || !has_patience;
+        let may_retry = !self.is_switch || self.failures <= SWITCH_ATTEMPTS_MAX;
+        let is_final = !(is_overtaken || stop.is_temporary()) || !may_retry;
         let failure = remote.failure(stop);
         if is_final {
             return Err(failure);
@@ -115,7 +115,7 @@ impl Following<'_> {
     }
 
     /// Copies and reports, and returns only with an error.
-    fn follow(&mut self, replica: &mut Replica<'_>, remote: &Remote) -> Result<u32, Stop> {
+    fn follow(&mut self, replica: &mut Replica<'_>, remote: &Remote) -> Result<u32, StopReason> {
         let mut verified: Option<Instant> = None;
         let mut reported = (Instant::now(), 0);
         loop {
@@ -149,7 +149,7 @@ impl Following<'_> {
     }
 
     /// Completes the copy of a source that does not change meanwhile.
-    fn switch(&mut self, replica: &mut Replica<'_>, remote: &Remote) -> Result<u32, Stop> {
+    fn switch(&mut self, replica: &mut Replica<'_>, remote: &Remote) -> Result<u32, StopReason> {
         let first = remote.header()?.revision;
         let mut current = first;
         // The leases of stopped writers may still expire.

@@ -15,18 +15,18 @@ use crate::arguments::Import;
 use crate::commands::inspect::{for_each_page, with_prefix};
 use crate::failure::Failure;
 use crate::progress;
-use crate::remote::{Remote, Stop};
+use crate::remote::{Remote, StopReason};
 use crate::report::{Output, Record, escaped};
 
 /// The place in a running cluster that keys are copied to.
-pub(super) struct Target {
+pub(super) struct MergeTarget {
     remote: Remote,
     under: Vec<u8>,
     /// The lease in the target for each one of the source.
     leases: BTreeMap<i64, i64>,
 }
 
-impl Target {
+impl MergeTarget {
     /// Connects, and checks that no key would be replaced without consent.
     pub(super) fn connect(arguments: &Import) -> Result<Self, Failure> {
         let url = arguments.into.as_deref().unwrap_or_default();
@@ -67,10 +67,10 @@ impl Target {
         out.say(&text, &Record::default().with("keys", count).with("leases", self.leases.len()))
     }
 
-    fn put(&mut self, source: &Reader, batch: &[KeyValue]) -> Result<(), Stop> {
+    fn put(&mut self, source: &Reader, batch: &[KeyValue]) -> Result<(), StopReason> {
         match self.try_put(source, batch) {
             // A short lease has expired during the import.
-            Err(Stop::Call(status)) if status.code() == Code::NotFound => {
+            Err(StopReason::Call(status)) if status.code() == Code::NotFound => {
                 self.leases.retain(|id, _| batch.iter().all(|kv| kv.lease != *id));
                 self.try_put(source, batch)
             }
@@ -78,7 +78,7 @@ impl Target {
         }
     }
 
-    fn try_put(&mut self, source: &Reader, batch: &[KeyValue]) -> Result<(), Stop> {
+    fn try_put(&mut self, source: &Reader, batch: &[KeyValue]) -> Result<(), StopReason> {
         let mut txn = TxnRequest::default();
         for kv in batch {
             let put = PutRequest::new([&self.under[..], &kv.key].concat(), kv.value.clone());
@@ -88,7 +88,7 @@ impl Target {
     }
 
     /// Returns the lease that takes the place of `id`. It has a new id and the same time to live.
-    fn lease(&mut self, source: &Reader, id: i64) -> Result<i64, Stop> {
+    fn lease(&mut self, source: &Reader, id: i64) -> Result<i64, StopReason> {
         if id == 0 || self.leases.contains_key(&id) {
             return Ok(self.leases.get(&id).copied().unwrap_or(0));
         }

@@ -12,8 +12,8 @@ use tonic::{Code, Status, Streaming};
 use super::download;
 use crate::failure::Failure;
 use crate::progress;
-use crate::remote::messages::{AuthStatus, Names, WatchResponse};
-use crate::remote::{Remote, Stop};
+use crate::remote::messages::{AuthStatus, NameList, WatchResponse};
+use crate::remote::{Remote, StopReason};
 use crate::source::Scratch;
 
 /// An import and its watch on one connection.
@@ -26,12 +26,12 @@ pub(super) struct Replica<'a> {
 }
 
 /// Returns whether the source no longer has the revisions that the copy needs.
-pub(super) fn is_overtaken(stop: &Stop) -> bool {
-    matches!(stop, Stop::Call(status) if status.code() == Code::OutOfRange)
+pub(super) fn is_overtaken(stop: &StopReason) -> bool {
+    matches!(stop, StopReason::Call(status) if status.code() == Code::OutOfRange)
 }
 
 impl<'a> Replica<'a> {
-    pub(super) fn new(import: &'a mut Import, remote: &'a Remote) -> Result<Self, Stop> {
+    pub(super) fn new(import: &'a mut Import, remote: &'a Remote) -> Result<Self, StopReason> {
         let position = (import.revision(), 0);
         let watch = remote.watch(position.0 + 1)?;
         Ok(Self { import, remote, watch, position })
@@ -41,12 +41,12 @@ impl<'a> Replica<'a> {
         self.import.revision()
     }
 
-    pub(super) fn flush(&self) -> Result<(), Stop> {
+    pub(super) fn flush(&self) -> Result<(), StopReason> {
         Ok(self.import.flush()?)
     }
 
     /// Adds events for `duration`, or until the revision `last` is complete.
-    pub(super) fn receive(&mut self, duration: Duration, last: i64) -> Result<(), Stop> {
+    pub(super) fn receive(&mut self, duration: Duration, last: i64) -> Result<(), StopReason> {
         let begun = Instant::now();
         while self.revision() < last
             && let Some(left) = duration.checked_sub(begun.elapsed())
@@ -69,7 +69,7 @@ impl<'a> Replica<'a> {
     }
 
     /// Adds events until the revision `last` is complete.
-    pub(super) fn catch_up(&mut self, last: i64) -> Result<(), Stop> {
+    pub(super) fn catch_up(&mut self, last: i64) -> Result<(), StopReason> {
         while self.revision() < last {
             let before = self.position;
             self.receive(SILENCE_MAX, last)?;
@@ -82,7 +82,7 @@ impl<'a> Replica<'a> {
 
     /// Compares the hashes of both sides at the current revision of the source, and returns that
     /// revision and the hash.
-    pub(super) fn verify(&mut self) -> Result<(i64, u32), Stop> {
+    pub(super) fn verify(&mut self) -> Result<(i64, u32), StopReason> {
         let _spinner = progress::spinner("comparing hashes");
         let mut difference = String::new();
         // A member that is behind, or is compacting, can return another hash for a moment.
@@ -109,7 +109,7 @@ impl<'a> Replica<'a> {
     }
 
     /// Copies what a watch does not report: leases, alarms and users.
-    pub(super) fn copy_the_rest(&mut self, scratch: &Scratch) -> Result<(), Stop> {
+    pub(super) fn copy_the_rest(&mut self, scratch: &Scratch) -> Result<(), StopReason> {
         let auth = self.auth(scratch)?;
         let alarms: AlarmResponse =
             self.remote.call("Maintenance/Alarm", AlarmRequest::default())?;
@@ -130,9 +130,10 @@ impl<'a> Replica<'a> {
 
     /// Returns the current users. Only a snapshot has the hashes of their passwords, so another one
     /// is fetched if they may have changed.
-    fn auth(&self, scratch: &Scratch) -> Result<StoredAuth, Stop> {
+    fn auth(&self, scratch: &Scratch) -> Result<StoredAuth, StopReason> {
         let ours = self.import.auth()?;
-        let has_none = |method| self.remote.call::<Names>(method, ()).map(|it| it.names.is_empty());
+        let has_none =
+            |method| self.remote.call::<NameList>(method, ()).map(|it| it.names.is_empty());
         let is_current = match self.remote.call::<AuthStatus>("Auth/AuthStatus", ()) {
             Ok(theirs) => (theirs.is_enabled, theirs.revision) == (ours.is_enabled, ours.revision),
             // etcd 3.4 does not report its auth revision.
@@ -145,7 +146,7 @@ impl<'a> Replica<'a> {
         Ok(if is_current { ours } else { download(self.remote, scratch)?.0.summary().auth.clone() })
     }
 
-    fn add(&mut self, event: Event) -> Result<(), Stop> {
+    fn add(&mut self, event: Event) -> Result<(), StopReason> {
         let (current, count) = self.position;
         if event.revision() != current {
             // Each revision has an event. Old versions of etcd drop a deletion at the compact
@@ -164,7 +165,7 @@ impl<'a> Replica<'a> {
     }
 }
 
-fn overtaken() -> Stop {
+fn overtaken() -> StopReason {
     Status::out_of_range("the source has compacted revisions that are not copied yet").into()
 }
 

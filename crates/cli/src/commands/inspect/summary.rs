@@ -15,11 +15,11 @@ use crate::commands::backups::made_at;
 use crate::failure::Failure;
 use crate::progress;
 use crate::report::{Field, Output, Record};
-use crate::source::{Kind, Opened};
+use crate::source::{Kind, OpenSource};
 
 /// A number of rows and their size in bytes.
 #[derive(Clone, Copy, Default)]
-struct Usage {
+struct TableUsage {
     rows: u64,
     size: u64,
 }
@@ -28,7 +28,7 @@ struct Usage {
 pub(super) fn run(
     arguments: &Inspect,
     kind: Kind,
-    opened: Result<Opened, Failure>,
+    opened: Result<OpenSource, Failure>,
     out: &mut Output,
 ) -> Result<(), Failure> {
     let mut record = Record::default().with("kind", kind.name());
@@ -45,7 +45,7 @@ pub(super) fn run(
     result
 }
 
-fn content(opened: &Opened, kind: Kind, arguments: &Inspect) -> Result<Record, Failure> {
+fn content(opened: &OpenSource, kind: Kind, arguments: &Inspect) -> Result<Record, Failure> {
     let _spinner = progress::spinner("counting");
     let reader = opened.content.reader();
     let mut exporter = reader.exporter()?;
@@ -152,10 +152,10 @@ fn users(auth: &StoredAuth) -> Record {
 /// Counts the rows of each table, and the current keys by prefix. Sizes are before compression.
 fn sizes(view: &dyn View, depth: usize) -> Result<Record, Failure> {
     let mut tables = Vec::new();
-    let mut prefixes: BTreeMap<Vec<u8>, Usage> = BTreeMap::new();
+    let mut prefixes: BTreeMap<Vec<u8>, TableUsage> = BTreeMap::new();
     let mut keys = 0;
     for table in TABLES {
-        let mut total = Usage::default();
+        let mut total = TableUsage::default();
         for row in view.bulk_scan(*table, &KeyRange::all()) {
             let (key, record) = row?;
             total.add(key.len() + record.len());
@@ -181,7 +181,7 @@ fn sizes(view: &dyn View, depth: usize) -> Result<Record, Failure> {
         .with_field("largest_prefixes", Field::Table(prefixes.collect())))
 }
 
-impl Usage {
+impl TableUsage {
     fn add(&mut self, size: usize) {
         self.rows += 1;
         self.size += size as u64;
@@ -192,7 +192,7 @@ impl Usage {
     }
 }
 
-fn largest(prefixes: BTreeMap<Vec<u8>, Usage>) -> Vec<(Vec<u8>, Usage)> {
+fn largest(prefixes: BTreeMap<Vec<u8>, TableUsage>) -> Vec<(Vec<u8>, TableUsage)> {
     let mut prefixes: Vec<_> = prefixes.into_iter().collect();
     prefixes.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.size));
     prefixes.truncate(SHOWN_MAX);
@@ -203,7 +203,7 @@ fn largest(prefixes: BTreeMap<Vec<u8>, Usage>) -> Vec<(Vec<u8>, Usage)> {
 fn prefix(key: &[u8], depth: usize) -> &[u8] {
     let bytes = key.iter().enumerate().take(PREFIX_SIZE_MAX).skip(1);
     let slashes = bytes.filter(|(_, byte)| **byte == b'/');
-    &key[..slashes.take(depth).last().map_or(0, |(place, _)| place + 1)]
+    &key[..slashes.take(depth).last().map_or(0, |(index, _)| index + 1)]
 }
 
 /// The number of leases, and of prefixes, that are listed.

@@ -4,7 +4,7 @@ use quorate::api::{RangeRequest, RangeResponse, ResponseHeader, WatchResponse};
 use quorate::{Client, Event, Pending};
 use tonic::Status;
 
-use super::watches::Watches;
+use super::watches::WatchSet;
 use crate::refusal;
 use crate::services::access::header;
 
@@ -17,15 +17,15 @@ use crate::services::access::header;
 /// The revision must not be lower than an event that the client has seen. If newer events overtake
 /// a round, a second one holds them back until it ends. That takes one round trip, because all
 /// watches have caught up in the first.
-pub(super) struct Round {
+pub(super) struct ProgressRound {
     now: ResponseHeader,
     passing: Option<Pending<RangeResponse>>,
     /// Responses with later revisions by watch id; `None` if they are delivered.
     held: Option<Vec<(i64, WatchResponse)>>,
 }
 
-/// The result of a [`Round`].
-pub(super) enum Reached {
+/// The result of a [`ProgressRound`].
+pub(super) enum RoundResult {
     /// All watches have received everything up to the revision of this header.
     All(ResponseHeader),
     /// Some watches have events to deliver first.
@@ -34,7 +34,7 @@ pub(super) enum Reached {
     Overtaken,
 }
 
-impl Round {
+impl ProgressRound {
     pub(super) async fn begin(client: &Client) -> Result<Self, Status> {
         let now = header(client).await?;
         let passing = Some(client.range(RangeRequest::header_only()));
@@ -43,7 +43,7 @@ impl Round {
 
     /// Makes a new round hold back later events. Returns `None` if a watch starts in the future.
     /// Like etcd, the server then sends nothing.
-    pub(super) fn holding(self, watches: &Watches) -> Option<Self> {
+    pub(super) fn holding(self, watches: &WatchSet) -> Option<Self> {
         (!self.is_overtaken(watches)).then(|| Self { held: Some(Vec::new()), ..self })
     }
 
@@ -82,17 +82,17 @@ impl Round {
     }
 
     /// Checks all positions. Must be called when the mark set after [`Self::passed`] is reached.
-    pub(super) fn reached(&self, watches: &Watches) -> Reached {
+    pub(super) fn reached(&self, watches: &WatchSet) -> RoundResult {
         if watches.is_behind(self.now.revision) {
-            Reached::NotYet
+            RoundResult::NotYet
         } else if !self.is_holding() && self.is_overtaken(watches) {
-            Reached::Overtaken
+            RoundResult::Overtaken
         } else {
-            Reached::All(self.now)
+            RoundResult::All(self.now)
         }
     }
 
-    fn is_overtaken(&self, watches: &Watches) -> bool {
+    fn is_overtaken(&self, watches: &WatchSet) -> bool {
         watches.positions().any(|next| next > self.now.revision + 1)
     }
 }

@@ -9,8 +9,8 @@ use quorate::{ByteSize, Client, Error, Watch};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Code, Status, Streaming};
 
-use super::round::{Reached, Round};
-use super::watches::{Told, Watches};
+use super::round::{ProgressRound, RoundResult};
+use super::watches::{WatchSet, WatchUpdate};
 use crate::proto::etcdserverpb::watch_create_request::FilterType;
 use crate::proto::etcdserverpb::watch_request::RequestUnion;
 use crate::proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -23,26 +23,26 @@ pub(super) struct WatchStream {
     client: Client,
     /// `None` once the client has sent its last request; its watches continue.
     requests: Option<Streaming<WatchRequest>>,
-    watches: Watches,
+    watches: WatchSet,
     settings: WatchSettings,
     /// The next id to assign.
     next_id: i64,
     /// The responses to be sent.
-    answers: VecDeque<WatchResponse>,
+    responses: VecDeque<WatchResponse>,
     /// The watch whose last response was a fragment. Clients join fragments with whatever follows
     /// on the stream, so nothing else is sent until the last one.
     fragmented: Option<i64>,
     /// The responses that the last round held back.
     released: Vec<(i64, quorate::api::WatchResponse)>,
-    round: Option<Round>,
+    round: Option<ProgressRound>,
     /// Whether progress was requested after the last round began.
     wants_round: bool,
 }
 
 /// The next event of the stream.
-enum Step {
+enum StreamEvent {
     Requested(Option<Result<WatchRequest, Status>>),
-    Told(Told),
+    Update(WatchUpdate),
     Passed(Result<(), Status>),
 }
 
@@ -55,10 +55,10 @@ impl WatchStream {
         Self {
             client,
             requests: Some(requests),
-            watches: Watches::default(),
+            watches: WatchSet::default(),
             settings,
             next_id: 0,
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
             fragmented: None,
             released: Vec::new(),
             round: None,
@@ -69,54 +69,56 @@ impl WatchStream {
     /// Waits for the next response. An error is the last item.
     pub(super) async fn next(&mut self) -> Option<Result<WatchResponse, Status>> {
         loop {
-            if let Some(answer) = self.answers.pop_front() {
-                return Some(Ok(answer));
+            if let Some(response) = self.responses.pop_front() {
+                return Some(Ok(response));
             }
-            let answered = match self.step().await {
-                Step::Requested(Some(Ok(request))) => self.take(request).await,
-                Step::Requested(Some(Err(status)))
+            let result = match self.step().await {
+                StreamEvent::Requested(Some(Ok(request))) => self.take(request).await,
+                StreamEvent::Requested(Some(Err(status)))
                     if matches!(status.code(), Code::InvalidArgument | Code::ResourceExhausted) =>
                 {
                     Err(status)
                 }
                 // The client has cancelled the stream.
-                Step::Requested(Some(Err(_))) => return None,
-                Step::Requested(None) => {
+                StreamEvent::Requested(Some(Err(_))) => return None,
+                StreamEvent::Requested(None) => {
                     self.requests = None;
                     Ok(())
                 }
-                Step::Told(Told::By(id, Ok(told))) => {
-                    self.tell(id, told);
+                StreamEvent::Update(WatchUpdate::By(id, Ok(received))) => {
+                    self.deliver(id, received);
                     Ok(())
                 }
-                Step::Told(Told::By(_, Err(Error::Stopped(_)))) => Err(refusal::stopped()),
-                Step::Told(Told::By(id, Err(error))) => self.end(id, error).await,
-                Step::Told(Told::Mark) => self.reached().await,
-                Step::Passed(Ok(())) => {
+                StreamEvent::Update(WatchUpdate::By(_, Err(Error::Stopped(_)))) => {
+                    Err(refusal::stopped())
+                }
+                StreamEvent::Update(WatchUpdate::By(id, Err(error))) => self.end(id, error).await,
+                StreamEvent::Update(WatchUpdate::Mark) => self.reached().await,
+                StreamEvent::Passed(Ok(())) => {
                     self.watches.mark();
                     Ok(())
                 }
                 // There is no quorum; the client will ask again.
-                Step::Passed(Err(_)) => self.next_round().await,
+                StreamEvent::Passed(Err(_)) => self.next_round().await,
             };
-            if let Err(status) = answered {
+            if let Err(status) = result {
                 return Some(Err(status));
             }
         }
     }
 
     /// Waits for the next event. Cancelling it loses no other event.
-    async fn step(&mut self) -> Step {
+    async fn step(&mut self) -> StreamEvent {
         if let Some(id) = self.fragmented {
-            return Step::Told(self.watches.next_of(id).await);
+            return StreamEvent::Update(self.watches.next_of(id).await);
         }
         if let Some((id, response)) = self.released.pop() {
             self.watches.resume(id);
-            return Step::Told(Told::By(id, Ok(response)));
+            return StreamEvent::Update(WatchUpdate::By(id, Ok(response)));
         }
         let Self { requests, watches, round, .. } = self;
         // No watch begins or ends while events are held back.
-        let is_holding = round.as_ref().is_some_and(Round::is_holding);
+        let is_holding = round.as_ref().is_some_and(ProgressRound::is_holding);
         let requested = async {
             match requests.as_mut().filter(|_| !is_holding) {
                 Some(requests) => requests.message().await.transpose(),
@@ -131,9 +133,9 @@ impl WatchStream {
         };
         tokio::select! {
             biased;
-            request = requested => Step::Requested(request),
-            passed = passed => Step::Passed(passed),
-            told = watches.next() => Step::Told(told),
+            request = requested => StreamEvent::Requested(request),
+            passed = passed => StreamEvent::Passed(passed),
+            received = watches.next() => StreamEvent::Update(received),
         }
     }
 
@@ -146,7 +148,7 @@ impl WatchStream {
                     let watch_id = request.watch_id;
                     let canceled =
                         WatchResponse { header, watch_id, canceled: true, ..Default::default() };
-                    self.answers.push_back(canceled);
+                    self.responses.push_back(canceled);
                 }
             }
             Some(RequestUnion::ProgressRequest(_)) if !self.watches.is_empty() => {
@@ -172,7 +174,7 @@ impl WatchStream {
                 created.cancel_reason = reason;
             }
         }
-        self.answers.push_back(created);
+        self.responses.push_back(created);
         Ok(())
     }
 
@@ -181,13 +183,13 @@ impl WatchStream {
         if request.watch_id != 0 && self.watches.contains(request.watch_id) {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
         }
-        let places = places(&self.settings.places, &request);
-        let places = places.ok_or("etcdserver: too many requests")?;
+        let permits = reserve(&self.settings.permits, &request);
+        let permits = permits.ok_or("etcdserver: too many requests")?;
         let id = request.watch_id;
         let watch = self.watch(request, now);
         let watcher = self.client.watch(watch).await.map_err(refusal::cancel_reason)?;
         let id = if id == 0 { self.free_id() } else { id };
-        self.watches.insert(id, watcher, places);
+        self.watches.insert(id, watcher, permits);
         Ok(id)
     }
 
@@ -221,18 +223,18 @@ impl WatchStream {
         self.next_id - 1
     }
 
-    fn tell(&mut self, watch_id: i64, mut told: quorate::api::WatchResponse) {
-        if self.round.as_mut().is_some_and(|round| round.hold_back(watch_id, &mut told)) {
+    fn deliver(&mut self, watch_id: i64, mut received: quorate::api::WatchResponse) {
+        if self.round.as_mut().is_some_and(|round| round.hold_back(watch_id, &mut received)) {
             self.watches.pause(watch_id);
-            if told.events.is_empty() && self.fragmented.is_none() {
+            if received.events.is_empty() && self.fragmented.is_none() {
                 return;
             }
         }
-        self.fragmented = told.fragment.then_some(watch_id);
-        let quorate::api::WatchResponse { header, events, fragment } = told;
+        self.fragmented = received.fragment.then_some(watch_id);
+        let quorate::api::WatchResponse { header, events, fragment } = received;
         let header = Some(header);
-        let told = WatchResponse { header, watch_id, events, fragment, ..Default::default() };
-        self.answers.push_back(told);
+        let received = WatchResponse { header, watch_id, events, fragment, ..Default::default() };
+        self.responses.push_back(received);
     }
 
     /// Reports the end of a watch as etcd does: without a reason if its position is compacted.
@@ -256,7 +258,7 @@ impl WatchStream {
             cancel_reason,
             ..Default::default()
         };
-        self.answers.push_back(ended);
+        self.responses.push_back(ended);
         Ok(())
     }
 
@@ -264,16 +266,16 @@ impl WatchStream {
     async fn reached(&mut self) -> Result<(), Status> {
         let Some(round) = &self.round else { return Ok(()) };
         match round.reached(&self.watches) {
-            Reached::All(header) => {
+            RoundResult::All(header) => {
                 let header = Some(header);
                 let watch_id = NO_WATCH;
-                self.answers.push_back(WatchResponse { header, watch_id, ..Default::default() });
+                self.responses.push_back(WatchResponse { header, watch_id, ..Default::default() });
                 self.next_round().await?;
             }
-            Reached::NotYet => self.watches.mark(),
-            Reached::Overtaken => {
+            RoundResult::NotYet => self.watches.mark(),
+            RoundResult::Overtaken => {
                 self.wants_round = false;
-                self.round = Round::begin(&self.client).await?.holding(&self.watches);
+                self.round = ProgressRound::begin(&self.client).await?.holding(&self.watches);
             }
         }
         Ok(())
@@ -281,9 +283,9 @@ impl WatchStream {
 
     /// Ends the current round, and begins another one if that was requested.
     async fn next_round(&mut self) -> Result<(), Status> {
-        self.released.extend(self.round.take().into_iter().flat_map(Round::into_held));
+        self.released.extend(self.round.take().into_iter().flat_map(ProgressRound::into_held));
         if std::mem::take(&mut self.wants_round) {
-            self.round = Some(Round::begin(&self.client).await?);
+            self.round = Some(ProgressRound::begin(&self.client).await?);
         }
         Ok(())
     }
@@ -291,7 +293,7 @@ impl WatchStream {
 
 /// Reserves the cost of a watch from the connection's limit: one permit, and one more for each KiB
 /// of its keys.
-fn places(free: &Arc<Semaphore>, request: &WatchCreateRequest) -> Option<OwnedSemaphorePermit> {
+fn reserve(free: &Arc<Semaphore>, request: &WatchCreateRequest) -> Option<OwnedSemaphorePermit> {
     let size = request.key.len() + request.range_end.len();
     let count = u32::try_from(1 + size / 1024).ok()?;
     free.clone().try_acquire_many_owned(count).ok()

@@ -14,50 +14,50 @@ use tokio::sync::OwnedSemaphorePermit;
 /// The active watches of one stream by id. Only woken watches are polled, so that thousands can
 /// wait.
 #[derive(Default)]
-pub(super) struct Watches {
-    running: BTreeMap<i64, Running>,
-    bells: Arc<Bells>,
+pub(super) struct WatchSet {
+    running: BTreeMap<i64, ActiveWatch>,
+    bells: Arc<WakeQueue>,
 }
 
-struct Running {
+struct ActiveWatch {
     watcher: Watcher,
-    bell: Arc<Bell>,
+    bell: Arc<WatchWaker>,
     is_paused: bool,
     /// Returned to the connection's limit together with the watch.
-    _places: OwnedSemaphorePermit,
+    _permits: OwnedSemaphorePermit,
 }
 
 /// The watches to poll, in the order in which they were woken.
 #[derive(Default)]
-struct Bells {
-    rung: Mutex<VecDeque<Rung>>,
+struct WakeQueue {
+    rung: Mutex<VecDeque<WakeSource>>,
     stream: AtomicWaker,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Rung {
+enum WakeSource {
     Watch(i64),
     /// All watches woken before this mark have been polled when it is reached.
     Mark,
 }
 
 /// Adds a watch to the queue when it is woken.
-struct Bell {
+struct WatchWaker {
     id: i64,
     /// Whether the watch is in the queue.
     is_rung: AtomicBool,
-    bells: Arc<Bells>,
+    bells: Arc<WakeQueue>,
 }
 
-/// The result of [`Watches::next`].
-pub(super) enum Told {
+/// The result of [`WatchSet::next`].
+pub(super) enum WatchUpdate {
     /// A response of a watch, or the error that ended it.
     By(i64, Result<WatchResponse, Error>),
-    /// All watches woken before [`Watches::mark`] have been polled.
+    /// All watches woken before [`WatchSet::mark`] have been polled.
     Mark,
 }
 
-impl Watches {
+impl WatchSet {
     pub(super) fn contains(&self, id: i64) -> bool {
         self.running.contains_key(&id)
     }
@@ -66,11 +66,11 @@ impl Watches {
         self.running.is_empty()
     }
 
-    pub(super) fn insert(&mut self, id: i64, watcher: Watcher, _places: OwnedSemaphorePermit) {
-        let bell = Bell { id, is_rung: AtomicBool::new(false), bells: self.bells.clone() };
+    pub(super) fn insert(&mut self, id: i64, watcher: Watcher, _permits: OwnedSemaphorePermit) {
+        let bell = WatchWaker { id, is_rung: AtomicBool::new(false), bells: self.bells.clone() };
         let bell = Arc::new(bell);
         bell.wake_by_ref();
-        self.running.insert(id, Running { watcher, bell, is_paused: false, _places });
+        self.running.insert(id, ActiveWatch { watcher, bell, is_paused: false, _permits });
     }
 
     /// Removes a watch; returns whether it existed.
@@ -99,48 +99,48 @@ impl Watches {
     pub(super) fn is_behind(&self, revision: i64) -> bool {
         let rung = self.bells.rung.lock();
         rung.iter().any(|rung| match rung {
-            Rung::Watch(id) => self
+            WakeSource::Watch(id) => self
                 .running
                 .get(id)
                 .is_some_and(|running| running.watcher.next_revision() <= revision),
-            Rung::Mark => false,
+            WakeSource::Mark => false,
         })
     }
 
     /// Adds a mark, which is returned after all watches woken so far have been polled.
     pub(super) fn mark(&self) {
-        self.bells.ring(Rung::Mark);
+        self.bells.ring(WakeSource::Mark);
     }
 
     /// Waits for the next result. It can be cancelled without loss.
-    pub(super) async fn next(&mut self) -> Told {
+    pub(super) async fn next(&mut self) -> WatchUpdate {
         std::future::poll_fn(|context| self.poll_next(context)).await
     }
 
     /// Waits for the next result of one watch. The others keep their places in the queue.
-    pub(super) async fn next_of(&mut self, id: i64) -> Told {
+    pub(super) async fn next_of(&mut self, id: i64) -> WatchUpdate {
         let running = self.running.get_mut(&id).expect("a watch runs until it fails");
-        let told = std::future::poll_fn(|context| running.watcher.poll_next(context)).await;
-        let told = told.expect("a watch ends only after an error");
+        let received = std::future::poll_fn(|context| running.watcher.poll_next(context)).await;
+        let received = received.expect("a watch ends only after an error");
         running.bell.wake_by_ref();
-        if told.is_err() {
+        if received.is_err() {
             self.running.remove(&id);
         }
-        Told::By(id, told)
+        WatchUpdate::By(id, received)
     }
 
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Told> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<WatchUpdate> {
         self.bells.stream.register(context.waker());
         for _ in 0..TURN_MAX {
             let Some(rung) = self.bells.rung.lock().pop_front() else { return Poll::Pending };
-            let Rung::Watch(id) = rung else { return Poll::Ready(Told::Mark) };
+            let WakeSource::Watch(id) = rung else { return Poll::Ready(WatchUpdate::Mark) };
             // A cancelled watch may be woken once more.
             let Some(running) = self.running.get_mut(&id) else { continue };
-            if let Poll::Ready(Some(told)) = running.poll() {
-                if told.is_err() {
+            if let Poll::Ready(Some(received)) = running.poll() {
+                if received.is_err() {
                     self.running.remove(&id);
                 }
-                return Poll::Ready(Told::By(id, told));
+                return Poll::Ready(WatchUpdate::By(id, received));
             }
         }
         // Lets other tasks run.
@@ -149,7 +149,7 @@ impl Watches {
     }
 }
 
-impl Running {
+impl ActiveWatch {
     fn poll(&mut self) -> Poll<Option<Result<WatchResponse, Error>>> {
         // Reset before polling, so that no concurrent wake-up is missed.
         self.bell.is_rung.store(false, Ordering::SeqCst);
@@ -166,21 +166,21 @@ impl Running {
     }
 }
 
-impl Bells {
-    fn ring(&self, rung: Rung) {
+impl WakeQueue {
+    fn ring(&self, rung: WakeSource) {
         self.rung.lock().push_back(rung);
         self.stream.wake();
     }
 }
 
-impl Wake for Bell {
+impl Wake for WatchWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.is_rung.swap(true, Ordering::SeqCst) {
-            self.bells.ring(Rung::Watch(self.id));
+            self.bells.ring(WakeSource::Watch(self.id));
         }
     }
 }

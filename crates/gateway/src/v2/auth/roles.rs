@@ -8,12 +8,12 @@ use quorate::auth::Realm;
 use quorate_kv_api::{Access, AuthAction, AuthStep, Permission, ROOT};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Planned, bad, conflict, forbidden, missing};
-use crate::v2::members::{Refused, json};
+use super::{ChangePlan, bad, conflict, forbidden, missing};
+use crate::v2::members::{HttpError, json};
 
 /// The body of a `PUT`.
 #[derive(Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct RoleBody {
     role: Option<String>,
     #[serde(default, deserialize_with = "or_null")]
     permissions: Permissions,
@@ -24,14 +24,14 @@ pub(super) struct Wanted {
 }
 
 #[derive(Serialize)]
-pub(super) struct Role {
+pub(super) struct RoleJson {
     role: String,
     permissions: Permissions,
 }
 
 #[derive(Serialize)]
-struct List {
-    roles: Vec<Role>,
+struct RoleList {
+    roles: Vec<RoleJson>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -49,16 +49,16 @@ struct Patterns {
 }
 
 /// Returns one role, or all if `name` is empty.
-pub(super) fn get(realm: &Realm, name: &str) -> Result<Response, Refused> {
+pub(super) fn get(realm: &Realm, name: &str) -> Result<Response, HttpError> {
     if !name.is_empty() {
         return Ok(json(StatusCode::OK, &describe(realm, name)?));
     }
     let names: BTreeSet<&str> = realm.roles().chain([ROOT]).collect();
     let roles = names.into_iter().flat_map(|name| describe(realm, name)).collect();
-    Ok(json(StatusCode::OK, &List { roles }))
+    Ok(json(StatusCode::OK, &RoleList { roles }))
 }
 
-pub(super) fn describe(realm: &Realm, name: &str) -> Result<Role, Refused> {
+pub(super) fn describe(realm: &Realm, name: &str) -> Result<RoleJson, HttpError> {
     let all = [Permission::key("/*", Access::ReadWrite)];
     let granted = if name == ROOT { Some(&all[..]) } else { realm.permissions(name) };
     let granted = granted.ok_or_else(|| missing(&format!("Role {name} does not exist.")))?;
@@ -67,17 +67,17 @@ pub(super) fn describe(realm: &Realm, name: &str) -> Result<Role, Refused> {
         included.map(|permission| String::from_utf8_lossy(&permission.key).into_owned()).collect()
     };
     let kv = Patterns { read: patterns(Access::Read), write: patterns(Access::Write) };
-    Ok(Role { role: name.to_owned(), permissions: Permissions { kv } })
+    Ok(RoleJson { role: name.to_owned(), permissions: Permissions { kv } })
 }
 
-pub(super) fn delete(realm: &Realm, name: &str) -> Planned {
+pub(super) fn delete(realm: &Realm, name: &str) -> ChangePlan {
     check_not_root(name)?;
     realm.permissions(name).ok_or_else(|| missing(&format!("Role {name} doesn't exist.")))?;
     Ok((vec![AuthStep::new(AuthAction::DeleteRole).role(name)], StatusCode::OK))
 }
 
-impl Wanted {
-    pub(super) fn plan(&self, realm: &Realm, name: &str) -> Planned {
+impl RoleBody {
+    pub(super) fn plan(&self, realm: &Realm, name: &str) -> ChangePlan {
         if self.role.as_deref() != Some(name) {
             return Err(bad("Role JSON name does not match the name in the URL"));
         }
@@ -97,7 +97,7 @@ impl Wanted {
         Ok((steps, StatusCode::CREATED))
     }
 
-    fn update(&self, old: &Patterns, name: &str) -> Planned {
+    fn update(&self, old: &Patterns, name: &str) -> ChangePlan {
         let mut new = old.clone();
         for (access, patterns, granted, revoked) in [
             (Access::Read, &mut new.read, &self.grant.kv.read, &self.revoke.kv.read),
@@ -146,7 +146,7 @@ impl Patterns {
     }
 }
 
-fn check_not_root(name: &str) -> Result<(), Refused> {
+fn check_not_root(name: &str) -> Result<(), HttpError> {
     if name == ROOT { Err(forbidden("Cannot modify role root: is root role.")) } else { Ok(()) }
 }
 

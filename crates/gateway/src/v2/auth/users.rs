@@ -8,13 +8,13 @@ use quorate::auth::{PasswordHash, Realm};
 use quorate_kv_api::{AuthAction, AuthStep, ROOT};
 use serde::{Deserialize, Serialize};
 
-use super::roles::{self, Role};
-use super::{Planned, bad, conflict, forbidden, missing};
-use crate::v2::members::{Refused, json};
+use super::roles::{self, RoleJson};
+use super::{ChangePlan, bad, conflict, forbidden, missing};
+use crate::v2::members::{HttpError, json};
 
 /// The body of a `PUT`.
 #[derive(Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct UserBody {
     user: Option<String>,
     pub(super) password: Option<String>,
     #[serde(skip)]
@@ -28,27 +28,27 @@ pub(super) struct Wanted {
 struct User<'a> {
     user: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    roles: Vec<Role>,
+    roles: Vec<RoleJson>,
 }
 
 #[derive(Serialize)]
-struct List<'a> {
+struct UserList<'a> {
     users: Option<Vec<User<'a>>>,
 }
 
 #[derive(Serialize)]
-struct Changed<'a> {
+struct ChangedUser<'a> {
     user: &'a str,
     roles: Option<&'a [String]>,
 }
 
 /// Returns one user, or all if `name` is empty.
-pub(super) fn get(realm: &Realm, name: &str) -> Result<Response, Refused> {
+pub(super) fn get(realm: &Realm, name: &str) -> Result<Response, HttpError> {
     let roles = |user| roles_of(realm, user).iter().map(|role| roles::describe(realm, role));
     if name.is_empty() {
         let users = realm.users().map(|user| User { user, roles: roles(user).flatten().collect() });
         let users = Some(users.collect::<Vec<_>>()).filter(|users| !users.is_empty());
-        return Ok(json(StatusCode::OK, &List { users }));
+        return Ok(json(StatusCode::OK, &UserList { users }));
     }
     realm.user(name).ok_or_else(|| not_found(name))?;
     Ok(json(StatusCode::OK, &User { user: name, roles: roles(name).collect::<Result<_, _>>()? }))
@@ -57,10 +57,10 @@ pub(super) fn get(realm: &Realm, name: &str) -> Result<Response, Refused> {
 /// Returns the response to a `PUT`.
 pub(super) fn changed(realm: &Realm, user: &str, status: StatusCode) -> Response {
     let roles = Some(roles_of(realm, user)).filter(|it| !it.is_empty() || status == StatusCode::OK);
-    json(status, &Changed { user, roles })
+    json(status, &ChangedUser { user, roles })
 }
 
-pub(super) fn delete(realm: &Realm, name: &str) -> Planned {
+pub(super) fn delete(realm: &Realm, name: &str) -> ChangePlan {
     if realm.is_enabled() && name == ROOT {
         return Err(forbidden("Cannot delete root user while auth is enabled."));
     }
@@ -68,8 +68,8 @@ pub(super) fn delete(realm: &Realm, name: &str) -> Planned {
     Ok((vec![AuthStep::new(AuthAction::DeleteUser).user(name)], StatusCode::OK))
 }
 
-impl Wanted {
-    pub(super) fn plan(&self, realm: &Realm, name: &str) -> Planned {
+impl UserBody {
+    pub(super) fn plan(&self, realm: &Realm, name: &str) -> ChangePlan {
         if self.user.as_deref() != Some(name) {
             return Err(bad("User JSON name does not match the name in the URL"));
         }
@@ -85,7 +85,7 @@ impl Wanted {
         }
     }
 
-    fn create(&self, realm: &Realm, name: &str, status: StatusCode) -> Planned {
+    fn create(&self, realm: &Realm, name: &str, status: StatusCode) -> ChangePlan {
         let empty = || bad(&format!("auth: Cannot create user {name} with an empty password"));
         let hash = self.hash.clone().ok_or_else(empty)?;
         if realm.user(name).is_some() {
@@ -99,7 +99,7 @@ impl Wanted {
         Ok((steps, status))
     }
 
-    fn update(&self, realm: &Realm, name: &str) -> Planned {
+    fn update(&self, realm: &Realm, name: &str) -> ChangePlan {
         let old: BTreeSet<&String> =
             realm.user(name).ok_or_else(|| not_found(name))?.roles.iter().collect();
         let mut new = old.clone();
@@ -129,6 +129,6 @@ fn roles_of<'a>(realm: &'a Realm, user: &str) -> &'a [String] {
     realm.user(user).map_or(&[], |user| &user.roles)
 }
 
-fn not_found(name: &str) -> Refused {
+fn not_found(name: &str) -> HttpError {
     missing(&format!("User {name} does not exist."))
 }

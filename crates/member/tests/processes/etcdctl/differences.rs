@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_etcd_tests::etcd::Version;
 
-use super::side::Said;
+use super::side::CommandOutput;
 
 /// An intended difference from the output for etcd.
 #[derive(Debug)]
@@ -86,7 +86,12 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    pub(crate) fn compare(&mut self, version: Version, theirs: &[Said], ours: &[Said]) {
+    pub(crate) fn compare(
+        &mut self,
+        version: Version,
+        theirs: &[CommandOutput],
+        ours: &[CommandOutput],
+    ) {
         assert_eq!(theirs.len(), ours.len(), "both ran the same commands");
         for (theirs, ours) in theirs.iter().zip(ours) {
             let known = DIFFERENCES.iter().position(|it| it.is_about(version, &theirs.command));
@@ -97,7 +102,7 @@ impl Verdict {
             let expected = known.filter(|known| DIFFERENCES[*known].is(theirs, ours));
             self.found.extend(expected);
             if expected.is_none() {
-                let Said { command, text } = theirs;
+                let CommandOutput { command, text } = theirs;
                 let here = &ours.text;
                 let report = format!("{command}\n--- etcd {version}\n{text}--- here\n{here}");
                 self.unexpected.push(report);
@@ -125,7 +130,7 @@ impl Difference {
             && (!self.only_in_3_4 || is_3_4(version))
     }
 
-    fn is(&self, theirs: &Said, ours: &Said) -> bool {
+    fn is(&self, theirs: &CommandOutput, ours: &CommandOutput) -> bool {
         theirs.command == ours.command
             && theirs.text.contains(self.etcd)
             && ours.text.contains(self.here)

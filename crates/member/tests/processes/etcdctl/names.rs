@@ -38,8 +38,8 @@ impl Names {
         // Stack traces of a crashed program are never the same twice.
         let text = text.split("\ngoroutine ").next().unwrap_or_default();
         // etcdctl only sometimes has the time to log a call that it cancels itself.
-        let is_told = |line: &&str| !(line.contains("retrying of") && line.contains("Canceled"));
-        for line in text.lines().filter(is_told) {
+        let is_shown = |line: &&str| !(line.contains("retrying of") && line.contains("Canceled"));
+        for line in text.lines().filter(is_shown) {
             let mut line = readable(line);
             for (text, name) in &self.texts {
                 line = line.replace(text, name);
@@ -139,7 +139,7 @@ fn without_value(line: &str, field: &str) -> String {
 pub(crate) fn without_columns(line: &str, columns: &[usize]) -> String {
     let separator = if line.starts_with('|') { " | " } else { ", " };
     let kept = line.split(separator).enumerate();
-    let kept = kept.map(|(place, text)| if columns.contains(&place) { "_" } else { text });
+    let kept = kept.map(|(slot, text)| if columns.contains(&slot) { "_" } else { text });
     kept.collect::<Vec<_>>().join(separator)
 }
 

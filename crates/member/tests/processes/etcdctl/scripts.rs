@@ -297,9 +297,9 @@ fn raise_no_space(side: &Side) {
     let body = r#"{"action":"ACTIVATE","memberID":"1","alarm":"NOSPACE"}"#;
     let head = "POST /v3/maintenance/alarm HTTP/1.1\r\nHost: any\r\nConnection: close";
     write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("it reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it is text");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("it is text");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 fn revision(side: &mut Side) -> i64 {

@@ -19,25 +19,25 @@ pub(crate) struct Side {
     /// Whether `etcdctl` uses the v2 API, which has its own commands.
     pub(crate) is_second: bool,
     pub(crate) names: Names,
-    pub(crate) transcript: Vec<Said>,
+    pub(crate) transcript: Vec<CommandOutput>,
     started: u32,
 }
 
 /// The output of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) command: String,
     pub(crate) text: String,
 }
 
 /// The result of a command.
-pub(crate) struct Ended {
+pub(crate) struct CommandResult {
     pub(crate) text: String,
     status: ExitStatus,
 }
 
 /// A running command.
-pub(crate) struct Running {
+pub(crate) struct ChildCommand {
     command: String,
     child: Child,
     output: PathBuf,
@@ -47,12 +47,12 @@ impl Side {
     /// Waits until the whole cluster serves.
     pub(crate) fn new(mut cluster: Cluster, etcdctl: PathBuf) -> Self {
         cluster.start_all();
-        (0..cluster.members.len()).for_each(|place| cluster.until_served(place));
+        (0..cluster.members.len()).for_each(|slot| cluster.until_served(slot));
         let mut names = Names::default();
-        for (place, member) in cluster.members.iter().enumerate() {
+        for (slot, member) in cluster.members.iter().enumerate() {
             for (url, name) in [(&member.client_url, "client"), (&member.peer_url, "peer")] {
                 let address = url.trim_start_matches("http://");
-                names.text(address, &format!("<{name} {place}>"));
+                names.text(address, &format!("<{name} {slot}>"));
             }
         }
         let format = "simple";
@@ -82,7 +82,7 @@ impl Side {
 
     /// Repeats a command until its output is as expected.
     pub(crate) fn until_prints(&mut self, words: &str, is_good: impl Fn(&str) -> bool) -> String {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let text = self.quietly(words);
             if is_good(&text) {
@@ -115,7 +115,7 @@ impl Side {
     /// Repeats a command until it succeeds: the members must have been connected for some time
     /// before the cluster can be changed.
     pub(crate) fn run_when_healthy(&mut self, words: &str) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let ended = self.start(words, "").ended();
             // The v2 API has no error for it.
@@ -156,7 +156,7 @@ impl Side {
     }
 
     /// Ends a command and records its output.
-    pub(crate) fn end(&mut self, running: Running) {
+    pub(crate) fn end(&mut self, running: ChildCommand) {
         let command = running.command.clone();
         let ended = running.interrupted();
         self.note(&command, &ended);
@@ -164,7 +164,7 @@ impl Side {
 
     /// Waits until the first member has this number of waiting watchers of the v2 store.
     pub(crate) fn until_watched(&self, count: u32) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let expected = format!("\"watchers\":{count}");
         while !self.cluster.page(0, "/v2/stats/store").is_some_and(|it| it.contains(&expected)) {
             assert!(Instant::now() < until, "there are no watchers");
@@ -172,7 +172,7 @@ impl Side {
         }
     }
 
-    fn note(&mut self, command: &str, Ended { text, status }: &Ended) {
+    fn note(&mut self, command: &str, CommandResult { text, status }: &CommandResult) {
         let is_for_people = ["simple", "table"].contains(&self.format);
         let mut text = self.names.plain(text, is_for_people);
         let measured = MEASURED_COLUMNS.iter().find(|(known, _)| command.starts_with(known));
@@ -187,11 +187,11 @@ impl Side {
         text = lines.join("\n");
         let command = self.names.plain(command, true);
         let command = format!("{} -w {}", command.trim_end(), self.format);
-        self.transcript.push(Said { command, text: format!("{text}\n[{status}]\n") });
+        self.transcript.push(CommandOutput { command, text: format!("{text}\n[{status}]\n") });
     }
 
     /// Starts a command. Words are separated by blanks; `''` is an empty one.
-    pub(crate) fn start(&mut self, words: &str, input: &str) -> Running {
+    pub(crate) fn start(&mut self, words: &str, input: &str) -> ChildCommand {
         self.started += 1;
         let folder = self.cluster.folder.path();
         let output = folder.join(format!("output-{}", self.started));
@@ -222,14 +222,14 @@ impl Side {
         let _ = pipe.write_all(input.as_bytes());
         // Interactive commands end at the end of their input.
         child.stdin = words.split(' ').any(|word| word == "-i").then_some(pipe);
-        Running { command: words.to_owned(), child, output }
+        ChildCommand { command: words.to_owned(), child, output }
     }
 }
 
-impl Running {
+impl ChildCommand {
     /// Waits until the command has printed this.
     pub(crate) fn until(&mut self, text: &str) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !readable(&self.text()).contains(text) {
             let ended = self.child.try_wait().expect("it is a child of this process");
             let is_over = ended.is_some() || Instant::now() > until;
@@ -246,11 +246,11 @@ impl Running {
     }
 
     /// Waits for the end; returns the output and the exit status.
-    pub(crate) fn ended(mut self) -> Ended {
-        let until = Instant::now() + PATIENCE;
+    pub(crate) fn ended(mut self) -> CommandResult {
+        let until = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().expect("it is a child of this process") {
-                return Ended { text: self.text(), status };
+                return CommandResult { text: self.text(), status };
             }
             if Instant::now() > until {
                 panic!("{} does not end; it printed {}", self.command, self.text());
@@ -261,7 +261,7 @@ impl Running {
 
     /// Ends a command that waits for a signal. SIGINT would be ignored if the tests run in the
     /// background of a shell.
-    pub(crate) fn interrupted(self) -> Ended {
+    pub(crate) fn interrupted(self) -> CommandResult {
         let id = self.child.id().to_string();
         let sent = Command::new("kill").args(["-TERM", &id]).status();
         assert!(sent.expect("there is a program `kill`").success());
@@ -269,7 +269,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildCommand {
     fn drop(&mut self) {
         // Both calls only fail if it has ended already.
         let _ = self.child.kill();
@@ -289,5 +289,5 @@ const MEASURED_COLUMNS: [(&str, &[usize]); 2] =
     [("endpoint status", &[3, 6, 7, 8]), ("endpoint health", &[2])];
 
 /// Longer than any step takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(4);

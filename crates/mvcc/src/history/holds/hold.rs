@@ -16,19 +16,19 @@ use crate::{META, StoreError};
 pub(crate) struct Hold {
     /// The largest number of revisions to hold.
     pub(super) revisions_max: u64,
-    progress: Progress,
+    progress: HoldProgress,
 }
 
 /// All fields have their defaults up to cluster version 5, so that they take no bytes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-struct Progress {
+struct HoldProgress {
     /// The position. It replaces the value of the key, until that key changes.
     #[prost(message, optional, tag = "1")]
     position: Option<Position>,
     /// The prefix whose changes the hold follows.
     #[prost(bytes = "bytes", optional, tag = "2")]
     prefix: Option<Bytes>,
-    /// A place after all changes of that prefix; `None` without one.
+    /// A position after all changes of that prefix; `None` without one.
     #[prost(message, optional, tag = "3")]
     last_change: Option<Position>,
     /// The lease of the last consumer, which may have ended.
@@ -51,7 +51,7 @@ impl Hold {
 
     pub(crate) fn decode(row: &[u8], record: &[u8]) -> Result<Self, StoreError> {
         let decoded = record.split_first_chunk().and_then(|(revisions_max, rest)| {
-            let progress = Progress::decode(rest).ok()?;
+            let progress = HoldProgress::decode(rest).ok()?;
             Some(Self { revisions_max: u64::from_be_bytes(*revisions_max), progress })
         });
         decoded.ok_or_else(|| StoreError::corrupt(META, row, "hold is malformed"))
@@ -64,7 +64,8 @@ impl Hold {
     /// Returns the hold for an export of a store at `revision`. Another store may change the prefix
     /// unnoticed.
     pub(crate) fn export(self, revision: i64) -> Self {
-        let progress = Progress { position: self.position(revision), ..Progress::default() };
+        let progress =
+            HoldProgress { position: self.position(revision), ..HoldProgress::default() };
         Self { progress, ..self }
     }
 
@@ -77,7 +78,7 @@ impl Hold {
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M253))]
     fn is_idle(&self) -> bool {
-        let Progress { position, last_change, .. } = self.progress;
+        let HoldProgress { position, last_change, .. } = self.progress;
         position.zip(last_change).is_some_and(|(position, last)| position >= last)
     }
 
@@ -141,7 +142,8 @@ impl Hold {
     /// Returns to the position in the key, because that was put or deleted.
     pub(super) fn reset(&mut self) {
         let consumer = self.progress.consumer;
-        self.progress = Progress { consumer, is_displaced: consumer != 0, ..Progress::default() };
+        self.progress =
+            HoldProgress { consumer, is_displaced: consumer != 0, ..HoldProgress::default() };
     }
 }
 
@@ -154,7 +156,7 @@ pub(crate) fn delivery_state(
     let Some(header) = source.live_header(key)? else { return Ok(None) };
     let stored = stored_position(source, key)?;
     let hold = Hold::read(&*source.view, key)?.unwrap_or_default();
-    let Progress { last_change, consumer, is_displaced, .. } = hold.progress;
+    let HoldProgress { last_change, consumer, is_displaced, .. } = hold.progress;
     Ok(Some(DeliveryState {
         position: hold.position(head.revision).or(stored),
         last_change,

@@ -1,5 +1,5 @@
 use super::*;
-use crate::lease::set::Leases;
+use crate::lease::set::LeaseSet;
 use quorate_kv_api::protocol::Command;
 use quorate_types::LogIndex;
 
@@ -18,8 +18,8 @@ fn just_before(instant: Instant) -> Instant {
 }
 
 /// Creates a timing without leases after its first tick.
-fn started() -> Timing {
-    let mut timing = Timing::new(Subject::Leases, Leases::default().iter());
+fn started() -> ExpirySchedule {
+    let mut timing = ExpirySchedule::new(TtlKind::Leases, LeaseSet::default().iter());
     assert_eq!(timing.next(), None);
     assert_eq!(timing.tick(at(0), TERM, true), []);
     timing
@@ -50,12 +50,12 @@ fn checkpointed(commands: &[Command]) -> Vec<(i64, i64)> {
     found
 }
 
-fn remaining(timing: &Timing, id: i64, now: Instant) -> Duration {
+fn remaining(timing: &ExpirySchedule, id: i64, now: Instant) -> Duration {
     let lease = timing.leases.get(&id).expect("the lease is known").lease;
     timing.remaining(id, &lease, now)
 }
 
-fn by_expiry(timing: &Timing, now: Instant) -> Vec<i64> {
+fn by_expiry(timing: &ExpirySchedule, now: Instant) -> Vec<i64> {
     let mut leases = timing.expiries(now);
     leases.sort_unstable();
     leases.into_iter().map(|(_, id)| id).collect()
@@ -170,7 +170,8 @@ fn new_term_restarts_the_time_to_live() {
     timing.set(9, lease(1, 5));
     let next = Term::new(2);
     assert_eq!(timing.tick(at(15), next, true), []);
-    let left = |timing: &Timing| [7, 8, 9].map(|id| remaining(timing, id, at(15)).as_secs());
+    let left =
+        |timing: &ExpirySchedule| [7, 8, 9].map(|id| remaining(timing, id, at(15)).as_secs());
     assert_eq!(left(&timing), [12, 22, 3]);
     assert_eq!(timing.tick(just_before(at(18)), next, true), []);
     assert_eq!(expired(&timing.tick(at(27), next, true)), [9, 7]);
@@ -197,7 +198,7 @@ fn further_terms_add_no_time_and_record_the_rest() {
 fn lease_ends_although_each_leader_has_just_restarted() {
     let mut stored = lease(6, 3);
     let has_ended = (1..=4).any(|term| {
-        let mut timing = Timing::new(Subject::Leases, [(7, stored)].into_iter());
+        let mut timing = ExpirySchedule::new(TtlKind::Leases, [(7, stored)].into_iter());
         timing.tick(at(0), Term::new(term - 1), false);
         (0..=3).any(|seconds| {
             let commands = timing.tick(at(seconds), Term::new(term), true);
@@ -210,10 +211,10 @@ fn lease_ends_although_each_leader_has_just_restarted() {
 
 #[test]
 fn opening_and_installing_restart_the_time_to_live() {
-    let mut leases = Leases::default();
+    let mut leases = LeaseSet::default();
     leases.set(7, lease(10, 3));
     leases.set(8, Lease { remaining_ttl: Some(4), ..lease(10, 3) });
-    let mut timing = Timing::new(Subject::Leases, leases.iter());
+    let mut timing = ExpirySchedule::new(TtlKind::Leases, leases.iter());
     assert_eq!(timing.next(), Some(Instant::ZERO));
     assert_eq!(remaining(&timing, 8, at(50)).as_secs(), 4, "nothing was counted yet");
     for start in [50, 80] {
@@ -324,7 +325,7 @@ fn remaining_time_depends_on_the_latest_renewal() {
 }
 
 /// Checks that the sets agree with the stamps of the leases.
-fn check_sets(timing: &Timing) {
+fn check_sets(timing: &ExpirySchedule) {
     let stamps = || timing.leases.iter().filter_map(|(id, timed)| Some((*id, timed.stamp?)));
     let expiries: BTreeSet<_> = stamps().map(|(id, stamp)| (stamp.propose_at, id)).collect();
     let checkpoints: BTreeSet<_> =

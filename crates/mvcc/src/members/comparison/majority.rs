@@ -6,7 +6,7 @@
 use quorate_kv_api::HashReportRequest;
 use quorate_types::MemberId;
 
-use super::{Comparison, HashMark, Report};
+use super::{HashComparison, HashMark, HashReport};
 use crate::StoreError;
 use crate::members::membership::Members;
 
@@ -15,20 +15,20 @@ pub(crate) const UNKNOWN_MEMBER: u64 = 0;
 
 /// A result of a comparison that changes the alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum HashVerdict {
     /// The hashes differ, and no further report can make a majority.
     Undecided,
     /// There is a majority after an undecided comparison.
     Decided,
 }
 
-impl Comparison {
+impl HashComparison {
     /// Adds a report, and notes the members that it shows to differ from a majority.
     pub(crate) fn vote(
         &mut self,
         report: &HashReportRequest,
         members: &Members,
-    ) -> Option<Verdict> {
+    ) -> Option<HashVerdict> {
         let count = members.list().count();
         let before = self.minority(count);
         if members.get(report.member_id).is_none() || !self.record(report) {
@@ -38,7 +38,7 @@ impl Comparison {
         let found = self.minority(count).into_iter().filter(|member| !before.contains(member));
         self.outvoted.extend(found.map(|member| (member, revision)));
         if self.majority(count).is_some() {
-            return std::mem::take(&mut self.is_undecided).then_some(Verdict::Decided);
+            return std::mem::take(&mut self.is_undecided).then_some(HashVerdict::Decided);
         }
         // Hashes of another compact revision cannot be compared, so those members may agree.
         let comparable = || self.comparable(report.compact_revision);
@@ -46,7 +46,7 @@ impl Comparison {
         let best = comparable().map(|(_, it)| self.support(it)).max().unwrap_or(0);
         let is_hopeless = self.differs() && (best + unknown) * 2 <= count;
         self.is_undecided |= is_hopeless;
-        is_hopeless.then_some(Verdict::Undecided)
+        is_hopeless.then_some(HashVerdict::Undecided)
     }
 
     /// Ends the comparison before the next mark. Returns whether it stays undecided because members
@@ -85,12 +85,12 @@ impl Comparison {
     /// Whether two members with the same compact revision have different hashes.
     fn differs(&self) -> bool {
         let is_contradicted =
-            |one: &Report| self.comparable(one.compact_revision).any(|(_, other)| other != one);
+            |one: &HashReport| self.comparable(one.compact_revision).any(|(_, other)| other != one);
         self.reports.values().any(is_contradicted)
     }
 
     /// Returns the report that more than half of `count` members have made.
-    fn majority(&self, count: usize) -> Option<&Report> {
+    fn majority(&self, count: usize) -> Option<&HashReport> {
         self.reports.values().find(|report| self.support(report) * 2 > count)
     }
 
@@ -102,11 +102,11 @@ impl Comparison {
     }
 
     /// Returns the number of members that have made this report.
-    fn support(&self, report: &Report) -> usize {
+    fn support(&self, report: &HashReport) -> usize {
         self.reports.values().filter(|other| *other == report).count()
     }
 
-    fn comparable(&self, compact_revision: i64) -> impl Iterator<Item = (&u64, &Report)> {
+    fn comparable(&self, compact_revision: i64) -> impl Iterator<Item = (&u64, &HashReport)> {
         self.reports.iter().filter(move |(_, report)| report.compact_revision == compact_revision)
     }
 }

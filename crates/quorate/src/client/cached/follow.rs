@@ -21,64 +21,64 @@ use crate::client::watch::{Watch, Watcher};
 use crate::error::{Error, StopCause};
 
 /// Parses a value, or returns the reason why it cannot.
-pub(super) type Parse<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send>;
+pub(super) type ParseEntry<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send>;
 
 /// What the task publishes to the handles.
-pub(super) struct Shared<T> {
+pub(super) struct CacheState<T> {
     pub(super) view: ArcSwap<CachedView<T>>,
     pub(super) failure: OnceLock<Error>,
 }
 
 /// Loads the keys, and then applies their changes.
-pub(super) struct Follow<T> {
+pub(super) struct CacheTask<T> {
     client: Client,
     prefix: Bytes,
-    content: Content<T>,
-    stage: Stage,
+    content: CacheContent<T>,
+    stage: CacheStage,
 }
 
 /// The view that is being built. It is published only at the end of a revision.
-struct Content<T> {
+struct CacheContent<T> {
     draft: CachedView<T>,
     prefix_size: usize,
-    parse: Parse<T>,
-    shared: Arc<Shared<T>>,
+    parse: ParseEntry<T>,
+    shared: Arc<CacheState<T>>,
 }
 
-enum Stage {
+enum CacheStage {
     Loading(RangeParts),
     Starting(Pending<Watcher>),
-    Watching { watcher: Watcher, confirmation: Confirmation },
+    Watching { watcher: Watcher, confirmation: CacheCheck },
 }
 
 /// The steps in which the content is confirmed to be current at the time `asked`.
-enum Confirmation {
+enum CacheCheck {
     /// Nothing is to be done before this time.
     Due(Instant),
     /// A quorum is asked for the revision.
-    Asking { asked: Instant, answer: Pending<i64> },
+    Asking { asked: Instant, response: Pending<i64> },
     /// The content has to reach that revision, by events or by a progress notification.
     Reaching { asked: Instant, revision: i64 },
 }
 
-impl<T> Follow<T> {
-    pub(super) fn new(client: Client, prefix: Bytes, parse: Parse<T>) -> Self {
+impl<T> CacheTask<T> {
+    pub(super) fn new(client: Client, prefix: Bytes, parse: ParseEntry<T>) -> Self {
         let draft = CachedView::empty(client.now());
         let view = ArcSwap::from_pointee(draft.copy());
-        let shared = Arc::new(Shared { view, failure: OnceLock::new() });
-        let content = Content { draft, prefix_size: prefix.len(), parse, shared };
-        let stage = Stage::Loading(client.range_parts(Range::prefix(prefix.clone())));
+        let shared = Arc::new(CacheState { view, failure: OnceLock::new() });
+        let content = CacheContent { draft, prefix_size: prefix.len(), parse, shared };
+        let stage = CacheStage::Loading(client.range_parts(Range::prefix(prefix.clone())));
         Self { client, prefix, content, stage }
     }
 
-    pub(super) fn shared(&self) -> Arc<Shared<T>> {
+    pub(super) fn shared(&self) -> Arc<CacheState<T>> {
         self.content.shared.clone()
     }
 
     /// Continues until the keys are loaded and watched.
     pub(super) fn poll_loaded(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
         ready!(self.poll_step(context))?;
-        if matches!(self.stage, Stage::Watching { .. }) {
+        if matches!(self.stage, CacheStage::Watching { .. }) {
             return Poll::Ready(Ok(()));
         }
         // Other tasks get their turn between two parts.
@@ -90,7 +90,8 @@ impl<T> Follow<T> {
     fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
         let Err(error) = ready!(self.advance(context)) else { return Poll::Ready(Ok(())) };
         self.content.draft = CachedView::empty(self.client.now());
-        self.stage = Stage::Loading(self.client.range_parts(Range::prefix(self.prefix.clone())));
+        self.stage =
+            CacheStage::Loading(self.client.range_parts(Range::prefix(self.prefix.clone())));
         let is_overtaken = matches!(error, Error::Refused(KvError::Compacted { .. }));
         Poll::Ready(if is_overtaken { Ok(()) } else { Err(error) })
     }
@@ -98,7 +99,7 @@ impl<T> Follow<T> {
     fn advance(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
         let Self { client, prefix, content, stage } = self;
         match stage {
-            Stage::Loading(parts) => match ready!(parts.poll_next(context)).transpose()? {
+            CacheStage::Loading(parts) => match ready!(parts.poll_next(context)).transpose()? {
                 Some(part) => {
                     // All parts are read at the revision of the first one.
                     if content.draft.revision == 0 {
@@ -111,15 +112,15 @@ impl<T> Follow<T> {
                     let watch = Watch::prefix(prefix.clone()).fragmented(BATCH_SIZE);
                     let watch = watch.progress_notify(PROGRESS_INTERVAL);
                     let next = content.draft.revision + 1;
-                    *stage = Stage::Starting(client.watch(watch.from_revision(next)));
+                    *stage = CacheStage::Starting(client.watch(watch.from_revision(next)));
                 }
             },
-            Stage::Starting(watcher) => {
+            CacheStage::Starting(watcher) => {
                 let watcher = ready!(watcher.poll_result(context))?;
-                let confirmation = Confirmation::Due(content.draft.confirmed + CONFIRM_INTERVAL);
-                *stage = Stage::Watching { watcher, confirmation };
+                let confirmation = CacheCheck::Due(content.draft.confirmed + CONFIRM_INTERVAL);
+                *stage = CacheStage::Watching { watcher, confirmation };
             }
-            Stage::Watching { watcher, confirmation } => {
+            CacheStage::Watching { watcher, confirmation } => {
                 confirmation.advance(client, content, context)?;
                 let response = ready!(watcher.poll_next(context));
                 let response = response.expect("a watch goes on until an error")?;
@@ -136,21 +137,21 @@ impl<T> Follow<T> {
     }
 }
 
-impl Confirmation {
+impl CacheCheck {
     fn advance<T>(
         &mut self,
         client: &Client,
-        content: &mut Content<T>,
+        content: &mut CacheContent<T>,
         context: &mut Context<'_>,
     ) -> Result<(), Error> {
         let now = client.now();
         if matches!(self, Self::Due(due) if *due <= now) {
-            *self = Self::Asking { asked: now, answer: client.confirm_revision() };
+            *self = Self::Asking { asked: now, response: client.confirm_revision() };
         }
-        if let Self::Asking { asked, answer } = self
-            && let Poll::Ready(answer) = answer.poll_result(context)
+        if let Self::Asking { asked, response } = self
+            && let Poll::Ready(response) = response.poll_result(context)
         {
-            *self = match answer {
+            *self = match response {
                 Ok(revision) => Self::Reaching { asked: *asked, revision },
                 Err(error) if error.is_retryable() => Self::Due(now + RETRY_INTERVAL),
                 Err(error) => return Err(error),
@@ -166,7 +167,7 @@ impl Confirmation {
     }
 }
 
-impl<T> Content<T> {
+impl<T> CacheContent<T> {
     fn apply(&mut self, kv: &KeyValue, is_delete: bool) {
         let parse = || {
             let parsed = catch_unwind(AssertUnwindSafe(|| (self.parse)(&kv.value)));
@@ -189,7 +190,7 @@ impl<T> Content<T> {
     }
 }
 
-impl<T: Send + Sync> Task for Follow<T> {
+impl<T: Send + Sync> Task for CacheTask<T> {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         match self.poll_step(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok(())) => Some(now),
@@ -204,7 +205,7 @@ impl<T: Send + Sync> Task for Follow<T> {
 }
 
 /// A member drops its tasks when it stops.
-impl<T> Drop for Follow<T> {
+impl<T> Drop for CacheTask<T> {
     fn drop(&mut self) {
         self.content.shared.failure.get_or_init(|| Error::Stopped(StopCause::Closed));
     }

@@ -6,13 +6,13 @@ use crate::client::request::create_revision;
 
 /// Users that put their keys below the number that they expect: while there are keys below one
 /// number, none can be created below another.
-pub(super) struct Agreement {
+pub(super) struct CountAgreement {
     /// The common prefix of all users.
     shared: String,
     count: u32,
 }
 
-impl Agreement {
+impl CountAgreement {
     /// Creates an agreement on `count` among the keys under the prefix `shared`.
     pub(super) fn new(shared: &str, count: u32) -> Self {
         Self { shared: shared.to_owned(), count }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_kv_api::{Compare, Event, KvError};
 
-use super::changes::Changes;
+use super::changes::ChangeFeed;
 use crate::client::Client;
 use crate::client::backend::Unique;
 use crate::client::background::RETRY_INTERVAL;
@@ -18,22 +18,22 @@ use crate::error::Error;
 ///
 /// If its outcome is unknown, a key is created that prevents the transaction from taking effect
 /// from then on, and the history shows whether it took effect before.
-pub(super) struct Attempt {
+pub(super) struct TxnAttempt {
     client: Client,
     name: Unique,
     /// The key that prevents the transaction.
     void: String,
     /// A revision before the attempt.
     since: i64,
-    patience: Patience,
+    retries: RetryPolicy,
 }
 
 /// How long to keep finding out the outcome of an attempt: a few times while the caller waits, and
 /// until it is known once the caller has given up.
 #[derive(Clone, Default)]
-pub(super) struct Patience(Arc<AtomicBool>);
+pub(super) struct RetryPolicy(Arc<AtomicBool>);
 
-impl Patience {
+impl RetryPolicy {
     /// Removes the limit, because the caller no longer waits.
     pub(super) fn make_endless(&self) {
         self.0.store(true, Ordering::Relaxed);
@@ -45,7 +45,7 @@ impl Patience {
     }
 }
 
-impl Attempt {
+impl TxnAttempt {
     /// Prepares an attempt. The key that prevents it is created under `prefix` if necessary.
     pub(super) async fn prepare(client: &Client, prefix: &str) -> Result<Self, Error> {
         let name = client.runtime().unique();
@@ -53,7 +53,7 @@ impl Attempt {
         let since = now.header.revision;
         let client = client.clone();
         let void = format!("{prefix}{name}");
-        Ok(Self { client, name, void, since, patience: Patience::default() })
+        Ok(Self { client, name, void, since, retries: RetryPolicy::default() })
     }
 
     /// Returns a name that no other attempt has.
@@ -62,8 +62,8 @@ impl Attempt {
     }
 
     /// Returns how long to keep finding out the outcome.
-    pub(super) fn patience(&self) -> &Patience {
-        &self.patience
+    pub(super) fn retries(&self) -> &RetryPolicy {
+        &self.retries
     }
 
     /// Returns a revision before the attempt, usually only a few before it.
@@ -115,7 +115,7 @@ impl Attempt {
         is_trace: &impl Fn(&Event) -> bool,
     ) -> Result<Option<bool>, Error> {
         let watch = Watch::key(key.to_owned()).from_revision(self.since + 1);
-        let mut changes = Changes::of(&self.client, watch).await?;
+        let mut changes = ChangeFeed::of(&self.client, watch).await?;
         loop {
             match changes.progress().await {
                 Ok(Some(revision)) if revision >= end => return Ok(Some(false)),
@@ -131,7 +131,7 @@ impl Attempt {
         }
     }
 
-    /// Repeats `work`, which must be idempotent, while [`Patience`] allows it.
+    /// Repeats `work`, which must be idempotent, while [`RetryPolicy`] allows it.
     async fn persistently<T, F>(&self, work: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -139,7 +139,7 @@ impl Attempt {
         let mut tries = 1;
         loop {
             match work().await {
-                Err(error) if error.is_retryable() && self.patience.allows(tries) => {
+                Err(error) if error.is_retryable() && self.retries.allows(tries) => {
                     self.client.after(RETRY_INTERVAL).await?;
                     tries += 1;
                 }

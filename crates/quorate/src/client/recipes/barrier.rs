@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_kv_api::bookkeeping::marked;
 
-use super::changes::Changes;
-use super::limit::Limit;
+use super::changes::ChangeFeed;
+use super::limit::TimeLimit;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
@@ -159,7 +159,7 @@ impl Barrier {
     fn pass(&self, timeout: Option<Duration>) -> LazyRequest<bool> {
         let barrier = self.clone();
         LazyRequest::new(self.client.runtime(), async move {
-            let limit = Limit::new(&barrier.client, timeout);
+            let limit = TimeLimit::new(&barrier.client, timeout);
             loop {
                 let key = Range::key(barrier.name.clone()).keys_only();
                 let found = barrier.client.range(key).await?;
@@ -168,7 +168,7 @@ impl Barrier {
                 }
                 let from = found.header.revision + 1;
                 let watch = Watch::key(barrier.name.clone()).from_revision(from).without_puts();
-                let mut changes = Changes::of(&barrier.client, watch).await?;
+                let mut changes = ChangeFeed::of(&barrier.client, watch).await?;
                 match limit.wait(&barrier.client, changes.next()).await? {
                     // It was opened, whatever happened afterwards.
                     Some(Some(_)) => return Ok(true),

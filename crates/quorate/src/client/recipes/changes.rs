@@ -12,13 +12,13 @@ use crate::client::watch::{Watch, Watcher};
 use crate::error::Error;
 
 /// The changes of watched keys.
-pub(super) struct Changes {
+pub(super) struct ChangeFeed {
     watcher: Watcher,
     /// The session without which waiting is pointless.
     session: Option<(Session, Pending<()>)>,
 }
 
-impl Changes {
+impl ChangeFeed {
     pub(super) async fn of(client: &Client, watch: Watch) -> Result<Self, Error> {
         Ok(Self { watcher: client.watch(watch).await?, session: None })
     }

@@ -6,10 +6,10 @@ use quorate_kv_api::bookkeeping::{marked, unmarked};
 use quorate_kv_api::{Compare, KeyValue, OpResponse, SortOrder, SortTarget};
 
 use super::RecipeError;
-use super::agreement::Agreement;
-use super::changes::Changes;
-use super::limit::Limit;
-use super::place::Place;
+use super::agreement::CountAgreement;
+use super::changes::ChangeFeed;
+use super::limit::TimeLimit;
+use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
@@ -121,36 +121,36 @@ impl DoubleBarrier {
     fn come(&self, timeout: Option<Duration>) -> LazyRequest<Option<Participation>> {
         let barrier = self.clone();
         LazyRequest::new(self.session.client().runtime(), async move {
-            let limit = Limit::new(barrier.client(), timeout);
-            let mut place = barrier.take_place().await?;
+            let limit = TimeLimit::new(barrier.client(), timeout);
+            let mut entry = barrier.enqueue().await?;
             loop {
                 let seen = barrier.look().await?;
-                let watch = match seen.outlook(place.revision(), barrier.count as usize) {
-                    Outlook::Inside { round } => {
-                        return Ok(Some(Participation { barrier, place, round }));
+                let watch = match seen.outlook(entry.revision(), barrier.count as usize) {
+                    BarrierVerdict::Inside { round } => {
+                        return Ok(Some(Participation { barrier, entry, round }));
                     }
-                    Outlook::Gone => return Err(barrier.session.lost_error()),
-                    Outlook::Begin => {
-                        barrier.begin(&place, seen.revision).await?;
+                    BarrierVerdict::Gone => return Err(barrier.session.lost_error()),
+                    BarrierVerdict::Begin => {
+                        barrier.begin(&entry, seen.revision).await?;
                         continue;
                     }
-                    Outlook::End { round } => {
+                    BarrierVerdict::End { round } => {
                         barrier.end(round).await?;
                         continue;
                     }
-                    Outlook::Wait => Watch::key(barrier.round_key()),
-                    Outlook::WaitForDepartures => {
+                    BarrierVerdict::Wait => Watch::key(barrier.round_key()),
+                    BarrierVerdict::WaitForDepartures => {
                         Watch::prefix(format!("{}/", barrier.name)).without_puts()
                     }
                 };
                 let change = barrier.wait(watch.from_revision(seen.revision + 1));
                 if limit.wait(barrier.client(), change).await?.is_none() {
                     let no_other_round = barrier.no_round_but(seen.round);
-                    match place
+                    match entry
                         .give_up_if(no_other_round, put(barrier.left_key(), marked("")).into())
                         .await?
                     {
-                        Some(still) => place = still,
+                        Some(still) => entry = still,
                         None => return Ok(None),
                     }
                 }
@@ -162,20 +162,20 @@ impl DoubleBarrier {
         self.session.client()
     }
 
-    async fn take_place(&self) -> Result<Place, Error> {
+    async fn enqueue(&self) -> Result<QueueEntry, Error> {
         let name = self.name.clone();
         if self.count == 0 {
             return Err(RecipeError::ZeroCount { name }.into());
         }
-        let agreement = Agreement::new(&self.participants(), self.count);
+        let agreement = CountAgreement::new(&self.participants(), self.count);
         let prefix = agreement.prefix();
         let conditions = agreement.conditions();
-        let place = Place::take_another(&self.session, &prefix, conditions).await?;
-        place.ok_or_else(|| RecipeError::CountsDiffer { name, count: self.count }.into())
+        let entry = QueueEntry::take_another(&self.session, &prefix, conditions).await?;
+        entry.ok_or_else(|| RecipeError::CountsDiffer { name, count: self.count }.into())
     }
 
     /// Reads the participants that are present and the state of the round.
-    async fn look(&self) -> Result<Seen, Error> {
+    async fn look(&self) -> Result<BarrierState, Error> {
         let all = Range::prefix(self.participants())
             .sort(SortTarget::Create, SortOrder::Ascend)
             .keys_only();
@@ -188,27 +188,27 @@ impl DoubleBarrier {
         });
         let participants = parts.next().unwrap_or_default();
         let round = parts.next().unwrap_or_default().into_iter().next();
-        Ok(Seen { participants, round: round.as_ref().map(Round::of), revision })
+        Ok(BarrierState { participants, round: round.as_ref().map(BarrierRound::of), revision })
     }
 
-    /// Begins a round of the first `count` participants, the last of which is `place`, as they were
+    /// Begins a round of the first `count` participants, the last of which is `entry`, as they were
     /// read at revision `seen`. Does nothing if one of them has given up since, because that one
     /// reported a timeout.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M110))]
-    async fn begin(&self, place: &Place, seen: i64) -> Result<(), Error> {
+    async fn begin(&self, entry: &QueueEntry, seen: i64) -> Result<(), Error> {
         let is_over = create_revision(self.round_key()).equals(0);
         let nobody_left = mod_revision(self.left_key()).less(seen + 1);
-        let last = place.revision().to_string();
+        let last = entry.revision().to_string();
         // Members of cluster version 5 cannot read a marked value.
         let last = if self.client().is_before_guards() { last.into() } else { marked(last) };
         let last = put(self.round_key(), last);
-        let txn = self.client().txn().when(place.held()).when(is_over).when(nobody_left);
+        let txn = self.client().txn().when(entry.held()).when(is_over).when(nobody_left);
         txn.then(last).commit().await?;
         Ok(())
     }
 
     /// Ends a round after all its participants have left.
-    async fn end(&self, round: Round) -> Result<(), Error> {
+    async fn end(&self, round: BarrierRound) -> Result<(), Error> {
         let is_same = self.no_round_but(Some(round));
         self.client().txn().when(is_same).then(delete(self.round_key())).commit().await?;
         Ok(())
@@ -216,17 +216,17 @@ impl DoubleBarrier {
 
     /// Returns a comparison that holds while this round lasts; with `None`, while there is no
     /// round.
-    fn no_round_but(&self, round: Option<Round>) -> Compare {
+    fn no_round_but(&self, round: Option<BarrierRound>) -> Compare {
         create_revision(self.round_key()).equals(round.map_or(0, |round| round.revision))
     }
 
     async fn wait(&self, watch: Watch) -> Result<(), Error> {
-        Changes::during(&self.session, watch).await?.next().await?;
+        ChangeFeed::during(&self.session, watch).await?.next().await?;
         Ok(())
     }
 
     /// Waits until all participants of a round have left, and ends it.
-    async fn wait_end(&self, round: Round) -> Result<(), Error> {
+    async fn wait_end(&self, round: BarrierRound) -> Result<(), Error> {
         loop {
             let newest = Range::prefix(self.participants())
                 .max_create_revision(round.last)
@@ -239,7 +239,7 @@ impl DoubleBarrier {
             };
             let from = found.header.revision + 1;
             let watch = Watch::key(newest.key).from_revision(from).without_puts();
-            Changes::of(self.client(), watch).await?.next().await?;
+            ChangeFeed::of(self.client(), watch).await?.next().await?;
         }
     }
 
@@ -261,14 +261,14 @@ impl DoubleBarrier {
 
 /// A round in progress.
 #[derive(Clone, Copy)]
-struct Round {
+struct BarrierRound {
     /// The revision at which it began.
     revision: i64,
     /// The last revision of an arrival that belongs to this round.
     last: i64,
 }
 
-impl Round {
+impl BarrierRound {
     /// Reads a round from its key. An invalid value becomes a round without participants.
     fn of(kv: &KeyValue) -> Self {
         let text = std::str::from_utf8(unmarked(&kv.value)).ok();
@@ -278,49 +278,49 @@ impl Round {
 }
 
 /// The state of the barrier at one revision.
-struct Seen {
+struct BarrierState {
     /// The participants in the order of their arrival.
     participants: Vec<KeyValue>,
     /// `None` if there is no round.
-    round: Option<Round>,
+    round: Option<BarrierRound>,
     revision: i64,
 }
 
 /// What the state of the barrier means for one participant.
-enum Outlook {
+enum BarrierVerdict {
     /// It takes part in the round.
-    Inside { round: Round },
+    Inside { round: BarrierRound },
     /// It is no longer present.
     Gone,
     /// It is the last participant needed, and begins the round.
     Begin,
     /// It ends the round, because all participants have left.
-    End { round: Round },
+    End { round: BarrierRound },
     /// It waits until another participant begins the round.
     Wait,
     /// It waits until a round ends or a participant before it leaves.
     WaitForDepartures,
 }
 
-impl Seen {
+impl BarrierState {
     /// Returns the outlook of the participant that arrived at `revision`.
-    fn outlook(&self, revision: i64, count: usize) -> Outlook {
+    fn outlook(&self, revision: i64, count: usize) -> BarrierVerdict {
         let find = |kv: &KeyValue| kv.create_revision == revision;
         let Some(before) = self.participants.iter().position(find) else {
-            return Outlook::Gone;
+            return BarrierVerdict::Gone;
         };
         match self.round {
-            Some(round) if revision <= round.last => return Outlook::Inside { round },
+            Some(round) if revision <= round.last => return BarrierVerdict::Inside { round },
             Some(round) if self.participants[0].create_revision > round.last => {
-                return Outlook::End { round };
+                return BarrierVerdict::End { round };
             }
-            Some(_) => return Outlook::WaitForDepartures,
+            Some(_) => return BarrierVerdict::WaitForDepartures,
             None => {}
         }
         match (before + 1).cmp(&count) {
-            std::cmp::Ordering::Less => Outlook::Wait,
-            std::cmp::Ordering::Equal => Outlook::Begin,
-            std::cmp::Ordering::Greater => Outlook::WaitForDepartures,
+            std::cmp::Ordering::Less => BarrierVerdict::Wait,
+            std::cmp::Ordering::Equal => BarrierVerdict::Begin,
+            std::cmp::Ordering::Greater => BarrierVerdict::WaitForDepartures,
         }
     }
 }
@@ -330,8 +330,8 @@ impl Seen {
 #[must_use = "dropping this leaves the round"]
 pub struct Participation {
     barrier: DoubleBarrier,
-    place: Place,
-    round: Round,
+    entry: QueueEntry,
+    round: BarrierRound,
 }
 
 impl Participation {
@@ -366,7 +366,7 @@ impl Participation {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.place.is_lost()
+        self.entry.is_lost()
     }
 
     /// Returns a future that completes when the participation [is lost](Self::is_lost).
@@ -385,7 +385,7 @@ impl Participation {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.place.lost()
+        self.entry.lost()
     }
 
     /// Leaves the round and waits until all its participants have left, as long as necessary. The
@@ -404,9 +404,9 @@ impl Participation {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn leave(self) -> LazyRequest<()> {
-        let Self { barrier, place, round } = self;
+        let Self { barrier, entry, round } = self;
         LazyRequest::new(barrier.client().runtime(), async move {
-            place.give_up().await?;
+            entry.give_up().await?;
             barrier.wait_end(round).await
         })
     }

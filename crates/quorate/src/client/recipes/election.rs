@@ -8,8 +8,8 @@ use bytes::Bytes;
 use quorate_kv_api::{Compare, KeyValue, RangeResponse, ResponseHeader};
 
 use super::RecipeError;
-use super::limit::Limit;
-use super::place::Place;
+use super::limit::TimeLimit;
+use super::queue_entry::QueueEntry;
 use super::queue_key::QueueKey;
 use super::session::Session;
 use crate::client::Client;
@@ -114,10 +114,10 @@ impl Election {
         let election = self.clone();
         let session = session.clone();
         LazyRequest::new(session.client().runtime(), async move {
-            let limit = Limit::new(session.client(), timeout);
-            let place = Place::take_only(&session, &election.prefix(), value).await?;
-            let served = place.served(&election.prefix(), 1, limit).await?;
-            Ok(served.map(|place| Leadership { election, place }))
+            let limit = TimeLimit::new(session.client(), timeout);
+            let entry = QueueEntry::take_only(&session, &election.prefix(), value).await?;
+            let served = entry.served(&election.prefix(), 1, limit).await?;
+            Ok(served.map(|entry| Leadership { election, entry }))
         })
     }
 
@@ -170,7 +170,7 @@ impl Election {
 #[must_use = "dropping this resigns"]
 pub struct Leadership {
     election: Election,
-    place: Place,
+    entry: QueueEntry,
 }
 
 impl Leadership {
@@ -188,7 +188,7 @@ impl Leadership {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn token(&self) -> i64 {
-        self.place.revision()
+        self.entry.revision()
     }
 
     /// Returns the key of the leader.
@@ -203,7 +203,7 @@ impl Leadership {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn key(&self) -> &str {
-        self.place.key()
+        self.entry.key()
     }
 
     /// Returns a comparison for a transaction: this candidate is still the leader.
@@ -220,7 +220,7 @@ impl Leadership {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn held(&self) -> Compare {
-        self.place.held()
+        self.entry.held()
     }
 
     /// Returns whether leadership may be lost with the session or its key; see
@@ -236,7 +236,7 @@ impl Leadership {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.place.is_lost()
+        self.entry.is_lost()
     }
 
     /// Returns a future that completes when leadership [is lost](Self::is_lost).
@@ -258,7 +258,7 @@ impl Leadership {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.place.lost()
+        self.entry.lost()
     }
 
     /// Changes the proclaimed value, which observers receive.
@@ -279,7 +279,7 @@ impl Leadership {
     /// request](crate::Client#errors).
     pub fn proclaim(&self, value: impl Into<Bytes>) -> Pending<()> {
         let name = self.election.name.clone();
-        self.place.set(value.into()).then(move |was_held| {
+        self.entry.set(value.into()).then(move |was_held| {
             if was_held { Ok(()) } else { Err(RecipeError::NotLeader { name }.into()) }
         })
     }
@@ -302,7 +302,7 @@ impl Leadership {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn resign(self) -> LazyRequest<()> {
-        self.place.give_up()
+        self.entry.give_up()
     }
 }
 
@@ -332,7 +332,7 @@ pub struct Observer {
     prefix: Bytes,
     state: ObserverState,
     /// Values that are known and were not delivered yet.
-    untold: VecDeque<LeaderValue>,
+    undelivered: VecDeque<LeaderValue>,
 }
 
 impl std::fmt::Debug for Observer {
@@ -362,7 +362,7 @@ impl Observer {
     #[doc(hidden)]
     pub fn below(client: &Client, prefix: Bytes) -> Self {
         let state = ObserverState::Looking(client.range(QueueKey::first(prefix.clone())));
-        Self { client: client.clone(), prefix, state, untold: VecDeque::new() }
+        Self { client: client.clone(), prefix, state, undelivered: VecDeque::new() }
     }
 
     /// Continues until there is something to deliver. Applications must not use it.
@@ -372,7 +372,7 @@ impl Observer {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<LeaderValue, Error>>> {
         loop {
-            if let Some(leader) = self.untold.pop_front() {
+            if let Some(leader) = self.undelivered.pop_front() {
                 return Poll::Ready(Some(Ok(leader)));
             }
             let next = match &mut self.state {
@@ -383,7 +383,7 @@ impl Observer {
                     let watcher = ready!(pending.poll_result(context));
                     match leader.take() {
                         Some(leader) => {
-                            self.untold.push_back(leader);
+                            self.undelivered.push_back(leader);
                             watcher.map(ObserverState::Following)
                         }
                         None => watcher.map(ObserverState::Waiting),
@@ -437,7 +437,7 @@ impl Observer {
             if event.is_delete() {
                 return true;
             }
-            self.untold.push_back((response.header, event.kv));
+            self.undelivered.push_back((response.header, event.kv));
         }
         false
     }
@@ -448,9 +448,9 @@ impl Iterator for Observer {
 
     fn next(&mut self) -> Option<Self::Item> {
         let runtime = self.client.runtime();
-        let mut told = None;
-        runtime.wait(None, &mut |context| self.poll_next(context).map(|next| told = next));
-        told
+        let mut delivered = None;
+        runtime.wait(None, &mut |context| self.poll_next(context).map(|next| delivered = next));
+        delivered
     }
 }
 

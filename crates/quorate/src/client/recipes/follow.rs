@@ -13,23 +13,23 @@ use crate::error::Error;
 
 /// Reads keys, then watches them from the next revision on. If a compaction overtakes the watch,
 /// the keys are read again.
-pub(super) struct Follower {
+pub(super) struct KeyFollower {
     client: Client,
-    keys: Keys,
+    keys: KeySelector,
     state: FollowerState,
 }
 
 /// The keys to follow.
 #[derive(Clone)]
-pub(super) enum Keys {
+pub(super) enum KeySelector {
     /// One key.
     One(Bytes),
     /// All keys that start with this prefix.
     Prefix(Bytes),
 }
 
-/// An item of a [`Follower`].
-pub(super) enum Followed {
+/// An item of a [`KeyFollower`].
+pub(super) enum KeyUpdate {
     /// All keys as of one revision. This is the first item, and is repeated after a gap.
     All { kvs: Vec<KeyValue>, revision: i64 },
     /// The changes since then.
@@ -41,14 +41,14 @@ enum FollowerState {
     Watching(Watcher),
 }
 
-impl Follower {
-    pub(super) fn new(client: &Client, keys: Keys) -> Self {
+impl KeyFollower {
+    pub(super) fn new(client: &Client, keys: KeySelector) -> Self {
         let state = FollowerState::Reading(client.range(keys.range()));
         Self { client: client.clone(), keys, state }
     }
 
     /// Continues until there is something to return. After an error, the keys are read again.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Followed, Error>> {
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<KeyUpdate, Error>> {
         loop {
             let error = match &mut self.state {
                 FollowerState::Reading(pending) => match ready!(pending.poll_result(context)) {
@@ -62,7 +62,9 @@ impl Follower {
                     let next = ready!(watcher.poll_next(context));
                     // The watch ends with an error, and is not polled after that.
                     match next.expect("a watch goes on until an error") {
-                        Ok(response) => return Poll::Ready(Ok(Followed::Changes(response.events))),
+                        Ok(response) => {
+                            return Poll::Ready(Ok(KeyUpdate::Changes(response.events)));
+                        }
                         Err(error) => error,
                     }
                 }
@@ -74,16 +76,16 @@ impl Follower {
         }
     }
 
-    fn watch(&mut self, found: RangeResponse) -> Result<Followed, Error> {
+    fn watch(&mut self, found: RangeResponse) -> Result<KeyUpdate, Error> {
         let revision = found.header.revision;
         // A watch from a known revision completes immediately.
         let watcher = self.client.watch(self.keys.watch().from_revision(revision + 1)).wait()?;
         self.state = FollowerState::Watching(watcher);
-        Ok(Followed::All { kvs: found.kvs, revision })
+        Ok(KeyUpdate::All { kvs: found.kvs, revision })
     }
 }
 
-impl Keys {
+impl KeySelector {
     fn range(&self) -> Range {
         match self {
             Self::One(key) => Range::key(key.clone()),

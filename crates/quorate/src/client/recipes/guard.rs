@@ -2,7 +2,7 @@
 
 use quorate_kv_api::Compare;
 
-use super::place::Place;
+use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
@@ -10,12 +10,12 @@ use crate::client::pending::Pending;
 /// A lock or permit that is held. Dropping it releases it in the background.
 #[must_use = "dropping this releases it"]
 pub struct Guard {
-    place: Place,
+    entry: QueueEntry,
 }
 
 impl Guard {
-    pub(super) fn new(place: Place) -> Self {
-        Self { place }
+    pub(super) fn new(entry: QueueEntry) -> Self {
+        Self { entry }
     }
 
     /// Returns the fencing token. Every later holder has a greater one. A service that remembers
@@ -34,7 +34,7 @@ impl Guard {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn token(&self) -> i64 {
-        self.place.revision()
+        self.entry.revision()
     }
 
     /// Returns the key that represents the lock or permit.
@@ -49,7 +49,7 @@ impl Guard {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn key(&self) -> &str {
-        self.place.key()
+        self.entry.key()
     }
 
     /// Returns a comparison for a transaction: the lock or permit is still held.
@@ -66,7 +66,7 @@ impl Guard {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn held(&self) -> Compare {
-        self.place.held()
+        self.entry.held()
     }
 
     /// Returns the session that holds it.
@@ -81,7 +81,7 @@ impl Guard {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn session(&self) -> &Session {
-        self.place.session()
+        self.entry.session()
     }
 
     /// Returns whether it may be lost because the session ended (see [`Session::is_lost`]), or
@@ -97,7 +97,7 @@ impl Guard {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_lost(&self) -> bool {
-        self.place.is_lost()
+        self.entry.is_lost()
     }
 
     /// Returns a future that completes when it [is lost](Self::is_lost). While it is awaited, it
@@ -118,7 +118,7 @@ impl Guard {
     ///
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
-        self.place.lost()
+        self.entry.lost()
     }
 
     /// Releases it and waits until that is done. If the request fails or the handle is dropped, the
@@ -139,7 +139,7 @@ impl Guard {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn unlock(self) -> LazyRequest<()> {
-        self.place.give_up()
+        self.entry.give_up()
     }
 }
 

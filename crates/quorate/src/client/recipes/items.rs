@@ -9,9 +9,9 @@ use bytes::Bytes;
 use quorate_kv_api::bookkeeping::marked;
 use quorate_kv_api::{Event, KeyValue, KvError, SortOrder, SortTarget};
 
-use super::attempt::{Attempt, Patience};
-use super::changes::Changes;
-use super::limit::Limit;
+use super::attempt::{RetryPolicy, TxnAttempt};
+use super::changes::ChangeFeed;
+use super::limit::TimeLimit;
 use crate::client::Client;
 use crate::client::background::{RETRY_INTERVAL, in_background};
 use crate::client::request::{Range, create_revision, delete, mod_revision, put};
@@ -24,14 +24,14 @@ use crate::error::Error;
 /// slightly before that of its creation. So the oldest item of the first rank is among the first
 /// keys, and is found without reading the others.
 #[derive(Clone)]
-pub(super) struct Items {
+pub(super) struct QueueItems {
     client: Client,
     name: String,
     /// The length of the rank in a key, in bytes.
     rank_size: usize,
 }
 
-impl Items {
+impl QueueItems {
     pub(super) fn new(client: &Client, name: String, rank_size: usize) -> Self {
         Self { client: client.clone(), name, rank_size }
     }
@@ -53,7 +53,7 @@ impl Items {
         self.create(attempt, key, value).await
     }
 
-    async fn create(&self, attempt: Attempt, key: String, value: Bytes) -> Result<(), Error> {
+    async fn create(&self, attempt: TxnAttempt, key: String, value: Bytes) -> Result<(), Error> {
         let txn = self.client.txn().when(attempt.may_happen());
         let txn = txn.when(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
         let error = match txn.commit().await {
@@ -71,7 +71,7 @@ impl Items {
     /// is dropped halfway and an item was taken, the item is put back after the others of its rank.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M155))]
     pub(super) async fn take(&self, timeout: Option<Duration>) -> Result<Option<Bytes>, Error> {
-        let limit = Limit::new(&self.client, timeout);
+        let limit = TimeLimit::new(&self.client, timeout);
         loop {
             let revision = match self.take_or_revision().await? {
                 Ok(value) => return Ok(Some(value)),
@@ -79,7 +79,7 @@ impl Items {
             };
             let watch = Watch::prefix(self.prefix()).without_deletes();
             let watch = watch.from_revision(revision + 1);
-            let mut changes = Changes::of(&self.client, watch).await?;
+            let mut changes = ChangeFeed::of(&self.client, watch).await?;
             if limit.wait(&self.client, changes.next()).await?.is_none() {
                 return Ok(None);
             }
@@ -90,13 +90,13 @@ impl Items {
     async fn take_or_revision(&self) -> Result<Result<Bytes, i64>, Error> {
         loop {
             let item = match self.first().await? {
-                First::Item(item) => item,
-                First::Taken => continue,
-                First::None { revision } => return Ok(Err(revision)),
+                FirstItem::Item(item) => item,
+                FirstItem::Taken => continue,
+                FirstItem::None { revision } => return Ok(Err(revision)),
             };
             let value = item.value.clone();
             let attempt = self.attempt().await?;
-            if Taking::new(self.clone(), attempt, item).await? {
+            if PendingTake::new(self.clone(), attempt, item).await? {
                 return Ok(Ok(value));
             }
         }
@@ -122,7 +122,7 @@ impl Items {
 
     async fn try_put_back(&self, key: String, value: Bytes) -> Result<(), Error> {
         let attempt = self.attempt().await?;
-        attempt.patience().make_endless();
+        attempt.retries().make_endless();
         self.create(attempt, key, value).await
     }
 
@@ -133,14 +133,14 @@ impl Items {
 
     /// Returns the oldest item of the first rank.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M158))]
-    async fn first(&self) -> Result<First, Error> {
+    async fn first(&self) -> Result<FirstItem, Error> {
         // The first part of a stream does not count the other keys, as a range with a limit would.
         let mut parts = self.client.range_parts(Range::prefix(self.prefix()).keys_only());
         let part = poll_fn(|context| parts.poll_next(context)).await;
         let part = part.expect("a stream has at least one part")?;
         let revision = part.header.revision;
         let Some(first) = part.kvs.into_iter().next() else {
-            return Ok(First::None { revision });
+            return Ok(FirstItem::None { revision });
         };
         // The addition of every older item began before the first one was created.
         let rank_end = (self.prefix().len() + self.rank_size).min(first.key.len());
@@ -152,13 +152,13 @@ impl Items {
             Range::between(start, end).sort(order, SortOrder::Ascend).limit(1).at_least(revision);
         let found = self.client.range(older).await?.kvs.into_iter().next();
         Ok(match found {
-            Some(item) if item.create_revision <= first.create_revision => First::Item(item),
-            _ => First::Taken,
+            Some(item) if item.create_revision <= first.create_revision => FirstItem::Item(item),
+            _ => FirstItem::Taken,
         })
     }
 
-    async fn attempt(&self) -> Result<Attempt, Error> {
-        Attempt::prepare(&self.client, &format!("{}/void/", self.name)).await
+    async fn attempt(&self) -> Result<TxnAttempt, Error> {
+        TxnAttempt::prepare(&self.client, &format!("{}/void/", self.name)).await
     }
 
     fn prefix(&self) -> String {
@@ -172,7 +172,7 @@ impl Items {
 
     /// Takes an item in a transaction. Returns whether `attempt` has taken it.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M89))]
-    async fn has_taken(self, attempt: Attempt, item: KeyValue) -> Result<bool, Error> {
+    async fn has_taken(self, attempt: TxnAttempt, item: KeyValue) -> Result<bool, Error> {
         let trace = marked(attempt.name().to_string());
         let deletion = || {
             let txn = self.client.txn().when(attempt.may_happen());
@@ -196,7 +196,7 @@ impl Items {
     }
 }
 
-enum First {
+enum FirstItem {
     Item(KeyValue),
     /// Another client has taken it in the meantime.
     Taken,
@@ -206,25 +206,25 @@ enum First {
 }
 
 /// Determines whether an item was taken.
-type Work = Pin<Box<dyn Future<Output = Result<bool, Error>> + Send>>;
+type TakeFuture = Pin<Box<dyn Future<Output = Result<bool, Error>> + Send>>;
 
 /// An item that is being taken. It completes with whether it was taken.
-struct Taking {
-    items: Items,
+struct PendingTake {
+    items: QueueItems,
     item: KeyValue,
-    patience: Patience,
-    work: Option<Work>,
+    retries: RetryPolicy,
+    work: Option<TakeFuture>,
 }
 
-impl Taking {
-    fn new(items: Items, attempt: Attempt, item: KeyValue) -> Self {
-        let patience = attempt.patience().clone();
+impl PendingTake {
+    fn new(items: QueueItems, attempt: TxnAttempt, item: KeyValue) -> Self {
+        let retries = attempt.retries().clone();
         let work = Box::pin(items.clone().has_taken(attempt, item.clone()));
-        Self { items, item, patience, work: Some(work) }
+        Self { items, item, retries, work: Some(work) }
     }
 }
 
-impl Future for Taking {
+impl Future for PendingTake {
     type Output = Result<bool, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -235,10 +235,10 @@ impl Future for Taking {
     }
 }
 
-impl Drop for Taking {
+impl Drop for PendingTake {
     fn drop(&mut self) {
         let Some(work) = self.work.take() else { return };
-        self.patience.make_endless();
+        self.retries.make_endless();
         let items = self.items.clone();
         let item = self.item.clone();
         in_background(&self.items.client, async move {

@@ -13,9 +13,9 @@ use crate::error::Error;
 /// A time limit. It never interrupts work that may leave a trace: after a timeout, nothing is left
 /// behind.
 #[derive(Clone, Copy)]
-pub(super) struct Limit(Option<Instant>);
+pub(super) struct TimeLimit(Option<Instant>);
 
-impl Limit {
+impl TimeLimit {
     /// Creates a limit of `duration` from now, or none.
     pub(super) fn new(client: &Client, duration: Option<Duration>) -> Self {
         Self(duration.map(|duration| client.now() + duration))

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::RecipeError;
-use super::follow::{Follower, Keys};
+use super::follow::{KeyFollower, KeySelector};
 use crate::client::Client;
 use crate::client::backend::TaskKind;
 use crate::client::lazy_request::LazyRequest;
-use cell::{LiveCell, Waiting};
-use reload::{Parse, Reload};
+use cell::{CellWait, LiveCell};
+use reload::{ParseConfig, ReloadTask};
 
 /// The parsed value of a key, which is parsed again in the background whenever the key changes.
 ///
@@ -115,11 +115,11 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     ) -> LazyRequest<Self> {
         let client = client.clone();
         let key = key.into();
-        let parse: Parse<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
+        let parse: ParseConfig<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
         LazyRequest::new(client.runtime(), async move {
             let shared = Arc::new(LiveCell::new(default));
-            let follower = Follower::new(&client, Keys::One(key.clone()));
-            let mut reload = Reload::new(follower, key, parse, &shared);
+            let follower = KeyFollower::new(&client, KeySelector::One(key.clone()));
+            let mut reload = ReloadTask::new(follower, key, parse, &shared);
             poll_fn(|context| reload.poll(context)).await?;
             shared.keep(client.runtime().spawn(TaskKind::Foreign, Box::new(reload)));
             Ok(Self { client, shared })
@@ -175,7 +175,7 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
         let shared = self.shared.clone();
         LazyRequest::new(self.client.runtime(), async move {
             let (promise, pending) = runtime.promise();
-            let _waiting = Waiting::new(&shared, after, promise);
+            let _waiting = CellWait::new(&shared, after, promise);
             pending.await?;
             Ok(shared.state())
         })

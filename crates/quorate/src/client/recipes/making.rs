@@ -17,32 +17,32 @@ pub(super) trait TakeBack<A> {
 /// Waits for the request that creates an object, and returns the object with the response. If the
 /// request fails, or if this is dropped halfway, the object is removed, because it may have been
 /// created nevertheless.
-pub(super) struct Making<T: TakeBack<A>, A> {
+pub(super) struct CreationWait<T: TakeBack<A>, A> {
     thing: Option<T>,
     request: Option<Pending<A>>,
 }
 
-impl<T: TakeBack<A>, A> Making<T, A> {
+impl<T: TakeBack<A>, A> CreationWait<T, A> {
     pub(super) fn new(thing: T, request: Pending<A>) -> Self {
         Self { thing: Some(thing), request: Some(request) }
     }
 }
 
-impl<T: TakeBack<A> + Unpin, A: Unpin> Future for Making<T, A> {
+impl<T: TakeBack<A> + Unpin, A: Unpin> Future for CreationWait<T, A> {
     type Output = Result<(T, A), Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let request = self.request.as_mut().expect("not polled after its end");
-        let answer = ready!(request.poll_result(context));
+        let response = ready!(request.poll_result(context));
         self.request = None;
-        Poll::Ready(answer.map(|answer| {
+        Poll::Ready(response.map(|response| {
             let thing = self.thing.take().expect("not polled after its end");
-            (thing, answer)
+            (thing, response)
         }))
     }
 }
 
-impl<T: TakeBack<A>, A> Drop for Making<T, A> {
+impl<T: TakeBack<A>, A> Drop for CreationWait<T, A> {
     fn drop(&mut self) {
         if let Some(mut thing) = self.thing.take() {
             thing.take_back(self.request.take());

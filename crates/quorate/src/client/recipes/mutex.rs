@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::guard::Guard;
-use super::limit::Limit;
-use super::place::Place;
+use super::limit::TimeLimit;
+use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::lazy_request::LazyRequest;
 
@@ -74,7 +74,7 @@ impl Mutex {
     }
 
     /// Acquires the lock, or returns `None` if that takes longer than `timeout`. The call may take
-    /// longer by the duration of its requests: when it returns `None`, its place in the queue was
+    /// longer by the duration of its requests: when it returns `None`, its entry in the queue was
     /// removed.
     ///
     /// ```
@@ -114,10 +114,10 @@ impl Mutex {
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let Self { session, name } = self.clone();
         LazyRequest::new(session.client().runtime(), async move {
-            let limit = Limit::new(session.client(), timeout);
+            let limit = TimeLimit::new(session.client(), timeout);
             let prefix = format!("{name}/");
-            let place = Place::take_only(&session, &prefix, Bytes::new()).await?;
-            Ok(place.served(&prefix, 1, limit).await?.map(Guard::new))
+            let entry = QueueEntry::take_only(&session, &prefix, Bytes::new()).await?;
+            Ok(entry.served(&prefix, 1, limit).await?.map(Guard::new))
         })
     }
 }

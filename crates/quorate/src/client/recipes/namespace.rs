@@ -32,7 +32,7 @@ impl Client {
     ///   the whole store.
     /// - [`Limits`] apply to keys and requests including the prefix.
     ///
-    /// The [tree](Client::tree) is not available in a namespace.
+    /// The [v2 store](Client::v2) is not available in a namespace.
     ///
     /// A range to the end of all keys gets an end within a namespace. Therefore a transaction that
     /// puts a key and deletes such a range around it is rejected in a namespace. Outside, it is

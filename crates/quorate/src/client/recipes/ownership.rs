@@ -8,7 +8,7 @@ use std::task::Poll;
 
 use quorate_kv_api::RangeResponse;
 
-use super::changes::Changes;
+use super::changes::ChangeFeed;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::background::RETRY_INTERVAL;
@@ -19,9 +19,9 @@ use crate::error::Error;
 
 /// Whether the owner has given its key up, so that the deletion is no loss.
 #[derive(Clone, Default)]
-pub(super) struct Released(Arc<AtomicBool>);
+pub(super) struct ReleaseFlag(Arc<AtomicBool>);
 
-impl Released {
+impl ReleaseFlag {
     pub(super) fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -33,11 +33,11 @@ pub(super) struct Ownership {
     lease: i64,
     key: String,
     create_revision: i64,
-    released: Released,
+    released: ReleaseFlag,
 }
 
 impl Ownership {
-    pub(super) fn new(session: &Session, key: &str, revision: i64, released: &Released) -> Self {
+    pub(super) fn new(session: &Session, key: &str, revision: i64, released: &ReleaseFlag) -> Self {
         Self {
             client: session.client().clone(),
             lease: session.lease(),
@@ -89,7 +89,7 @@ impl Ownership {
                 return Ok(());
             }
             let watch = Watch::key(self.key.clone()).from_revision(found.header.revision + 1);
-            Changes::of(&self.client, watch).await?.next().await?;
+            ChangeFeed::of(&self.client, watch).await?.next().await?;
         }
     }
 

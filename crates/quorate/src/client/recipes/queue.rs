@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::items::Items;
+use super::items::QueueItems;
 use crate::client::Client;
 use crate::client::lazy_request::LazyRequest;
 
@@ -33,7 +33,7 @@ use crate::client::lazy_request::LazyRequest;
 /// ```
 #[derive(Clone)]
 pub struct Queue {
-    items: Items,
+    items: QueueItems,
 }
 
 impl std::fmt::Debug for Queue {
@@ -53,7 +53,7 @@ impl Queue {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
-        Self { items: Items::new(client, name.into(), 0) }
+        Self { items: QueueItems::new(client, name.into(), 0) }
     }
 
     /// Appends an item.
@@ -203,7 +203,7 @@ impl PriorityQueue {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
-        Self { queue: Queue { items: Items::new(client, name.into(), rank(0).len()) } }
+        Self { queue: Queue { items: QueueItems::new(client, name.into(), rank(0).len()) } }
     }
 
     /// Adds an item after those of the same priority; see [`Queue::add`].

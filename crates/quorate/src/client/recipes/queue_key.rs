@@ -8,7 +8,7 @@ use quorate_kv_api::{
     Compare, KeyValue, OpResponse, ResponseHeader, SortOrder, SortTarget, TxnResponse,
 };
 
-use super::changes::Changes;
+use super::changes::ChangeFeed;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::pending::Pending;
@@ -133,8 +133,8 @@ impl QueueKey {
             };
             let watch = watch.from_revision(revision + 1).without_puts();
             let changes = match session {
-                Some(session) => Changes::during(session, watch).await?,
-                None => Changes::of(&self.client, watch).await?,
+                Some(session) => ChangeFeed::during(session, watch).await?,
+                None => ChangeFeed::of(&self.client, watch).await?,
             };
             wait_departures(changes, before, allowed).await?;
         }
@@ -169,7 +169,7 @@ impl QueueKey {
 
 /// Waits until fewer than `allowed` of the keys are left. May return early.
 async fn wait_departures(
-    mut changes: Changes,
+    mut changes: ChangeFeed,
     keys: Vec<KeyValue>,
     allowed: usize,
 ) -> Result<(), Error> {

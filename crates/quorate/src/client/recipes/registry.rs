@@ -8,17 +8,17 @@ use prost::Message as _;
 use quorate_kv_api::{Compare, KvError, PutRequest, PutResponse, TxnResponse};
 
 use super::RecipeError;
-use super::follow::{Follower, Keys};
-use super::making::{Making, TakeBack};
-use super::ownership::{Ownership, Released};
-use super::session::{Held, Session};
+use super::follow::{KeyFollower, KeySelector};
+use super::making::{CreationWait, TakeBack};
+use super::ownership::{Ownership, ReleaseFlag};
+use super::session::{HoldGuard, Session};
 use crate::client::Client;
 use crate::client::background::{POLL_INTERVAL, in_background, persist_removal};
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, lease, put};
 use crate::error::Error;
-use instance::Record;
+use instance::InstanceRecord;
 
 pub use instance::Instance;
 pub use instances::{InstanceChange, Instances};
@@ -110,7 +110,7 @@ impl ServiceRegistry {
             let put = session.client().put_with(PutRequest {
                 lease: session.lease(),
                 prev_kv: true,
-                ..PutRequest::new(key.clone(), Record::of(&instance).encode_to_vec())
+                ..PutRequest::new(key.clone(), InstanceRecord::of(&instance).encode_to_vec())
             });
             let name = instance.name;
             let lost = session.lost_error();
@@ -120,10 +120,10 @@ impl ServiceRegistry {
                 name,
                 revision: 0,
                 is_kept: true,
-                released: Released::default(),
+                released: ReleaseFlag::default(),
                 _held: held,
             };
-            let made = Making::new(registration, put).await;
+            let made = CreationWait::new(registration, put).await;
             let (mut registration, put) = made.map_err(|error| match error {
                 Error::Refused(KvError::LeaseNotFound { .. }) => lost,
                 other => other,
@@ -178,7 +178,7 @@ impl ServiceRegistry {
     /// [`RecipeError::InvalidName`] if the name is empty or contains a slash.
     pub fn watch(&self, client: &Client, service: &str) -> Result<Instances, Error> {
         let prefix = self.service_prefix(service)?;
-        let follower = Follower::new(client, Keys::Prefix(prefix.clone().into()));
+        let follower = KeyFollower::new(client, KeySelector::Prefix(prefix.clone().into()));
         Ok(Instances::new(client, prefix, follower))
     }
 
@@ -211,8 +211,8 @@ pub struct Registration {
     revision: i64,
     /// Whether the key is deleted when this is dropped.
     is_kept: bool,
-    released: Released,
-    _held: Held,
+    released: ReleaseFlag,
+    _held: HoldGuard,
 }
 
 impl Registration {
@@ -299,7 +299,7 @@ impl Registration {
             let name = instance.name.clone();
             return Pending::ready(Err(RecipeError::InvalidName { name }.into()));
         }
-        let value: Bytes = Record::of(instance).encode_to_vec().into();
+        let value: Bytes = InstanceRecord::of(instance).encode_to_vec().into();
         let key = self.key.clone();
         let lease = self.session.lease();
         let put = put(key.clone(), value).lease(lease);

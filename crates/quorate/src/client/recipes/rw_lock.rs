@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::guard::Guard;
-use super::limit::Limit;
-use super::place::Place;
+use super::limit::TimeLimit;
+use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::lazy_request::LazyRequest;
 use crate::error::Error;
@@ -70,7 +70,7 @@ impl RwLock {
     /// the [errors of every request](crate::Client#errors). The lock is not held then, and no keys
     /// are left behind.
     pub fn read(&self) -> LazyRequest<Guard> {
-        self.wait_for(Access::Read)
+        self.wait_for(LockMode::Read)
     }
 
     /// Acquires the lock for writing, and waits for it as long as necessary.
@@ -89,11 +89,11 @@ impl RwLock {
     ///
     /// As [`Self::read`].
     pub fn write(&self) -> LazyRequest<Guard> {
-        self.wait_for(Access::Write)
+        self.wait_for(LockMode::Write)
     }
 
     /// Acquires the lock for reading, or returns `None` if that takes longer than `timeout`. The
-    /// call may take longer by the duration of its requests: when it returns `None`, its place in
+    /// call may take longer by the duration of its requests: when it returns `None`, its entry in
     /// the queue was removed.
     ///
     /// ```
@@ -110,7 +110,7 @@ impl RwLock {
     ///
     /// As [`Self::read`].
     pub fn read_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
-        self.take(Access::Read, Some(timeout))
+        self.take(LockMode::Read, Some(timeout))
     }
 
     /// Acquires the lock for writing, or returns `None` if that takes longer than `timeout`; see
@@ -132,7 +132,7 @@ impl RwLock {
     ///
     /// As [`Self::read`].
     pub fn write_timeout(&self, timeout: Duration) -> LazyRequest<Option<Guard>> {
-        self.take(Access::Write, Some(timeout))
+        self.take(LockMode::Write, Some(timeout))
     }
 
     /// Acquires the lock for reading if no writer holds it or waits for it; otherwise returns
@@ -176,41 +176,41 @@ impl RwLock {
         self.write_timeout(Duration::ZERO)
     }
 
-    fn wait_for(&self, access: Access) -> LazyRequest<Guard> {
+    fn wait_for(&self, access: LockMode) -> LazyRequest<Guard> {
         self.take(access, None).then(|guard| Ok(guard.expect("there is no time limit")))
     }
 
-    fn take(&self, access: Access, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
+    fn take(&self, access: LockMode, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let lock = self.clone();
         LazyRequest::new(self.session.client().runtime(), async move {
-            let limit = Limit::new(lock.session.client(), timeout);
-            let place = lock.take_place(access).await?;
-            let served = place.served(&lock.in_the_way(access), 1, limit).await?;
+            let limit = TimeLimit::new(lock.session.client(), timeout);
+            let entry = lock.enqueue(access).await?;
+            let served = entry.served(&lock.in_the_way(access), 1, limit).await?;
             Ok(served.map(Guard::new))
         })
     }
 
-    async fn take_place(&self, access: Access) -> Result<Place, Error> {
+    async fn enqueue(&self, access: LockMode) -> Result<QueueEntry, Error> {
         let prefix = match access {
-            Access::Read => format!("{}/read/", self.name),
-            Access::Write => format!("{}/write/", self.name),
+            LockMode::Read => format!("{}/read/", self.name),
+            LockMode::Write => format!("{}/write/", self.name),
         };
-        let place = Place::take_another(&self.session, &prefix, Vec::new()).await?;
-        Ok(place.expect("there is no condition"))
+        let entry = QueueEntry::take_another(&self.session, &prefix, Vec::new()).await?;
+        Ok(entry.expect("there is no condition"))
     }
 
     /// Returns the prefix of the keys that take precedence.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M157, M105))]
-    fn in_the_way(&self, access: Access) -> String {
+    fn in_the_way(&self, access: LockMode) -> String {
         match access {
-            Access::Read => format!("{}/write/", self.name),
-            Access::Write => format!("{}/", self.name),
+            LockMode::Read => format!("{}/write/", self.name),
+            LockMode::Write => format!("{}/", self.name),
         }
     }
 }
 
 #[derive(Clone, Copy)]
-enum Access {
+enum LockMode {
     Read,
     Write,
 }

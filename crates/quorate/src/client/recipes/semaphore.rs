@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::RecipeError;
-use super::agreement::Agreement;
+use super::agreement::CountAgreement;
 use super::guard::Guard;
-use super::limit::Limit;
-use super::place::Place;
+use super::limit::TimeLimit;
+use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::lazy_request::LazyRequest;
 use crate::error::Error;
@@ -78,7 +78,7 @@ impl Semaphore {
     }
 
     /// Acquires a permit, or returns `None` if that takes longer than `timeout`. The call may take
-    /// longer by the duration of its requests: when it returns `None`, its place in the queue was
+    /// longer by the duration of its requests: when it returns `None`, its entry in the queue was
     /// removed.
     ///
     /// ```
@@ -119,27 +119,27 @@ impl Semaphore {
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let semaphore = self.clone();
         LazyRequest::new(self.session.client().runtime(), async move {
-            let limit = Limit::new(semaphore.session.client(), timeout);
-            let (place, prefix) = semaphore.take_place().await?;
+            let limit = TimeLimit::new(semaphore.session.client(), timeout);
+            let (entry, prefix) = semaphore.enqueue().await?;
             let permits = semaphore.permits as usize;
-            let served = place.served(&prefix, permits, limit).await?;
+            let served = entry.served(&prefix, permits, limit).await?;
             Ok(served.map(Guard::new))
         })
     }
 
-    /// Takes a place in the queue, and returns it with the prefix of the queue's keys.
-    async fn take_place(&self) -> Result<(Place, String), Error> {
+    /// Takes an entry in the queue, and returns it with the prefix of the queue's keys.
+    async fn enqueue(&self) -> Result<(QueueEntry, String), Error> {
         if self.permits == 0 {
             return Err(RecipeError::ZeroCount { name: self.name.clone() }.into());
         }
-        let agreement = Agreement::new(&format!("{}/", self.name), self.permits);
+        let agreement = CountAgreement::new(&format!("{}/", self.name), self.permits);
         let prefix = agreement.prefix();
         let conditions = agreement.conditions();
-        let place = Place::take_another(&self.session, &prefix, conditions).await?;
-        let place = place.ok_or_else(|| RecipeError::CountsDiffer {
+        let entry = QueueEntry::take_another(&self.session, &prefix, conditions).await?;
+        let entry = entry.ok_or_else(|| RecipeError::CountsDiffer {
             name: self.name.clone(),
             count: self.permits,
         })?;
-        Ok((place, prefix))
+        Ok((entry, prefix))
     }
 }

@@ -8,7 +8,7 @@ use quorate_kv_api::LeaseGrantResponse;
 use quorate_types::Instant;
 
 use super::RecipeError;
-use super::making::{Making, TakeBack};
+use super::making::{CreationWait, TakeBack};
 use super::queue_key::QueueKey;
 use crate::client::Client;
 use crate::client::background::{in_background, persist};
@@ -84,7 +84,7 @@ impl Session {
         client: &Client,
         grant: Pending<LeaseGrantResponse>,
     ) -> Result<LeaseGrantResponse, Error> {
-        Ok(Making::new(Unowned(client.clone()), grant).await?.1)
+        Ok(CreationWait::new(PendingGrant(client.clone()), grant).await?.1)
     }
 
     /// Creates the session of a new lease, whose grant was requested at the time `asked`.
@@ -198,7 +198,7 @@ impl Session {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M108))]
     pub fn close(self) -> Pending<()> {
         self.shared.keeper.lose();
-        let mut lease = Doomed { client: self.client().clone(), lease: Some(self.lease()) };
+        let mut lease = RevokeGuard { client: self.client().clone(), lease: Some(self.lease()) };
         let revoked = self.client().lease_revoke(self.lease());
         Pending::steps(self.client().runtime(), async move {
             revoked.await?;
@@ -228,10 +228,10 @@ impl Session {
     }
 
     /// Marks the deletion of a key as in flight until the returned note is dropped.
-    pub(super) fn doubt(&self, key: &str) -> Doubt {
+    pub(super) fn doubt(&self, key: &str) -> PendingDelete {
         let doubtful = self.shared.doubtful.clone();
         doubtful.lock().insert(key.to_owned());
-        Doubt { doubtful, key: key.to_owned() }
+        PendingDelete { doubtful, key: key.to_owned() }
     }
 
     /// Checks that the session is not lost.
@@ -252,39 +252,39 @@ impl Session {
     /// # Errors
     ///
     /// [`RecipeError::AlreadyHeld`].
-    pub(super) fn hold(&self, name: &str) -> Result<Held, Error> {
+    pub(super) fn hold(&self, name: &str) -> Result<HoldGuard, Error> {
         if !self.shared.held.lock().insert(name.to_owned()) {
             let name = name.to_owned();
             let lease = self.lease();
             return Err(RecipeError::AlreadyHeld { name, lease }.into());
         }
-        Ok(Held { session: self.clone(), name: name.to_owned() })
+        Ok(HoldGuard { session: self.clone(), name: name.to_owned() })
     }
 }
 
 impl Drop for OpenSession {
     fn drop(&mut self) {
         if self.revokes && !self.keeper.is_lost() {
-            drop(Doomed { client: self.client.clone(), lease: Some(self.keeper.lease()) });
+            drop(RevokeGuard { client: self.client.clone(), lease: Some(self.keeper.lease()) });
         }
     }
 }
 
 /// A lease that is to be revoked. Unless it is known to have ended, it is revoked in the background
 /// when this is dropped; if that fails for too long, it expires.
-struct Doomed {
+struct RevokeGuard {
     client: Client,
     lease: Option<i64>,
 }
 
-impl Doomed {
+impl RevokeGuard {
     /// Leaves the lease as it is.
     fn spare(&mut self) {
         self.lease = None;
     }
 }
 
-impl Drop for Doomed {
+impl Drop for RevokeGuard {
     fn drop(&mut self) {
         let Some(lease) = self.lease else { return };
         let client = self.client.clone();
@@ -295,9 +295,9 @@ impl Drop for Doomed {
 }
 
 /// A lease with a grant in flight, before it has a session.
-struct Unowned(Client);
+struct PendingGrant(Client);
 
-impl TakeBack<LeaseGrantResponse> for Unowned {
+impl TakeBack<LeaseGrantResponse> for PendingGrant {
     fn take_back(&mut self, making: Option<Pending<LeaseGrantResponse>>) {
         let Some(making) = making else { return };
         let client = self.0.clone();
@@ -317,24 +317,24 @@ impl std::fmt::Debug for Session {
 }
 
 /// A note that a session holds something.
-pub(super) struct Held {
+pub(super) struct HoldGuard {
     session: Session,
     name: String,
 }
 
-impl Drop for Held {
+impl Drop for HoldGuard {
     fn drop(&mut self) {
         self.session.shared.held.lock().remove(&self.name);
     }
 }
 
 /// A note that the deletion of a key is in flight. It does not keep the session alive.
-pub(super) struct Doubt {
+pub(super) struct PendingDelete {
     doubtful: Arc<Mutex<BTreeSet<String>>>,
     key: String,
 }
 
-impl Drop for Doubt {
+impl Drop for PendingDelete {
     fn drop(&mut self) {
         self.doubtful.lock().remove(&self.key);
     }

@@ -154,13 +154,13 @@ pub struct Transaction {
     reads: BTreeMap<Bytes, i64>,
     /// The ranges that were read: first key and range end.
     ranges: BTreeSet<(Bytes, Bytes)>,
-    writes: BTreeMap<Bytes, Write>,
+    writes: BTreeMap<Bytes, BufferedWrite>,
     /// Whether the pinned revision was compacted, so that this attempt has to be repeated.
     is_compacted: bool,
 }
 
 #[derive(Debug)]
-enum Write {
+enum BufferedWrite {
     Put { value: Bytes, lease: i64 },
     Delete,
 }
@@ -194,8 +194,8 @@ impl Transaction {
     pub fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
         let key = key.into();
         match self.writes.get(&key) {
-            Some(Write::Put { value, .. }) => return Ok(Some(value.clone())),
-            Some(Write::Delete) => return Ok(None),
+            Some(BufferedWrite::Put { value, .. }) => return Ok(Some(value.clone())),
+            Some(BufferedWrite::Delete) => return Ok(None),
             None => {}
         }
         let found = self.read(Range::key(key.clone()))?.pop();
@@ -254,8 +254,8 @@ impl Transaction {
         self.ranges.insert((start, end));
         for (key, write) in self.writes.iter().filter(|(key, _)| span.contains(key)) {
             match write {
-                Write::Put { value, .. } => found.insert(key.clone(), value.clone()),
-                Write::Delete => found.remove(key),
+                BufferedWrite::Put { value, .. } => found.insert(key.clone(), value.clone()),
+                BufferedWrite::Delete => found.remove(key),
             };
         }
         Ok(found.into_iter().collect())
@@ -287,7 +287,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn put_with_lease(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
-        let write = Write::Put { value: value.into(), lease };
+        let write = BufferedWrite::Put { value: value.into(), lease };
         self.writes.insert(key.into(), write);
     }
 
@@ -303,7 +303,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn delete(&mut self, key: impl Into<Bytes>) {
-        self.writes.insert(key.into(), Write::Delete);
+        self.writes.insert(key.into(), BufferedWrite::Delete);
     }
 
     /// Reads keys with their mod revisions and values at the pinned revision. The first read pins
@@ -340,8 +340,8 @@ impl Transaction {
         }
         for (key, write) in self.writes {
             txn = txn.then(match write {
-                Write::Put { value, lease } => TxnOp::from(put(key, value).lease(lease)),
-                Write::Delete => delete(key).into(),
+                BufferedWrite::Put { value, lease } => TxnOp::from(put(key, value).lease(lease)),
+                BufferedWrite::Delete => delete(key).into(),
             });
         }
         let committed = txn.commit().wait()?;

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use quorate_kv_api::{Event, EventType};
 use serde::de::DeserializeOwned;
 
-use super::{Encoding, Entry, Json, Reader};
+use super::{Encoding, Entry, Json, ValueDecoder};
 use crate::client::streamed::Streamed;
 use crate::client::watch::Events;
 use crate::error::Error;
@@ -43,12 +43,12 @@ pub enum Change<T> {
 /// ```
 pub struct Changes<T, E = Json> {
     events: Events,
-    reader: Reader<E>,
+    reader: ValueDecoder<E>,
     values: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned, E: Encoding> Changes<T, E> {
-    pub(super) fn new(events: Events, reader: Reader<E>) -> Self {
+    pub(super) fn new(events: Events, reader: ValueDecoder<E>) -> Self {
         Self { events, reader, values: PhantomData }
     }
 

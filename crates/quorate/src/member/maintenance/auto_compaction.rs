@@ -78,7 +78,7 @@ impl Compactor {
         self.next
     }
 
-    /// Notes the revision, on followers too, so that a new leader knows the past. Returns the
+    /// Notes the revision, on followers too, so that a new leader knows the history. Returns the
     /// newest sample that has left the period since the last call.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M98, M309))]
     pub(super) fn sample(&mut self, now: Instant, revision: i64) -> Option<i64> {

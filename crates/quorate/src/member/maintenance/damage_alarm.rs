@@ -178,10 +178,10 @@ mod tests {
     fn each_member_of_a_cluster_repairs_its_damage_and_its_watches_go_on() {
         for count in [2, 3] {
             let (_, nodes) = open(count);
-            for (place, node) in nodes.iter().enumerate() {
+            for (slot, node) in nodes.iter().enumerate() {
                 let mut events = node.watch(Watch::key("w")).wait().unwrap().into_events();
                 assert!(node.member().note_failure(damage()).is_retryable());
-                let other = &nodes[(place + 1) % count];
+                let other = &nodes[(slot + 1) % count];
                 let revision = other.put("w", "").wait().unwrap().header.revision;
                 assert_eq!(node.range(Range::key("k").local()).wait().unwrap().count, 1);
                 assert_eq!(events.next().unwrap().unwrap().revision(), revision);

@@ -12,7 +12,7 @@ use crate::member::long_reads::YIELDING_PART;
 
 /// Proposes marks for comparisons while its member is the leader, and hashes the store in steps at
 /// each new mark.
-pub(crate) struct Comparer {
+pub(crate) struct HashChecker {
     reader: Reader,
     member: MemberId,
     interval: Option<Duration>,
@@ -30,7 +30,7 @@ pub(crate) struct Comparer {
     report: Option<(HashReportRequest, Instant)>,
 }
 
-impl Comparer {
+impl HashChecker {
     pub(crate) fn new(reader: Reader, member: MemberId, interval: Option<Duration>) -> Self {
         Self {
             reader,
@@ -217,14 +217,14 @@ mod tests {
             let cluster = Cluster::of_names("test", NAMES.into_iter().take(count));
             let data = (0..count).map(|_| MemoryData::new()).collect();
             let mut all = Self { hub: Hub::new(), cluster, data, nodes: Vec::new(), interval };
-            all.nodes = (0..count).map(|place| all.open(place)).collect();
+            all.nodes = (0..count).map(|slot| all.open(slot)).collect();
             all.nodes[0].put("k", "v").wait().unwrap();
             all.until(|node| node.members().wait().unwrap().version >= GUARDED_VERSION);
             all
         }
 
-        fn open(&self, place: usize) -> Node {
-            let config = Config::in_memory(&self.data[place]).named(NAMES[place]);
+        fn open(&self, slot: usize) -> Node {
+            let config = Config::in_memory(&self.data[slot]).named(NAMES[slot]);
             let config = config.cluster(self.cluster.clone()).in_process(&self.hub);
             let config = config.request_timeout(Duration::from_secs(60));
             Node::open(config.hash_check_interval(self.interval)).unwrap()
@@ -291,7 +291,7 @@ mod tests {
         // Returns after how many seconds a leader ends the comparison with a new mark.
         let end = |interval: u64, silent: Duration| {
             let mut comparer =
-                Comparer::new(reader.clone(), own, Some(Duration::from_secs(interval)));
+                HashChecker::new(reader.clone(), own, Some(Duration::from_secs(interval)));
             let last = quorate_types::LogIndex::new(0);
             let members = vec![MemberReport { member: slow, matched: last, silent, version: 6 }];
             let health = HealthReport { taken: Instant::ZERO, last, known_change: None, members };

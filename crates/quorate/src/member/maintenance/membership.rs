@@ -51,7 +51,7 @@ impl MembershipMaintenance {
         &mut self,
         now: Instant,
         leads: bool,
-        survey: Option<&HealthReport>,
+        report: Option<&HealthReport>,
         commands: &mut Vec<Command>,
     ) -> Instant {
         let began = *self.began.get_or_insert(now);
@@ -60,7 +60,7 @@ impl MembershipMaintenance {
         }
         self.next = now + INTERVAL;
         let members = self.reader.members();
-        let known = survey.map(|it| it.known_change.map_or(members.changed(), LogIndex::get));
+        let known = report.map(|it| it.known_change.map_or(members.changed(), LogIndex::get));
         if let Some(given) = self.given.as_ref().filter(|_| known == Some(members.changed())) {
             given.look(&members);
         }
@@ -74,12 +74,12 @@ impl MembershipMaintenance {
             self.next_publication = now + INTERVAL;
             commands.extend(publications);
         }
-        let Some(survey) = survey.filter(|_| leads) else { return self.next };
+        let Some(report) = report.filter(|_| leads) else { return self.next };
         if !members.are_kept() {
-            commands.extend(self.found(survey, now.saturating_since(began)));
+            commands.extend(self.found(report, now.saturating_since(began)));
             return self.next;
         }
-        commands.extend(promote(&members, &Liveness::of(survey, now)));
+        commands.extend(promote(&members, &Liveness::of(report, now)));
         commands.extend(raise_version(&members));
         self.next
     }
@@ -89,18 +89,18 @@ impl MembershipMaintenance {
     fn publish(&self, members: &Members) -> Option<Command> {
         let own = &self.facts.own;
         let known = members.get(own.id)?;
-        let is_known = (known.data_id, known.birth, known.version)
-            == (own.data_id, own.birth, own.version)
+        let is_known = (known.data_id, known.boot_id(), known.version)
+            == (own.data_id, own.boot_id(), own.version)
             && (&known.name, &known.client_urls) == (&own.name, &own.client_urls);
         (!is_known).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
     }
 
     /// Returns the command that records the bootstrap members, once all of them support membership
     /// changes. It does not wait for members that have been offline for long.
-    fn found(&self, survey: &HealthReport, running: Duration) -> Option<Command> {
-        let known = |founder: &Member| {
-            let told = MemberId::from_u64(founder.id).and_then(|id| survey.get(id));
-            match told {
+    fn found(&self, report: &HealthReport, running: Duration) -> Option<Command> {
+        let known = |member: &Member| {
+            let received = MemberId::from_u64(member.id).and_then(|id| report.get(id));
+            match received {
                 Some(reported) if reported.silent < AWAY => Some(reported.version),
                 _ => (running >= AWAY).then_some(COMMANDS_VERSION),
             }
@@ -115,18 +115,20 @@ impl MembershipMaintenance {
 /// Returns the command with which a new cluster records its bootstrap members, with the data folder
 /// of each member that has reported one; the others publish theirs later. `None` if one of them
 /// runs a version that does not support membership changes.
-pub(crate) fn registration(members: &[Member], told: &[BootstrapMember]) -> Option<Command> {
+pub(crate) fn registration(members: &[Member], reported: &[BootstrapMember]) -> Option<Command> {
     let mut version = COMMANDS_VERSION;
     let register = |member: &Member| {
-        let told = told.iter().find(|told| told.id.get() == member.id);
-        version = version.min(told.and_then(|told| told.version).unwrap_or(RELEASED_VERSION));
-        let Some(BootstrapMember { version: Some(known), origin: Some(origin), .. }) = told else {
+        let reported = reported.iter().find(|reported| reported.id.get() == member.id);
+        version =
+            version.min(reported.and_then(|reported| reported.version).unwrap_or(RELEASED_VERSION));
+        let Some(BootstrapMember { version: Some(known), origin: Some(origin), .. }) = reported
+        else {
             return member.clone();
         };
         let data_id = origin.data.get();
-        let life = origin.life;
-        let birth = origin.birth;
-        Member { data_id, life, birth, version: *known, ..member.clone() }
+        let incarnation = origin.incarnation();
+        let boot_id = origin.boot_id();
+        Member { data_id, life: incarnation, birth: boot_id, version: *known, ..member.clone() }
     };
     let members: Vec<Member> = members.iter().map(register).collect();
     (version > 0 && !members.is_empty()).then(|| MembersFoundRequest { members, version }.into())

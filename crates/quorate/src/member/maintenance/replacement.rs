@@ -16,7 +16,7 @@ use crate::member::monitoring::problems::Problem;
 
 /// Observes which voters are silent. Every member does, so that a new leader need not start again.
 #[derive(Debug)]
-pub(crate) struct Replacement {
+pub(crate) struct VoterReplacer {
     after: Duration,
     /// When each voter was first seen to be silent, in an unbroken series of fresh health reports.
     /// A member that was suspended itself has no such series, so it blames no other.
@@ -28,7 +28,7 @@ pub(crate) struct Replacement {
     problems: Vec<Problem>,
 }
 
-impl Replacement {
+impl VoterReplacer {
     pub(crate) fn new(after: Duration) -> Self {
         Self {
             after,

@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_raft_node::driver::{Duty, spawn};
-use quorate_storage::{LogReader, Remedy, Scrubbed, StorageError};
+use quorate_storage::{LogReader, Remedy, ScrubStep, StorageError};
 use quorate_transport::events::defer;
 use quorate_types::{DataId, Instant};
 use tracing::{Level, info, warn};
@@ -31,29 +31,29 @@ pub(crate) struct Scrubber {
     /// The thread of the running pass. It ends when the channel is closed.
     pass: Option<(Sender<()>, JoinHandle<()>)>,
     /// What the note says, and when it was written.
-    noted: (Option<Schedule>, Instant),
+    noted: (Option<ScrubSchedule>, Instant),
 }
 
 /// The progress of scrubbing.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Scrubbing {
+pub(crate) struct ScrubProgress {
     /// The number of complete passes since the member was opened.
     pub(crate) count: u64,
     /// The bytes that were verified since then.
     pub(crate) size: u64,
-    schedule: Option<Schedule>,
+    schedule: Option<ScrubSchedule>,
 }
 
 /// The content of the note.
 #[derive(Clone, PartialEq, Debug)]
-struct Schedule {
+struct ScrubSchedule {
     /// When the state was last read to its end, or when the note was created. Seconds since 1970.
     ended: u64,
     /// Where the reading of the state continues.
     position: Vec<u8>,
 }
 
-impl Scrubbing {
+impl ScrubProgress {
     /// Returns the time since the last pass, or since the first opening of the data.
     pub(crate) fn age(&self) -> Option<Duration> {
         let ended = self.schedule.as_ref()?.ended;
@@ -74,11 +74,11 @@ impl Scrubber {
     }
 
     /// Carries out the work that is due. Returns whether a pass has begun.
-    pub(super) fn look(&mut self, member: &Arc<Member>, place: &HeldData, now: Instant) -> bool {
+    pub(super) fn look(&mut self, member: &Arc<Member>, folder: &HeldData, now: Instant) -> bool {
         self.begin_repairs(member);
         let Some(interval) = self.interval else { return false };
         if self.due.is_none() {
-            self.due = Some(now + self.read_note(member, place, interval));
+            self.due = Some(now + self.read_note(member, folder, interval));
         }
         let has_ended = self.pass.as_ref().is_some_and(|(_, thread)| thread.is_finished());
         if has_ended {
@@ -87,20 +87,20 @@ impl Scrubber {
             self.due = Some(now + if is_complete { interval } else { interval.min(RETRY_PAUSE) });
         }
         if has_ended || now >= self.noted.1 + NOTE_INTERVAL {
-            self.write_note(member, place);
+            self.write_note(member, folder);
         }
         if self.pass.is_some() || self.due.is_some_and(|due| now < due) {
             return false;
         }
         self.due = Some(now + interval.min(RETRY_PAUSE));
-        self.begin_pass(member, place);
+        self.begin_pass(member, folder);
         true
     }
 
     /// Ends the running pass, and records how far it has come.
-    pub(super) fn finish(mut self, member: &Member, place: &HeldData) {
+    pub(super) fn finish(mut self, member: &Member, folder: &HeldData) {
         self.end_pass();
-        self.write_note(member, place);
+        self.write_note(member, folder);
     }
 
     fn begin_repairs(&self, member: &Member) {
@@ -119,38 +119,38 @@ impl Scrubber {
     }
 
     /// Returns the time until the first pass.
-    fn read_note(&mut self, member: &Member, place: &HeldData, interval: Duration) -> Duration {
+    fn read_note(&mut self, member: &Member, folder: &HeldData, interval: Duration) -> Duration {
         let now = seconds_now();
-        let found = place.note(NOTE).and_then(|text| Schedule::decode(&text));
+        let found = folder.note(NOTE).and_then(|text| ScrubSchedule::decode(&text));
         // A damaged note is a good reason to begin at once.
-        let ended = if place.path().join(NOTE).exists() { 0 } else { now };
-        let mut schedule = found.clone().unwrap_or(Schedule { ended, position: Vec::new() });
+        let ended = if folder.path().join(NOTE).exists() { 0 } else { now };
+        let mut schedule = found.clone().unwrap_or(ScrubSchedule { ended, position: Vec::new() });
         // A clock that was ahead must not postpone scrubbing.
         schedule.ended = schedule.ended.min(now);
         let age = Duration::from_secs(now - schedule.ended);
         member.repairs.scrubbing().schedule = Some(schedule);
         self.noted.0 = found;
-        self.write_note(member, place);
+        self.write_note(member, folder);
         interval.saturating_sub(age)
     }
 
-    fn write_note(&mut self, member: &Member, place: &HeldData) {
+    fn write_note(&mut self, member: &Member, folder: &HeldData) {
         self.noted.1 = member.driver.now();
         let schedule = member.repairs.scrubbing().schedule.clone();
         let Some(changed) = schedule.filter(|it| Some(it) != self.noted.0.as_ref()) else { return };
-        if let Err(error) = place.set_note(NOTE, &changed.encode()) {
+        if let Err(error) = folder.set_note(NOTE, &changed.encode()) {
             defer(Level::WARN, move || warn!(%error, "cannot record the progress of scrubbing"));
         }
         self.noted.0 = Some(changed);
     }
 
-    fn begin_pass(&mut self, member: &Arc<Member>, place: &HeldData) {
-        match place.scrub_identity(&self.identity.0, self.identity.1) {
+    fn begin_pass(&mut self, member: &Arc<Member>, folder: &HeldData) {
+        match folder.scrub_identity(&self.identity.0, self.identity.1) {
             Ok(repair) => repair.into_iter().for_each(|repair| member.repairs.note(repair)),
             Err(error) => defer(Level::WARN, move || warn!(%error, "cannot scrub the identity")),
         }
         let (stop, stopped) = channel();
-        let pass = Pass { member: member.clone(), log: self.log.clone(), stopped };
+        let pass = ScrubPass { member: member.clone(), log: self.log.clone(), stopped };
         let body = move || {
             pass.member.driver.guard(THREAD, || {
                 pass.run();
@@ -177,13 +177,13 @@ impl Drop for Scrubber {
 }
 
 /// One reading of all files.
-struct Pass {
+struct ScrubPass {
     member: Arc<Member>,
     log: Arc<dyn LogReader>,
     stopped: Receiver<()>,
 }
 
-impl Pass {
+impl ScrubPass {
     fn run(&self) {
         let repairs = &self.member.repairs;
         let schedule = repairs.scrubbing().schedule.clone();
@@ -198,16 +198,16 @@ impl Pass {
         }
     }
 
-    fn step_in_state(&self, from: &[u8]) -> Result<Scrubbed, StorageError> {
+    fn step_in_state(&self, from: &[u8]) -> Result<ScrubStep, StorageError> {
         let Ok(reader) = self.member.reader().map(|reader| reader.clone()) else {
-            return Ok(Scrubbed::default());
+            return Ok(ScrubStep::default());
         };
         let step = || reader.engine().scrub(from, STEP_SIZE);
         // All of a damaged state is replaced.
-        let scrubbed = match reader.damage().map_or_else(step, |_| Ok(Scrubbed::default())) {
+        let scrubbed = match reader.damage().map_or_else(step, |_| Ok(ScrubStep::default())) {
             Err(damage) if damage.corruption().is_some() => {
                 self.member.note_failure(damage.into());
-                Scrubbed::default()
+                ScrubStep::default()
             }
             other => other?,
         };
@@ -224,12 +224,12 @@ impl Pass {
     fn repeat(
         &self,
         mut position: Vec<u8>,
-        step: impl Fn(&[u8]) -> Result<Scrubbed, StorageError>,
+        step: impl Fn(&[u8]) -> Result<ScrubStep, StorageError>,
     ) -> bool {
         let mut pause = Duration::ZERO;
         while self.stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             let begun = self.member.driver.now();
-            let Scrubbed { size, next } = match step(&position) {
+            let ScrubStep { size, next } = match step(&position) {
                 Ok(scrubbed) => scrubbed,
                 Err(error) => {
                     let member = self.member.member_id;
@@ -246,7 +246,7 @@ impl Pass {
     }
 }
 
-impl Schedule {
+impl ScrubSchedule {
     fn encode(&self) -> String {
         let position: String = self.position.iter().map(|byte| format!("{byte:02x}")).collect();
         format!("{} {position}", self.ended)

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
-use quorate_mvcc::{Census, Reader, StoreError};
+use quorate_mvcc::{Reader, StoreError, UsageScan};
 use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
 use tracing::{Level, warn};
 
-use super::{CHORE_TIMEOUT, SWEEP_PAUSE, SWEEP_RECORDS_MAX, compaction_up_to};
+use super::{CHORE_TIMEOUT, GC_PAUSE, GC_RECORDS_MAX, compaction_up_to};
 use crate::member::Member;
 use crate::member::monitoring::problems::Problem;
-use crate::member::room::{COPIES, Room};
+use crate::member::room::{COPIES, DiskSpace};
 use crate::member::space_quota::SpaceQuota;
 
 /// What callers need to know of the history.
@@ -37,7 +37,7 @@ pub struct SpaceFacts<'a> {
     /// Its quota.
     pub quota: SpaceQuota,
     /// The room on the disks.
-    pub room: &'a Room,
+    pub room: &'a DiskSpace,
 }
 
 /// The results of a step of a [`SpaceMaintenance`]. Not for applications.
@@ -60,7 +60,7 @@ pub struct SpaceMaintenance {
     /// The size of the history that is kept, if that is limited.
     kept_size: Option<u64>,
     /// The count in progress, and its beginning with the size of the changes then.
-    census: Option<(Census, Instant, u64)>,
+    census: Option<(UsageScan, Instant, u64)>,
     /// The revision and the size of the changes at the last count, and its earliest repetition.
     counted: ((i64, i64), u64, Instant),
     /// The bytes of the history at that count.
@@ -135,29 +135,29 @@ impl SpaceMaintenance {
         let changes = reader.changes_size();
         if size < limit / 2 {
             facts.room.history_share.lock().percent = None;
-        } else if reader.swept() > self.reclaimed.0
+        } else if reader.collected() > self.reclaimed.0
             && (changes - self.reclaimed.1 >= limit / 16
-                || size >= limit / 8 * 7 && reader.swept() >= reader.compact_revision())
+                || size >= limit / 8 * 7 && reader.collected() >= reader.compact_revision())
         {
-            self.reclaimed = (reader.swept(), changes);
+            self.reclaimed = (reader.collected(), changes);
             work.reclaims = true;
         }
-        let revisions = (reader.revision(), reader.swept());
+        let revisions = (reader.revision(), reader.collected());
         let is_outdated = changes - self.counted.1 >= limit / 32
             || revisions != self.counted.0 && now >= self.counted.2;
         if self.census.is_none() && is_outdated && size >= limit / 2 {
             self.counted.0 = revisions;
-            self.census = Some((Census::default(), now, changes));
+            self.census = Some((UsageScan::default(), now, changes));
         }
         self.count(facts, reader, now, (size, limit));
-        work.next = self.census.is_some().then(|| now + SWEEP_PAUSE);
+        work.next = self.census.is_some().then(|| now + GC_PAUSE);
         Ok(work)
     }
 
     /// Continues the count of the current data, and publishes its result.
     fn count(&mut self, facts: &SpaceFacts<'_>, reader: &Reader, now: Instant, space: (u64, u64)) {
         let Some((mut census, begun, changes)) = self.census.take() else { return };
-        let step = census.step(reader, SWEEP_RECORDS_MAX).inspect_err(|it| reader.note(it));
+        let step = census.step(reader, GC_RECORDS_MAX).inspect_err(|it| reader.note(it));
         if matches!(step, Ok(None)) {
             self.census = Some((census, begun, changes));
             return;

@@ -31,16 +31,16 @@ pub(super) struct StateRepair {
 
 impl StateRepair {
     /// Returns whether the state is intact.
-    pub(super) fn look(&mut self, member: &Member, reader: &Reader, place: &HeldData) -> bool {
+    pub(super) fn look(&mut self, member: &Member, reader: &Reader, folder: &HeldData) -> bool {
         if let Some(damage) = reader.take_new_damage() {
             if damage.is_damage() {
-                member.repairs.begin(replacement_of(&damage, place));
+                member.repairs.begin(replacement_of(&damage, folder));
             }
             member.driver.check_damage();
             self.is_repairing = true;
         }
         member.settle_repairs();
-        self.look_at_room(member, reader, place);
+        self.look_at_room(member, reader, folder);
         let waits = reader.check_intact().is_err();
         self.look_at_need(member, reader, waits);
         if waits {
@@ -52,12 +52,12 @@ impl StateRepair {
             defer(Level::INFO, move || info!(%member, revision, "state is repaired"));
         }
         if self.recorded.is_none() {
-            remove_damaged_state(place);
+            remove_damaged_state(folder);
         }
         let members = reader.members();
         let is_known = self.recorded.as_ref().is_some_and(|known| Arc::ptr_eq(known, &members));
         if !is_known && members.are_kept() {
-            match place.note_peers(&peers_of(&members, member)) {
+            match folder.note_peers(&peers_of(&members, member)) {
                 Ok(repair) => repair.into_iter().for_each(|repair| member.repairs.note(repair)),
                 Err(error) => defer(Level::WARN, move || warn!(%error, "cannot record the peers")),
             }
@@ -72,7 +72,7 @@ impl StateRepair {
     }
 
     /// Reports a lack of room for a snapshot. A state that was set aside goes with the present one.
-    fn look_at_room(&mut self, member: &Member, reader: &Reader, place: &HeldData) {
+    fn look_at_room(&mut self, member: &Member, reader: &Reader, folder: &HeldData) {
         let lacks_room = member.room.lacks_for_snapshot.load(Ordering::Relaxed);
         let is_discarded = reader.is_discarded();
         if is_discarded && reader.engine().view().is_err() {
@@ -85,7 +85,7 @@ impl StateRepair {
             defer(Level::WARN, move || warn!(%member, %problem, "no room"));
         }
         if !std::mem::replace(&mut self.is_discarded, is_discarded) && is_discarded {
-            remove_damaged_state(place);
+            remove_damaged_state(folder);
             defer(Level::WARN, move || warn!(%member, "state is discarded for a snapshot's room"));
         }
     }
@@ -110,8 +110,8 @@ impl StateRepair {
     }
 }
 
-fn remove_damaged_state(place: &HeldData) {
-    if let Err(error) = place.remove_damaged_state() {
+fn remove_damaged_state(folder: &HeldData) {
+    if let Err(error) = folder.remove_damaged_state() {
         defer(Level::WARN, move || warn!(%error, "cannot remove the damaged state"));
     }
 }

@@ -12,9 +12,9 @@ use crate::client::pending::Pending;
 use crate::client::streamed::Streamed;
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::audit_log::Queue;
+use crate::member::audit_log::AuditQueue;
 use crate::member::node::Node;
-use crate::member::parked::{Attempt, Parked};
+use crate::member::parked::{LongPoll, PollResult};
 
 impl Node {
     /// Returns records of which caller changed what, and which one was refused, from now on.
@@ -45,8 +45,8 @@ impl Node {
 /// A blocking iterator over audit records; see [`Node::audit`]. It ends when the member stops.
 pub struct Audit {
     member: Arc<Member>,
-    queue: Arc<Mutex<Queue>>,
-    pending: Option<Pending<Item>>,
+    queue: Arc<Mutex<AuditQueue>>,
+    pending: Option<Pending<AuditItem>>,
 }
 
 /// The number of audit records that were dropped because they were not read in time.
@@ -54,7 +54,7 @@ pub struct Audit {
 #[error("{0} audit records were dropped because they were not read in time")]
 pub struct Missed(pub u64);
 
-type Item = Result<AuditRecord, Missed>;
+type AuditItem = Result<AuditRecord, Missed>;
 
 impl Audit {
     /// Waits for the next record. Returns `None` after `timeout`, or if the member has stopped.
@@ -72,30 +72,32 @@ impl Audit {
         Streamed::new(self, Self::poll_next)
     }
 
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Item>> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<AuditItem>> {
         self.pending().poll_result(context).map(|result| self.finish(result))
     }
 
-    fn finish(&mut self, result: Result<Item, Error>) -> Option<Item> {
+    fn finish(&mut self, result: Result<AuditItem, Error>) -> Option<AuditItem> {
         self.pending = None;
         result.ok()
     }
 
-    fn pending(&mut self) -> &mut Pending<Item> {
+    fn pending(&mut self) -> &mut Pending<AuditItem> {
         let queue = self.queue.clone();
         let attempt = move |member: &Member, signal: &Arc<Signal>, _| {
             let mut queue = queue.lock();
             if queue.missed > 0 {
-                return Attempt::Ended(Ok(Err(Missed(std::mem::take(&mut queue.missed)))));
+                return PollResult::Ended(Ok(Err(Missed(std::mem::take(&mut queue.missed)))));
             }
             if let Some(record) = queue.pop() {
-                return Attempt::Ended(Ok(Ok(record)));
+                return PollResult::Ended(Ok(Ok(record)));
             }
             queue.waiting = Some(signal.clone());
-            member.stop_error().map_or(Attempt::Waiting, |stopped| Attempt::Ended(Err(stopped)))
+            member
+                .stop_error()
+                .map_or(PollResult::Waiting, |stopped| PollResult::Ended(Err(stopped)))
         };
         self.pending.get_or_insert_with(|| {
-            Pending::waiting(Box::new(Parked::new(self.member.clone(), Duration::MAX, attempt)))
+            Pending::waiting(Box::new(LongPoll::new(self.member.clone(), Duration::MAX, attempt)))
         })
     }
 }

@@ -15,7 +15,7 @@ use crate::client::streamed::Streamed;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::node::Node;
-use crate::member::parked::{Attempt, Parked};
+use crate::member::parked::{LongPoll, PollResult};
 
 /// The leader, as known to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,11 +48,11 @@ impl<T: Clone + Send + 'static> ChangeStream<T> {
         Self { wait: Box::new(wait), pending, has_ended: false }
     }
 
-    fn told(&mut self, told: Result<T, Error>) -> Option<T> {
-        match told {
-            Ok(told) => {
-                self.pending = (self.wait)(Some(told.clone()));
-                Some(told)
+    fn reported(&mut self, reported: Result<T, Error>) -> Option<T> {
+        match reported {
+            Ok(reported) => {
+                self.pending = (self.wait)(Some(reported.clone()));
+                Some(reported)
             }
             // Only the end of the member causes an error.
             Err(_) => {
@@ -70,8 +70,8 @@ impl<T: Clone + Send + 'static> Iterator for ChangeStream<T> {
         if self.has_ended {
             return None;
         }
-        let told = self.pending.wait_timeout(Duration::MAX).expect("there is no time limit");
-        self.told(told)
+        let reported = self.pending.wait_timeout(Duration::MAX).expect("there is no time limit");
+        self.reported(reported)
     }
 }
 
@@ -93,8 +93,8 @@ impl<T: Clone + Send + Unpin + 'static> ChangeStream<T> {
         if self.has_ended {
             return Poll::Ready(None);
         }
-        let told = ready!(self.pending.poll_result(context));
-        Poll::Ready(self.told(told))
+        let reported = ready!(self.pending.poll_result(context));
+        Poll::Ready(self.reported(reported))
     }
 
     /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
@@ -136,8 +136,8 @@ impl Node {
     ///
     /// ```
     /// let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let told = node.member_changes().find(|members| !members.is_empty());
-    /// assert_eq!(told.unwrap()[0].id, node.member_id().get());
+    /// let reported = node.member_changes().find(|members| !members.is_empty());
+    /// assert_eq!(reported.unwrap()[0].id, node.member_id().get());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn member_changes(&self) -> ChangeStream<Vec<MemberRecord>> {
@@ -186,10 +186,10 @@ impl Node {
     /// None: the cause is the result.
     pub fn on_stop(&self) -> Pending<StopCause> {
         let attempt = |member: &Member, _: &Arc<Signal>, _| match member.driver.stop_cause() {
-            Some(cause) => Attempt::Ended(Ok(cause)),
-            None => Attempt::Waiting,
+            Some(cause) => PollResult::Ended(Ok(cause)),
+            None => PollResult::Waiting,
         };
-        Pending::waiting(Box::new(Parked::new(self.member().clone(), Duration::MAX, attempt)))
+        Pending::waiting(Box::new(LongPoll::new(self.member().clone(), Duration::MAX, attempt)))
     }
 }
 
@@ -214,9 +214,9 @@ fn wait<T: Send + 'static>(
 ) -> Pending<T> {
     let attempt = move |member: &Member, signal: &Arc<Signal>, _| {
         if let Some(stopped) = member.stop_error() {
-            return Attempt::Ended(Err(stopped));
+            return PollResult::Ended(Err(stopped));
         }
-        look(member, signal).map_or(Attempt::Waiting, |found| Attempt::Ended(Ok(found)))
+        look(member, signal).map_or(PollResult::Waiting, |found| PollResult::Ended(Ok(found)))
     };
-    Pending::waiting(Box::new(Parked::new(member.clone(), Duration::MAX, attempt)))
+    Pending::waiting(Box::new(LongPoll::new(member.clone(), Duration::MAX, attempt)))
 }

@@ -26,7 +26,7 @@ use crate::status::Status;
 /// let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
 /// node.put("k", "v").wait()?;
 /// let metrics = node.metrics();
-/// assert_eq!(metrics.answered("Put"), 1);
+/// assert_eq!(metrics.successes("Put"), 1);
 /// assert!(metrics.render_prometheus().contains("etcd_mvcc_put_total 1\n"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -71,10 +71,10 @@ impl Metrics {
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// node.put("a", "1").wait()?;
     /// node.put("b", "2").wait()?;
-    /// assert_eq!(node.metrics().answered("Put"), 2);
+    /// assert_eq!(node.metrics().successes("Put"), 2);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn answered(&self, what: &str) -> u64 {
+    pub fn successes(&self, what: &str) -> u64 {
         let counts = self.work.answered.iter().filter(|(kind, _)| *kind == what);
         counts.map(|(_, count)| count).sum()
     }

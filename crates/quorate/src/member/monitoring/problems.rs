@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{AlarmMember, AlarmType};
 use quorate_mvcc::StoreError;
-use quorate_raft_node::core::Conflict;
+use quorate_raft_node::core::RivalClaim;
 use quorate_raft_node::driver::StopCause;
 use quorate_storage::Repair;
 use quorate_transport::events::defer;
@@ -61,7 +61,7 @@ pub enum Problem {
         /// The member.
         member: MemberId,
     },
-    /// Within the last minute, another cluster has answered at the address of a member, or has
+    /// Within the last minute, another cluster has responded at the address of a member, or has
     /// looked for one of its members here.
     OtherCluster {
         /// The other cluster.
@@ -201,15 +201,15 @@ impl Member {
     fn disagreements(&self) -> Vec<Problem> {
         let conflicts = self.driver.observations().conflicts.into_iter();
         let conflicts = conflicts.map(|conflict| match conflict {
-            Conflict::LostData { member } => Problem::MemberLostData { member },
-            Conflict::Copy { member } => Problem::MemberCopied { member },
-            Conflict::OtherCluster { cluster } => Problem::OtherCluster { cluster },
+            RivalClaim::LostData { member } => Problem::MemberLostData { member },
+            RivalClaim::Copy { member } => Problem::MemberCopied { member },
+            RivalClaim::OtherCluster { cluster } => Problem::OtherCluster { cluster },
         });
         let own = (self.member_id, SystemTime::now());
         conflicts.chain(clocks::disagreements(own, &self.other_clocks())).collect()
     }
 
-    /// Returns the times of day of the other members that have told theirs lately.
+    /// Returns the times of day of the other members that have reported theirs lately.
     pub(crate) fn other_clocks(&self) -> Vec<(MemberId, SystemTime)> {
         let times = self.driver.observations().times_of_day(self.driver.now()).into_iter();
         let time = |(member, since)| Some((member, SystemTime::UNIX_EPOCH.checked_add(since)?));

@@ -10,7 +10,7 @@ use super::MemberBackend;
 use crate::client::backend::{Backend as _, Runtime as _};
 use crate::client::pending::Pending;
 use crate::error::Error;
-use crate::member::Answer;
+use crate::member::CommandResult;
 use crate::member::admission::Rates;
 use crate::member::space_quota::SpaceQuota;
 
@@ -25,7 +25,9 @@ impl MemberBackend {
         self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
         let payload = command.to_payload_of(self.caller());
         let proposed = self.member.driver.propose(command.name(), payload, timeout);
-        Ok(self.pending(proposed, |member, answer: Answer| Ok(member.signed(answer?.into()))))
+        Ok(self.pending(proposed, |member, response: CommandResult| {
+            Ok(member.signed(response?.into()))
+        }))
     }
 
     /// Returns the write that a command counts as for the quota and for rates, if that is another.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::WatchAnswer;
+use quorate_kv_api::WatchUpdate;
 use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{ResponseHeader, TreeWait};
+use quorate_kv_api::{ResponseHeader, V2Wait};
 use quorate_mvcc::{
-    Milestone, Reader, RequestError, Subscription, TreeSubscription, WatchBatch, WatchQuery,
+    Milestone, Reader, RequestError, Subscription, V2Subscription, WatchBatch, WatchQuery,
 };
 use quorate_raft_node::driver::{Abandoned, Signal};
 
@@ -16,9 +16,9 @@ use crate::client::backend::Runtime as _;
 use crate::client::pending::Pending;
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::gate::Guard;
+use crate::member::gate::GatedRequest;
 use crate::member::long_reads::{STEP_RECORDS, YIELDING_PART};
-use crate::member::parked::{Attempt, Parked};
+use crate::member::parked::{LongPoll, PollResult};
 
 impl MemberBackend {
     /// Starts a read once the state is repaired.
@@ -40,7 +40,7 @@ impl MemberBackend {
     /// Waits for the next events of a watch, or until the timeout.
     pub(super) fn next_events(
         &self,
-        guard: Guard,
+        guard: GatedRequest,
         mut query: WatchQuery,
         timeout: Duration,
     ) -> Pending<Response> {
@@ -51,66 +51,66 @@ impl MemberBackend {
                 query.from = subscription.position();
             }
             if let Some(stopped) = member.stop_error() {
-                return Attempt::Ended(Err(stopped));
+                return PollResult::Ended(Err(stopped));
             }
             let signal = signal.clone();
             let wake = Box::new(move || signal.fire());
             let look = |reader: &Reader| next_events(reader, &mut query, is_over, wake);
             match member.reader().map(|reader| guard.pass(&reader, || look(&reader))) {
-                Ok(Ok(Next::Waiting(registered))) => {
+                Ok(Ok(WatchStep::Waiting(registered))) => {
                     subscription = Some(registered);
-                    Attempt::Waiting
+                    PollResult::Waiting
                 }
-                Ok(Ok(Next::More)) => Attempt::Again,
-                Ok(Ok(Next::Told(batch))) => {
-                    Attempt::Ended(Ok(member.signed(watch_response(batch))))
+                Ok(Ok(WatchStep::More)) => PollResult::Again,
+                Ok(Ok(WatchStep::Update(batch))) => {
+                    PollResult::Ended(Ok(member.signed(watch_response(batch))))
                 }
-                Ok(Err(error)) => Attempt::Ended(Err(member.read_error(error))),
-                Err(stopped) => Attempt::Ended(Err(stopped)),
+                Ok(Err(error)) => PollResult::Ended(Err(member.read_error(error))),
+                Err(stopped) => PollResult::Ended(Err(stopped)),
             }
         };
-        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+        Pending::waiting(Box::new(LongPoll::new(self.member.clone(), timeout, attempt)))
     }
 
     /// Waits for the next event of the v2 store, or until the timeout.
-    pub(super) fn tree_wait(
+    pub(super) fn v2_wait(
         &self,
-        guard: Guard,
-        mut wait: TreeWait,
+        guard: GatedRequest,
+        mut wait: V2Wait,
         timeout: Duration,
     ) -> Pending<Response> {
-        let mut subscription: Option<TreeSubscription> = None;
+        let mut subscription: Option<V2Subscription> = None;
         let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
             // The subscription has advanced with the store during the wait.
             if let Some(subscription) = subscription.take() {
                 wait.index = subscription.next();
             }
             if let Some(stopped) = member.stop_error() {
-                return Attempt::Ended(Err(stopped));
+                return PollResult::Ended(Err(stopped));
             }
             let signal = signal.clone();
             let look = |reader: &Reader| {
-                let news = reader.tree_news(&wait, STEP_RECORDS)?;
-                let rest = TreeWait { index: news.next, ..wait.clone() };
-                let is_told = news.event.is_some() || is_over;
-                let waiting = match is_told || !news.is_whole() {
+                let news = reader.v2_update(&wait, STEP_RECORDS)?;
+                let rest = V2Wait { index: news.next, ..wait.clone() };
+                let is_ready = news.event.is_some() || is_over;
+                let waiting = match is_ready || !news.is_whole() {
                     true => None,
-                    false => reader.wait_for_tree(&rest, Arc::new(move || signal.fire()))?,
+                    false => reader.wait_for_v2(&rest, Arc::new(move || signal.fire()))?,
                 };
-                Ok((news, is_told, waiting))
+                Ok((news, is_ready, waiting))
             };
             match member.reader().map(|reader| guard.pass(&reader, || look(&reader))) {
-                Ok(Ok((news, true, _))) => Attempt::Ended(Ok(Response::TreeNews(news))),
+                Ok(Ok((news, true, _))) => PollResult::Ended(Ok(Response::V2Update(news))),
                 Ok(Ok((news, false, waiting))) => {
                     wait.index = news.next;
                     subscription = waiting;
-                    if subscription.is_some() { Attempt::Waiting } else { Attempt::Again }
+                    if subscription.is_some() { PollResult::Waiting } else { PollResult::Again }
                 }
-                Ok(Err(error)) => Attempt::Ended(Err(member.read_error(error))),
-                Err(stopped) => Attempt::Ended(Err(stopped)),
+                Ok(Err(error)) => PollResult::Ended(Err(member.read_error(error))),
+                Err(stopped) => PollResult::Ended(Err(stopped)),
             }
         };
-        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+        Pending::waiting(Box::new(LongPoll::new(self.member.clone(), timeout, attempt)))
     }
 
     /// Waits until the state has reached a milestone.
@@ -118,27 +118,27 @@ impl MemberBackend {
         let mut subscription: Option<Subscription> = None;
         let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
             if let Some(stopped) = member.stop_error() {
-                return Attempt::Ended(Err(stopped));
+                return PollResult::Ended(Err(stopped));
             }
             let signal = signal.clone();
             let wake = Box::new(move || signal.fire());
             match member.reader().map(|reader| reader.wait_for(milestone, wake)) {
-                Ok(Some(_)) if is_over => Attempt::Ended(Err(Error::TimedOut)),
+                Ok(Some(_)) if is_over => PollResult::Ended(Err(Error::TimedOut)),
                 Ok(Some(registered)) => {
                     subscription.replace(registered);
-                    Attempt::Waiting
+                    PollResult::Waiting
                 }
-                Ok(None) => Attempt::Ended(Ok(Response::Done)),
-                Err(stopped) => Attempt::Ended(Err(stopped)),
+                Ok(None) => PollResult::Ended(Ok(Response::Done)),
+                Err(stopped) => PollResult::Ended(Err(stopped)),
             }
         };
-        Pending::waiting(Box::new(Parked::new(self.member.clone(), timeout, attempt)))
+        Pending::waiting(Box::new(LongPoll::new(self.member.clone(), timeout, attempt)))
     }
 
     /// Waits until the compacted data was removed from the tables and its space was reclaimed.
-    pub(super) fn swept(
+    pub(super) fn collected(
         &self,
-        guard: Guard,
+        guard: GatedRequest,
         revision: i64,
         timeout: Duration,
     ) -> Pending<Response> {
@@ -150,10 +150,10 @@ impl MemberBackend {
         let backend = self.clone();
         let deadline = self.now() + timeout;
         let client = Self::client(&self.member, timeout);
-        let swept = self.reached(Milestone::Swept(revision), timeout);
+        let collected = self.reached(Milestone::Swept(revision), timeout);
         Pending::steps(client.runtime(), async move {
             backend.member.serve(|reader| guard.pass(reader, || Ok(Response::Done)))?;
-            swept.await?;
+            collected.await?;
             // Deletions take space themselves until they are merged with the data that they delete.
             backend.member.driver.flush().await.map_err(|Abandoned| backend.member.stopped())?;
             while backend.member.reader()?.is_reclaiming() {
@@ -169,7 +169,7 @@ impl MemberBackend {
     /// Returns the events of a watch that are available now.
     pub(super) fn watch_now(
         &self,
-        guard: Guard,
+        guard: GatedRequest,
         mut query: WatchQuery,
         timeout: Duration,
     ) -> Pending<Response> {
@@ -189,8 +189,8 @@ impl MemberBackend {
 const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The next state of a watch.
-enum Next {
-    Told(WatchBatch),
+enum WatchStep {
+    Update(WatchBatch),
     /// No events so far, and there are more records to examine.
     More,
     Waiting(Subscription),
@@ -203,19 +203,19 @@ fn next_events(
     query: &mut WatchQuery,
     is_over: bool,
     wake: Box<dyn FnOnce() + Send>,
-) -> Result<Next, RequestError> {
+) -> Result<WatchStep, RequestError> {
     let batch = reader.watch_part(query)?;
     if !batch.events.is_empty() || is_over {
-        return Ok(Next::Told(batch.so_far()));
+        return Ok(WatchStep::Update(batch.so_far()));
     }
     query.from = batch.next;
     if !batch.is_whole() {
-        return Ok(Next::More);
+        return Ok(WatchStep::More);
     }
-    Ok(reader.wait_for_events(query, wake)?.map_or(Next::More, Next::Waiting))
+    Ok(reader.wait_for_events(query, wake)?.map_or(WatchStep::More, WatchStep::Waiting))
 }
 
 fn watch_response(batch: WatchBatch) -> Response {
     let header = ResponseHeader::at(batch.revision);
-    Response::Watch(WatchAnswer { header, batch })
+    Response::Watch(WatchUpdate { header, batch })
 }

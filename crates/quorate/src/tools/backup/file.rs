@@ -64,7 +64,7 @@ impl Head {
         if crc32c::crc32c_append(sum, body).to_be_bytes() != expected {
             return Err("header checksum mismatch");
         }
-        let number = |place: usize| numbers(body).nth(place).unwrap_or_default();
+        let number = |index: usize| numbers(body).nth(index).unwrap_or_default();
         Ok(Self {
             cluster_id: ClusterId::from_u64(number(0)).ok_or("the cluster id is 0")?,
             revision: number(1) as i64,

@@ -86,7 +86,7 @@ impl<'a> Options<'a> {
         due.saturating_sub(elapsed).min(WAIT_MAX)
     }
 
-    pub(super) fn tell(&mut self, done: u64, of: u64) {
+    pub(super) fn report(&mut self, done: u64, of: u64) {
         if let Some(progress) = &mut self.progress {
             progress(done, of.max(done));
         }

@@ -7,7 +7,7 @@ use quorate_mvcc::{StagedSnapshot, StoreError};
 
 use super::file::{BLOCK_SIZE_MAX, END_SIZE, End, HEAD_SIZE, Head, MAGIC, START_SIZE, VERSION};
 use super::{BackupError, BackupInfo};
-use crate::tools::migration::restoring::{self, Sniffed, sniff};
+use crate::tools::migration::restoring::{self, DetectedStream, sniff};
 
 /// Reads a whole backup and checks every byte, as [`restore`](super::restore) does, without writing
 /// anything. It needs memory for one block.
@@ -35,21 +35,21 @@ use crate::tools::migration::restoring::{self, Sniffed, sniff};
 /// - [`BackupError::Etcd`] or [`BackupError::TemporaryFile`] for a snapshot of etcd.
 pub fn verify(reader: impl Read) -> Result<BackupInfo, BackupError> {
     match sniff(reader)? {
-        Sniffed::Other(reader) => {
-            Reading::begin(reader)?.read_into(&mut StagedSnapshot::only_checking())
+        DetectedStream::Other(reader) => {
+            BackupReader::begin(reader)?.read_into(&mut StagedSnapshot::only_checking())
         }
-        Sniffed::Etcd(mut file) => restoring::verify(&mut file),
+        DetectedStream::Etcd(mut file) => restoring::verify(&mut file),
     }
 }
 
 /// A backup file that is being read.
-pub(crate) struct Reading<R> {
-    source: Source<R>,
+pub(crate) struct BackupReader<R> {
+    source: CheckedInput<R>,
     head: Head,
 }
 
 /// The bytes of the file, with their count and checksum.
-struct Source<R> {
+struct CheckedInput<R> {
     reader: R,
     blocks: u64,
     size: u64,
@@ -57,9 +57,9 @@ struct Source<R> {
     sum: u32,
 }
 
-impl<R: Read> Reading<R> {
+impl<R: Read> BackupReader<R> {
     pub(crate) fn begin(reader: R) -> Result<Self, BackupError> {
-        let mut source = Source { reader, blocks: 0, size: 0, sum: 0 };
+        let mut source = CheckedInput { reader, blocks: 0, size: 0, sum: 0 };
         let start = source.take(START_SIZE as u64)?;
         let magic = &start[..start.len().min(MAGIC.len())];
         if magic.is_empty() || !MAGIC.starts_with(magic) {
@@ -94,15 +94,16 @@ impl<R: Read> Reading<R> {
             source.blocks += 1;
             offset = source.size;
         }
-        let is_told = (staged.position(), staged.revision()) == (head.applied, Some(head.revision));
-        if staged.finish().is_err() || !is_told {
+        let is_reported =
+            (staged.position(), staged.revision()) == (head.applied, Some(head.revision));
+        if staged.finish().is_err() || !is_reported {
             return Err(source.damaged(offset, "the content does not match the header"));
         }
         Ok(head.info(source.size))
     }
 }
 
-impl<R: Read> Source<R> {
+impl<R: Read> CheckedInput<R> {
     /// Reads the next block; `None` after a valid trailer.
     fn block(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
         let offset = self.size;

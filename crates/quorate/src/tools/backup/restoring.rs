@@ -5,14 +5,14 @@ use std::io::Read;
 use quorate_mvcc::{NewCluster, StagedSnapshot};
 
 use super::file::Head;
-use super::reading::Reading;
+use super::reading::BackupReader;
 use super::{BackupError, BackupInfo};
 use crate::config::Config;
 use crate::config::identity::Predecessor;
 use crate::data::OpenData;
 use crate::error::{ConfigError, OpenError};
 use crate::tools::migration::import;
-use crate::tools::migration::restoring::{Sniffed, sniff};
+use crate::tools::migration::restoring::{DetectedStream, sniff};
 use crate::tools::successor;
 
 /// Options of a restore. They must be equal for all members of the new cluster.
@@ -35,8 +35,8 @@ pub struct Restore {
     ///
     /// Watchers of the old cluster may have seen revisions that are not in the backup, and would
     /// take new changes for old ones. Set this to at least the number of those revisions plus 2 (a
-    /// million is fine). Such watchers are then told that their revision was compacted, and start
-    /// again. The history before the restore can no longer be read then.
+    /// million is fine). Such watchers are then notified that their revision was compacted, and
+    /// start again. The history before the restore can no longer be read then.
     pub bump_revision: u64,
 }
 
@@ -80,8 +80,8 @@ pub fn restore(
 ) -> Result<BackupInfo, BackupError> {
     check(config)?;
     let file = match sniff(reader)? {
-        Sniffed::Other(reader) => Reading::begin(reader)?,
-        Sniffed::Etcd(mut file) => return import(&mut file, config, &(*options).into()),
+        DetectedStream::Other(reader) => BackupReader::begin(reader)?,
+        DetectedStream::Etcd(mut file) => return import(&mut file, config, &(*options).into()),
     };
     let difference = difference(file.head(), options);
     let identity = successor::identity(&config.name, config.described_cluster(), &difference);
@@ -97,7 +97,7 @@ pub fn restore(
     drop(store);
     let start = NewCluster::start(info.applied);
     successor::begin_log(&mut *data.log, data.data_id, start).map_err(BackupError::Log)?;
-    data.place.seal(None)?;
+    data.folder.seal(None)?;
     Ok(info)
 }
 

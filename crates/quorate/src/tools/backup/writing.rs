@@ -13,9 +13,9 @@ use crate::client::Client;
 use crate::config::{Config, Data};
 use crate::member::Member;
 use crate::member::node::Node;
-use crate::member::open_store::Loan;
+use crate::member::open_store::OpenRead;
 use crate::member::operator::Operator;
-use crate::tools::migration::exporting::{Exported, export};
+use crate::tools::migration::exporting::{ExportSource, export};
 use crate::tools::repair::{RepairError, Survivor};
 
 impl Node {
@@ -126,13 +126,16 @@ impl Source {
         if options.format == Format::Etcd {
             let exporter = self.member.store.lend(reader.exporter().map_err(BackupError::Store)?);
             drop(reader);
-            let info =
-                export(&mut Running { exporter, pace, options: &mut options }, cluster_id, writer)?;
-            options.tell(info.size, info.size);
+            let info = export(
+                &mut LiveExport { exporter, pace, options: &mut options },
+                cluster_id,
+                writer,
+            )?;
+            options.report(info.size, info.size);
             return Ok(info);
         }
         let snapshot = reader.snapshot().map_err(BackupError::Store)?;
-        let mut file = Writing::new(writer, cluster_id, &snapshot)?;
+        let mut file = BackupWriter::new(writer, cluster_id, &snapshot)?;
         let view = self.member.store.lend(snapshot);
         drop(reader);
         while let Some(block) = self.step(&view, SnapshotReader::next_block)? {
@@ -144,7 +147,7 @@ impl Source {
 
     fn step<W, T>(
         &self,
-        work: &Loan<W>,
+        work: &OpenRead<W>,
         step: impl FnOnce(&mut W) -> Result<T, StoreError>,
     ) -> Result<T, BackupError> {
         work.step(step).ok_or_else(|| self.stopped())?.map_err(|failure| self.unreadable(failure))
@@ -194,13 +197,13 @@ impl Pace<'_> {
 }
 
 /// The export of a running member.
-struct Running<'a, 'o> {
-    exporter: Loan<Exporter>,
+struct LiveExport<'a, 'o> {
+    exporter: OpenRead<Exporter>,
     pace: Pace<'a>,
     options: &'a mut Options<'o>,
 }
 
-impl Exported for Running<'_, '_> {
+impl ExportSource for LiveExport<'_, '_> {
     fn read<T>(
         &mut self,
         read: impl FnOnce(&mut Exporter) -> Result<T, StoreError>,
@@ -210,20 +213,20 @@ impl Exported for Running<'_, '_> {
 
     fn stepped(&mut self, written: u64, size: Option<u64>) -> Result<(), BackupError> {
         if let Some(size) = size {
-            self.options.tell(written, size);
+            self.options.report(written, size);
         }
         self.pace.wait(self.options, written)
     }
 }
 
 /// The export of a member that is not running.
-struct Stopped<'a, 'o> {
+struct OfflineExport<'a, 'o> {
     exporter: Exporter,
     begun: std::time::Instant,
     options: &'a mut Options<'o>,
 }
 
-impl Exported for Stopped<'_, '_> {
+impl ExportSource for OfflineExport<'_, '_> {
     fn read<T>(
         &mut self,
         read: impl FnOnce(&mut Exporter) -> Result<T, StoreError>,
@@ -233,7 +236,7 @@ impl Exported for Stopped<'_, '_> {
 
     fn stepped(&mut self, written: u64, size: Option<u64>) -> Result<(), BackupError> {
         if let Some(size) = size {
-            self.options.tell(written, size);
+            self.options.report(written, size);
         }
         std::thread::sleep(self.options.early(written, self.begun.elapsed()));
         Ok(())
@@ -287,13 +290,16 @@ pub(crate) fn write_stopped(
     let begun = std::time::Instant::now();
     if options.format == Format::Etcd {
         let exporter = state.exporter().map_err(BackupError::Store)?;
-        let info =
-            export(&mut Stopped { exporter, begun, options: &mut options }, cluster_id, writer)?;
-        options.tell(info.size, info.size);
+        let info = export(
+            &mut OfflineExport { exporter, begun, options: &mut options },
+            cluster_id,
+            writer,
+        )?;
+        options.report(info.size, info.size);
         return Ok(info);
     }
     let mut snapshot = state.snapshot().map_err(BackupError::Store)?;
-    let mut file = Writing::new(writer, cluster_id, &snapshot)?;
+    let mut file = BackupWriter::new(writer, cluster_id, &snapshot)?;
     while let Some(block) = snapshot.next_block().map_err(BackupError::Store)? {
         file.put_block(&block, &mut options)?;
         std::thread::sleep(options.early(file.size, begun.elapsed()));
@@ -302,7 +308,7 @@ pub(crate) fn write_stopped(
 }
 
 /// A backup file that is being written.
-struct Writing<W> {
+struct BackupWriter<W> {
     writer: W,
     head: Head,
     /// The maximum size of the file in bytes.
@@ -313,7 +319,7 @@ struct Writing<W> {
     sum: u32,
 }
 
-impl<W: Write> Writing<W> {
+impl<W: Write> BackupWriter<W> {
     fn new(
         writer: W,
         cluster_id: ClusterId,
@@ -334,7 +340,7 @@ impl<W: Write> Writing<W> {
         self.put(&size.to_be_bytes())?;
         self.put(block)?;
         self.blocks += 1;
-        options.tell(self.size, self.bound);
+        options.report(self.size, self.bound);
         Ok(())
     }
 
@@ -344,7 +350,7 @@ impl<W: Write> Writing<W> {
         self.put(&end.encode(self.sum))?;
         let flushed = self.writer.flush();
         flushed.map_err(|error| self.failed(error))?;
-        options.tell(self.size, self.size);
+        options.report(self.size, self.size);
         Ok(self.head.info(self.size))
     }
 

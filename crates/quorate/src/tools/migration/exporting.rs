@@ -13,7 +13,7 @@ use crate::tools::backup::file::Head;
 use crate::tools::backup::{BackupError, BackupInfo};
 
 /// A state that is being exported, running or not.
-pub(crate) trait Exported {
+pub(crate) trait ExportSource {
     /// Calls `read` with the exporter.
     fn read<T>(
         &mut self,
@@ -26,7 +26,7 @@ pub(crate) trait Exported {
 
 /// Reads the state twice: to compute the layout of the file, and to write it.
 pub(crate) fn export(
-    state: &mut impl Exported,
+    state: &mut impl ExportSource,
     cluster_id: ClusterId,
     writer: impl Write,
 ) -> Result<BackupInfo, BackupError> {
@@ -46,7 +46,7 @@ pub(crate) fn export(
 
     restart(state, true)?;
     state.stepped(0, Some(size))?;
-    let counting = Counting { writer, written: &written, has_failed: false };
+    let counting = ByteCounter { writer, written: &written, has_failed: false };
     let file = SnapshotWriter::new(BufWriter::with_capacity(BUFFER_SIZE, counting), layout);
     let mut file = file.map_err(failed)?;
     while let Some(records) = state.read(Exporter::step)? {
@@ -57,7 +57,7 @@ pub(crate) fn export(
     Ok(head.info(size))
 }
 
-fn restart(state: &mut impl Exported, reads_values: bool) -> Result<(), BackupError> {
+fn restart(state: &mut impl ExportSource, reads_values: bool) -> Result<(), BackupError> {
     state.read(|exporter| {
         exporter.restart(reads_values);
         Ok(())
@@ -87,14 +87,14 @@ fn describe(exporter: &Exporter, cluster_id: ClusterId) -> Result<(Head, Summary
 }
 
 /// Counts the bytes that a writer has taken.
-struct Counting<'a, W> {
+struct ByteCounter<'a, W> {
     writer: W,
     written: &'a AtomicU64,
     /// A buffer that is dropped after an error would wait for the writer once more.
     has_failed: bool,
 }
 
-impl<W: Write> Write for Counting<'_, W> {
+impl<W: Write> Write for ByteCounter<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.has_failed {
             return Err(io::ErrorKind::BrokenPipe.into());

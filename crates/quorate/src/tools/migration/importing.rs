@@ -9,7 +9,7 @@ use quorate_types::{ByteSize, ClusterId};
 
 use super::{ImportOptions, log_tail, restoring};
 use crate::config::Config;
-use crate::config::identity::{Beginning, Identity, Predecessor};
+use crate::config::identity::{Identity, MemberOrigin, Predecessor};
 use crate::data::OpenData;
 use crate::ids::draw_number;
 use crate::tools::backup::file::Head;
@@ -96,7 +96,7 @@ impl Import {
         check(config)?;
         let Some(data) = OpenData::resume_restore(config)? else { return Ok(None) };
         let loader = Loader::open(data.engine.clone()).map_err(BackupError::Store)?;
-        let Beginning::Joined { predecessor: Some(Predecessor::Restored(cluster_id)), .. } =
+        let MemberOrigin::Joined { predecessor: Some(Predecessor::Restored(cluster_id)), .. } =
             data.identity.beginning
         else {
             return Ok(None);
@@ -150,8 +150,8 @@ impl Import {
     /// [`BackupError::Store`].
     pub fn hash(&mut self, revision: i64, compacted: i64) -> Result<Option<u32>, BackupError> {
         let compacted = compacted.min(self.revision());
-        let swept = self.loader.advance(0, compacted).and_then(|()| self.swept_store());
-        match swept.map_err(BackupError::Store)?.reader().hash(revision) {
+        let collected = self.loader.advance(0, compacted).and_then(|()| self.collected_store());
+        match collected.map_err(BackupError::Store)?.reader().hash(revision) {
             Ok(hash) => Ok((hash.compact_revision == compacted).then_some(hash.hash)),
             Err(RequestError::Failed(cause)) => Err(BackupError::Store(cause)),
             Err(_) => Ok(None),
@@ -213,8 +213,8 @@ impl Import {
         let start = NewCluster::start(loader.applied());
         successor::begin_log(&mut *data.log, data.data_id, start).map_err(BackupError::Log)?;
         let identity = identity.succeeding(Predecessor::Restored(head.cluster_id));
-        data.place.give_to(identity, data.data_id)?;
-        data.place.seal(None)?;
+        data.folder.give_to(identity, data.data_id)?;
+        data.folder.seal(None)?;
         Ok(head.info(*size))
     }
 
@@ -268,15 +268,15 @@ impl Import {
         }
         if options.is_latest_only {
             self.loader.advance(0, self.revision())?;
-            self.swept_store()?;
+            self.collected_store()?;
         }
         Ok(())
     }
 
     /// Opens the store, and removes the garbage of its compactions.
-    fn swept_store(&self) -> Result<Store, StoreError> {
+    fn collected_store(&self) -> Result<Store, StoreError> {
         let store = Store::open(self.data.engine.clone())?;
-        while store.sweeper().step(SWEPT_RECORDS)? {}
+        while store.garbage_collector().step(GC_RECORDS)? {}
         Ok(store)
     }
 
@@ -318,4 +318,4 @@ fn followed_difference() -> String {
 }
 
 /// No writer waits for the garbage collection.
-const SWEPT_RECORDS: usize = 10_000;
+const GC_RECORDS: usize = 10_000;

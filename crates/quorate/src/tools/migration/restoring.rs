@@ -50,7 +50,7 @@ pub(super) fn head<R: Read + Seek>(file: &EtcdFile<R>) -> Result<Head, BackupErr
 }
 
 /// A stream whose format is known.
-pub(crate) enum Sniffed<R> {
+pub(crate) enum DetectedStream<R> {
     /// A backup of Quorate, or no backup at all.
     Other(io::Chain<io::Cursor<Vec<u8>>, R>),
     /// A snapshot of etcd.
@@ -59,14 +59,14 @@ pub(crate) enum Sniffed<R> {
 
 /// Finds the format of a stream. A snapshot of etcd cannot be read from front to back, so it is
 /// copied to a temporary file.
-pub(crate) fn sniff<R: Read>(mut reader: R) -> Result<Sniffed<R>, BackupError> {
+pub(crate) fn sniff<R: Read>(mut reader: R) -> Result<DetectedStream<R>, BackupError> {
     let mut start = Vec::new();
     let read = reader.by_ref().take(START_SIZE as u64).read_to_end(&mut start);
     read.map_err(|error| BackupError::Read { offset: start.len() as u64, cause: Arc::new(error) })?;
     let is_etcd = is_database(&start);
     let mut reader = io::Cursor::new(start).chain(reader);
     if !is_etcd {
-        return Ok(Sniffed::Other(reader));
+        return Ok(DetectedStream::Other(reader));
     }
     let no_copy = |error| BackupError::TemporaryFile { cause: Arc::new(error) };
     let mut copy = tempfile::tempfile().map_err(no_copy)?;
@@ -77,7 +77,7 @@ pub(crate) fn sniff<R: Read>(mut reader: R) -> Result<Sniffed<R>, BackupError> {
         let read = reader.by_ref().take(PART_SIZE).read_to_end(&mut part);
         offset += part.len() as u64;
         if read.map_err(|error| BackupError::Read { offset, cause: Arc::new(error) })? == 0 {
-            return Ok(Sniffed::Etcd(Box::new(EtcdFile::open(copy)?)));
+            return Ok(DetectedStream::Etcd(Box::new(EtcdFile::open(copy)?)));
         }
         copy.write_all(&part).map_err(no_copy)?;
     }

@@ -27,9 +27,9 @@ use crate::config::{Config, Data};
 /// None: [`Found::holding`] has the error of each folder.
 pub fn compare(data: impl IntoIterator<Item = impl Into<Data>>) -> Comparison {
     let look = |data: Data| {
-        let place = data.path();
+        let path = data.path();
         let survivor = Survivor::look(&Config::with_data(data));
-        Found { place, holding: survivor.map(|survivor| Holding::of(&survivor)) }
+        Found { place: path, holding: survivor.map(|survivor| Holding::of(&survivor)) }
     };
     Comparison { found: data.into_iter().map(Into::into).map(look).collect() }
 }
@@ -126,21 +126,21 @@ impl Comparison {
     pub fn newest(&self) -> Option<usize> {
         let known = || {
             let all = self.found.iter().enumerate();
-            all.filter_map(|(place, found)| Some((place, found.holding.as_ref().ok()?)))
+            all.filter_map(|(index, found)| Some((index, found.holding.as_ref().ok()?)))
         };
         let cluster = known().next()?.1.cluster_id;
         if known().any(|(_, holding)| holding.cluster_id != cluster) {
             return None;
         }
         // The first one, if several are equal.
-        known().rev().max_by_key(|(_, holding)| holding.last).map(|(place, _)| place)
+        known().rev().max_by_key(|(_, holding)| holding.last).map(|(index, _)| index)
     }
 }
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let newest = self.newest().and_then(|place| Some((place, self.holding(place)?)));
-        for (place, Found { place: folder, holding }) in self.found.iter().enumerate() {
+        let newest = self.newest().and_then(|index| Some((index, self.holding(index)?)));
+        for (index, Found { place: folder, holding }) in self.found.iter().enumerate() {
             let folder = folder.display();
             let holding = match holding {
                 Ok(holding) => holding,
@@ -153,7 +153,7 @@ impl fmt::Display for Comparison {
             writeln!(f, "{folder}: member {name:?} ({member_id}) of cluster {cluster_id}")?;
             writeln!(f, "  log up to {last}; state at revision {revision}, {applied}")?;
             match newest {
-                Some((best, _)) if best == place => writeln!(f, "  NEWEST: use this one")?,
+                Some((best, _)) if best == index => writeln!(f, "  NEWEST: use this one")?,
                 Some((_, best)) => match best.entries_missing_in(holding) {
                     0 => writeln!(f, "  as recent as the newest")?,
                     lost => writeln!(f, "  using this one loses {lost} log entries")?,
@@ -172,7 +172,7 @@ impl fmt::Display for Comparison {
 }
 
 impl Comparison {
-    fn holding(&self, place: usize) -> Option<&Holding> {
-        self.found.get(place).and_then(|found| found.holding.as_ref().ok())
+    fn holding(&self, index: usize) -> Option<&Holding> {
+        self.found.get(index).and_then(|found| found.holding.as_ref().ok())
     }
 }

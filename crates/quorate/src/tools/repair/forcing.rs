@@ -53,7 +53,7 @@ pub fn force_new_cluster(data: impl Into<Data>) -> Result<ForcedCluster, RepairE
 ///
 /// As [`force_new_cluster`].
 #[doc(hidden)]
-pub fn force_new_cluster_in_place(data: impl Into<Data>) -> Result<ForcedCluster, RepairError> {
+pub fn force_new_cluster_here(data: impl Into<Data>) -> Result<ForcedCluster, RepairError> {
     Ok(plan(Survivor::open(&Config::with_data(data.into()))?))
 }
 
@@ -151,7 +151,7 @@ pub fn force_new_cluster_once(
     if !is_due && seal != Some(Seal::NewCluster) {
         return Ok(Forcing::Done { cluster: identity.cluster_id });
     }
-    let plan = force_new_cluster_in_place(config)?;
+    let plan = force_new_cluster_here(config)?;
     let running = plan.running_members(config)?;
     if !running.is_empty() {
         return Err(RepairError::OthersRun { running });
@@ -278,7 +278,7 @@ impl ForcedCluster {
         let address = if is_copy { String::new() } else { survivor.address() };
         // From here on, the data cannot be opened as a member of the old cluster, in which some
         // entries may turn out not to be committed.
-        survivor.data.place.seal(Some(Seal::NewCluster))?;
+        survivor.data.folder.seal(Some(Seal::NewCluster))?;
         survivor.apply_through(survivor.last.index)?;
         let Survivor { mut data, store, last, .. } = survivor;
         let name = data.identity.name.clone();
@@ -291,12 +291,12 @@ impl ForcedCluster {
         successor::begin_log(&mut *data.log, data.data_id, start)?;
         let cluster_id = identity.cluster_id;
         match is_copy {
-            true => data.place.note_advertised("")?,
-            false => given_addresses::keep_first(&data.place, &data.identity),
+            true => data.folder.note_advertised("")?,
+            false => given_addresses::keep_first(&data.folder, &data.identity),
         }
         let predecessor = Predecessor::Forced(data.identity.cluster_id);
-        data.place.give_to(identity.succeeding(predecessor), data.data_id)?;
-        data.place.seal(None)?;
+        data.folder.give_to(identity.succeeding(predecessor), data.data_id)?;
+        data.folder.seal(None)?;
         Ok(cluster_id)
     }
 }

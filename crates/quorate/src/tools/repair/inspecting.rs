@@ -11,7 +11,7 @@ use super::RepairError;
 use super::survivor::Survivor;
 use crate::config::Config;
 use crate::data::OpenData;
-use crate::tools::backup::reading::Reading;
+use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::writing::write_stopped;
 use crate::tools::backup::{BackupError, BackupInfo, Options};
 use crate::tools::migration::Import;
@@ -51,7 +51,7 @@ impl Inspection {
         scratch: &Config,
     ) -> Result<(Self, BackupInfo), BackupError> {
         scratch.validate().map_err(crate::OpenError::from)?;
-        let file = Reading::begin(reader)?;
+        let file = BackupReader::begin(reader)?;
         let identity = successor::identity(&scratch.name, scratch.described_cluster(), "inspected");
         let identity = identity.expect("a valid cluster has this member");
         let data = OpenData::begin_restore(scratch, identity)?;

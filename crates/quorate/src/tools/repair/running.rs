@@ -55,7 +55,7 @@ impl fmt::Display for RunningMember {
 }
 
 /// Possible addresses of other members, and what is known about the members.
-type Candidates = BTreeMap<String, (Option<MemberId>, String)>;
+type PeerCandidates = BTreeMap<String, (Option<MemberId>, String)>;
 
 impl Survivor {
     /// Returns the running members of the same cluster, sorted by address. `config` says how they
@@ -89,9 +89,9 @@ impl Survivor {
     /// Returns all possible addresses of the other members: those in the state, in the log after
     /// it, in the description of the cluster, and in `config`, which may have newer ones. Outdated
     /// addresses do no harm, because a peer says whether it belongs to the cluster.
-    fn candidates(&self, config: &Config) -> Result<Candidates, RepairError> {
+    fn candidates(&self, config: &Config) -> Result<PeerCandidates, RepairError> {
         let identity = &self.data.identity;
-        let mut found = Candidates::new();
+        let mut found = PeerCandidates::new();
         let mut add = |id: Option<MemberId>, name: &str, addresses: &str| {
             for address in address::each(&address::for_tcp(addresses)) {
                 found.insert(address.to_owned(), (id, name.to_owned()));
@@ -140,7 +140,7 @@ impl Survivor {
     /// Contacts all addresses at the same time.
     fn ask(
         &self,
-        candidates: &Candidates,
+        candidates: &PeerCandidates,
         security: &Security,
     ) -> Result<Vec<RunningMember>, RepairError> {
         let identity = &self.data.identity;

@@ -16,14 +16,14 @@ use crate::data::folder::{is_of_member, owner};
 use crate::error::OpenError;
 
 /// The copy. It is removed when this is dropped. No member can open the original before that.
-pub(super) struct Shadow {
+pub(super) struct FolderCopy {
     folder: TempDir,
     original: PathBuf,
     /// A copy of a folder may lack the file.
     _lock: Option<File>,
 }
 
-impl Shadow {
+impl FolderCopy {
     /// Copies a data folder. RocksDB's table files never change, and can be larger than the
     /// temporary folder, so the copy has symbolic links to them.
     pub(super) fn of(path: &Path) -> Result<Self, OpenError> {

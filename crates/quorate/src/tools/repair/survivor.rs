@@ -7,7 +7,7 @@ use quorate_types::{ByteSize, LogIndex, LogPosition};
 
 use super::RepairError;
 #[cfg(feature = "durable")]
-use super::shadow::Shadow;
+use super::shadow::FolderCopy;
 use crate::config::Config;
 #[cfg(feature = "durable")]
 use crate::config::Data;
@@ -27,7 +27,7 @@ pub(crate) struct Survivor {
     pub(crate) last: LogPosition,
     /// The copy that is open instead of the folder.
     #[cfg(feature = "durable")]
-    shadow: Option<Shadow>,
+    shadow: Option<FolderCopy>,
 }
 
 impl Survivor {
@@ -35,7 +35,7 @@ impl Survivor {
     pub(crate) fn look(config: &Config) -> Result<Self, RepairError> {
         #[cfg(feature = "durable")]
         if let Data::Folder(path) = &config.data {
-            let shadow = Shadow::of(path)?;
+            let shadow = FolderCopy::of(path)?;
             let config = Config {
                 data: shadow.path().into(),
                 #[cfg(feature = "durable")]
@@ -78,7 +78,7 @@ impl Survivor {
     /// Opens the data for writing.
     pub(crate) fn open(config: &Config) -> Result<Self, RepairError> {
         let mut data = OpenData::open_for_repair(config)?;
-        let store = data.open_store()?.answering_only(data.identity.member_id);
+        let store = data.open_store()?.responding_only(data.identity.member_id);
         let applied = store.applied();
         let found = recover(&mut *data.log, applied, &store.membership(), &config.tuning())?;
         let membership = found.membership.unwrap_or_else(|| data.identity.membership());

@@ -63,7 +63,7 @@ impl fmt::Display for RoleCause {
 
 /// Term, role and leader as reported by the `raft` crate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct RoleState {
     pub(crate) term: u64,
     pub(crate) state: StateRole,
     pub(crate) leader: u64,
@@ -71,14 +71,14 @@ pub(crate) struct Standing {
 
 /// Causes since the last change that the `raft` crate does not report.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Hints {
+pub(crate) struct RoleHints {
     /// The leader transferred its leadership to this member.
     pub(crate) is_handed_over: bool,
     /// This member stepped down because its disk stalled.
     pub(crate) has_stalled: bool,
 }
 
-impl Standing {
+impl RoleState {
     /// The standing of a member that has not started.
     pub(crate) const NONE: Self = Self { term: 0, state: StateRole::Follower, leader: 0 };
 
@@ -91,7 +91,7 @@ impl Standing {
     }
 
     /// Returns the change from `before` to `self`, if role, leader or leadership term differ.
-    pub(crate) fn change_since(self, before: Self, hints: Hints) -> Option<RoleChange> {
+    pub(crate) fn change_since(self, before: Self, hints: RoleHints) -> Option<RoleChange> {
         let role = self.role();
         let was = before.role();
         let is_new_leadership = role == Role::Leader && self.term != before.term;

@@ -12,8 +12,8 @@ use crate::core::Core;
 
 /// What a leader knows for transfers in its term.
 #[derive(Default)]
-pub(crate) struct Transfers {
-    lags: BTreeMap<u64, Lag>,
+pub(crate) struct TransferState {
+    lags: BTreeMap<u64, FollowerLag>,
     /// The last index of the log, and when it was proposed.
     newest: (u64, Instant),
     /// The transfer in flight is not given up before this time.
@@ -26,7 +26,7 @@ pub(crate) struct Transfers {
 
 /// How long a follower takes to acknowledge an entry.
 #[derive(Default)]
-struct Lag {
+struct FollowerLag {
     /// The entry that is being measured, and when it was proposed.
     awaited: Option<(u64, Instant)>,
     last: Duration,
@@ -34,7 +34,7 @@ struct Lag {
     peak: Duration,
 }
 
-impl Lag {
+impl FollowerLag {
     /// Returns the lag, which is at least the age of the entry that is being measured.
     fn at(&self, now: Instant) -> Duration {
         let waited = self.awaited.map_or(Duration::ZERO, |(_, since)| now.saturating_since(since));
@@ -48,7 +48,7 @@ impl<T, R> Core<T, R> {
         if !self.leads() {
             return;
         }
-        let Transfers { lags, newest, .. } = &mut self.transfers;
+        let TransferState { lags, newest, .. } = &mut self.transfers;
         let raft = &self.raw.raft;
         if newest.0 != raft.raft_log.last_index() {
             *newest = (raft.raft_log.last_index(), now);

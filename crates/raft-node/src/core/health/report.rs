@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_types::{Instant, LogIndex, MemberId};
 
 use crate::core::Core;
-use crate::core::membership::rivals::Conflict;
+use crate::core::membership::rivals::RivalClaim;
 use crate::wire::{
     HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport, WireResources,
 };
@@ -56,7 +56,7 @@ impl<T, R> Core<T, R> {
             return;
         }
         self.next_health_report = now + REPORT_INTERVAL;
-        self.tell_silent_peers(now);
+        self.notify_silent_peers(now);
         if !self.leads() {
             return;
         }
@@ -70,17 +70,17 @@ impl<T, R> Core<T, R> {
             Some(MemberReport { member, matched: LogIndex::new(matched), silent, version })
         });
         let known_change = Some(self.known_change.known());
-        let survey = HealthReport { taken: now, last, known_change, members: reported.collect() };
-        self.copies.note_report(&survey, self.raw.raft.raft_log.committed);
-        let mut told = survey.to_wire(self.report_resources());
-        told.clocks = self.report_clocks(now);
-        told.lost = self.rivals.lost();
-        for MemberReport { member, version, .. } in &survey.members {
+        let report = HealthReport { taken: now, last, known_change, members: reported.collect() };
+        self.copies.note_report(&report, self.raw.raft.raft_log.committed);
+        let mut received = report.to_wire(self.report_resources());
+        received.clocks = self.report_clocks(now);
+        received.lost = self.rivals.lost();
+        for MemberReport { member, version, .. } in &report.members {
             if *member != self.member && *version > 0 {
-                self.send(*member, PeerBody::HealthReport(told.clone()));
+                self.send(*member, PeerBody::HealthReport(received.clone()));
             }
         }
-        self.survey = Some(Arc::new(survey));
+        self.health_report = Some(Arc::new(report));
     }
 
     /// Asks the leader to contact all members and to send a health report at once instead of within
@@ -107,19 +107,22 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn on_health_report(
         &mut self,
         from: MemberId,
-        told: &WireHealthReport,
+        reported: &WireHealthReport,
         now: Instant,
     ) {
         if self.leader() == Some(from) && !self.leads() {
-            let survey = HealthReport::from_wire(told, now);
-            survey.known_change.into_iter().for_each(|known| self.known_change.told(known));
-            self.on_reported_resources(from, &told.resources);
-            self.on_reported_clocks(from, &told.clocks, now);
-            self.copies.note_report(&survey, self.raw.raft.raft_log.committed);
-            for member in told.lost.iter().filter_map(|id| MemberId::from_u64(*id)) {
-                self.rivals.note(Conflict::LostData { member }, now);
+            let report = HealthReport::from_wire(reported, now);
+            report
+                .known_change
+                .into_iter()
+                .for_each(|known| self.known_change.note_reported(known));
+            self.on_reported_resources(from, &reported.resources);
+            self.on_reported_clocks(from, &reported.clocks, now);
+            self.copies.note_report(&report, self.raw.raft.raft_log.committed);
+            for member in reported.lost.iter().filter_map(|id| MemberId::from_u64(*id)) {
+                self.rivals.note(RivalClaim::LostData { member }, now);
             }
-            self.survey = Some(Arc::new(survey));
+            self.health_report = Some(Arc::new(report));
         } else {
             self.refuse("health report from a member that is not the leader");
         }
@@ -143,8 +146,8 @@ impl HealthReport {
         }
     }
 
-    fn from_wire(told: &WireHealthReport, now: Instant) -> Self {
-        let members = told.members.iter().take(MEMBERS_MAX).filter_map(|reported| {
+    fn from_wire(received: &WireHealthReport, now: Instant) -> Self {
+        let members = received.members.iter().take(MEMBERS_MAX).filter_map(|reported| {
             Some(MemberReport {
                 member: MemberId::from_u64(reported.member)?,
                 matched: LogIndex::new(reported.matched),
@@ -154,8 +157,8 @@ impl HealthReport {
         });
         Self {
             taken: now,
-            last: LogIndex::new(told.last),
-            known_change: told.known_change.map(LogIndex::new),
+            last: LogIndex::new(received.last),
+            known_change: received.known_change.map(LogIndex::new),
             members: members.collect(),
         }
     }

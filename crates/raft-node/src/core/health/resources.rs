@@ -1,5 +1,5 @@
-//! What each member uses. Members tell the leader, and its health report tells all. Consensus
-//! depends only on the room for this member's log.
+//! What each member uses. Members report to the leader, and its health report notifies all.
+//! Consensus depends only on the room for this member's log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::core::health::report::MEMBERS_MAX;
 use crate::wire::{PeerBody, WireResources};
 
-/// What a member uses, as it has last told the leader.
+/// What a member uses, as it has last reported to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct MemberResources {
@@ -51,8 +51,8 @@ pub(crate) struct Resources {
     own: Option<(ByteSize, Option<ByteSize>)>,
     /// The room on its disk, and the bytes of entries that it accepts until the next measurement.
     room: Option<(DiskRoom, u64)>,
-    /// What the members, itself included, have told this member since it became the leader.
-    told: BTreeMap<MemberId, WireResources>,
+    /// What the members, itself included, have reported to this member since it became the leader.
+    reports: BTreeMap<MemberId, WireResources>,
     /// The content of the last health report.
     reported: Vec<WireResources>,
 }
@@ -71,17 +71,17 @@ impl<T, R> Core<T, R> {
         self.resources.room = Some((room, log_bytes));
     }
 
-    /// Returns the resources in the last health report. It lacks the members that have told the
-    /// present leader nothing.
+    /// Returns the resources in the last health report. It lacks the members that have reported to
+    /// the present leader nothing.
     pub fn resources(&self) -> Vec<MemberResources> {
-        let decode = |told: &WireResources| {
+        let decode = |reported: &WireResources| {
             Some(MemberResources {
-                member: MemberId::from_u64(told.member)?,
-                applied: LogIndex::new(told.applied),
-                disk: ByteSize::new(told.disk),
-                memory: told.memory.map(ByteSize::new),
-                round_trip: told.round_trip.map(Duration::from_micros),
-                room: told.room,
+                member: MemberId::from_u64(reported.member)?,
+                applied: LogIndex::new(reported.applied),
+                disk: ByteSize::new(reported.disk),
+                memory: reported.memory.map(ByteSize::new),
+                round_trip: reported.round_trip.map(Duration::from_micros),
+                room: reported.room,
             })
         };
         self.resources.reported.iter().filter_map(decode).collect()
@@ -91,21 +91,21 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn report_resources(&mut self) -> Vec<WireResources> {
         let Some(own) = self.own_resources() else { return Vec::new() };
         let members = self.membership().members();
-        self.resources.told.retain(|member, _| members.contains(member));
-        self.resources.told.entry(self.member).or_insert(own);
-        let told = self.resources.told.iter().map(|(member, told)| WireResources {
+        self.resources.reports.retain(|member, _| members.contains(member));
+        self.resources.reports.entry(self.member).or_insert(own);
+        let reported = self.resources.reports.iter().map(|(member, reported)| WireResources {
             member: member.get(),
             round_trip: self
                 .round_trips
                 .last(*member)
                 .and_then(|it| it.as_micros().try_into().ok()),
             // A member whose snapshot does not fit must not stop the writes of the others.
-            room: told.room.filter(|_| !self.needs_snapshot(*member)),
-            ..*told
+            room: reported.room.filter(|_| !self.needs_snapshot(*member)),
+            ..*reported
         });
-        self.resources.reported = told.collect();
+        self.resources.reported = reported.collect();
         // The leader responds like the others, so that all figures of a report are of one moment.
-        self.resources.told.insert(self.member, own);
+        self.resources.reports.insert(self.member, own);
         self.resources.reported.clone()
     }
 
@@ -131,9 +131,9 @@ impl<T, R> Core<T, R> {
     }
 
     /// Handles a member's response to a health report.
-    pub(in crate::core) fn on_resources(&mut self, from: MemberId, told: WireResources) {
+    pub(in crate::core) fn on_resources(&mut self, from: MemberId, reported: WireResources) {
         if self.leads() {
-            self.resources.told.insert(from, told);
+            self.resources.reports.insert(from, reported);
         }
     }
 
@@ -161,8 +161,8 @@ impl Resources {
         left.checked_sub(size).inspect(|rest| *left = *rest).is_some()
     }
 
-    /// Forgets what was told to this member as the leader of an earlier term.
-    pub(crate) fn forget_told(&mut self) {
-        self.told.clear();
+    /// Forgets what was asked to this member as the leader of an earlier term.
+    pub(crate) fn forget_reports(&mut self) {
+        self.reports.clear();
     }
 }

@@ -8,9 +8,9 @@ use quorate_types::{Instant, MemberId};
 /// The heartbeats of a leader.
 #[derive(Default)]
 pub(crate) struct RoundTrips {
-    /// For each peer, when the oldest unanswered heartbeat was sent.
+    /// For each peer, when the oldest heartbeat without a response was sent.
     sent: BTreeMap<MemberId, Instant>,
-    /// For each peer, the time of the last answered one.
+    /// For each peer, the time of the last one with a response.
     last: BTreeMap<MemberId, Duration>,
 }
 

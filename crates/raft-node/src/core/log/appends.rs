@@ -8,7 +8,7 @@ use crate::core::outputs::Append;
 
 /// The appends that the log has not reported as done, and those held back while the state is being
 /// replaced.
-pub(crate) struct Appends {
+pub(crate) struct AppendQueue {
     /// The number and start time of each append that is handed out and not reported, ascending.
     in_flight: VecDeque<(u64, Instant)>,
     /// The latest term handed out to be written, and the number of the append that writes it until
@@ -24,7 +24,7 @@ pub(crate) struct Appends {
     reset: Option<(u64, u64)>,
 }
 
-impl Appends {
+impl AppendQueue {
     /// Creates the state without appends in flight; `term` is durable.
     pub(crate) fn new(term: u64) -> Self {
         let in_flight = VecDeque::new();

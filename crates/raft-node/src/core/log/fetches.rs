@@ -6,29 +6,29 @@ use quorate_storage::LogEntry;
 use quorate_types::{Instant, LogIndex};
 use raft::GetEntriesContext;
 
-use super::tail::Miss;
+use super::tail::TailMiss;
 use crate::core::Core;
 use crate::core::outputs::Fetch;
 use crate::wire::from_log_entry;
 
 /// Entries that are being read from the log store, by request id.
 #[derive(Default)]
-pub(crate) struct Fetches {
+pub(crate) struct FetchTable {
     under_way: BTreeMap<u64, (LogIndex, GetEntriesContext)>,
     /// The id of the last request.
     last: u64,
 }
 
-impl Fetches {
+impl FetchTable {
     /// Whether a request for these entries is in flight. Each heartbeat asks again, and one request
     /// at a time is enough.
-    fn knows(&self, miss: &Miss) -> bool {
+    fn knows(&self, miss: &TailMiss) -> bool {
         self.under_way.values().any(|(first, _)| *first == miss.first)
     }
 
-    fn begin(&mut self, miss: Miss) -> Fetch {
+    fn begin(&mut self, miss: TailMiss) -> Fetch {
         self.last += 1;
-        let Miss { first, end, bytes_max, context } = miss;
+        let TailMiss { first, end, bytes_max, context } = miss;
         self.under_way.insert(self.last, (first, context));
         Fetch { id: self.last, first, end, bytes_max }
     }

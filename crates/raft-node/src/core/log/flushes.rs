@@ -6,7 +6,7 @@ use crate::core::{Core, Tuning};
 
 /// Decides when the state machine must make the applied state durable: one flush at a time, each
 /// after enough new entries.
-pub(crate) struct Flushes {
+pub(crate) struct FlushSchedule {
     /// The applied index at the last flush order, or at a snapshot that replaced the state.
     ordered: LogIndex,
     /// The last index that is durable in the state.
@@ -22,7 +22,7 @@ pub(crate) struct Flushes {
     damaged_last: Option<LogIndex>,
 }
 
-impl Flushes {
+impl FlushSchedule {
     /// Creates the state for a durable state at `position`.
     pub(crate) fn new(position: LogIndex) -> Self {
         Self {
@@ -124,7 +124,7 @@ impl<T, R> Core<T, R> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M58))]
     pub(in crate::core) fn on_flushed(&mut self, position: LogPosition) {
         self.flushes.finish(position.index);
-        self.dismiss_removed();
+        self.notify_all_removed();
         if self.appends.holding() {
             return;
         }
@@ -167,7 +167,7 @@ mod tests {
             flush_after_size: ByteSize::new(100),
             ..Tuning::default()
         };
-        let mut flushes = Flushes::new(LogIndex::new(5));
+        let mut flushes = FlushSchedule::new(LogIndex::new(5));
         assert!(!flushes.order(LogIndex::new(14), &tuning), "nine entries");
         assert!(flushes.order(LogIndex::new(15), &tuning), "ten entries");
         flushes.committed(100);
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_flush_that_writes_everything_waits_for_the_log() {
         let tuning = Tuning { flush_after_entries: 10, ..Tuning::default() };
-        let mut flushes = Flushes::new(LogIndex::default());
+        let mut flushes = FlushSchedule::new(LogIndex::default());
         flushes.set_flush_size(1_000);
         assert!(!flushes.order(LogIndex::new(10), &tuning), "the log has less than the state");
         flushes.committed(1_000 - 10 * ENTRY_OVERHEAD as usize);

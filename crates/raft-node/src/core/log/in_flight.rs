@@ -68,7 +68,7 @@ impl<T, R> Core<T, R> {
             let limit = limits.iter().find(|(limited, _)| limited == id);
             let limit = limit.map_or(count_max, |(_, limit)| count_max.min(*limit as usize).max(1));
             progress.ins.set_cap(limit);
-            // A heartbeat frees one place. After a loss, that must be enough to send again.
+            // A heartbeat frees one slot. After a loss, that must be enough to send again.
             while progress.ins.count() > limit {
                 progress.ins.free_first_one();
             }

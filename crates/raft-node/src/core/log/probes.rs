@@ -10,7 +10,7 @@ use crate::core::Core;
 /// For each follower, the term and the preceding index of the probe that carried entries and has
 /// not been acknowledged.
 #[derive(Default)]
-pub(crate) struct Probes(BTreeMap<u64, (u64, u64)>);
+pub(crate) struct ProbeTable(BTreeMap<u64, (u64, u64)>);
 
 impl<T, R> Core<T, R> {
     /// Removes the entries from a repeated probe. The crate repeats it at each response to a
@@ -30,7 +30,7 @@ impl<T, R> Core<T, R> {
 
     /// Notes the acknowledgement of a probe. If it does not cover the entries, they were lost or
     /// postponed, and the next probe has them again.
-    pub(in crate::core) fn note_probe_answer(&mut self, message: &Message) {
+    pub(in crate::core) fn note_probe_response(&mut self, message: &Message) {
         if message.get_msg_type() == MessageType::MsgAppendResponse && !message.reject {
             self.probes.0.remove(&message.from);
         }
@@ -44,11 +44,11 @@ impl<T, R> Core<T, R> {
             return;
         }
         let entries = message.get_entries();
-        let Some(place) = entries.iter().rposition(|it| log.match_term(it.index, it.term)) else {
+        let Some(slot) = entries.iter().rposition(|it| log.match_term(it.index, it.term)) else {
             return;
         };
-        (message.index, message.log_term) = (entries[place].index, entries[place].term);
-        let new = message.take_entries().into_vec().split_off(place + 1);
+        (message.index, message.log_term) = (entries[slot].index, entries[slot].term);
+        let new = message.take_entries().into_vec().split_off(slot + 1);
         message.set_entries(new.into());
     }
 }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 /// a megabyte here.
 pub(crate) struct LogSizes {
     /// Ascending by index and by total. The first mark is the start of the log.
-    marks: VecDeque<Mark>,
+    marks: VecDeque<SizeMark>,
     /// For each power of two, the index of the last entry whose size is rounded up to it.
     last_of_size: [u64; 64],
     /// The size of all entries ever added, without those that were overwritten.
@@ -14,7 +14,7 @@ pub(crate) struct LogSizes {
 }
 
 #[derive(Clone, Copy)]
-struct Mark {
+struct SizeMark {
     index: u64,
     /// The value of `total` including the entry at `index`.
     total: u64,
@@ -24,7 +24,7 @@ impl LogSizes {
     /// Creates the sizes of an empty log that starts after `start`.
     pub(crate) fn new(start: u64) -> Self {
         Self {
-            marks: VecDeque::from([Mark { index: start, total: 0 }]),
+            marks: VecDeque::from([SizeMark { index: start, total: 0 }]),
             last_of_size: [0; 64],
             total: 0,
         }
@@ -37,7 +37,7 @@ impl LogSizes {
         let last = self.marks.back().expect("the start is never dropped");
         assert!(index > last.index, "entry {index} after {}", last.index);
         if self.total - last.total >= MARK_EVERY {
-            self.marks.push_back(Mark { index, total: self.total });
+            self.marks.push_back(SizeMark { index, total: self.total });
         }
     }
 
@@ -51,7 +51,7 @@ impl LogSizes {
 
     /// Removes all entries up to and including `through`.
     pub(crate) fn purge(&mut self, through: u64) {
-        let mut start = Mark { index: through, total: 0 };
+        let mut start = SizeMark { index: through, total: 0 };
         while self.marks.front().is_some_and(|mark| mark.index <= through) {
             start.total = self.marks.pop_front().expect("just seen").total;
         }
@@ -66,14 +66,14 @@ impl LogSizes {
     /// Returns the first index after which the log holds at most `size_max` bytes, or a few
     /// kilobytes more.
     pub(crate) fn cut(&self, size_max: u64) -> u64 {
-        let place = self.marks.partition_point(|mark| self.total - mark.total > size_max);
-        self.marks[place.min(self.marks.len() - 1)].index
+        let slot = self.marks.partition_point(|mark| self.total - mark.total > size_max);
+        self.marks[slot.min(self.marks.len() - 1)].index
     }
 
     /// Returns the size of the entries after `index`, or up to a few kilobytes more.
     pub(crate) fn after(&self, index: u64) -> u64 {
-        let place = self.marks.partition_point(|mark| mark.index <= index);
-        self.total - self.marks[place.saturating_sub(1)].total
+        let slot = self.marks.partition_point(|mark| mark.index <= index);
+        self.total - self.marks[slot.saturating_sub(1)].total
     }
 
     /// Returns the size of the largest entry after `index`, rounded up to a power of two.

@@ -16,7 +16,7 @@ use crate::core::log::sizes::LogSizes;
 
 /// A request for entries that a slow follower needs and that are not in memory.
 #[derive(Debug)]
-pub(crate) struct Miss {
+pub(crate) struct TailMiss {
     pub(crate) first: LogIndex,
     pub(crate) end: LogIndex,
     pub(crate) bytes_max: u64,
@@ -36,14 +36,14 @@ pub(crate) struct Tail {
     /// The size of `entries`.
     size: u64,
     /// The entries that the state machine has not applied.
-    unapplied: Rest,
+    unapplied: TailSuffix,
     /// The entries that are not known to be committed.
-    uncommitted: Rest,
+    uncommitted: TailSuffix,
     /// The sizes of all entries after `start`.
     kept: LogSizes,
     /// The first index of each term after `start`.
     terms: BTreeMap<u64, u64>,
-    demand: RefCell<Demand>,
+    demand: RefCell<TailDemand>,
     /// Entries read from the log store, by first index.
     fetched: BTreeMap<u64, Vec<Entry>>,
     /// The headers of snapshots opened for slow peers, by member id.
@@ -51,12 +51,12 @@ pub(crate) struct Tail {
 }
 
 /// The entries after `index`, all of which are in memory.
-struct Rest {
+struct TailSuffix {
     index: u64,
     size: u64,
 }
 
-impl Rest {
+impl TailSuffix {
     fn after(index: u64) -> Self {
         Self { index, size: 0 }
     }
@@ -77,8 +77,8 @@ impl Rest {
 /// Requests of the `raft` crate that could not be served at once. The crate calls through a shared
 /// reference, hence the `RefCell`.
 #[derive(Default)]
-struct Demand {
-    misses: Vec<Miss>,
+struct TailDemand {
+    misses: Vec<TailMiss>,
     snapshots: Vec<MemberId>,
 }
 
@@ -92,8 +92,8 @@ impl Tail {
             entries: VecDeque::new(),
             first: start.index.get() + 1,
             size: 0,
-            unapplied: Rest::after(applied.get()),
-            uncommitted: Rest::after(applied.get()),
+            unapplied: TailSuffix::after(applied.get()),
+            uncommitted: TailSuffix::after(applied.get()),
             kept: LogSizes::new(start.index.get()),
             terms: BTreeMap::new(),
             demand: RefCell::default(),
@@ -176,8 +176,8 @@ impl Tail {
     pub(crate) fn reset(&mut self, start: LogPosition) {
         self.entries.clear();
         self.size = 0;
-        self.unapplied = Rest::after(start.index.get());
-        self.uncommitted = Rest::after(start.index.get());
+        self.unapplied = TailSuffix::after(start.index.get());
+        self.uncommitted = TailSuffix::after(start.index.get());
         self.kept = LogSizes::new(start.index.get());
         self.terms.clear();
         self.fetched.clear();
@@ -252,7 +252,7 @@ impl Tail {
     }
 
     /// Returns and clears the requests that could not be served since the last call.
-    pub(crate) fn take_demand(&mut self) -> (Vec<Miss>, Vec<MemberId>) {
+    pub(crate) fn take_demand(&mut self) -> (Vec<TailMiss>, Vec<MemberId>) {
         let demand = std::mem::take(self.demand.get_mut());
         (demand.misses, demand.snapshots)
     }
@@ -325,7 +325,7 @@ impl Storage for Tail {
             self.first
         );
         let mut demand = self.demand.borrow_mut();
-        demand.misses.push(Miss {
+        demand.misses.push(TailMiss {
             first: LogIndex::new(low),
             end: LogIndex::new(high.min(self.first)),
             bytes_max,

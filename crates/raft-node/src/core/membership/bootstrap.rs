@@ -33,7 +33,7 @@ impl<T, R> Core<T, R> {
     /// leader, before anything is proposed.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M162))]
     pub(in crate::core) fn look_for_commands(&mut self) {
-        let is_kept = self.peers.roster().is_some() || self.bootstrap.command.is_none();
+        let is_kept = self.peers.target().is_some() || self.bootstrap.command.is_none();
         let is_due = !is_kept && self.leads() && self.has_no_commands();
         self.bootstrap.is_due = is_due;
     }
@@ -42,13 +42,14 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn bootstrap_entry(&mut self) -> Option<Entry> {
         let command = self.bootstrap.command.as_ref().filter(|_| self.bootstrap.is_due)?;
         let voters = self.membership_shown.voters();
-        let known: Vec<BootstrapMember> = voters.map(|voter| self.peers.told_by(voter)).collect();
+        let known: Vec<BootstrapMember> =
+            voters.map(|voter| self.peers.reported_by(voter)).collect();
         let Some(payload) = command(&known) else {
             // One of the members runs an early version. The state machine registers them later.
             self.bootstrap.is_due = false;
             return None;
         };
-        let commands = vec![self.proposals.name_unanswered(payload)];
+        let commands = vec![self.proposals.name_internal(payload)];
         let batch = CommandBatch { commands };
         Some(Entry { data: batch.encode_to_vec().into(), ..Entry::default() })
     }

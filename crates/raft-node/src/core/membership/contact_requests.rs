@@ -19,12 +19,12 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_types::{ClusterId, Instant, MemberId};
 
-use crate::core::outputs::OutboundIntroduction;
+use crate::core::outputs::OutboundContact;
 use crate::core::{Core, CoreError, Tuning};
-use crate::wire::{Dismissal, Introduction, Sender};
+use crate::wire::{ContactMessage, RemovalNotice, Sender};
 
 /// The state for sending contact requests.
-pub(crate) struct Introductions {
+pub(crate) struct ContactState {
     cluster: ClusterId,
     /// The address of some member of the cluster.
     pub(crate) via: Option<String>,
@@ -37,7 +37,7 @@ pub(crate) struct Introductions {
     now: Instant,
 }
 
-impl Introductions {
+impl ContactState {
     pub(crate) fn new(
         cluster: ClusterId,
         via: Option<String>,
@@ -54,26 +54,29 @@ impl Introductions {
 impl<T, R> Core<T, R> {
     /// Sends contact requests to all peers from which this member receives nothing. A follower
     /// leaves that to its leader.
-    pub(in crate::core) fn introduce_itself(&mut self, now: Instant) {
-        self.introductions.now = now;
+    pub(in crate::core) fn contact_peers(&mut self, now: Instant) {
+        self.contacting.now = now;
         let timeout = self.tuning.election_timeout;
-        if self.follows_live_leader(now) || self.copies.is_moving() || now < self.introductions.next
-        {
+        if self.follows_live_leader(now) || self.copies.is_moving() || now < self.contacting.next {
             return;
         }
-        self.introductions.next = now + timeout * PAUSE;
+        self.contacting.next = now + timeout * PAUSE;
         let silent = self.peers.silent_for(timeout * PAUSE, now);
-        let count = self.introductions.count;
-        self.introductions.count = count.wrapping_add(1);
+        let count = self.contacting.count;
+        self.contacting.count = count.wrapping_add(1);
         let silent =
             silent.into_iter().map(|peer| (Some(peer.member), one_of(&peer.address, count)));
-        let via = self.introductions.via.iter().filter(|_| !self.leads());
+        let via = self.contacting.via.iter().filter(|_| !self.leads());
         let all: Vec<_> = silent.chain(via.map(|address| (None, address.clone()))).collect();
         let has_contacts = !self.leads() || count.is_multiple_of(ROUNDS_OF_LEADER);
         for (to, address) in all {
-            let contacts = self.peers.contacts_told(&self.membership_shown.members());
+            let contacts = self.peers.contacts_to_send(&self.membership_shown.members());
             let contacts = contacts.filter(|_| has_contacts);
-            self.send_introduction(to, address, Introduction { contacts, ..Default::default() });
+            self.send_contact_request(
+                to,
+                address,
+                ContactMessage { contacts, ..Default::default() },
+            );
         }
         if count > 0 {
             self.ask_own_address(count);
@@ -89,41 +92,41 @@ impl<T, R> Core<T, R> {
 
     /// Completes a contact request for `to`, which may be unknown, and sends it. A member that
     /// simulates the first version sends none.
-    pub(in crate::core) fn send_introduction(
+    pub(in crate::core) fn send_contact_request(
         &mut self,
         to: Option<MemberId>,
         address: String,
-        content: Introduction,
+        content: ContactMessage,
     ) {
         let Some(sender) = self.peers.sender() else { return };
-        let Introduction { contacts, arrival, dismissal, .. } = content;
-        let request = Introduction {
+        let ContactMessage { contacts, arrival, removal: notice, .. } = content;
+        let request = ContactMessage {
             sender: Some(sender),
             to: to.map_or(0, MemberId::get),
             contacts,
             arrival,
-            dismissal,
-            ..self.introduction_for(to)
+            removal: notice,
+            ..self.contact_message(to)
         };
         let request = request.encode_to_vec().into();
         // A transport that finds members by id would deliver it to this very process.
         let to = to.filter(|to| *to != self.member);
-        self.outputs.introductions.push(OutboundIntroduction { to, address, request });
+        self.outputs.introductions.push(OutboundContact { to, address, request });
     }
 
     /// Returns the common part of requests and responses for `to`.
-    fn introduction_for(&self, to: Option<MemberId>) -> Introduction {
-        Introduction {
-            cluster: self.introductions.cluster.get(),
+    fn contact_message(&self, to: Option<MemberId>) -> ContactMessage {
+        ContactMessage {
+            cluster: self.contacting.cluster.get(),
             from: self.member.get(),
             receiver: to.and_then(|to| self.peers.known_origin(to)).map(|origin| Sender {
                 data: origin.data.get(),
-                life: origin.life,
-                birth: origin.birth,
+                incarnation: origin.incarnation(),
+                boot_id: origin.boot_id(),
                 ..Sender::default()
             }),
-            seniority: Some(self.seniority(self.introductions.now)),
-            ..Introduction::default()
+            seniority: Some(self.seniority(self.contacting.now)),
+            ..ContactMessage::default()
         }
     }
 
@@ -133,101 +136,101 @@ impl<T, R> Core<T, R> {
     /// # Errors
     ///
     /// What is wrong with the request.
-    pub fn introduced(&mut self, request: Bytes) -> Result<Bytes, &'static str> {
-        self.introduced_at(request, self.introductions.now)
+    pub fn on_contact(&mut self, request: Bytes) -> Result<Bytes, &'static str> {
+        self.on_contact_at(request, self.contacting.now)
     }
 
     /// Does the same for a caller that knows the time.
-    pub(crate) fn introduced_at(
+    pub(crate) fn on_contact_at(
         &mut self,
         request: Bytes,
         now: Instant,
     ) -> Result<Bytes, &'static str> {
-        self.introductions.now = now;
-        let (cluster, from, request) = read_introduction(request)?;
+        self.contacting.now = now;
+        let (cluster, from, request) = read_contact(request)?;
         let sender = request.sender.ok_or("contact request without sender information")?;
         self.peers.sender().ok_or("this member does not support contact requests")?;
-        let mut answer = self.introduction_for(None);
-        if cluster != self.introductions.cluster {
+        let mut response = self.contact_message(None);
+        if cluster != self.contacting.cluster {
             if request.seniority.is_none() {
                 // Earlier versions do not expect a response.
                 return Err("contact message from another cluster");
             }
-            answer.birth = self.answer_other_cluster(cluster, &request, now);
+            response.boot_id = self.respond_to_other_cluster(cluster, &request, now);
         } else if from == self.member {
-            let dismissal = self.judge_twin(&request, sender, now);
-            answer.dismissal = Some(dismissal.ok_or("contact message without a valid sender")?);
+            let notice = self.judge_twin(&request, sender, now);
+            response.removal = Some(notice.ok_or("contact message without a valid sender")?);
         } else {
-            answer = self.answer_peer((from, sender), &request, now);
+            response = self.respond_to_peer((from, sender), &request, now);
         }
-        Ok(answer.encode_to_vec().into())
+        Ok(response.encode_to_vec().into())
     }
 
     /// Returns the response to another member of this cluster.
-    fn answer_peer(
+    fn respond_to_peer(
         &mut self,
         (from, sender): (MemberId, Sender),
-        request: &Introduction,
+        request: &ContactMessage,
         now: Instant,
-    ) -> Introduction {
-        let mut answer =
-            Introduction { arrival: self.arrival(), ..self.introduction_for(Some(from)) };
+    ) -> ContactMessage {
+        let mut response =
+            ContactMessage { arrival: self.arrival(), ..self.contact_message(Some(from)) };
         if let Some(reason) = self.peers.refusal(from, sender, self.is_needed(from)) {
-            answer.dismissal = Some(Dismissal::new(sender.birth, reason as u32));
-            answer.receiver = None;
-            return answer;
+            response.removal = Some(RemovalNotice::new(sender.boot_id, reason as u32));
+            response.receiver = None;
+            return response;
         }
-        self.peers.take_introduction(request);
+        self.peers.take_contact(request);
         let knows_other_data = request.receiver.is_some_and(|it| self.peers.is_other_than(it));
         if request.to == self.member.get() && knows_other_data {
-            answer.birth = self.admit_loss(from, request, now);
+            response.boot_id = self.admit_loss(from, request, now);
         } else if ![0, self.member.get()].contains(&request.to) {
-            answer.sender = self.peers.sender();
+            response.sender = self.peers.sender();
         }
         self.meet(from, request, now);
         // Unknown peers learn nothing about the members.
         if self.peers.is_listed(from) {
-            answer.contacts = self.peers.contacts_told(&self.membership_shown.members());
+            response.contacts = self.peers.contacts_to_send(&self.membership_shown.members());
             if let Some(arrival) = &request.arrival {
-                self.judge_move((from, sender), arrival, &mut answer, now);
+                self.judge_move((from, sender), arrival, &mut response, now);
             }
         }
-        answer
+        response
     }
 
     /// Handles the response to a contact request that was meant for `to`.
-    pub(in crate::core) fn on_answered(
+    pub(in crate::core) fn on_contact_response(
         &mut self,
         to: Option<MemberId>,
-        answer: Bytes,
+        response: Bytes,
         now: Instant,
     ) -> Result<(), CoreError> {
-        self.introductions.now = now;
-        let (cluster, from, answer) = match read_introduction(answer) {
+        self.contacting.now = now;
+        let (cluster, from, response) = match read_contact(response) {
             Ok(read) => read,
             Err(reason) => {
                 self.refuse(reason);
                 return Ok(());
             }
         };
-        if cluster != self.introductions.cluster {
-            return self.on_other_cluster(cluster, to, &answer, now);
+        if cluster != self.contacting.cluster {
+            return self.on_other_cluster(cluster, to, &response, now);
         }
-        self.check_original((from, to), &answer)?;
+        self.check_original((from, to), &response)?;
         if from == self.member {
             return Ok(());
         }
-        self.meet(from, &answer, now);
-        if let Some(birth) = answer.birth.filter(|_| to == Some(from)) {
-            self.dismiss_lost(from, birth, now);
+        self.meet(from, &response, now);
+        if let Some(boot_id) = response.boot_id.filter(|_| to == Some(from)) {
+            self.notify_lost(from, boot_id, now);
         }
-        if let Some((meant, sender)) = to.filter(|to| *to != from).zip(answer.sender) {
-            self.dismiss_former(meant, (from, sender), now);
+        if let Some((meant, sender)) = to.filter(|to| *to != from).zip(response.sender) {
+            self.notify_former(meant, (from, sender), now);
         }
-        match answer.dismissal {
+        match response.removal {
             // A process that listens at one address could otherwise speak for many members.
-            Some(dismissal) if to == Some(from) || self.peers.is_new() => {
-                self.on_dismissal(from, dismissal).map_err(|error| match error {
+            Some(notice) if to == Some(from) || self.peers.is_new() => {
+                self.on_removal_notice(from, notice).map_err(|error| match error {
                     // The original was restarted since the copy was made.
                     CoreError::DataLost if self.copies.is_moving() => {
                         CoreError::Copy { witness: from }
@@ -237,7 +240,7 @@ impl<T, R> Core<T, R> {
             }
             Some(_) => Ok(()),
             None => {
-                self.peers.take_introduction(&answer);
+                self.peers.take_contact(&response);
                 Ok(())
             }
         }
@@ -245,11 +248,12 @@ impl<T, R> Core<T, R> {
 }
 
 /// Returns the cluster and the member that have sent a request or response, and its content.
-fn read_introduction(bytes: Bytes) -> Result<(ClusterId, MemberId, Introduction), &'static str> {
-    let told = Introduction::decode(bytes).map_err(|_| "contact message cannot be decoded")?;
-    let ids = ClusterId::from_u64(told.cluster).zip(MemberId::from_u64(told.from));
+fn read_contact(bytes: Bytes) -> Result<(ClusterId, MemberId, ContactMessage), &'static str> {
+    let received =
+        ContactMessage::decode(bytes).map_err(|_| "contact message cannot be decoded")?;
+    let ids = ClusterId::from_u64(received.cluster).zip(MemberId::from_u64(received.from));
     let (cluster, from) = ids.ok_or("contact message without a valid sender")?;
-    Ok((cluster, from, told))
+    Ok((cluster, from, received))
 }
 
 /// Returns one of several comma-separated addresses, the next one each time `count` grows.

@@ -4,7 +4,7 @@
 //! be recorded as that incarnation, and the original would be refused from then on. So a member
 //! with a new address has no peers at first. It only sends contact requests, and stops as a copy if
 //!
-//! - the original answers at one of its former addresses,
+//! - the original responds at one of its former addresses,
 //! - a peer knows that the original has acknowledged more than this log holds, or
 //! - its address for a peer is that of a copy of this peer: all folders were copied together.
 //!
@@ -16,11 +16,11 @@ use std::time::Duration;
 
 use quorate_types::{Instant, MemberId};
 
-use super::rivals::Conflict;
+use super::rivals::RivalClaim;
 use crate::core::health::report::HealthReport;
 use crate::core::membership::contact_requests::one_of;
 use crate::core::{Core, CoreError};
-use crate::wire::{Arrival, Dismissal, Introduction, Sender};
+use crate::wire::{ContactMessage, MoveClaim, RemovalNotice, Sender};
 
 /// The addresses of a member itself, in the transport's format. Several are separated by commas.
 #[doc(hidden)]
@@ -34,9 +34,9 @@ pub struct OwnAddress {
 
 /// What a member knows to recognize copies.
 #[derive(Default)]
-pub(crate) struct Copies {
+pub(crate) struct CopyDetector {
     address: String,
-    moving: Option<Moving>,
+    moving: Option<AddressMove>,
     /// The last committed entry that each member is known to have on its disk.
     acknowledged: BTreeMap<MemberId, u64>,
     /// The address of the last copy of this member that made contact.
@@ -44,7 +44,7 @@ pub(crate) struct Copies {
 }
 
 /// A member with a new address that does not take part yet.
-struct Moving {
+struct AddressMove {
     former: String,
     /// Its address in the state of a peer, which may be newer than `former`.
     recorded: String,
@@ -55,7 +55,7 @@ struct Moving {
     ends: Option<Instant>,
 }
 
-impl Copies {
+impl CopyDetector {
     /// Returns when the next contact requests are due, if this member is moving.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let moving = self.moving.as_ref()?;
@@ -81,7 +81,7 @@ impl<T, R> Core<T, R> {
     #[doc(hidden)]
     pub fn set_own_address(&mut self, own: OwnAddress, now: Instant) {
         self.copies.address = own.present;
-        self.copies.moving = own.former.map(|former| Moving {
+        self.copies.moving = own.former.map(|former| AddressMove {
             former,
             recorded: String::new(),
             since: now,
@@ -127,14 +127,14 @@ impl<T, R> Core<T, R> {
             let each = addresses.split(',').filter(|it| !it.is_empty() || to != self.member);
             asked.extend(each.map(|address| (Some(to), address.to_owned())));
         }
-        asked.extend(self.introductions.via.clone().map(|via| (None, via)));
+        asked.extend(self.contacting.via.clone().map(|via| (None, via)));
         asked.dedup();
         // A transport drops the requests beyond its limit, so each address is first in turn.
         let first = round % asked.len().max(1);
         asked.rotate_left(first);
         for (to, address) in asked {
-            let request = Introduction { arrival: self.arrival(), ..Introduction::default() };
-            self.send_introduction(to, address, request);
+            let request = ContactMessage { arrival: self.arrival(), ..ContactMessage::default() };
+            self.send_contact_request(to, address, request);
         }
     }
 
@@ -143,82 +143,87 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn ask_own_address(&mut self, round: usize) {
         if !self.copies.address.is_empty() && !self.leads() {
             let address = one_of(&self.copies.address, round);
-            self.send_introduction(Some(self.member), address, Introduction::default());
+            self.send_contact_request(Some(self.member), address, ContactMessage::default());
         }
     }
 
     /// Returns what this member says about its move, if it is moving.
-    pub(in crate::core) fn arrival(&self) -> Option<Arrival> {
+    pub(in crate::core) fn arrival(&self) -> Option<MoveClaim> {
         let last = self.raw.raft.raft_log.last_index();
-        self.copies.is_moving().then(|| Arrival { last, address: self.copies.address.clone() })
+        self.copies.is_moving().then(|| MoveClaim { last, address: self.copies.address.clone() })
     }
 
-    /// Returns the dismissal for a process with this member's id, if it runs on a copy of this
+    /// Returns the removal notice for a process with this member's id, if it runs on a copy of this
     /// member's folder and has looked for the original here.
     pub(in crate::core) fn judge_twin(
         &mut self,
-        request: &Introduction,
+        request: &ContactMessage,
         sender: Sender,
         now: Instant,
-    ) -> Option<Dismissal> {
+    ) -> Option<RemovalNotice> {
         let own = self.peers.sender()?;
-        let is_copy = sender.data == own.data && sender.birth != own.birth;
+        let is_copy = sender.data == own.data && sender.boot_id != own.boot_id;
         if !is_copy || request.to != self.member.get() || self.copies.is_moving() {
             return None;
         }
         self.copies.copy_at = request.arrival.clone().unwrap_or_default().address;
-        self.rivals.note(Conflict::Copy { member: self.member }, now);
-        Some(Dismissal::new(sender.birth, IS_COPY))
+        self.rivals.note(RivalClaim::Copy { member: self.member }, now);
+        Some(RemovalNotice::new(sender.boot_id, IS_COPY))
     }
 
-    /// Adds to the answer for a moving peer what this member knows about its original.
+    /// Adds to the response for a moving peer what this member knows about its original.
     pub(in crate::core) fn judge_move(
         &mut self,
         (from, sender): (MemberId, Sender),
-        arrival: &Arrival,
-        answer: &mut Introduction,
+        arrival: &MoveClaim,
+        response: &mut ContactMessage,
         now: Instant,
     ) {
         if self.copies.acknowledged.get(&from).is_some_and(|known| arrival.last < *known) {
-            self.rivals.note(Conflict::Copy { member: from }, now);
-            answer.dismissal = Some(Dismissal::new(sender.birth, IS_COPY));
+            self.rivals.note(RivalClaim::Copy { member: from }, now);
+            response.removal = Some(RemovalNotice::new(sender.boot_id, IS_COPY));
         }
         let silence = self.known_silence(from, now);
-        answer.silent = silence.and_then(|silent| silent.as_millis().try_into().ok());
+        response.silent = silence.and_then(|silent| silent.as_millis().try_into().ok());
         // Later, this member itself may be about to move there.
-        if self.rivals.conflicts().contains(&Conflict::Copy { member: self.member }) {
-            answer.copy_at.clone_from(&self.copies.copy_at);
+        if self.rivals.conflicts().contains(&RivalClaim::Copy { member: self.member }) {
+            response.copy_at.clone_from(&self.copies.copy_at);
         }
     }
 
     /// Returns how long neither this member nor its leader has received anything from a peer.
     pub(in crate::core) fn known_silence(&self, peer: MemberId, now: Instant) -> Option<Duration> {
         let own = self.peers.silence(peer, now).map(|(silent, _)| silent);
-        let reported = self.survey.as_ref().and_then(|report| {
+        let reported = self.health_report.as_ref().and_then(|report| {
             Some(report.get(peer)?.silent.saturating_add(now.saturating_since(report.taken)))
         });
         own.into_iter().chain(reported).min()
     }
 
-    /// Notes a contact request or answer of a peer, which lets a moving member take part soon.
-    pub(in crate::core) fn meet(&mut self, from: MemberId, told: &Introduction, now: Instant) {
+    /// Notes a contact request or response of a peer, which lets a moving member take part soon.
+    pub(in crate::core) fn meet(
+        &mut self,
+        from: MemberId,
+        received: &ContactMessage,
+        now: Instant,
+    ) {
         let timeout = self.tuning.election_timeout;
         let has_other_address = self.peers.address_of(from).contains(',');
         let Some(moving) = &mut self.copies.moving else { return };
         let ends = moving.ends.get_or_insert(now + timeout);
         let doubt = timeout * TIMEOUTS_IN_DOUBT;
         // Until the original has been silent for a while, it may only be out of this one's reach.
-        let silent = told.silent.map(Duration::from_millis);
+        let silent = received.silent.map(Duration::from_millis);
         if let Some(silent) = silent.filter(|silent| *silent < now.saturating_since(moving.since)) {
             *ends = (now + doubt.saturating_sub(silent)).max(*ends);
         }
         // A peer that was expected elsewhere has stayed. Its copy may be about to start there.
-        if has_other_address && told.arrival.is_none() {
+        if has_other_address && received.arrival.is_none() {
             *ends = (moving.since + doubt).max(*ends);
         }
     }
 
-    /// Handles the answer to a contact request that was meant for `to`.
+    /// Handles the response to a contact request that was meant for `to`.
     ///
     /// # Errors
     ///
@@ -226,12 +231,12 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn check_original(
         &mut self,
         (from, to): (MemberId, Option<MemberId>),
-        answer: &Introduction,
+        response: &ContactMessage,
     ) -> Result<(), CoreError> {
         let is_meant =
-            |it: Dismissal| it.reason == IS_COPY && self.peers.is_present_birth(it.birth);
-        let is_dismissed = answer.dismissal.is_some_and(is_meant);
-        if from == self.member && is_dismissed {
+            |it: RemovalNotice| it.reason == IS_COPY && self.peers.is_own_boot_id(it.boot_id);
+        let must_stop = response.removal.is_some_and(is_meant);
+        if from == self.member && must_stop {
             return Err(CoreError::Copy { witness: from });
         }
         let Some(moving) = self.copies.moving.as_mut().filter(|_| to == Some(from)) else {
@@ -239,10 +244,10 @@ impl<T, R> Core<T, R> {
         };
         let expected = self.peers.address_of(from);
         let is_expected = |at: &str| !at.is_empty() && expected.split(',').any(|it| it == at);
-        if is_dismissed || answer.copy_at.split(',').any(is_expected) {
+        if must_stop || response.copy_at.split(',').any(is_expected) {
             return Err(CoreError::Copy { witness: from });
         }
-        let mut contacts = answer.contacts.iter().flat_map(|contacts| &contacts.members);
+        let mut contacts = response.contacts.iter().flat_map(|contacts| &contacts.members);
         if let Some(own) = contacts.find(|contact| contact.member == self.member.get()) {
             let each = own.address.split(',').take(RECORDED_MAX);
             moving.recorded = each.collect::<Vec<_>>().join(",");
@@ -251,7 +256,7 @@ impl<T, R> Core<T, R> {
     }
 }
 
-/// The [`Dismissal`] reason for a process that runs on a copy of a member's folder.
+/// The [`RemovalNotice`] reason for a process that runs on a copy of a member's folder.
 const IS_COPY: u32 = 4;
 
 /// How often a moving member sends its contact requests in one election timeout.
@@ -260,5 +265,5 @@ const ROUNDS_PER_TIMEOUT: u32 = 2;
 /// The election timeouts that a moving member waits after a hint that it may be a copy.
 const TIMEOUTS_IN_DOUBT: u32 = 3;
 
-/// The most addresses of this member that are taken from an answer.
+/// The most addresses of this member that are taken from a response.
 const RECORDED_MAX: usize = 8;

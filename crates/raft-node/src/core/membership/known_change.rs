@@ -22,11 +22,11 @@ pub(crate) struct KnownChange {
     known: LogIndex,
     /// What this leader had applied when it last proposed an empty entry, and the index of that
     /// entry.
-    under_way: Option<(Applied, LogIndex)>,
+    under_way: Option<(AppliedChange, LogIndex)>,
 }
 
 /// The last change of the recorded members, and the number of steps that consensus has taken.
-type Applied = (LogIndex, u64);
+type AppliedChange = (LogIndex, u64);
 
 impl KnownChange {
     /// Returns the last change that a quorum knows, as far as this member has been informed.
@@ -35,7 +35,7 @@ impl KnownChange {
     }
 
     /// Notes a change reported by the leader.
-    pub(crate) fn told(&mut self, known: LogIndex) {
+    pub(crate) fn note_reported(&mut self, known: LogIndex) {
         self.known = self.known.max(known);
     }
 
@@ -48,7 +48,7 @@ impl KnownChange {
 impl<T, R> Core<T, R> {
     /// If this member leads, makes the last change that it has applied known to a quorum.
     pub(in crate::core) fn spread_change(&mut self, now: Instant) {
-        let Some(changed) = self.peers.roster().map(|roster| roster.changed) else { return };
+        let Some(changed) = self.peers.target().map(|target| target.changed) else { return };
         if !self.leads() || changed <= self.known_change.known {
             return;
         }

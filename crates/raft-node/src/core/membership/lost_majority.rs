@@ -8,7 +8,7 @@ use quorate_types::{Instant, LogIndex, MemberId};
 use raft::eraftpb::MessageType;
 
 use crate::core::{Core, CoreError};
-use crate::wire::{Dismissal, PeerBody};
+use crate::wire::{PeerBody, RemovalNotice};
 
 /// A leader that has lost the data that this member knows it had.
 #[derive(Clone, Copy)]
@@ -21,11 +21,11 @@ pub(crate) struct RefusedLeader {
 impl<T, R> Core<T, R> {
     /// Reports the last index of this leader's log to a follower that has committed more.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M163))]
-    pub(in crate::core) fn tell_end_of_log(&mut self, follower: MemberId) {
+    pub(in crate::core) fn report_end_of_log(&mut self, follower: MemberId) {
         let last = self.raw.raft.raft_log.last_index();
-        if let Some(birth) = self.peers.birth(follower).filter(|_| self.leads()) {
-            let notice = Dismissal { birth, reason: LOG_IS_SHORTER, last };
-            self.send(follower, PeerBody::Dismissal(notice));
+        if let Some(boot_id) = self.peers.boot_id(follower).filter(|_| self.leads()) {
+            let notice = RemovalNotice { boot_id, reason: LOG_IS_SHORTER, last };
+            self.send(follower, PeerBody::RemovalNotice(notice));
         }
     }
 
@@ -34,11 +34,11 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn check_end_of_log(
         &self,
         from: MemberId,
-        notice: Dismissal,
+        notice: RemovalNotice,
     ) -> Result<(), CoreError> {
         let is_meant = notice.reason == LOG_IS_SHORTER
             && self.leader() == Some(from)
-            && self.peers.is_present_birth(notice.birth);
+            && self.peers.is_own_boot_id(notice.boot_id);
         let committed = LogIndex::new(self.raw.raft.raft_log.committed);
         let last = LogIndex::new(notice.last);
         if is_meant && last < committed {
@@ -81,7 +81,7 @@ pub(crate) fn is_of_leader(body: &PeerBody) -> bool {
     }
 }
 
-/// The [`Dismissal`] reason for a member that has committed more than its leader's log holds.
+/// The [`RemovalNotice`] reason for a member that has committed more than its leader's log holds.
 const LOG_IS_SHORTER: u32 = 3;
 
 /// The number of election timeouts for which a leader without its data is rejected before this

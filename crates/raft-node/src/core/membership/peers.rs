@@ -10,7 +10,7 @@
 //! A member that was restarted with another address sends it to silent peers, in its own entry of
 //! the contact list. They also use that address before the replicated state contains it.
 //!
-//! A member that was removed or has lost its data must stop, and must be told so. As a single peer
+//! A member that was removed or has lost its data must stop, and must be notified. As a single peer
 //! could be wrong, a member believes only a majority of the other voters. A new member has nothing
 //! to lose and believes one. A leader is believed in a contact request; see `rivals.rs`.
 
@@ -23,30 +23,30 @@ use std::time::Duration;
 use quorate_transport::PeerAddress;
 use quorate_types::{DataId, Instant, MemberId};
 
-use super::rivals::Conflict;
+use super::rivals::RivalClaim;
 use crate::bootstrap::BootstrapMember;
 use crate::core::{Core, CoreError};
 use crate::membership::Membership;
 use crate::membership::target::{Origin, TargetMembership};
-use crate::wire::{Contact, Contacts, Dismissal, Introduction, PeerBody, Sender};
+use crate::wire::{Contact, ContactMessage, Contacts, PeerBody, RemovalNotice, Sender};
 
 /// What a member knows of its peers apart from its log.
 pub(crate) struct Peers {
     member: MemberId,
     /// What it reports about itself; `None` if it simulates a member of the first version.
     sender: Option<Sender>,
-    roster: Option<Arc<TargetMembership>>,
+    target: Option<Arc<TargetMembership>>,
     /// The contact lists that peers sent for later changes than this member has applied. They are
     /// kept by sender, so that a wrong one hides no other.
     contacts: BTreeMap<MemberId, Contacts>,
     /// Addresses that peers report for themselves and that are not in the replicated state.
     moved: BTreeMap<MemberId, String>,
     /// The contact list of the latest contact request; only one is kept, to limit memory.
-    introduced: Option<Contacts>,
-    heard: BTreeMap<MemberId, Heard>,
+    requested: Option<Contacts>,
+    heard: BTreeMap<MemberId, LastMessage>,
     /// When each peer was last sent the contact list.
-    told: BTreeMap<MemberId, Instant>,
-    dismissed_by: BTreeMap<DismissalReason, BTreeSet<MemberId>>,
+    notified: BTreeMap<MemberId, Instant>,
+    notices: BTreeMap<RemovalReason, BTreeSet<MemberId>>,
     /// Whether this incarnation began without any data.
     is_new: bool,
     /// The members when this one joined the cluster. The bootstrap members may all be gone.
@@ -57,10 +57,10 @@ pub(crate) struct Peers {
 
 /// What the last message of a peer contained.
 #[derive(Clone, Copy)]
-struct Heard {
+struct LastMessage {
     at: Instant,
     version: u32,
-    birth: u64,
+    boot_id: u64,
     /// Its data folder and incarnation, if it reported them.
     origin: Option<Origin>,
     /// Whether its messages are rejected.
@@ -69,7 +69,7 @@ struct Heard {
 
 /// Why a member must stop taking part.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum DismissalReason {
+pub(crate) enum RemovalReason {
     Removed = 1,
     DataLost = 2,
 }
@@ -78,25 +78,25 @@ impl Peers {
     pub(crate) fn new(
         member: MemberId,
         sender: Option<Sender>,
-        roster: Option<Arc<TargetMembership>>,
+        target: Option<Arc<TargetMembership>>,
         first_contacts: Vec<PeerAddress>,
         is_new: bool,
     ) -> Self {
         let mut peers = Self {
             member,
             sender,
-            roster: None,
+            target: None,
             contacts: BTreeMap::new(),
             moved: BTreeMap::new(),
-            introduced: None,
+            requested: None,
             heard: BTreeMap::new(),
-            told: BTreeMap::new(),
-            dismissed_by: BTreeMap::new(),
+            notified: BTreeMap::new(),
+            notices: BTreeMap::new(),
             is_new,
             first_contacts,
             has_changed: false,
         };
-        peers.update(roster);
+        peers.update(target);
         peers
     }
 
@@ -105,22 +105,22 @@ impl Peers {
         self.sender
     }
 
-    pub(crate) fn roster(&self) -> Option<&Arc<TargetMembership>> {
-        self.roster.as_ref()
+    pub(crate) fn target(&self) -> Option<&Arc<TargetMembership>> {
+        self.target.as_ref()
     }
 
     /// Replaces the members recorded by the state machine.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M149))]
-    pub(crate) fn update(&mut self, roster: Option<Arc<TargetMembership>>) {
-        let Some(roster) = roster else { return };
+    pub(crate) fn update(&mut self, target: Option<Arc<TargetMembership>>) {
+        let Some(target) = target else { return };
         if let Some(sender) = &mut self.sender {
-            sender.changed = roster.changed.get();
+            sender.changed = target.changed.get();
         }
-        let is_newer = |contacts: &Contacts| contacts.changed > roster.changed.get();
+        let is_newer = |contacts: &Contacts| contacts.changed > target.changed.get();
         self.contacts.retain(|_, contacts| is_newer(contacts));
-        self.introduced.take_if(|contacts| !is_newer(contacts));
-        self.forget_moves(&roster);
-        self.roster = Some(roster);
+        self.requested.take_if(|contacts| !is_newer(contacts));
+        self.forget_moves(&target);
+        self.target = Some(target);
         // From here on its vote may be needed, even for its own removal.
         self.is_new = false;
         self.has_changed = true;
@@ -130,19 +130,19 @@ impl Peers {
     /// last. As long as a new member's state records no members, it accepts the contacts that it
     /// received when it joined.
     pub(crate) fn is_known(&self, member: MemberId) -> bool {
-        if self.told_at_first().any(|contact| contact == member) {
+        if self.initial_contacts().any(|contact| contact == member) {
             return true;
         }
         let is_named = |contact: &Contact| contact.member == member.get();
-        let was_removed = |roster: &Arc<TargetMembership>| roster.was_removed(member);
+        let was_removed = |target: &Arc<TargetMembership>| target.was_removed(member);
         self.contacts().any(is_named)
             || self.is_listed(member)
-            || self.roster.as_ref().is_some_and(was_removed)
+            || self.target.as_ref().is_some_and(was_removed)
     }
 
     /// Whether the replicated state lists `member`.
     pub(crate) fn is_listed(&self, member: MemberId) -> bool {
-        self.roster.as_ref().is_some_and(|roster| roster.get(member).is_some())
+        self.target.as_ref().is_some_and(|target| target.get(member).is_some())
     }
 
     /// Whether this member began without any data and has nothing to lose.
@@ -152,16 +152,16 @@ impl Peers {
 
     /// Returns the members at the time when this one joined, as long as its state has nothing
     /// newer.
-    fn told_at_first(&self) -> impl Iterator<Item = MemberId> + '_ {
-        let counts = self.roster.is_none();
+    fn initial_contacts(&self) -> impl Iterator<Item = MemberId> + '_ {
+        let counts = self.target.is_none();
         let all = self.first_contacts.iter().map(|contact| contact.member);
         all.filter(move |member| counts && *member != self.member)
     }
 
     /// Returns every contact received from other members.
     fn contacts(&self) -> impl Iterator<Item = &Contact> {
-        let introduced = self.introduced.iter().flat_map(|contacts| &contacts.members);
-        introduced.chain(self.contacts_of_peers())
+        let requested = self.requested.iter().flat_map(|contacts| &contacts.members);
+        requested.chain(self.contacts_of_peers())
     }
 
     /// Returns the contacts received from peers; those of later changes come last.
@@ -179,7 +179,7 @@ impl Peers {
     }
 
     /// Returns what a member has reported about itself, to register it in a new cluster.
-    pub(crate) fn told_by(&self, id: MemberId) -> BootstrapMember {
+    pub(crate) fn reported_by(&self, id: MemberId) -> BootstrapMember {
         let heard = self.heard.get(&id);
         let (version, origin) = match self.sender.filter(|_| id == self.member) {
             Some(sender) => (Some(sender.version), origin_of(sender)),
@@ -189,8 +189,8 @@ impl Peers {
     }
 
     /// Returns the boot id that a peer reported last, if it reports one.
-    pub(crate) fn birth(&self, peer: MemberId) -> Option<u64> {
-        self.heard.get(&peer).filter(|heard| heard.version > 0).map(|heard| heard.birth)
+    pub(crate) fn boot_id(&self, peer: MemberId) -> Option<u64> {
+        self.heard.get(&peer).filter(|heard| heard.version > 0).map(|heard| heard.boot_id)
     }
 
     /// Whether a peer has reported an earlier command version than `version`.
@@ -198,15 +198,17 @@ impl Peers {
         self.heard.get(&peer).is_some_and(|heard| heard.version < version)
     }
 
-    /// Whether `birth` is the boot id of this member's current incarnation.
-    pub(crate) fn is_present_birth(&self, birth: u64) -> bool {
-        self.sender.is_some_and(|sender| sender.birth == birth)
+    /// Whether `boot_id` is the boot id of this member's current incarnation.
+    pub(crate) fn is_own_boot_id(&self, boot_id: u64) -> bool {
+        self.sender.is_some_and(|sender| sender.boot_id == boot_id)
     }
 
     /// Whether a peer last reported another data folder than the replicated state has.
     pub(crate) fn has_other_data(&self, peer: MemberId) -> bool {
-        let told = self.heard.get(&peer).and_then(|heard| heard.origin);
-        self.known_origin(peer).zip(told).is_some_and(|(known, told)| known.data != told.data)
+        let reported = self.heard.get(&peer).and_then(|heard| heard.origin);
+        self.known_origin(peer)
+            .zip(reported)
+            .is_some_and(|(known, reported)| known.data != reported.data)
     }
 
     /// Whether the replicated state has another data folder of this member, or a later incarnation
@@ -225,7 +227,7 @@ impl Peers {
 
     /// Returns the data folder and incarnation of a member in the replicated state.
     pub(crate) fn known_origin(&self, member: MemberId) -> Option<Origin> {
-        self.roster.as_ref()?.origin(member)
+        self.target.as_ref()?.origin(member)
     }
 
     /// Notes a message from a peer and returns whether the peer may take part. A removed member
@@ -237,25 +239,26 @@ impl Peers {
         sender: Option<Sender>,
         is_needed: bool,
         now: Instant,
-    ) -> Heeded {
+    ) -> PeerVerdict {
         let Some(sender) = sender else {
-            let unknown = Heard { at: now, version: 0, birth: 0, origin: None, is_refused: false };
+            let unknown =
+                LastMessage { at: now, version: 0, boot_id: 0, origin: None, is_refused: false };
             self.heard.insert(from, unknown);
-            return Heeded::Yes;
+            return PeerVerdict::Yes;
         };
-        let Sender { version, birth, changed, .. } = sender;
+        let Sender { version, boot_id, changed, .. } = sender;
         let refusal = self.refusal(from, sender, is_needed);
         // It must not count as alive for membership changes, because it cannot contribute to a
         // quorum.
         let is_refused = refusal.is_some();
         let origin = origin_of(sender);
-        self.heard.insert(from, Heard { at: now, version, birth, origin, is_refused });
+        self.heard.insert(from, LastMessage { at: now, version, boot_id, origin, is_refused });
         if let Some(reason) = refusal {
-            return Heeded::No(reason);
+            return PeerVerdict::No(reason);
         }
-        let known = self.roster.as_ref().map_or(0, |roster| roster.changed.get());
-        let is_behind = changed < known && !self.was_told(from, now);
-        if is_behind { Heeded::Behind } else { Heeded::Yes }
+        let known = self.target.as_ref().map_or(0, |target| target.changed.get());
+        let is_behind = changed < known && !self.was_notified(from, now);
+        if is_behind { PeerVerdict::Behind } else { PeerVerdict::Yes }
     }
 
     /// Returns why a peer must not take part any more, or `None` if it may.
@@ -265,20 +268,22 @@ impl Peers {
         from: MemberId,
         sender: Sender,
         is_needed: bool,
-    ) -> Option<DismissalReason> {
-        let roster = self.roster.as_ref()?;
-        if roster.was_removed(from) && !is_needed {
-            return Some(DismissalReason::Removed);
+    ) -> Option<RemovalReason> {
+        let target = self.target.as_ref()?;
+        if target.was_removed(from) && !is_needed {
+            return Some(RemovalReason::Removed);
         }
         // A removed member has a vote until its membership is left, and must still be the
         // incarnation that voted before.
-        let known = roster.origin(from)?;
-        let is_same = origin_of(sender).is_none_or(|told| known.may_become(&told));
-        (!is_same).then_some(DismissalReason::DataLost)
+        let known = target.origin(from)?;
+        let is_same = origin_of(sender).is_none_or(|reported| known.may_become(&reported));
+        (!is_same).then_some(RemovalReason::DataLost)
     }
 
-    fn was_told(&self, peer: MemberId, now: Instant) -> bool {
-        self.told.get(&peer).is_some_and(|told| now.saturating_since(*told) < CONTACTS_PAUSE)
+    fn was_notified(&self, peer: MemberId, now: Instant) -> bool {
+        self.notified
+            .get(&peer)
+            .is_some_and(|reported| now.saturating_since(*reported) < CONTACTS_PAUSE)
     }
 
     /// Returns the silent members, and those removed members that are `needed`. They may receive
@@ -289,28 +294,28 @@ impl Peers {
             heard.is_none_or(|silence| silence > CONTACTS_PAUSE)
         };
         // Without a recorded membership there is nothing to send.
-        if self.roster.is_none() {
+        if self.target.is_none() {
             return Vec::new();
         }
         let mut peers: BTreeSet<MemberId> = self.addresses().into_keys().collect();
         peers.extend(needed.iter().filter(|member| **member != self.member));
         let silent = peers.into_iter().filter(is_silent);
-        silent.filter(|peer| !self.was_told(*peer, now)).collect()
+        silent.filter(|peer| !self.was_notified(*peer, now)).collect()
     }
 
     /// Returns the members that this member has applied, and those removed members that are
     /// `needed`.
-    pub(crate) fn contacts_told(&self, needed: &[MemberId]) -> Option<Contacts> {
-        let roster = self.roster.as_ref()?;
+    pub(crate) fn contacts_to_send(&self, needed: &[MemberId]) -> Option<Contacts> {
+        let target = self.target.as_ref()?;
         let contact = |member: MemberId, address: &String| Contact {
             member: member.get(),
             address: address.clone(),
         };
-        let members = roster.members.iter().map(|member| contact(member.id, &member.address));
-        let removed = roster.removed.iter().filter(|removed| needed.contains(&removed.id));
+        let members = target.members.iter().map(|member| contact(member.id, &member.address));
+        let removed = target.removed.iter().filter(|removed| needed.contains(&removed.id));
         let removed = removed.filter_map(|it| Some(contact(it.id, it.address.as_ref()?)));
         let members = members.chain(removed).collect();
-        Some(Contacts { changed: roster.changed.get(), members })
+        Some(Contacts { changed: target.changed.get(), members })
     }
 
     /// Returns the same for a peer, and notes that it was sent.
@@ -320,15 +325,15 @@ impl Peers {
         needed: &[MemberId],
         now: Instant,
     ) -> Option<Contacts> {
-        self.told.insert(peer, now);
-        self.contacts_told(needed)
+        self.notified.insert(peer, now);
+        self.contacts_to_send(needed)
     }
 
     /// Handles the contact list of a peer. It counts if it is of a later change than this member
     /// has applied.
     fn take_contacts(&mut self, from: MemberId, contacts: Contacts) {
         self.take_own_address(from, &contacts);
-        let known = self.roster.as_ref().map_or(0, |roster| roster.changed.get());
+        let known = self.target.as_ref().map_or(0, |target| target.changed.get());
         if contacts.changed > known && contacts.members.len() <= CONTACTS_MAX {
             self.contacts.insert(from, contacts);
             self.has_changed = true;
@@ -338,44 +343,44 @@ impl Peers {
     /// Handles the contact list in a contact request or response. It counts if the sender knows
     /// this member's data folder, as only members do, or if this member is so new that no member
     /// knows it.
-    pub(crate) fn take_introduction(&mut self, introduction: &Introduction) {
-        let Some(contacts) = &introduction.contacts else { return };
-        let known = self.roster.as_ref().map_or(0, |roster| roster.changed.get());
+    pub(crate) fn take_contact(&mut self, message: &ContactMessage) {
+        let Some(contacts) = &message.contacts else { return };
+        let known = self.target.as_ref().map_or(0, |target| target.changed.get());
         let own = self.sender.and_then(origin_of);
-        let is_meant = match introduction.receiver.and_then(origin_of) {
+        let is_meant = match message.receiver.and_then(origin_of) {
             None => self.known_origin(self.member).is_none(),
-            Some(told) => own.is_some_and(|own| told.may_become(&own)),
+            Some(reported) => own.is_some_and(|own| reported.may_become(&own)),
         };
         if !is_meant {
             return;
         }
-        if let Some(from) = MemberId::from_u64(introduction.from) {
+        if let Some(from) = MemberId::from_u64(message.from) {
             self.take_own_address(from, contacts);
         }
         if contacts.changed > known && contacts.members.len() <= CONTACTS_MAX {
-            self.introduced = Some(contacts.clone());
+            self.requested = Some(contacts.clone());
             self.has_changed = true;
         }
     }
 
     /// Handles a notice that this member must stop. Returns the reason once enough peers have sent
     /// it.
-    fn take_dismissal(
+    fn take_removal_notice(
         &mut self,
         from: MemberId,
-        dismissal: Dismissal,
+        notice: RemovalNotice,
         membership: &Membership,
-    ) -> Option<DismissalReason> {
-        let own = self.sender.map_or(0, |sender| sender.birth);
-        let reason = match dismissal.reason {
-            1 => DismissalReason::Removed,
-            2 => DismissalReason::DataLost,
+    ) -> Option<RemovalReason> {
+        let own = self.sender.map_or(0, |sender| sender.boot_id);
+        let reason = match notice.reason {
+            1 => RemovalReason::Removed,
+            2 => RemovalReason::DataLost,
             _ => return None,
         };
-        if dismissal.birth != own {
+        if notice.boot_id != own {
             return None;
         }
-        let by = self.dismissed_by.entry(reason).or_default();
+        let by = self.notices.entry(reason).or_default();
         by.insert(from);
         let others = membership.voters().filter(|voter| *voter != self.member);
         let (said, all) = others
@@ -392,16 +397,16 @@ impl Peers {
 }
 
 /// How a message is treated, by what its sender reports about itself.
-enum Heeded {
+enum PeerVerdict {
     Yes,
     /// It is accepted, and its sender gets the contact list.
     Behind,
-    No(DismissalReason),
+    No(RemovalReason),
 }
 
 fn origin_of(sender: Sender) -> Option<Origin> {
-    let Sender { data, life, birth, .. } = sender;
-    Some(Origin { data: DataId::from_u64(data)?, life, birth })
+    let Sender { data, incarnation, boot_id, .. } = sender;
+    Some(Origin { data: DataId::from_u64(data)?, life: incarnation, birth: boot_id })
 }
 
 impl<T, R> Core<T, R> {
@@ -414,20 +419,20 @@ impl<T, R> Core<T, R> {
         now: Instant,
     ) -> bool {
         match self.peers.hear(from, sender, self.is_needed(from), now) {
-            Heeded::Yes => true,
-            Heeded::Behind => {
-                self.tell_contacts(from, now);
+            PeerVerdict::Yes => true,
+            PeerVerdict::Behind => {
+                self.send_contacts(from, now);
                 true
             }
-            Heeded::No(reason) => {
+            PeerVerdict::No(reason) => {
                 self.refuse(match reason {
-                    DismissalReason::Removed => "sender was removed from the cluster",
-                    DismissalReason::DataLost => "sender has lost its data",
+                    RemovalReason::Removed => "sender was removed from the cluster",
+                    RemovalReason::DataLost => "sender has lost its data",
                 });
                 if self.peers.has_other_data(from) {
-                    self.rivals.note(Conflict::LostData { member: from }, now);
+                    self.rivals.note(RivalClaim::LostData { member: from }, now);
                 }
-                self.dismiss(from, reason);
+                self.notify_removed(from, reason);
                 false
             }
         }
@@ -440,16 +445,16 @@ impl<T, R> Core<T, R> {
     }
 
     /// Sends the contact list to all silent peers.
-    pub(in crate::core) fn tell_silent_peers(&mut self, now: Instant) {
+    pub(in crate::core) fn notify_silent_peers(&mut self, now: Instant) {
         let needed = self.membership_shown.members();
         for peer in self.peers.silent(&needed, now) {
-            self.tell_contacts(peer, now);
+            self.send_contacts(peer, now);
         }
     }
 
     /// Sends the contact list to a peer. It contains removed members that are still in the
     /// membership, as one of them may lead until then.
-    fn tell_contacts(&mut self, peer: MemberId, now: Instant) {
+    fn send_contacts(&mut self, peer: MemberId, now: Instant) {
         let needed = self.membership_shown.members();
         if let Some(contacts) = self.peers.contacts_for(peer, &needed, now) {
             self.send(peer, PeerBody::Contacts(contacts));
@@ -457,9 +462,9 @@ impl<T, R> Core<T, R> {
     }
 
     /// Notifies a member that it must stop.
-    pub(in crate::core) fn dismiss(&mut self, member: MemberId, reason: DismissalReason) {
-        if let Some(birth) = self.peers.birth(member) {
-            self.send(member, PeerBody::Dismissal(Dismissal::new(birth, reason as u32)));
+    pub(in crate::core) fn notify_removed(&mut self, member: MemberId, reason: RemovalReason) {
+        if let Some(boot_id) = self.peers.boot_id(member) {
+            self.send(member, PeerBody::RemovalNotice(RemovalNotice::new(boot_id, reason as u32)));
         }
     }
 
@@ -471,10 +476,10 @@ impl<T, R> Core<T, R> {
     /// then filled by others.
     pub(in crate::core) fn learn_members(
         &mut self,
-        roster: Option<Arc<TargetMembership>>,
+        target: Option<Arc<TargetMembership>>,
     ) -> Result<(), CoreError> {
-        self.reconfiguration.is_settled &= roster.is_none();
-        self.peers.update(roster);
+        self.reconfiguration.is_settled &= target.is_none();
+        self.peers.update(target);
         if self.peers.has_lost_data() {
             return Err(CoreError::DataLost);
         }
@@ -485,17 +490,17 @@ impl<T, R> Core<T, R> {
         self.peers.take_contacts(from, contacts);
     }
 
-    pub(in crate::core) fn on_dismissal(
+    pub(in crate::core) fn on_removal_notice(
         &mut self,
         from: MemberId,
-        dismissal: Dismissal,
+        notice: RemovalNotice,
     ) -> Result<(), CoreError> {
-        self.check_end_of_log(from, dismissal)?;
+        self.check_end_of_log(from, notice)?;
         let membership = self.membership();
-        match self.peers.take_dismissal(from, dismissal, &membership) {
+        match self.peers.take_removal_notice(from, notice, &membership) {
             None => Ok(()),
-            Some(DismissalReason::Removed) => Err(CoreError::Removed),
-            Some(DismissalReason::DataLost) => Err(CoreError::DataLost),
+            Some(RemovalReason::Removed) => Err(CoreError::Removed),
+            Some(RemovalReason::DataLost) => Err(CoreError::DataLost),
         }
     }
 
@@ -512,10 +517,10 @@ impl<T, R> Core<T, R> {
             return;
         }
         let mut others = self.membership_shown.members();
-        others.extend(self.peers.told_at_first());
-        others.extend(self.peers.roster().into_iter().flat_map(|roster| roster.ids(true)));
+        others.extend(self.peers.initial_contacts());
+        others.extend(self.peers.target().into_iter().flat_map(|target| target.ids(true)));
         let mut question = Contacts::default();
-        if self.peers.roster.is_none() {
+        if self.peers.target.is_none() {
             // A member without state cannot publish a new address, and the leader may not know it.
             others.extend(self.peers.addresses().into_keys());
             question.members.extend(self.peers.own_contact());

@@ -24,13 +24,13 @@ pub(crate) struct QuorumCheck {
     /// When its members were last sent a heartbeat.
     asked: Option<Instant>,
     /// For each member, the send time of the newest heartbeat that it has responded to.
-    answered: BTreeMap<MemberId, Instant>,
+    responded: BTreeMap<MemberId, Instant>,
 }
 
 impl QuorumCheck {
     /// Whether a member has responded to a heartbeat sent at `earliest` or later.
-    fn has_answered(&self, member: MemberId, earliest: Instant) -> bool {
-        self.answered.get(&member).is_some_and(|sent| *sent >= earliest)
+    fn has_responded(&self, member: MemberId, earliest: Instant) -> bool {
+        self.responded.get(&member).is_some_and(|sent| *sent >= earliest)
     }
 }
 
@@ -38,14 +38,14 @@ impl<T, R> Core<T, R> {
     /// Whether a quorum of `target` has responded since `target` became the next membership. If
     /// not, sends heartbeats to its members; their responses trigger the next check.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M128))]
-    pub(in crate::core) fn quorum_answers(&mut self, target: &Membership, now: Instant) -> bool {
+    pub(in crate::core) fn quorum_responds(&mut self, target: &Membership, now: Instant) -> bool {
         if self.quorum_check.target.as_ref() != Some(target) {
             self.quorum_check =
                 QuorumCheck { target: Some(target.clone()), ..QuorumCheck::default() };
         }
         let earliest = now - self.tuning.election_timeout;
         let is_alive = |voter: MemberId| {
-            voter == self.member || self.quorum_check.has_answered(voter, earliest)
+            voter == self.member || self.quorum_check.has_responded(voter, earliest)
         };
         if target.has_majority(is_alive) {
             self.quorum_check = QuorumCheck::default();
@@ -54,13 +54,13 @@ impl<T, R> Core<T, R> {
         let asked = self.quorum_check.asked;
         if asked.is_none_or(|asked| now >= asked + self.tuning.heartbeat_interval) {
             self.quorum_check.asked = Some(now);
-            target.members().into_iter().for_each(|member| self.ask_for_life(member, now));
+            target.members().into_iter().for_each(|member| self.check_alive(member, now));
         }
         false
     }
 
     /// Sends a heartbeat. The response proves that the member was alive at `now` or later.
-    fn ask_for_life(&mut self, member: MemberId, now: Instant) {
+    fn check_alive(&mut self, member: MemberId, now: Instant) {
         let raft = &self.raw.raft;
         let progress = raft.prs().get(member.get()).filter(|_| member != self.member);
         let Some(progress) = progress.filter(|_| self.appends.is_durable(raft.term)) else {
@@ -78,10 +78,10 @@ impl<T, R> Core<T, R> {
     }
 
     /// Notes a response to a heartbeat of this leader's term.
-    pub(in crate::core) fn note_answer(&mut self, from: MemberId, context: &[u8], now: Instant) {
+    pub(in crate::core) fn note_response(&mut self, from: MemberId, context: &[u8], now: Instant) {
         // A member that sends a false time affects the check of itself only.
         if let Some(sent) = sent_at(context).filter(|sent| *sent <= now) {
-            let known = self.quorum_check.answered.entry(from).or_insert(sent);
+            let known = self.quorum_check.responded.entry(from).or_insert(sent);
             *known = sent.max(*known);
         }
     }
@@ -123,9 +123,9 @@ mod tests {
         let second = std::time::Duration::from_secs(1);
         let sent = Instant::ZERO + second;
         let mut check = QuorumCheck::default();
-        assert!(!check.has_answered(member, Instant::ZERO));
-        check.answered.insert(member, sent);
-        assert!(check.has_answered(member, sent));
-        assert!(!check.has_answered(member, sent + second));
+        assert!(!check.has_responded(member, Instant::ZERO));
+        check.responded.insert(member, sent);
+        assert!(check.has_responded(member, sent));
+        assert!(!check.has_responded(member, sent + second));
     }
 }

@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 use quorate_types::{Instant, LogIndex, MemberId};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
-use super::peers::DismissalReason;
+use super::peers::RemovalReason;
 use crate::core::{Core, CoreError};
 use crate::membership::{Membership, MembershipChange, Step};
 
@@ -141,13 +141,13 @@ impl<T, R> Core<T, R> {
 
     /// Notifies removed members that they must stop, once their removal is in this member's durable
     /// state and their votes are never needed again.
-    pub(in crate::core) fn dismiss_removed(&mut self) {
+    pub(in crate::core) fn notify_all_removed(&mut self) {
         let flushes = &self.flushes;
         let left = self.reconfiguration.left.extract_if(.., |(index, _)| flushes.keeps(*index));
         for (_, left) in left.collect::<Vec<_>>() {
-            let removed = self.peers.roster().is_some_and(|roster| roster.was_removed(left));
+            let removed = self.peers.target().is_some_and(|target| target.was_removed(left));
             if removed && left != self.member {
-                self.dismiss(left, DismissalReason::Removed);
+                self.notify_removed(left, RemovalReason::Removed);
             }
         }
     }
@@ -175,25 +175,25 @@ impl<T, R> Core<T, R> {
         };
         let Some(target) = self.result_of(&change) else { return };
         let keeps_votes = !target.is_joint() && target.voters().eq(present.voters());
-        if keeps_votes || self.quorum_answers(&target, now) {
+        if keeps_votes || self.quorum_responds(&target, now) {
             self.propose_change(change);
         }
     }
 
     /// Returns the next change from `present` towards the recorded members; `None` if they agree.
     fn next_change(&self, present: &Membership) -> Option<MembershipChange> {
-        let roster = self.peers.roster()?;
+        let target = self.peers.target()?;
         let members = present.members();
-        let newcomer = roster.members.iter().find(|member| !members.contains(&member.id));
-        if let Some(newcomer) = newcomer {
-            return Some(MembershipChange::simple(Step::Listen(newcomer.id)));
+        let joiner = target.members.iter().find(|member| !members.contains(&member.id));
+        if let Some(joiner) = joiner {
+            return Some(MembershipChange::simple(Step::Listen(joiner.id)));
         }
         let is_voter = |member: MemberId| present.voters().any(|voter| voter == member);
         let mut votes = Vec::new();
         let mut others = Vec::new();
-        votes.extend(roster.ids(true).filter(|id| !is_voter(*id)).map(Step::Vote));
-        votes.extend(roster.ids(false).filter(|id| is_voter(*id)).map(Step::Listen));
-        for gone in members.into_iter().filter(|id| roster.get(*id).is_none()) {
+        votes.extend(target.ids(true).filter(|id| !is_voter(*id)).map(Step::Vote));
+        votes.extend(target.ids(false).filter(|id| is_voter(*id)).map(Step::Listen));
+        for gone in members.into_iter().filter(|id| target.get(*id).is_none()) {
             if is_voter(gone) { &mut votes } else { &mut others }.push(Step::Leave(gone));
         }
         match &votes[..] {

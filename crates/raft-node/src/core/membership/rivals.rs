@@ -2,28 +2,28 @@
 //! cluster, so only contact requests reach them.
 //!
 //! - A bootstrap member that has lost its folder creates the cluster again, with the same ids. It
-//!   answers that it is not the incarnation that the caller knows, and is dismissed.
+//!   responds that it is not the incarnation that the caller knows, and is dismissed.
 //! - Lists of different members give different cluster ids, but a member that is in both has the
 //!   same id in both. The side that was created a moment ago stops, if the other one has a leader.
 //!   Otherwise neither is better: they only report each other.
 //!
-//! A dismissal names the boot id from an answer. So the caller has noted the conflict before the
-//! other side stops, and an old request stops no later incarnation.
+//! A removal notice names the boot id from a response. So the caller has noted the conflict before
+//! the other side stops, and an old request stops no later incarnation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_types::{ClusterId, Instant, MemberId};
 
-use super::peers::DismissalReason;
+use super::peers::RemovalReason;
 use crate::core::health::report::MEMBERS_MAX;
 use crate::core::{Core, CoreError};
-use crate::wire::{Dismissal, Introduction, Sender, Seniority};
+use crate::wire::{ContactMessage, RemovalNotice, Sender, Seniority};
 
 /// A process that claims the place of a member.
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Conflict {
+pub enum RivalClaim {
     /// A member runs without the data that the cluster knows.
     LostData {
         /// The member.
@@ -44,25 +44,25 @@ pub enum Conflict {
 /// The conflicts that a member has seen.
 pub(crate) struct Rivals {
     /// With the time of the last sign; for lost data, of the first.
-    conflicts: BTreeMap<Conflict, Instant>,
+    conflicts: BTreeMap<RivalClaim, Instant>,
     pub(crate) have_changed: bool,
     /// When it was opened, if it is a bootstrap member and was empty then.
-    founded: Option<Instant>,
+    bootstrap_at: Option<Instant>,
     /// Why this member must stop at the next poll.
     pub(crate) verdict: Option<CoreError>,
 }
 
 impl Rivals {
-    /// `founds` says whether this is a bootstrap member without data.
-    pub(crate) fn new(founds: bool, now: Instant) -> Self {
-        let founded = founds.then_some(now);
-        Self { conflicts: BTreeMap::new(), have_changed: false, founded, verdict: None }
+    /// `bootstraps` says whether this is a bootstrap member without data.
+    pub(crate) fn new(bootstraps: bool, now: Instant) -> Self {
+        let bootstrap_at = bootstraps.then_some(now);
+        Self { conflicts: BTreeMap::new(), have_changed: false, bootstrap_at, verdict: None }
     }
 
-    pub(crate) fn note(&mut self, conflict: Conflict, now: Instant) {
+    pub(crate) fn note(&mut self, conflict: RivalClaim, now: Instant) {
         let is_known = self.conflicts.contains_key(&conflict);
         let is_due = match is_known {
-            true => !matches!(conflict, Conflict::LostData { .. }),
+            true => !matches!(conflict, RivalClaim::LostData { .. }),
             false => self.conflicts.len() < MEMBERS_MAX,
         };
         if is_due {
@@ -71,14 +71,14 @@ impl Rivals {
         }
     }
 
-    pub(crate) fn conflicts(&self) -> Vec<Conflict> {
+    pub(crate) fn conflicts(&self) -> Vec<RivalClaim> {
         self.conflicts.keys().copied().collect()
     }
 
     /// Returns the ids of the members that have lost their data.
     pub(crate) fn lost(&self) -> Vec<u64> {
         let lost = self.conflicts.keys().filter_map(|conflict| match conflict {
-            Conflict::LostData { member } => Some(member.get()),
+            RivalClaim::LostData { member } => Some(member.get()),
             _ => None,
         });
         lost.collect()
@@ -92,7 +92,7 @@ impl<T, R> Core<T, R> {
         for (conflict, noted) in self.rivals.conflicts.clone() {
             let age = now.saturating_since(noted);
             let is_over = match conflict {
-                Conflict::LostData { member } => {
+                RivalClaim::LostData { member } => {
                     let silence = self.known_silence(member, now);
                     let is_back = silence.is_some_and(|it| it.saturating_add(REPORT_DELAY) < age);
                     is_back || !self.peers.is_listed(member)
@@ -108,26 +108,26 @@ impl<T, R> Core<T, R> {
 
     /// Returns what this member says about the age of its cluster.
     pub(in crate::core) fn seniority(&self, now: Instant) -> Seniority {
-        let age = self.rivals.founded.map(|founded| now.saturating_since(founded));
+        let age = self.rivals.bootstrap_at.map(|bootstrap_at| now.saturating_since(bootstrap_at));
         Seniority {
             age: age.and_then(|age| age.as_millis().try_into().ok()),
-            is_formed: self.peers.roster().is_some(),
+            is_formed: self.peers.target().is_some(),
             has_leader: self.leads() || self.follows_live_leader(now),
         }
     }
 
     /// Handles a request for this member whose sender knows other data of it. Returns the boot id
-    /// for the answer.
+    /// for the response.
     pub(in crate::core) fn admit_loss(
         &mut self,
         from: MemberId,
-        request: &Introduction,
+        request: &ContactMessage,
         now: Instant,
     ) -> Option<u64> {
         let own = self.peers.sender()?;
-        let reason = DismissalReason::DataLost as u32;
-        if request.dismissal == Some(Dismissal::new(own.birth, reason)) {
-            self.rivals.note(Conflict::LostData { member: self.member }, now);
+        let reason = RemovalReason::DataLost as u32;
+        if request.removal == Some(RemovalNotice::new(own.boot_id, reason)) {
+            self.rivals.note(RivalClaim::LostData { member: self.member }, now);
             // One member without a quorum does not outweigh the peers that accept this one.
             let is_alone = self.decides_alone() && !self.is_peer(from);
             let has_quorum = request.seniority.is_some_and(|it| it.has_leader);
@@ -136,18 +136,22 @@ impl<T, R> Core<T, R> {
             }
             return None;
         }
-        Some(own.birth)
+        Some(own.boot_id)
     }
 
-    /// Handles the answer of a peer that is not the incarnation that this member knows.
-    pub(in crate::core) fn dismiss_lost(&mut self, peer: MemberId, birth: u64, now: Instant) {
-        self.rivals.note(Conflict::LostData { member: peer }, now);
-        self.send_dismissal(peer, peer, Dismissal::new(birth, DismissalReason::DataLost as u32));
+    /// Handles the response of a peer that is not the incarnation that this member knows.
+    pub(in crate::core) fn notify_lost(&mut self, peer: MemberId, boot_id: u64, now: Instant) {
+        self.rivals.note(RivalClaim::LostData { member: peer }, now);
+        self.send_removal_notice(
+            peer,
+            peer,
+            RemovalNotice::new(boot_id, RemovalReason::DataLost as u32),
+        );
     }
 
-    /// Handles an answer that another member gives at the address of `meant`. If that is a removed
+    /// Handles a response that another member gives at the address of `meant`. If that is a removed
     /// one with other data, it has bootstrapped again where its successor was.
-    pub(in crate::core) fn dismiss_former(
+    pub(in crate::core) fn notify_former(
         &mut self,
         meant: MemberId,
         (from, sender): (MemberId, Sender),
@@ -155,23 +159,23 @@ impl<T, R> Core<T, R> {
     ) {
         let known = self.peers.known_origin(from).filter(|_| !self.peers.is_listed(from));
         if known.is_some_and(|known| known.data.get() != sender.data) {
-            self.rivals.note(Conflict::LostData { member: meant }, now);
-            let dismissal = Dismissal::new(sender.birth, DismissalReason::DataLost as u32);
-            self.send_dismissal(from, meant, dismissal);
+            self.rivals.note(RivalClaim::LostData { member: meant }, now);
+            let notice = RemovalNotice::new(sender.boot_id, RemovalReason::DataLost as u32);
+            self.send_removal_notice(from, meant, notice);
         }
     }
 
-    /// Handles a contact request of another cluster, and returns the boot id for the answer.
-    pub(in crate::core) fn answer_other_cluster(
+    /// Handles a contact request of another cluster, and returns the boot id for the response.
+    pub(in crate::core) fn respond_to_other_cluster(
         &mut self,
         cluster: ClusterId,
-        request: &Introduction,
+        request: &ContactMessage,
         now: Instant,
     ) -> Option<u64> {
-        self.rivals.note(Conflict::OtherCluster { cluster }, now);
+        self.rivals.note(RivalClaim::OtherCluster { cluster }, now);
         let own = self.peers.sender().filter(|_| request.to == self.member.get())?;
-        if request.dismissal != Some(Dismissal::new(own.birth, IS_SECOND_CLUSTER)) {
-            return Some(own.birth);
+        if request.removal != Some(RemovalNotice::new(own.boot_id, IS_SECOND_CLUSTER)) {
+            return Some(own.boot_id);
         }
         if gives_way(self.seniority(now), request.seniority?) {
             self.rivals.verdict = Some(CoreError::SecondCluster { first: cluster });
@@ -179,7 +183,7 @@ impl<T, R> Core<T, R> {
         None
     }
 
-    /// Handles the answer of a member of another cluster to a request that was meant for `to`.
+    /// Handles the response of a member of another cluster to a request that was meant for `to`.
     ///
     /// # Errors
     ///
@@ -188,13 +192,14 @@ impl<T, R> Core<T, R> {
         &mut self,
         cluster: ClusterId,
         to: Option<MemberId>,
-        answer: &Introduction,
+        response: &ContactMessage,
         now: Instant,
     ) -> Result<(), CoreError> {
-        self.rivals.note(Conflict::OtherCluster { cluster }, now);
+        self.rivals.note(RivalClaim::OtherCluster { cluster }, now);
         // Any other id belongs to an unrelated cluster that has got the address.
-        let peer = to.filter(|to| to.get() == answer.from && *to != self.member);
-        let (Some(peer), Some(birth), Some(other)) = (peer, answer.birth, answer.seniority) else {
+        let peer = to.filter(|to| to.get() == response.from && *to != self.member);
+        let (Some(peer), Some(boot_id), Some(other)) = (peer, response.boot_id, response.seniority)
+        else {
             return Ok(());
         };
         let own = self.seniority(now);
@@ -202,17 +207,17 @@ impl<T, R> Core<T, R> {
             return Err(CoreError::SecondCluster { first: cluster });
         }
         if gives_way(other, own) {
-            self.send_dismissal(peer, peer, Dismissal::new(birth, IS_SECOND_CLUSTER));
+            self.send_removal_notice(peer, peer, RemovalNotice::new(boot_id, IS_SECOND_CLUSTER));
         }
         Ok(())
     }
 
-    /// Sends a dismissal of `peer` to each address of `at`. Only the process with its boot id heeds
-    /// it.
-    fn send_dismissal(&mut self, peer: MemberId, at: MemberId, dismissal: Dismissal) {
+    /// Sends a removal notice of `peer` to each address of `at`. Only the process with its boot id
+    /// heeds it.
+    fn send_removal_notice(&mut self, peer: MemberId, at: MemberId, notice: RemovalNotice) {
         for address in self.peers.address_of(at).split(',') {
-            let request = Introduction { dismissal: Some(dismissal), ..Introduction::default() };
-            self.send_introduction(Some(peer), address.to_owned(), request);
+            let request = ContactMessage { removal: Some(notice), ..ContactMessage::default() };
+            self.send_contact_request(Some(peer), address.to_owned(), request);
         }
     }
 }
@@ -225,7 +230,7 @@ fn gives_way(own: Seniority, other: Seniority) -> bool {
     is_working && young.is_some_and(|own| other.age.is_none_or(|other| own < other))
 }
 
-/// The [`Dismissal`] reason for a member of a cluster that was created beside an older one.
+/// The [`RemovalNotice`] reason for a member of a cluster that was created beside an older one.
 const IS_SECOND_CLUSTER: u32 = 5;
 
 /// How long a new cluster gives way. Later it may hold more of value than the older one.

@@ -2,7 +2,7 @@
 //!
 //! The renewal of a lease must not wait for a long command or a snapshot. Its response therefore
 //! has two more sources: a [`Lookahead`](crate::Lookahead) at the committed entries while the state
-//! machine is late, and the leader. Both answer only committed commands, which are applied later as
+//! machine is late, and the leader. Both serve only committed commands, which are applied later as
 //! usual.
 
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ impl<R> EarlyResponses<R> {
 }
 
 impl<T, R> Core<T, R> {
-    /// Lets commands be answered early. Call this before the first input.
+    /// Lets commands be served early. Call this before the first input.
     #[doc(hidden)]
     pub fn set_early_codec(&mut self, codec: EarlyCodec<R>) {
         self.early.codec = Some(codec);
@@ -126,7 +126,7 @@ impl<T, R> Core<T, R> {
         }
     }
 
-    /// Answers the commands that have waited long enough, and notices a late state machine.
+    /// Serves the commands that have waited long enough, and notices a late state machine.
     pub(in crate::core) fn pump_early_responses(&mut self, now: Instant) {
         let is_over = |id: &CommandId, (due, _): &mut (Instant, R)| {
             *due <= now || self.proposals.sent_payload(*id).is_none()
@@ -145,7 +145,7 @@ impl<T, R> Core<T, R> {
         self.early.awaited = is_behind.then_some(earlier.unwrap_or(new));
     }
 
-    /// Forwards the commands that the leader can answer, although this member has no state.
+    /// Forwards the commands that the leader can serve, although this member has no state.
     pub(in crate::core) fn forward_eligible(&mut self, now: Instant) {
         let leader = self.leader().filter(|_| !self.leads());
         let (Some(codec), Some(leader)) = (&self.early.codec, leader) else { return };

@@ -13,7 +13,7 @@ use crate::wire::{CommandBatch, WireCommand};
 /// a second copy in the log would add to the load that delayed it. So the leader remembers every
 /// command from its arrival until it has applied it.
 #[derive(Default)]
-pub(crate) struct Forwarded {
+pub(crate) struct ForwardedSet {
     /// Urgent commands to be proposed, in order of arrival.
     urgent: VecDeque<WireCommand>,
     /// Other commands by origin, each in order of arrival. No queue in this map is empty.
@@ -27,7 +27,7 @@ pub(crate) struct Forwarded {
     logged: VecDeque<(LogIndex, Vec<CommandId>)>,
 }
 
-impl Forwarded {
+impl ForwardedSet {
     /// Adds the commands of `origin` that are not known yet. Those beyond `size_max` bytes are
     /// dropped; their origin sends them again. One command is accepted whatever its size, as it is
     /// at its origin.
@@ -130,11 +130,11 @@ mod tests {
         CommandBatch { commands: sequences.iter().map(command).collect() }
     }
 
-    fn add(forwarded: &mut Forwarded, origin: u64, sequences: &[u64], size_max: u64) {
+    fn add(forwarded: &mut ForwardedSet, origin: u64, sequences: &[u64], size_max: u64) {
         forwarded.add(MemberId::new(origin), batch(sequences), |_| false, size_max);
     }
 
-    fn take(forwarded: &mut Forwarded, origin: u64) -> Vec<u64> {
+    fn take(forwarded: &mut ForwardedSet, origin: u64) -> Vec<u64> {
         let commands = std::iter::from_fn(|| forwarded.take_next(MemberId::new(origin)));
         commands.map(|command| command.sequence).collect()
     }
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_duplicate_is_not_proposed_before_the_command_is_applied() {
-        let mut forwarded = Forwarded::default();
+        let mut forwarded = ForwardedSet::default();
         add(&mut forwarded, 2, &[1, 2], 1_000);
         add(&mut forwarded, 2, &[2, 3], 1_000);
         assert_eq!(take(&mut forwarded, 2), [1, 2, 3]);
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn each_member_has_a_limit_of_its_own() {
-        let mut forwarded = Forwarded::default();
+        let mut forwarded = ForwardedSet::default();
         add(&mut forwarded, 2, &[1, 2, 3, 4], 300);
         add(&mut forwarded, 3, &[1], 300);
         assert_eq!(forwarded.origins().count(), 2);
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_command_beyond_the_limit_is_accepted_alone() {
-        let mut forwarded = Forwarded::default();
+        let mut forwarded = ForwardedSet::default();
         add(&mut forwarded, 2, &[1, 2], 10);
         assert_eq!(take(&mut forwarded, 2), [1]);
         add(&mut forwarded, 2, &[2], 10);
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn urgent_commands_have_their_own_queue_and_limit() {
-        let mut forwarded = Forwarded::default();
+        let mut forwarded = ForwardedSet::default();
         add(&mut forwarded, 2, &[1, 2, 3], 300);
         forwarded.add(ORIGIN, batch(&[4]), |_| true, 300);
         assert_eq!(forwarded.take_urgent().len(), 1);
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_dropped_command_is_accepted_again() {
-        let mut forwarded = Forwarded::default();
+        let mut forwarded = ForwardedSet::default();
         add(&mut forwarded, 2, &[1], 300);
         assert_eq!(take(&mut forwarded, 2), [1]);
         forwarded.dropped(&[id(1)]);

@@ -18,11 +18,11 @@ impl<T> Proposals<T> {
     }
 
     /// M101: exchanges the tickets of two callers with equal commands.
-    pub(super) fn exchange(&mut self, answered: Proposal<T>) -> T {
+    pub(super) fn exchange(&mut self, completed: OpenProposal<T>) -> T {
         let mut waiting = self.pending.values_mut().rev();
-        match waiting.find(|other| other.payload == answered.payload) {
-            Some(newest) => std::mem::replace(&mut newest.ticket, answered.ticket),
-            None => answered.ticket,
+        match waiting.find(|other| other.payload == completed.payload) {
+            Some(newest) => std::mem::replace(&mut newest.ticket, completed.ticket),
+            None => completed.ticket,
         }
     }
 }

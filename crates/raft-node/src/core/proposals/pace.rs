@@ -13,14 +13,14 @@ use quorate_types::{Instant, LogIndex};
 use crate::core::config::Tuning;
 
 /// Limits the bytes that are proposed but not applied.
-pub(crate) struct Pace {
+pub(crate) struct ProposalPacer {
     /// The limit on unapplied bytes, the next proposal included.
     window: u64,
     /// Proposals that are not applied yet.
-    under_way: VecDeque<Proposed>,
+    under_way: VecDeque<ProposedBatch>,
 }
 
-struct Proposed {
+struct ProposedBatch {
     /// The last entry of the proposal.
     last: LogIndex,
     at: Instant,
@@ -28,7 +28,7 @@ struct Proposed {
     ahead: u64,
 }
 
-impl Pace {
+impl ProposalPacer {
     pub(crate) fn new(tuning: &Tuning) -> Self {
         Self { window: window_min(tuning), under_way: VecDeque::new() }
     }
@@ -42,7 +42,7 @@ impl Pace {
 
     /// Notes that entries up to `last` were proposed; with them, `ahead` bytes are unapplied.
     pub(crate) fn proposed(&mut self, last: LogIndex, ahead: u64, now: Instant) {
-        self.under_way.push_back(Proposed { last, at: now, ahead });
+        self.under_way.push_back(ProposedBatch { last, at: now, ahead });
     }
 
     /// Notes that everything up to `index` is applied, and adjusts the limit.

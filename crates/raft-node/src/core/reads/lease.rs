@@ -40,14 +40,14 @@ use crate::core::Core;
 use crate::core::config::Tuning;
 
 /// What this member guaranteed as a follower, and what keeps it from lease reads as a leader.
-pub(crate) struct Promises {
+pub(crate) struct LeaderLease {
     /// This member grants no vote before this time, unless leadership is being transferred.
     promised_until: Instant,
     /// The last term in which this member began a leadership transfer.
     transferred_in: u64,
 }
 
-impl Promises {
+impl LeaderLease {
     /// Creates the state. `promises` says whether an earlier incarnation of this member may have
     /// acknowledged a leader.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M112))]

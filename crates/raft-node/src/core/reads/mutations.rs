@@ -2,7 +2,7 @@
 
 use super::*;
 
-impl<T> Reads<T> {
+impl<T> ReadQueue<T> {
     /// M17b: starts the contexts at a number unique to this member.
     pub(crate) fn count_contexts_from(&mut self, first: u64) {
         self.next_context = first;

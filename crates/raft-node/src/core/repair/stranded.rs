@@ -14,7 +14,7 @@ use crate::machine::RepairOrder;
 use crate::wire::{PeerBody, SnapshotRequest};
 
 #[derive(Default)]
-pub(super) struct Stranding {
+pub(super) struct StrandedState {
     /// The next request for a snapshot, while the member is stranded.
     pub(super) asking: Option<(Instant, SnapshotRequest)>,
     /// How often the member was stranded with its present state.

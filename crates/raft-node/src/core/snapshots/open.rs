@@ -16,7 +16,7 @@ use crate::wire::{ViewName, ViewPart};
 
 /// The snapshots for all peers, at most one for each.
 pub(crate) struct OpenSnapshots {
-    stages: BTreeMap<MemberId, Stage>,
+    stages: BTreeMap<MemberId, SnapshotStage>,
     /// Peers that keep the received part of a broken stream.
     keepers: BTreeSet<MemberId>,
     /// Distinguishes the snapshots of this incarnation from those of earlier ones.
@@ -25,7 +25,7 @@ pub(crate) struct OpenSnapshots {
     last: u64,
 }
 
-enum Stage {
+enum SnapshotStage {
     /// The snapshot is being opened. That cannot be cancelled, so no second one is ordered until
     /// then, even if this one is no longer needed.
     Opening {
@@ -41,16 +41,16 @@ struct OpenSnapshot {
     /// The part that the receiver has reported, and the time at which that part last grew.
     held: SnapshotPart,
     held_since: Instant,
-    course: Course,
+    course: SendState,
     /// When the snapshot was last opened or its stream last broke.
     since: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Course {
+enum SendState {
     /// The `raft` crate has the header, and sends it after the next message from the peer.
     Ready,
-    /// The snapshot is being sent. That cannot be cancelled at once, either: the stream is told to
+    /// The snapshot is being sent. That cannot be cancelled at once, either: the stream is asked to
     /// end, and ends later.
     Sending { is_wanted: bool },
     /// The stream broke. After each message from the peer it is asked what it has received.
@@ -59,7 +59,7 @@ enum Course {
 
 /// Actions for peers that need a snapshot.
 #[derive(Default)]
-pub(crate) struct Wanted {
+pub(crate) struct SnapshotActions {
     /// Peers for which a snapshot must be opened.
     pub(crate) open: Vec<MemberId>,
     /// Peers that must be asked how much of a snapshot they have.
@@ -67,7 +67,7 @@ pub(crate) struct Wanted {
 }
 
 /// The consequence of a peer's report about what it has received.
-pub(crate) enum Heard {
+pub(crate) enum PartOutcome {
     /// None: the peer only announced that it can resume, or the report is outdated.
     Nothing,
     /// The stream can resume; the `raft` crate must get the header again.
@@ -82,22 +82,24 @@ impl OpenSnapshots {
     }
 
     /// Returns what to do now that `peers` need a snapshot.
-    pub(crate) fn want(&mut self, peers: &[MemberId]) -> Wanted {
-        let mut wanted = Wanted::default();
+    pub(crate) fn want(&mut self, peers: &[MemberId]) -> SnapshotActions {
+        let mut wanted = SnapshotActions::default();
         for peer in peers {
             let stage = self.stages.entry(*peer).or_insert_with(|| {
                 wanted.open.push(*peer);
-                Stage::Opening { is_wanted: true }
+                SnapshotStage::Opening { is_wanted: true }
             });
             match stage {
-                Stage::Opening { is_wanted } => *is_wanted = true,
-                Stage::Open(OpenSnapshot {
-                    name, course: Course::Paused { questions }, ..
+                SnapshotStage::Opening { is_wanted } => *is_wanted = true,
+                SnapshotStage::Open(OpenSnapshot {
+                    name,
+                    course: SendState::Paused { questions },
+                    ..
                 }) => {
                     *questions += 1;
                     wanted.ask.push((*peer, *name));
                 }
-                Stage::Open(_) => {}
+                SnapshotStage::Open(_) => {}
             }
         }
         wanted
@@ -105,7 +107,7 @@ impl OpenSnapshots {
 
     /// Notes that the snapshot for `peer` is open. Returns whether it is still needed.
     pub(crate) fn opened(&mut self, peer: MemberId) -> bool {
-        let Some(Stage::Opening { is_wanted }) = self.stages.remove(&peer) else {
+        let Some(SnapshotStage::Opening { is_wanted }) = self.stages.remove(&peer) else {
             panic!("a snapshot was opened for {peer} without an order");
         };
         is_wanted
@@ -126,41 +128,42 @@ impl OpenSnapshots {
             term: position.term.get(),
             index: position.index.get(),
         };
-        let picture = OpenSnapshot {
+        let snapshot = OpenSnapshot {
             name,
             head,
             held: SnapshotPart::default(),
             held_since: now,
-            course: Course::Ready,
+            course: SendState::Ready,
             since: now,
         };
-        self.stages.insert(peer, Stage::Open(picture));
+        self.stages.insert(peer, SnapshotStage::Open(snapshot));
     }
 
     fn open_for(&mut self, peer: MemberId) -> Option<&mut OpenSnapshot> {
         match self.stages.get_mut(&peer) {
-            Some(Stage::Open(picture)) => Some(picture),
-            Some(Stage::Opening { .. }) | None => None,
+            Some(SnapshotStage::Open(snapshot)) => Some(snapshot),
+            Some(SnapshotStage::Opening { .. }) | None => None,
         }
     }
 
     /// Notes that the stream to `peer` starts. Returns the part that the peer already has; `None`
     /// if the snapshot was closed after the `raft` crate got its header.
     pub(crate) fn send(&mut self, peer: MemberId) -> Option<ViewPart> {
-        let picture = self.open_for(peer).filter(|picture| picture.course == Course::Ready)?;
-        picture.course = Course::Sending { is_wanted: true };
-        Some(ViewPart::new(picture.name, picture.held))
+        let snapshot =
+            self.open_for(peer).filter(|snapshot| snapshot.course == SendState::Ready)?;
+        snapshot.course = SendState::Sending { is_wanted: true };
+        Some(ViewPart::new(snapshot.name, snapshot.held))
     }
 
     /// Notes that the stream to `peer` broke. Returns whether its snapshot stays open to be
     /// resumed.
     pub(crate) fn pause(&mut self, peer: MemberId, now: Instant) -> bool {
         let keeps = self.keepers.contains(&peer);
-        let sent = Course::Sending { is_wanted: true };
-        let Some(picture) = self.open_for(peer).filter(|it| keeps && it.course == sent) else {
+        let sent = SendState::Sending { is_wanted: true };
+        let Some(snapshot) = self.open_for(peer).filter(|it| keeps && it.course == sent) else {
             return false;
         };
-        (picture.course, picture.since) = (Course::Paused { questions: 0 }, now);
+        (snapshot.course, snapshot.since) = (SendState::Paused { questions: 0 }, now);
         true
     }
 
@@ -172,24 +175,26 @@ impl OpenSnapshots {
         part: &ViewPart,
         now: Instant,
         pause_max: Duration,
-    ) -> Heard {
+    ) -> PartOutcome {
         self.keepers.insert(peer);
-        let is_paused = |it: &&mut OpenSnapshot| matches!(it.course, Course::Paused { .. });
-        let Some(picture) = self.open_for(peer).filter(is_paused) else { return Heard::Nothing };
-        if part.name != Some(picture.name) {
-            return Heard::Nothing;
+        let is_paused = |it: &&mut OpenSnapshot| matches!(it.course, SendState::Paused { .. });
+        let Some(snapshot) = self.open_for(peer).filter(is_paused) else {
+            return PartOutcome::Nothing;
+        };
+        if part.name != Some(snapshot.name) {
+            return PartOutcome::Nothing;
         }
-        if part.blocks > picture.held.blocks {
-            picture.held_since = now;
+        if part.blocks > snapshot.held.blocks {
+            snapshot.held_since = now;
         }
-        picture.held = part.part();
-        let is_stuck = now - picture.held_since > pause_max;
+        snapshot.held = part.part();
+        let is_stuck = now - snapshot.held_since > pause_max;
         if part.blocks == 0 || is_stuck {
             self.stages.remove(&peer);
-            return Heard::GivenUp;
+            return PartOutcome::GivenUp;
         }
-        picture.course = Course::Ready;
-        Heard::GoOn(picture.head.clone())
+        snapshot.course = SendState::Ready;
+        PartOutcome::GoOn(snapshot.head.clone())
     }
 
     /// Whether a snapshot for `peer` is being opened, open or being sent.
@@ -204,22 +209,24 @@ impl OpenSnapshots {
 
     /// Forgets the snapshots that were ordered and will not be opened.
     pub(crate) fn forget_opening(&mut self) {
-        self.stages.retain(|_, stage| matches!(stage, Stage::Open(_)));
+        self.stages.retain(|_, stage| matches!(stage, SnapshotStage::Open(_)));
     }
 
     /// Gives up the snapshots of all peers but those that `keeps` selects. Returns the peers with
     /// an open snapshot that must be closed, including those being sent.
     pub(crate) fn give_up_all(&mut self, keeps: impl Fn(MemberId) -> bool) -> Vec<MemberId> {
-        let open = self.stages.iter().filter(|(_, stage)| matches!(stage, Stage::Open(_)));
+        let open = self.stages.iter().filter(|(_, stage)| matches!(stage, SnapshotStage::Open(_)));
         let closed = open.map(|(peer, _)| *peer).filter(|peer| !keeps(*peer)).collect();
         self.stages.retain(|peer, stage| match stage {
             _ if keeps(*peer) => true,
-            Stage::Opening { is_wanted }
-            | Stage::Open(OpenSnapshot { course: Course::Sending { is_wanted }, .. }) => {
+            SnapshotStage::Opening { is_wanted }
+            | SnapshotStage::Open(OpenSnapshot {
+                course: SendState::Sending { is_wanted }, ..
+            }) => {
                 *is_wanted = false;
                 true
             }
-            Stage::Open(_) => false,
+            SnapshotStage::Open(_) => false,
         });
         closed
     }
@@ -236,11 +243,11 @@ impl OpenSnapshots {
     ) -> Vec<MemberId> {
         let mut closed = Vec::new();
         self.stages.retain(|peer, stage| {
-            let Stage::Open(picture) = stage else { return true };
-            let index = LogIndex::new(picture.name.index);
-            let keeps = match picture.course {
-                Course::Sending { .. } => true,
-                _ => !picture.is_late(now, tuning) && index >= start && is_needed(*peer, index),
+            let SnapshotStage::Open(snapshot) = stage else { return true };
+            let index = LogIndex::new(snapshot.name.index);
+            let keeps = match snapshot.course {
+                SendState::Sending { .. } => true,
+                _ => !snapshot.is_late(now, tuning) && index >= start && is_needed(*peer, index),
             };
             closed.extend((!keeps).then_some(*peer));
             keeps
@@ -253,9 +260,9 @@ impl OpenSnapshot {
     /// Whether the snapshot has been idle for too long.
     fn is_late(&self, now: Instant, tuning: &Tuning) -> bool {
         let (time_max, is_silent) = match self.course {
-            Course::Ready if self.held.blocks == 0 => (tuning.election_timeout * 2, false),
-            Course::Ready | Course::Sending { .. } => (tuning.snapshot_pause_max, false),
-            Course::Paused { questions } => {
+            SendState::Ready if self.held.blocks == 0 => (tuning.election_timeout * 2, false),
+            SendState::Ready | SendState::Sending { .. } => (tuning.snapshot_pause_max, false),
+            SendState::Paused { questions } => {
                 (tuning.snapshot_pause_max, tuning.heartbeat_interval * questions > SILENCE_MAX)
             }
         };

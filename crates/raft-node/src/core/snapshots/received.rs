@@ -11,9 +11,9 @@ use crate::wire::{ViewName, ViewPart};
 
 /// All snapshots from peers.
 #[derive(Default)]
-pub(crate) struct Parts {
+pub(crate) struct SnapshotParts {
     /// The accepted streams, by sender.
-    collecting: BTreeMap<MemberId, Origin>,
+    collecting: BTreeMap<MemberId, SnapshotOrigin>,
     /// The newest part that may still be completed. One is enough, as only the leader sends
     /// snapshots.
     kept: Option<KeptPart>,
@@ -54,7 +54,7 @@ impl SnapshotBackoff {
 
 /// The source of a snapshot.
 #[derive(Clone, Copy)]
-struct Origin {
+struct SnapshotOrigin {
     /// The term in which the sender leads. It drops the snapshot when it stops leading.
     term: u64,
     /// Missing if the sender cannot resume a broken stream.
@@ -78,7 +78,7 @@ impl KeptPart {
     }
 }
 
-impl Parts {
+impl SnapshotParts {
     /// Handles an offer by the leader of `term` to send a snapshot without the part `after`, which
     /// this member should have. Returns the reply, and the id of an older part that the new
     /// snapshot replaces.
@@ -101,7 +101,7 @@ impl Parts {
                 None => return (OfferReply::Refuse, None),
             }
         };
-        self.collecting.insert(from, Origin { term, name });
+        self.collecting.insert(from, SnapshotOrigin { term, name });
         (reply, replaced)
     }
 

@@ -8,9 +8,9 @@ use quorate_transport::{BulkSink, Transport};
 use quorate_types::{Instant, MemberId, SnapshotPart};
 
 use super::blocks::LENGTH_SIZE;
-use super::{Opened, SnapshotExchange};
+use super::{PeerSnapshot, SnapshotExchange};
 use crate::core::{Input, SnapshotEnd};
-use crate::driver::metrics::Transit;
+use crate::driver::metrics::TransferMeter;
 use crate::driver::pacer::Pacer;
 use crate::driver::stop::{StopCause, StopSignal};
 use crate::driver::threads::{Duty, spawn};
@@ -86,7 +86,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
     /// network or the peer are retried later.
     fn stream(
         &self,
-        opened: &mut Opened,
+        opened: &mut PeerSnapshot,
         to: MemberId,
         head: Bytes,
         after: SnapshotPart,
@@ -117,7 +117,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         source: &mut dyn SnapshotSource,
         sink: &mut dyn BulkSink,
         to: MemberId,
-        transit: &Transit,
+        transit: &TransferMeter,
         size_max: u64,
     ) -> Result<bool, MachineError> {
         let mut pacer = Pacer::new(&self.monitor);

@@ -11,7 +11,7 @@ use quorate_types::{LogIndex, SnapshotPart, Term};
 use super::*;
 use crate::core::SnapshotEnd;
 use crate::driver::clock::Clock;
-use crate::driver::mailbox::{Event, Ticket};
+use crate::driver::mailbox::{CoreEvent, Ticket};
 use crate::driver::metrics::SnapshotProgress;
 use crate::driver::stop::StopSignal;
 use crate::driver::sync::channel::{self, Receiver, Sender};
@@ -23,19 +23,19 @@ const POSITION: LogPosition = LogPosition::new(Term::new(1), LogIndex::new(7));
 
 /// Counts the snapshots that were begun.
 #[derive(Default)]
-struct Counting(AtomicUsize);
+struct SnapshotCounter(AtomicUsize);
 
-impl Stager for Counting {
+impl Stager for SnapshotCounter {
     fn begin(&self) -> Result<Box<dyn Staged>, MachineError> {
         self.0.fetch_add(1, Ordering::SeqCst);
-        Ok(Box::new(Collected::default()))
+        Ok(Box::new(BlockSink::default()))
     }
 }
 
 #[derive(Default)]
-struct Collected(SnapshotPart);
+struct BlockSink(SnapshotPart);
 
-impl Staged for Collected {
+impl Staged for BlockSink {
     fn push(&mut self, block: &[u8]) -> Result<(), MachineError> {
         add(&mut self.0, block);
         Ok(())
@@ -84,20 +84,20 @@ impl Read for Stream {
 
 impl BulkSource for Stream {}
 
-struct Receiving {
+struct TestReceiver {
     snapshots: Arc<SnapshotExchange<()>>,
-    stager: Arc<Counting>,
+    stager: Arc<SnapshotCounter>,
     events: Mailbox<()>,
 }
 
-impl Receiving {
+impl TestReceiver {
     fn new() -> Self {
         Self::with_rate(None)
     }
 
     fn with_rate(rate_max: Option<ByteSize>) -> Self {
         let events = Mailbox::new(StopSignal::default());
-        let stager = Arc::new(Counting::default());
+        let stager = Arc::new(SnapshotCounter::default());
         let monitor = Monitor::new(Clock::start(), MemberId::new(1), Duration::MAX);
         let snapshots = SnapshotExchange::new(stager.clone(), events.clone(), monitor, rate_max);
         Self { snapshots: Arc::new(snapshots), stager, events }
@@ -106,7 +106,7 @@ impl Receiving {
     /// Returns the next report to the core.
     fn report(&self) -> Input<Ticket<()>, ()> {
         match self.events.consensus().next() {
-            Event::Input(input) => input,
+            CoreEvent::Input(input) => input,
             _ => panic!("snapshots only report"),
         }
     }
@@ -152,7 +152,7 @@ impl Receiving {
 #[test]
 fn a_rejected_snapshot_is_not_stored() {
     check(|| {
-        let member = Receiving::new();
+        let member = TestReceiver::new();
         let (offer, bytes, receiving) = member.offer(2);
         bytes.send(Next::Byte(0)).expect("the stream is open");
         member.snapshots.decide(offer, OfferReply::Refuse);
@@ -164,7 +164,7 @@ fn a_rejected_snapshot_is_not_stored() {
 #[test]
 fn a_stuck_stream_delays_no_other() {
     check(|| {
-        let member = Receiving::new();
+        let member = TestReceiver::new();
         let (stuck_offer, stuck, waiting) = member.offer(2);
         member.snapshots.decide(stuck_offer, OfferReply::Begin);
         let (offer, bytes, receiving) = member.offer(3);
@@ -183,7 +183,7 @@ fn a_stuck_stream_delays_no_other() {
 #[test]
 fn offers_are_rejected_after_the_core_has_ended() {
     check(|| {
-        let member = Receiving::new();
+        let member = TestReceiver::new();
         let (_, _bytes, receiving) = member.offer(2);
         member.snapshots.end_offers();
         assert!(!receiving.join().expect("no panic"));
@@ -204,7 +204,7 @@ fn send_block(bytes: &Sender<Next>, block: &[u8]) {
 #[test]
 fn a_broken_stream_is_resumed_by_the_next_one() {
     check(|| {
-        let member = Receiving::new();
+        let member = TestReceiver::new();
         let (offer, bytes, receiving) = member.offer(2);
         member.snapshots.decide(offer, OfferReply::Begin);
         send_block(&bytes, b"one");
@@ -235,19 +235,19 @@ fn a_broken_stream_is_resumed_by_the_next_one() {
 }
 
 /// An endless snapshot that closes a channel when it is dropped.
-struct Endless {
+struct EndlessSnapshot {
     #[expect(dead_code, reason = "dropped to tell")]
     held: Sender<()>,
     given: SnapshotPart,
 }
 
-impl Endless {
+impl EndlessSnapshot {
     fn new(held: &Sender<()>) -> Box<Self> {
         Box::new(Self { held: held.clone(), given: SnapshotPart::default() })
     }
 }
 
-impl SnapshotSource for Endless {
+impl SnapshotSource for EndlessSnapshot {
     fn position(&self) -> LogPosition {
         POSITION
     }
@@ -279,7 +279,7 @@ impl SnapshotSource for Endless {
 const BLOCK: &[u8] = b"block";
 
 /// A transport with streams that block at the first write until it stops.
-struct Slow {
+struct SlowTransport {
     opened: Sender<()>,
     stopped: Arc<Receiver<()>>,
 }
@@ -303,7 +303,7 @@ impl BulkSink for SlowSink {
     }
 }
 
-impl Transport for Slow {
+impl Transport for SlowTransport {
     fn start(&self, _inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
         Ok(())
     }
@@ -328,14 +328,15 @@ impl Transport for Slow {
 #[test]
 fn a_snapshot_has_one_stream_at_a_time_and_is_dropped_at_the_end() {
     check(|| {
-        let member = Receiving::new();
+        let member = TestReceiver::new();
         let (opened, count) = channel::unbounded();
         let (stop, stopped) = channel::unbounded();
-        let transport: Arc<dyn Transport> = Arc::new(Slow { opened, stopped: Arc::new(stopped) });
+        let transport: Arc<dyn Transport> =
+            Arc::new(SlowTransport { opened, stopped: Arc::new(stopped) });
         let (held, dropped) = channel::unbounded();
         let to = MemberId::new(2);
         let send = || {
-            member.snapshots.open(to, Endless::new(&held));
+            member.snapshots.open(to, EndlessSnapshot::new(&held));
             member.send(to, SnapshotPart::default(), &transport);
         };
         send();
@@ -404,11 +405,11 @@ impl Transport for Brittle {
 
 /// Returns a member with a snapshot open for member 2, and a channel that closes when the snapshot
 /// is dropped.
-fn sender(rate_max: Option<ByteSize>) -> (Receiving, MemberId, Receiver<()>) {
-    let member = Receiving::with_rate(rate_max);
+fn sender(rate_max: Option<ByteSize>) -> (TestReceiver, MemberId, Receiver<()>) {
+    let member = TestReceiver::with_rate(rate_max);
     let to = MemberId::new(2);
     let (held, dropped) = channel::unbounded();
-    member.snapshots.open(to, Endless::new(&held));
+    member.snapshots.open(to, EndlessSnapshot::new(&held));
     (member, to, dropped)
 }
 

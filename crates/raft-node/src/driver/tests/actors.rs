@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::check;
 use crate::driver::StopCause;
-use crate::driver::actor::{Actor, Work};
+use crate::driver::actor::{Actor, ActorWork};
 use crate::driver::clock::Deadline;
 use crate::driver::stop::StopSignal;
 use crate::driver::sync::channel::{self, Sender};
@@ -32,7 +32,7 @@ struct Notes {
     is_reminded: bool,
 }
 
-impl Work<Job> for Notes {
+impl ActorWork<Job> for Notes {
     fn work(&mut self, jobs: &mut VecDeque<Job>) -> Result<Option<Deadline>, StopCause> {
         assert_eq!(Duty::of_this_thread(), Duty::Consensus);
         if std::mem::take(&mut self.is_reminded) {
@@ -52,14 +52,14 @@ impl Work<Job> for Notes {
     }
 }
 
-struct Running {
+struct TestActor {
     actor: Arc<Actor<Notes, Job>>,
     signal: StopSignal,
     reminded: channel::Receiver<()>,
     thread: thread::JoinHandle<Vec<(usize, usize)>>,
 }
 
-fn run() -> Running {
+fn run() -> TestActor {
     let signal = StopSignal::default();
     let actor = Arc::new(Actor::new("notes", signal.clone()));
     let (reminders, reminded) = channel::unbounded();
@@ -71,13 +71,13 @@ fn run() -> Running {
         own.close();
         notes
     });
-    Running { actor, signal, reminded, thread }
+    TestActor { actor, signal, reminded, thread }
 }
 
 #[test]
 fn each_job_runs_once_and_in_order_on_any_thread() {
     check(|| {
-        let Running { actor, thread, .. } = run();
+        let TestActor { actor, thread, .. } = run();
         let bring = |from: usize| {
             let actor = actor.clone();
             thread::spawn(move || {
@@ -106,7 +106,7 @@ fn each_job_runs_once_and_in_order_on_any_thread() {
 #[test]
 fn an_attending_thread_runs_the_jobs_it_caused() {
     check(|| {
-        let Running { actor, thread, .. } = run();
+        let TestActor { actor, thread, .. } = run();
         let other = actor.clone();
         let attending = thread::spawn(move || other.attend(|| other.send(Job::Note(0, 0))));
         actor.attend(|| actor.hand_over(Job::Note(1, 0)));
@@ -121,7 +121,7 @@ fn an_attending_thread_runs_the_jobs_it_caused() {
 #[test]
 fn work_that_is_due_earlier_than_expected_is_done() {
     check(|| {
-        let Running { actor, thread, reminded, .. } = run();
+        let TestActor { actor, thread, reminded, .. } = run();
         actor.hand_over(Job::Remind);
         reminded.recv().expect("the thread looks earlier");
         actor.send(Job::End);
@@ -136,7 +136,7 @@ fn a_failure_on_another_thread_ends_the_actor_with_its_cause() {
             (Job::Fail, "damaged log entry at told to fail"),
             (Job::Panic, "thread notes panicked: told to panic"),
         ] {
-            let Running { actor, signal, thread, .. } = run();
+            let TestActor { actor, signal, thread, .. } = run();
             actor.hand_over(failure);
             actor.send(Job::Note(0, 0));
             actor.hand_over(Job::Note(0, 1));
@@ -149,7 +149,7 @@ fn a_failure_on_another_thread_ends_the_actor_with_its_cause() {
 #[test]
 fn an_attending_thread_leaves_long_jobs_to_the_actor() {
     check(|| {
-        let Running { actor, thread, .. } = run();
+        let TestActor { actor, thread, .. } = run();
         actor.attend(|| actor.send_as(Job::Long(thread::current().id()), true));
         actor.hand_over(Job::Note(0, 0));
         actor.hand_over(Job::End);

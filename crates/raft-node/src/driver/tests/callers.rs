@@ -21,12 +21,12 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Responds to each command with its length.
 #[derive(Default)]
-struct Lengths {
+struct LengthMachine {
     applied: LogPosition,
     membership: Bytes,
 }
 
-impl StateMachine for Lengths {
+impl StateMachine for LengthMachine {
     type Response = usize;
 
     fn applied(&self) -> LogPosition {
@@ -50,7 +50,7 @@ impl StateMachine for Lengths {
     }
 
     fn flusher(&self) -> Arc<dyn Flusher> {
-        Arc::new(Nothing)
+        Arc::new(NullDevice)
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
@@ -58,7 +58,7 @@ impl StateMachine for Lengths {
     }
 
     fn stager(&self) -> Arc<dyn Stager> {
-        Arc::new(Nothing)
+        Arc::new(NullDevice)
     }
 
     fn install(&mut self, _staged: Box<dyn Staged>) -> Result<(), MachineError> {
@@ -71,21 +71,21 @@ impl StateMachine for Lengths {
 }
 
 /// Stands for a disk, a receiver of snapshots and a transport that do nothing.
-struct Nothing;
+struct NullDevice;
 
-impl Flusher for Nothing {
+impl Flusher for NullDevice {
     fn flush(&self) -> Result<(), StorageError> {
         Ok(())
     }
 }
 
-impl Stager for Nothing {
+impl Stager for NullDevice {
     fn begin(&self) -> Result<Box<dyn Staged>, MachineError> {
         unreachable!("no snapshot is received")
     }
 }
 
-impl Transport for Nothing {
+impl Transport for NullDevice {
     fn start(&self, _inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
         Ok(())
     }
@@ -126,7 +126,8 @@ fn open_for(callers: usize) -> Driver<usize> {
         tuning: Tuning { commands_pending_max: callers, ..Tuning::default() },
     };
     let log = Box::new(MemoryLog::new());
-    Driver::start(config, log, Lengths::default(), Arc::new(Nothing)).expect("a sound start")
+    Driver::start(config, log, LengthMachine::default(), Arc::new(NullDevice))
+        .expect("a sound start")
 }
 
 #[test]
@@ -172,9 +173,9 @@ fn a_caller_can_make_its_next_request_right_after_a_response() {
 }
 
 /// A waker that owns a member, and drops it when called.
-struct Last(Mutex<Option<Driver<usize>>>, Mutex<Option<crate::driver::Completer<()>>>);
+struct OwningWaker(Mutex<Option<Driver<usize>>>, Mutex<Option<crate::driver::Completer<()>>>);
 
-impl Wake for Last {
+impl Wake for OwningWaker {
     fn wake(self: Arc<Self>) {
         drop(self.0.lock().take());
         drop(self.1.lock().take());
@@ -185,14 +186,14 @@ impl Wake for Last {
 fn a_member_may_be_dropped_on_its_own_thread() {
     check(|| {
         let driver = open();
-        let mut answer = driver.propose("test", "four".into(), TIMEOUT);
+        let mut response = driver.propose("test", "four".into(), TIMEOUT);
         let (completer, mut dropped) = completion();
-        let last = Last(Mutex::new(Some(driver)), Mutex::new(Some(completer)));
+        let last = OwningWaker(Mutex::new(Some(driver)), Mutex::new(Some(completer)));
         let waker = Waker::from(Arc::new(last));
-        let polled = std::pin::Pin::new(&mut answer).poll(&mut Context::from_waker(&waker));
+        let polled = std::pin::Pin::new(&mut response).poll(&mut Context::from_waker(&waker));
         match polled {
             Poll::Pending => assert!(dropped.wait().is_err()),
-            Poll::Ready(answer) => assert_eq!(answer, Ok(Ok(4))),
+            Poll::Ready(response) => assert_eq!(response, Ok(Ok(4))),
         }
     });
 }

@@ -55,22 +55,22 @@ fn any_timeout_is_accepted() {
 fn a_future_is_woken() {
     check(|| {
         let (completer, completion) = completion();
-        let answering = thread::spawn(move || completer.complete(1));
+        let responder = thread::spawn(move || completer.complete(1));
         let mut completion = pin!(completion);
-        let mut answer = None;
+        let mut response = None;
         let poll = &mut |context: &mut Context<'_>| {
-            completion.as_mut().poll(context).map(|given| answer = Some(given))
+            completion.as_mut().poll(context).map(|given| response = Some(given))
         };
         assert!(block_on(Deadline::NEVER, poll));
-        assert_eq!(answer, Some(Ok(1)));
-        answering.join().unwrap();
+        assert_eq!(response, Some(Ok(1)));
+        responder.join().unwrap();
     });
 }
 
 /// A waker that panics.
-struct Panicking;
+struct PanicWaker;
 
-impl Wake for Panicking {
+impl Wake for PanicWaker {
     fn wake(self: Arc<Self>) {
         std::panic::panic_any(PanicsAgain);
     }
@@ -89,7 +89,7 @@ impl Drop for PanicsAgain {
 fn a_panicking_waker_does_no_harm() {
     alone(|| {
         let (completer, mut completion) = completion();
-        let waker = Waker::from(Arc::new(Panicking));
+        let waker = Waker::from(Arc::new(PanicWaker));
         let polled = Pin::new(&mut completion).poll(&mut Context::from_waker(&waker));
         assert_eq!(polled, Poll::Pending);
         completer.complete("given");
@@ -101,7 +101,7 @@ fn a_panicking_waker_does_no_harm() {
 fn a_dropped_completion_releases_its_waker() {
     alone(|| {
         let (completer, mut completion) = completion::<u8>();
-        let task = Arc::new(Panicking);
+        let task = Arc::new(PanicWaker);
         let waker = Waker::from(task.clone());
         let polled = Pin::new(&mut completion).poll(&mut Context::from_waker(&waker));
         assert_eq!(polled, Poll::Pending);

@@ -24,12 +24,12 @@ fn timers() -> Arc<Timers> {
 }
 
 /// A task that drops its completer when it ends or is dropped.
-struct Promised {
+struct CompleterTask {
     _completer: Completer<()>,
     next: Option<Instant>,
 }
 
-impl Task for Promised {
+impl Task for CompleterTask {
     fn step(&mut self, _now: Instant) -> Option<Instant> {
         self.next
     }
@@ -65,7 +65,7 @@ fn a_task_is_dropped_when_it_ends_and_when_the_timers_stop() {
             let timers = timers.clone();
             thread::spawn(move || {
                 let (completer, mut completion) = completion();
-                timers.spawn(Box::new(Promised { _completer: completer, next }));
+                timers.spawn(Box::new(CompleterTask { _completer: completer, next }));
                 assert!(completion.wait().is_err());
             })
         });
@@ -81,7 +81,7 @@ fn due_tasks_run_without_a_clock_tick() {
         let timers = timers();
         let serving = serve(&timers);
         let (completer, mut completion) = completion();
-        timers.spawn(Box::new(Promised { _completer: completer, next: None }));
+        timers.spawn(Box::new(CompleterTask { _completer: completer, next: None }));
         assert!(completion.wait().is_err());
         let signal = Arc::new(Signal::default());
         let _timer = Timers::set(&timers, Instant::ZERO, &signal);
@@ -92,16 +92,16 @@ fn due_tasks_run_without_a_clock_tick() {
 }
 
 /// Counts its instances, and panics when stepped while there are three.
-struct Counted(Arc<AtomicUsize>);
+struct CountedTask(Arc<AtomicUsize>);
 
-impl Task for Counted {
+impl Task for CountedTask {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         assert!(self.0.load(Ordering::Relaxed) < 3, "a bug of the application");
         Some(now + Duration::from_secs(1))
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedTask {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -113,7 +113,7 @@ fn a_withdrawn_task_is_dropped() {
         let timers = timers();
         let living = Arc::new(AtomicUsize::new(2));
         let serving = serve(&timers);
-        let tasks = [0, 1].map(|_| timers.spawn(Box::new(Counted(living.clone()))));
+        let tasks = [0, 1].map(|_| timers.spawn(Box::new(CountedTask(living.clone()))));
         let taking = tasks.map(|task| {
             let timers = timers.clone();
             thread::spawn(move || timers.withdraw(task))
@@ -134,9 +134,9 @@ fn a_panicking_task_ends_alone() {
         let timers = timers();
         let living = Arc::new(AtomicUsize::new(3));
         let serving = serve(&timers);
-        timers.spawn(Box::new(Counted(living.clone())));
+        timers.spawn(Box::new(CountedTask(living.clone())));
         let (completer, mut completion) = completion();
-        timers.spawn(Box::new(Promised { _completer: completer, next: None }));
+        timers.spawn(Box::new(CompleterTask { _completer: completer, next: None }));
         assert!(completion.wait().is_err());
         assert_eq!(living.load(Ordering::Relaxed), 2);
         timers.stop();

@@ -8,9 +8,9 @@ use super::RaftEngineLog;
 use crate::bit_flip::correct_small_file;
 use crate::files::lock_file;
 use crate::raft_engine_log::correction::{CERTAIN_SIZE_MAX, LIKELY_SIZE_MAX, correct};
-use crate::raft_engine_log::rebuild::Draft;
-use crate::raft_engine_log::salvage::{Salvaged, salvage};
-use crate::raft_engine_log::tail_check::{Checked, LogFile, check, missing_file};
+use crate::raft_engine_log::rebuild::DraftFile;
+use crate::raft_engine_log::salvage::{SalvagedLog, salvage};
+use crate::raft_engine_log::tail_check::{CheckedLog, NumberedFile, check, missing_file};
 use crate::raft_engine_log::{LogOwner, RaftEngineLogOptions};
 use crate::sealed::unseal;
 use crate::{Remedy, Repair, StorageError};
@@ -63,8 +63,8 @@ fn repair_closed(
     }
     // Without a watermark, the last records could be missing, too.
     let Some(noted) = owner.noted()? else { return Err(damage) };
-    if let Some(Salvaged { meta, entries }) = salvage(path, owner.data_id, noted, applied)? {
-        let mut draft = Draft::create(path, meta)?;
+    if let Some(SalvagedLog { meta, entries }) = salvage(path, owner.data_id, noted, applied)? {
+        let mut draft = DraftFile::create(path, meta)?;
         for some in entries.chunks(SALVAGED_ENTRIES_MAX) {
             draft.append(some)?;
         }
@@ -74,7 +74,7 @@ fn repair_closed(
         return Ok(Repair::new(path, detail, Remedy::LogRebuilt));
     }
     let Some((file, offset)) = damage.corruption() else { return Err(damage) };
-    let Some(file) = LogFile::at(file) else {
+    let Some(file) = NumberedFile::at(file) else {
         return Err(damage);
     };
     correct(&file, offset, LIKELY_SIZE_MAX)?.ok_or(damage)
@@ -86,18 +86,20 @@ pub(super) fn check_correcting(
     path: &Path,
     noted: u64,
     repairs: &mut Vec<Repair>,
-) -> Result<Checked, StorageError> {
+) -> Result<CheckedLog, StorageError> {
     loop {
         let checked = check(path, noted);
-        let places = match &checked {
+        let locations = match &checked {
             Ok(checked) => checked.torn(),
             Err(error) => {
-                let place = error.corruption();
-                Vec::from_iter(place.and_then(|(file, offset)| Some((LogFile::at(file)?, offset))))
+                let location = error.corruption();
+                Vec::from_iter(
+                    location.and_then(|(file, offset)| Some((NumberedFile::at(file)?, offset))),
+                )
             }
         };
         let before = repairs.len();
-        for (file, offset) in places {
+        for (file, offset) in locations {
             repairs.extend(correct(&file, offset, CERTAIN_SIZE_MAX)?);
         }
         if repairs.len() == before {

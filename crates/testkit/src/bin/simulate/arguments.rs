@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_testkit::{Faults, Sabotage};
 
 /// The words that follow the name of a command.
-pub(crate) struct Words(std::vec::IntoIter<String>);
+pub(crate) struct ArgList(std::vec::IntoIter<String>);
 
-impl Words {
+impl ArgList {
     pub(crate) fn new(words: Vec<String>) -> Self {
         Self(words.into_iter())
     }
@@ -62,7 +62,7 @@ pub(crate) fn positive<T: FromStr + PartialOrd + Default>(text: &str) -> Option<
 }
 
 /// Parses classes of faults and their levels.
-pub(crate) fn faults(words: &mut Words, option: &str) -> Result<Faults, String> {
+pub(crate) fn faults(words: &mut ArgList, option: &str) -> Result<Faults, String> {
     let text = words.value(option)?;
     Faults::parse(&text).map_err(|word| format!("{option}: {word} in {text} is unknown"))
 }

@@ -10,12 +10,12 @@ use quorate_testkit::linear::{
 };
 use quorate_testkit::record::{History, Json, Operations, Recorded, operations};
 
-use crate::arguments::{self, Words};
+use crate::arguments::{self, ArgList};
 use crate::say;
 
-struct Request {
+struct CheckArgs {
     file: String,
-    model: Object,
+    model: ObjectKind,
     /// Initial value of registers.
     initial: Json,
     strict_cas: bool,
@@ -25,7 +25,7 @@ struct Request {
 
 /// Kind of object that the history belongs to.
 #[derive(Clone, Copy)]
-enum Object {
+enum ObjectKind {
     Register,
     CasRegister,
     KeyValue,
@@ -35,7 +35,7 @@ enum Object {
 
 /// Runs the command. The exit status is 0 if the history is linearizable, 1 if it is not, and 2 if
 /// the search reached no verdict.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     let request = parse(words)?;
     let history = match read(&request.file) {
         Ok(history) => history,
@@ -43,18 +43,18 @@ pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
     };
     let initial = request.initial.clone();
     Ok(match request.model {
-        Object::Register => verify(&Register::new(initial), &history, &request),
-        Object::CasRegister if request.strict_cas => {
+        ObjectKind::Register => verify(&Register::new(initial), &history, &request),
+        ObjectKind::CasRegister if request.strict_cas => {
             verify(&CasRegister::new(initial).strict(), &history, &request)
         }
-        Object::CasRegister => verify(&CasRegister::new(initial), &history, &request),
-        Object::KeyValue => verify(&KeyValue, &history, &request),
-        Object::Mutex => verify(&Mutex, &history, &request),
-        Object::MultiRegister => verify(&MultiRegister::new(initial), &history, &request),
+        ObjectKind::CasRegister => verify(&CasRegister::new(initial), &history, &request),
+        ObjectKind::KeyValue => verify(&KeyValue, &history, &request),
+        ObjectKind::Mutex => verify(&Mutex, &history, &request),
+        ObjectKind::MultiRegister => verify(&MultiRegister::new(initial), &history, &request),
     })
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
+fn parse(mut words: ArgList) -> Result<CheckArgs, String> {
     let mut file = None;
     let mut model = None;
     let mut time = None;
@@ -76,20 +76,20 @@ fn parse(mut words: Words) -> Result<Request, String> {
     }
     let file = file.ok_or("the file with the history is missing")?;
     let model = model.ok_or("--model is missing")?;
-    Ok(Request { file, model, initial, strict_cas, time, memory_mib })
+    Ok(CheckArgs { file, model, initial, strict_cas, time, memory_mib })
 }
 
 fn value(text: &str) -> Option<Json> {
     serde_json::from_str(text).ok().map(Json)
 }
 
-fn object(name: &str) -> Option<Object> {
+fn object(name: &str) -> Option<ObjectKind> {
     match name {
-        "register" => Some(Object::Register),
-        "cas-register" => Some(Object::CasRegister),
-        "kv" => Some(Object::KeyValue),
-        "mutex" => Some(Object::Mutex),
-        "multi-register" => Some(Object::MultiRegister),
+        "register" => Some(ObjectKind::Register),
+        "cas-register" => Some(ObjectKind::CasRegister),
+        "kv" => Some(ObjectKind::KeyValue),
+        "mutex" => Some(ObjectKind::Mutex),
+        "multi-register" => Some(ObjectKind::MultiRegister),
         _ => None,
     }
 }
@@ -104,7 +104,7 @@ fn unreadable(file: &str, problem: &str) -> io::Result<ExitCode> {
     Ok(ExitCode::from(UNKNOWN))
 }
 
-fn verify<M: Recorded>(model: &M, history: &History, request: &Request) -> io::Result<ExitCode> {
+fn verify<M: Recorded>(model: &M, history: &History, request: &CheckArgs) -> io::Result<ExitCode> {
     let operations = match operations(model, history) {
         Ok(operations) => operations,
         Err(error) => return unreadable(&request.file, &error.to_string()),
@@ -139,8 +139,11 @@ fn in_words<M: Recorded>(
 ) -> String {
     let culprit = &operations[found.culprit];
     // The times of operations are the positions of their events in the history.
-    let line = |place: u64| {
-        usize::try_from(place).ok().and_then(|place| history.line(place)).unwrap_or_default()
+    let line = |position: u64| {
+        usize::try_from(position)
+            .ok()
+            .and_then(|position| history.line(position))
+            .unwrap_or_default()
     };
     let called = line(culprit.call_time());
     let returned = culprit.return_time().map_or(called, line);

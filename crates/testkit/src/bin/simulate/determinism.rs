@@ -9,11 +9,11 @@ use std::time::Duration;
 use quorate_testkit::{MembersRange, Options};
 use serde::{Deserialize, Serialize};
 
-use crate::arguments::{self, Words};
+use crate::arguments::{self, ArgList};
 use crate::say;
-use crate::workload::{Workload, run_plan};
+use crate::workload::{WorkloadArg, run_plan};
 
-struct Request {
+struct DeterminismArgs {
     seeds: Range<u64>,
     members: Option<MembersRange>,
     time: Option<Duration>,
@@ -24,7 +24,7 @@ struct Request {
 
 /// Result of a run, as far as two runs are compared.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-struct Seen {
+struct RunDigest {
     events: u64,
     hash: u64,
     checkpoints: Vec<u64>,
@@ -35,14 +35,14 @@ struct Seen {
 }
 
 /// Runs the command.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     let request = parse(words)?;
-    Ok(if request.second { tell(&request) } else { determinism(&request) })
+    Ok(if request.second { report(&request) } else { determinism(&request) })
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
+fn parse(mut words: ArgList) -> Result<DeterminismArgs, String> {
     let mut request =
-        Request { seeds: 0..20, members: None, time: None, second: false, trace: false };
+        DeterminismArgs { seeds: 0..20, members: None, time: None, second: false, trace: false };
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => request.seeds = words.parse(&word, arguments::seeds)?,
@@ -56,7 +56,7 @@ fn parse(mut words: Words) -> Result<Request, String> {
     Ok(request)
 }
 
-fn determinism(request: &Request) -> io::Result<ExitCode> {
+fn determinism(request: &DeterminismArgs) -> io::Result<ExitCode> {
     for seed in request.seeds.clone() {
         let first = run_here(request, seed, false);
         let second = run_there(request, seed, false)?;
@@ -65,8 +65,8 @@ fn determinism(request: &Request) -> io::Result<ExitCode> {
         let first = run_here(request, seed, true);
         let second = run_there(request, seed, true)?;
         say(&match first_difference(&first.lines, &second.lines) {
-            Some((place, first, second)) => {
-                format!("event {place} was\n  {first}\nand the second time\n  {second}")
+            Some((position, first, second)) => {
+                format!("event {position} was\n  {first}\nand the second time\n  {second}")
             }
             None => "the texts of all events are equal".to_owned(),
         })?;
@@ -78,15 +78,15 @@ fn determinism(request: &Request) -> io::Result<ExitCode> {
 }
 
 /// Runs a seed in this process.
-fn run_here(request: &Request, seed: u64, lines: bool) -> Seen {
+fn run_here(request: &DeterminismArgs, seed: u64, lines: bool) -> RunDigest {
     let options = Options {
         members: request.members.map(|range| range.draw(seed)),
         duration: request.time,
         lines_max: if lines { usize::MAX } else { 0 },
         ..Options::default()
     };
-    match run_plan(&Workload::Mixed.plan(seed, &options), &options) {
-        Ok(report) => Seen {
+    match run_plan(&WorkloadArg::Mixed.plan(seed, &options), &options) {
+        Ok(report) => RunDigest {
             events: report.events,
             hash: report.trace_hash,
             checkpoints: report.checkpoints,
@@ -95,13 +95,13 @@ fn run_here(request: &Request, seed: u64, lines: bool) -> Seen {
         },
         Err(failure) => {
             let violation = Some(failure.to_string());
-            Seen { violation, lines: failure.lines, ..Seen::default() }
+            RunDigest { violation, lines: failure.lines, ..RunDigest::default() }
         }
     }
 }
 
 /// Runs a seed in a new process.
-fn run_there(request: &Request, seed: u64, lines: bool) -> io::Result<Seen> {
+fn run_there(request: &DeterminismArgs, seed: u64, lines: bool) -> io::Result<RunDigest> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["determinism", "--second", "--seeds", &seed.to_string()]);
     if let Some(members) = request.members {
@@ -122,7 +122,7 @@ fn run_there(request: &Request, seed: u64, lines: bool) -> io::Result<Seen> {
 }
 
 /// Runs the seeds in the second process and prints the result of each run.
-fn tell(request: &Request) -> io::Result<ExitCode> {
+fn report(request: &DeterminismArgs) -> io::Result<ExitCode> {
     for seed in request.seeds.clone() {
         let seen = run_here(request, seed, request.trace);
         say(&serde_json::to_string(&seen).map_err(io::Error::other)?)?;
@@ -131,12 +131,13 @@ fn tell(request: &Request) -> io::Result<ExitCode> {
 }
 
 /// Returns the first difference between two runs, if there is one.
-fn compare(first: &Seen, second: &Seen) -> Option<String> {
+fn compare(first: &RunDigest, second: &RunDigest) -> Option<String> {
     if first == second {
         return None;
     }
     if first.violation != second.violation {
-        let words = |seen: &Seen| seen.violation.clone().unwrap_or_else(|| "no violation".into());
+        let words =
+            |seen: &RunDigest| seen.violation.clone().unwrap_or_else(|| "no violation".into());
         return Some(format!("{}, then {}", words(first), words(second)));
     }
     // Each checkpoint covers all events before it, so all checkpoints after the first different one
@@ -162,10 +163,11 @@ fn first_difference<'a>(
     first: &'a [String],
     second: &'a [String],
 ) -> Option<(usize, &'a str, &'a str)> {
-    let line = |lines: &'a [String], place: usize| lines.get(place).map_or("the end", |line| line);
+    let line =
+        |lines: &'a [String], position: usize| lines.get(position).map_or("the end", |line| line);
     let longest = first.len().max(second.len());
-    let place = (0..longest).find(|place| first.get(*place) != second.get(*place))?;
-    Some((place, line(first, place), line(second, place)))
+    let position = (0..longest).find(|position| first.get(*position) != second.get(*position))?;
+    Some((position, line(first, position), line(second, position)))
 }
 
 /// Number of events between two checkpoints.
@@ -175,22 +177,22 @@ const CHECKPOINT_EVENTS: usize = 1_024;
 mod tests {
     use super::*;
 
-    fn seen(checkpoints: &[u64]) -> Seen {
-        Seen {
+    fn seen(checkpoints: &[u64]) -> RunDigest {
+        RunDigest {
             checkpoints: checkpoints.to_vec(),
             hash: checkpoints.len() as u64,
-            ..Seen::default()
+            ..RunDigest::default()
         }
     }
 
     #[test]
     fn the_first_checkpoint_that_differs_is_found() {
         assert_eq!(compare(&seen(&[1, 2]), &seen(&[1, 2])), None);
-        for place in 0..9 {
+        for position in 0..9 {
             let mut other: Vec<u64> = (0..9).collect();
-            other[place..].iter_mut().for_each(|checkpoint| *checkpoint += 100);
+            other[position..].iter_mut().for_each(|checkpoint| *checkpoint += 100);
             let same: Vec<u64> = (0..9).collect();
-            let from = place * CHECKPOINT_EVENTS;
+            let from = position * CHECKPOINT_EVENTS;
             let expected = format!("within the 1024 events from number {from} on");
             assert_eq!(compare(&seen(&same), &seen(&other)), Some(expected));
         }
@@ -200,8 +202,8 @@ mod tests {
 
     #[test]
     fn a_violation_in_one_of_two_runs_is_reported() {
-        let broken = Seen { violation: Some("one-vote".to_owned()), ..Seen::default() };
-        let found = compare(&broken, &Seen::default());
+        let broken = RunDigest { violation: Some("one-vote".to_owned()), ..RunDigest::default() };
+        let found = compare(&broken, &RunDigest::default());
         assert_eq!(found, Some("one-vote, then no violation".to_owned()));
     }
 

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-use self::arguments::Words;
+use self::arguments::ArgList;
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
@@ -25,7 +25,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let asks_for_help = words.iter().any(|word| word == "--help" || word == "-h");
-    let mut words = Words::new(words);
+    let mut words = ArgList::new(words);
     let carried_out = match words.next().as_deref() {
         _ if asks_for_help => Ok(say(USAGE).map(|()| ExitCode::SUCCESS)),
         Some("run") => run::main(words),

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use quorate_testkit::{Counts, FaultClass, Faults, Level, Options, run_seed};
 
-use crate::arguments::{self, Words};
+use crate::arguments::{self, ArgList};
 use crate::say;
 
-struct Request {
+struct MixesArgs {
     /// Seeds of the usual draw, which all mixes are compared with.
     seeds: Range<u64>,
     /// Number of seeds for each mix.
@@ -25,23 +25,23 @@ struct Request {
 }
 
 /// A counter of a run, and the power of two that its value reached.
-type Place = (&'static str, u32);
+type CounterBucket = (&'static str, u32);
 
 /// What the runs of a mix reached.
 #[derive(Default)]
-struct Reached {
-    places: BTreeMap<Place, u64>,
+struct MixCoverage {
+    buckets: BTreeMap<CounterBucket, u64>,
     time: Duration,
     failures: u64,
 }
 
 /// Runs the command.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     Ok(run(&parse(words)?))
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
-    let mut request = Request { seeds: 0..2_000, each: 8, threads: 1, shown: 20 };
+fn parse(mut words: ArgList) -> Result<MixesArgs, String> {
+    let mut request = MixesArgs { seeds: 0..2_000, each: 8, threads: 1, shown: 20 };
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => request.seeds = words.parse(&word, arguments::seeds)?,
@@ -54,10 +54,10 @@ fn parse(mut words: Words) -> Result<Request, String> {
     Ok(request)
 }
 
-fn run(request: &Request) -> io::Result<ExitCode> {
+fn run(request: &MixesArgs) -> io::Result<ExitCode> {
     let classes: Vec<FaultClass> = FaultClass::all().collect();
-    let pairs = classes.iter().enumerate().flat_map(|(place, one)| {
-        classes[place + 1..].iter().map(|other| vec![*one, *other]).collect::<Vec<_>>()
+    let pairs = classes.iter().enumerate().flat_map(|(position, one)| {
+        classes[position + 1..].iter().map(|other| vec![*one, *other]).collect::<Vec<_>>()
     });
     // The usual draw is split into pieces, so that all threads take part in it.
     let usual = request
@@ -74,7 +74,7 @@ fn run(request: &Request) -> io::Result<ExitCode> {
             while let Some((mix, seeds)) = work.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let reached = reach(mix, seeds.clone());
                 let Ok(mut results) = results.lock() else { return };
-                let known: &mut Reached = results.entry(mix.clone()).or_default();
+                let known: &mut MixCoverage = results.entry(mix.clone()).or_default();
                 known.add(reached);
             }
         };
@@ -85,10 +85,10 @@ fn run(request: &Request) -> io::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-impl Reached {
+impl MixCoverage {
     fn add(&mut self, other: Self) {
-        for (place, runs) in other.places {
-            *self.places.entry(place).or_default() += runs;
+        for (bucket, runs) in other.buckets {
+            *self.buckets.entry(bucket).or_default() += runs;
         }
         self.time += other.time;
         self.failures += other.failures;
@@ -98,7 +98,7 @@ impl Reached {
         for (name, count) in counts.fields() {
             // A run that did something sixteen times has done it eight times, too.
             for power in 0..u64::BITS - count.leading_zeros() {
-                *self.places.entry((name, power)).or_default() += 1;
+                *self.buckets.entry((name, power)).or_default() += 1;
             }
         }
     }
@@ -106,14 +106,14 @@ impl Reached {
 
 /// Runs seeds with only these fault classes, at their highest level; with the usual classes if none
 /// is given.
-fn reach(mix: &[FaultClass], seeds: Range<u64>) -> Reached {
+fn reach(mix: &[FaultClass], seeds: Range<u64>) -> MixCoverage {
     let with = |faults: Faults, class: &FaultClass| faults.with(*class, Level::High);
     let faults = match mix {
         [] => Faults::swarm(),
         mix => mix.iter().fold(Faults::none(), with),
     };
     let options = Options { faults, ..Options::default() };
-    let mut reached = Reached::default();
+    let mut reached = MixCoverage::default();
     let begun = Instant::now();
     for seed in seeds {
         match run_seed(seed, &options) {
@@ -126,27 +126,28 @@ fn reach(mix: &[FaultClass], seeds: Range<u64>) -> Reached {
 }
 
 /// Shows the mixes, each by what it reaches beyond the usual draw and the mixes shown before.
-fn report(mut results: BTreeMap<Vec<FaultClass>, Reached>, shown: usize) -> io::Result<()> {
+fn report(mut results: BTreeMap<Vec<FaultClass>, MixCoverage>, shown: usize) -> io::Result<()> {
     let usual = results.remove(&Vec::new()).unwrap_or_default();
     say(&format!("{} failures and {:?} in the usual draw", usual.failures, usual.time))?;
-    let is_rare = |place: &Place| usual.places.get(place).copied().unwrap_or(0) <= RARE_RUNS;
-    let mut known: BTreeSet<Place> = BTreeSet::new();
+    let is_rare =
+        |position: &CounterBucket| usual.buckets.get(position).copied().unwrap_or(0) <= RARE_RUNS;
+    let mut known: BTreeSet<CounterBucket> = BTreeSet::new();
     for _ in 0..shown {
-        let new = |reached: &Reached| -> Vec<Place> {
-            let places = reached.places.keys().copied();
-            places.filter(|place| is_rare(place) && !known.contains(place)).collect()
+        let new = |reached: &MixCoverage| -> Vec<CounterBucket> {
+            let buckets = reached.buckets.keys().copied();
+            buckets.filter(|position| is_rare(position) && !known.contains(position)).collect()
         };
         let best = results.iter().max_by_key(|(_, reached)| new(reached).len());
         let Some((mix, reached)) = best else { return Ok(()) };
         let (names, new): (Vec<&str>, _) = (mix.iter().map(|it| it.name()).collect(), new(reached));
-        let mut places: Vec<&str> = new.iter().map(|(name, _)| *name).collect();
-        places.dedup();
-        let Reached { time, failures, .. } = reached;
+        let mut buckets: Vec<&str> = new.iter().map(|(name, _)| *name).collect();
+        buckets.dedup();
+        let MixCoverage { time, failures, .. } = reached;
         say(&format!(
             "{:>4} in {time:.1?}, {failures} failures: {}: {}",
             new.len(),
             names.join(" "),
-            places.join(", ")
+            buckets.join(", ")
         ))?;
         known.extend(new);
         let mix = mix.clone();

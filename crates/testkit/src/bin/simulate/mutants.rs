@@ -6,14 +6,14 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use quorate_testkit::mutants::{Class, Measured, Mutant, Row, Selection, TABLE, measure};
+use quorate_testkit::mutants::{BugSearch, Class, Mutant, Row, Selection, TABLE, measure};
 use quorate_testkit::{Options, run_seed};
 use serde_json::{Value, json};
 
-use crate::arguments::{self, Words};
+use crate::arguments::{self, ArgList};
 use crate::say;
 
-struct Request {
+struct MutantsArgs {
     rows: Vec<&'static Row>,
     hits: usize,
     first_seed: u64,
@@ -24,7 +24,7 @@ struct Request {
 }
 
 /// Runs the command; it succeeds if enough of the bugs are found.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     let request = parse(words)?;
     // Members that panic are findings; their messages would drown the report.
     std::panic::set_hook(Box::new(|_| {}));
@@ -32,8 +32,8 @@ pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
     Ok(run(&request).map(status))
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
-    let mut request = Request {
+fn parse(mut words: ArgList) -> Result<MutantsArgs, String> {
+    let mut request = MutantsArgs {
         rows: TABLE.iter().collect(),
         hits: 3,
         first_seed: 0,
@@ -88,7 +88,7 @@ fn of_class(name: &str) -> Option<Vec<&'static Row>> {
     (!rows.is_empty()).then_some(rows)
 }
 
-fn run(request: &Request) -> io::Result<bool> {
+fn run(request: &MutantsArgs) -> io::Result<bool> {
     let mut lines: Box<dyn Write + Send> = match &request.json {
         Some(path) => Box::new(File::create(path)?),
         None => Box::new(io::stdout()),
@@ -105,7 +105,10 @@ fn run(request: &Request) -> io::Result<bool> {
     Ok(fine)
 }
 
-fn measure_all(request: &Request, lines: &mut Box<dyn Write + Send>) -> io::Result<Vec<Measured>> {
+fn measure_all(
+    request: &MutantsArgs,
+    lines: &mut Box<dyn Write + Send>,
+) -> io::Result<Vec<BugSearch>> {
     let next = AtomicUsize::new(0);
     let results = Mutex::new((Vec::new(), lines));
     let work = || -> io::Result<()> {
@@ -128,7 +131,7 @@ fn measure_all(request: &Request, lines: &mut Box<dyn Write + Send>) -> io::Resu
     Ok(measured)
 }
 
-fn progress(measured: &Measured) -> String {
+fn progress(measured: &BugSearch) -> String {
     let Row { mutant, class, .. } = measured.row;
     let found = measured.findings.len();
     let searches = measured.searches;
@@ -143,7 +146,7 @@ fn progress(measured: &Measured) -> String {
     format!("{id:<5} {class:?} {found}/{searches} in {runs} runs, {reached} reached it: {verdict}")
 }
 
-fn to_json(measured: &Measured) -> Value {
+fn to_json(measured: &BugSearch) -> Value {
     let row = measured.row;
     let seconds = |percent| measured.time_percentile(percent).map(|time| time.as_secs_f64());
     json!({
@@ -165,9 +168,9 @@ fn to_json(measured: &Measured) -> Value {
 
 /// Returns whether enough bugs of a class were found: all of the easy ones and 95 % of the harder
 /// ones; the hardest are only counted.
-fn judge(class: Class, measured: &[Measured]) -> io::Result<bool> {
+fn judge(class: Class, measured: &[BugSearch]) -> io::Result<bool> {
     let all = measured.iter().filter(|measured| measured.row.class == class);
-    let (found, missed): (Vec<&Measured>, Vec<&Measured>) = all.partition(|m| m.is_found());
+    let (found, missed): (Vec<&BugSearch>, Vec<&BugSearch>) = all.partition(|m| m.is_found());
     let count = found.len() + missed.len();
     let fine = match class {
         Class::S | Class::M => missed.is_empty(),
@@ -183,7 +186,7 @@ fn judge(class: Class, measured: &[Measured]) -> io::Result<bool> {
 }
 
 /// Runs seeds without any bug; returns whether no violation was found.
-fn control(request: &Request) -> io::Result<bool> {
+fn control(request: &MutantsArgs) -> io::Result<bool> {
     let next = AtomicU64::new(0);
     let alarms = AtomicU64::new(0);
     let options = Options { mutant: None, ..request.options.clone() };

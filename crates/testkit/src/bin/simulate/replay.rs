@@ -6,22 +6,22 @@ use std::process::ExitCode;
 
 use quorate_testkit::{Options, Plan};
 
-use crate::arguments::{self, Words, only_file};
+use crate::arguments::{self, ArgList, only_file};
 use crate::workload::run_plan;
 use crate::{UNUSABLE, complain, say};
 
-struct Request {
+struct ReplayArgs {
     plan: PathBuf,
     html: Option<PathBuf>,
     options: Options,
 }
 
 /// Runs the command.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     Ok(replay(&parse(words)?))
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
+fn parse(mut words: ArgList) -> Result<ReplayArgs, String> {
     let mut options = Options { timeline: true, ..Options::default() };
     let mut plan = None;
     let mut html = None;
@@ -34,7 +34,7 @@ fn parse(mut words: Words) -> Result<Request, String> {
         }
     }
     let plan = plan.ok_or_else(|| "replay needs the file of a plan".to_owned())?.into();
-    Ok(Request { plan, html, options })
+    Ok(ReplayArgs { plan, html, options })
 }
 
 /// Reads a plan; prints the reason if that fails.
@@ -44,7 +44,7 @@ pub(crate) fn read_plan(file: &Path) -> Option<Plan> {
     plan.map_err(|problem| complain(&format!("{}: {problem}", file.display()))).ok()
 }
 
-fn replay(request: &Request) -> io::Result<ExitCode> {
+fn replay(request: &ReplayArgs) -> io::Result<ExitCode> {
     let Some(plan) = read_plan(&request.plan) else { return Ok(ExitCode::from(UNUSABLE)) };
     let (lines, timeline, code, verdict) = match run_plan(&plan, &request.options) {
         Ok(report) => {

@@ -11,23 +11,23 @@ use std::time::{Duration, Instant};
 use quorate_testkit::shrink::{Budget, Shrunk};
 use quorate_testkit::{Counts, Failure, MembersRange, Options};
 
-use crate::arguments::{self, Words};
-use crate::progress::{Progress, Standing};
+use crate::arguments::{self, ArgList};
+use crate::progress::{ProgressFigures, ProgressView};
 use crate::say;
 use crate::shrink::shrink_quietly;
-use crate::workload::{Workload, run_plan};
+use crate::workload::{WorkloadArg, run_plan};
 
-struct Request {
+struct RunArgs {
     seeds: Range<u64>,
     members: Option<MembersRange>,
-    workload: Workload,
+    workload: WorkloadArg,
     threads: usize,
     trace: bool,
     out: Option<PathBuf>,
     options: Options,
 }
 
-impl Request {
+impl RunArgs {
     /// Returns the options for this seed.
     fn options_of(&self, seed: u64) -> Options {
         let members = self.members.map(|range| range.draw(seed));
@@ -37,15 +37,15 @@ impl Request {
 }
 
 /// Runs the command.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     Ok(run(&parse(words)?))
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
-    let mut request = Request {
+fn parse(mut words: ArgList) -> Result<RunArgs, String> {
+    let mut request = RunArgs {
         seeds: 0..200,
         members: None,
-        workload: Workload::Mixed,
+        workload: WorkloadArg::Mixed,
         threads: 1,
         trace: false,
         out: None,
@@ -57,7 +57,7 @@ fn parse(mut words: Words) -> Result<Request, String> {
             "--seeds" => request.seeds = words.parse(&word, arguments::seeds)?,
             "--members" => request.members = Some(words.parse(&word, |text| text.parse().ok())?),
             "--faults" => request.options.faults = arguments::faults(&mut words, &word)?,
-            "--workload" => request.workload = words.parse(&word, Workload::parse)?,
+            "--workload" => request.workload = words.parse(&word, WorkloadArg::parse)?,
             "--time" => request.options.duration = Some(words.parse(&word, arguments::time)?),
             "--threads" => request.threads = words.parse(&word, arguments::positive)?,
             "--out" => request.out = Some(words.value(&word)?.into()),
@@ -71,32 +71,32 @@ fn parse(mut words: Words) -> Result<Request, String> {
 }
 
 /// State that the threads of a run share.
-struct Sums {
+struct RunTotals {
     counts: Counts,
     seeds: u64,
     events: u64,
     virtual_time: Duration,
     failure: Option<Box<Failure>>,
-    progress: Progress,
+    progress: ProgressView,
 }
 
-fn run(request: &Request) -> io::Result<ExitCode> {
+fn run(request: &RunArgs) -> io::Result<ExitCode> {
     let begun = Instant::now();
     let next = AtomicU64::new(request.seeds.start);
-    let sums = Mutex::new(Sums {
+    let sums = Mutex::new(RunTotals {
         counts: Counts::default(),
         seeds: 0,
         events: 0,
         virtual_time: Duration::ZERO,
         failure: None,
-        progress: Progress::new(request.seeds.end - request.seeds.start),
+        progress: ProgressView::new(request.seeds.end - request.seeds.start),
     });
     std::thread::scope(|scope| {
         for _ in 0..request.threads {
             scope.spawn(|| work(request, &next, &sums));
         }
     });
-    let sums: Sums = sums.into_inner().map_err(|_| io::Error::other("a thread panicked"))?;
+    let sums: RunTotals = sums.into_inner().map_err(|_| io::Error::other("a thread panicked"))?;
     sums.progress.finish();
     summarize(&sums, begun)?;
     match sums.failure {
@@ -108,10 +108,11 @@ fn run(request: &Request) -> io::Result<ExitCode> {
     }
 }
 
-fn work(request: &Request, next: &AtomicU64, sums: &Mutex<Sums>) {
+fn work(request: &RunArgs, next: &AtomicU64, sums: &Mutex<RunTotals>) {
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
-        let over = |sums: &Mutex<Sums>| sums.lock().map_or(true, |sums| sums.failure.is_some());
+        let over =
+            |sums: &Mutex<RunTotals>| sums.lock().map_or(true, |sums| sums.failure.is_some());
         if seed >= request.seeds.end || over(sums) {
             return;
         }
@@ -124,10 +125,10 @@ fn work(request: &Request, next: &AtomicU64, sums: &Mutex<Sums>) {
                 sums.seeds += 1;
                 sums.events += report.events;
                 sums.virtual_time += report.virtual_time;
-                let Sums { seeds, virtual_time, counts, progress, .. } = &mut *sums;
+                let RunTotals { seeds, virtual_time, counts, progress, .. } = &mut *sums;
                 let seeds = *seeds;
                 let virtual_time = *virtual_time;
-                progress.update(&Standing { seeds, virtual_time, counts });
+                progress.update(&ProgressFigures { seeds, virtual_time, counts });
                 for line in &report.lines {
                     let _shown = say(line);
                 }
@@ -142,7 +143,7 @@ fn work(request: &Request, next: &AtomicU64, sums: &Mutex<Sums>) {
     }
 }
 
-fn summarize(sums: &Sums, begun: Instant) -> io::Result<()> {
+fn summarize(sums: &RunTotals, begun: Instant) -> io::Result<()> {
     let seconds = begun.elapsed().as_secs_f64().max(1e-9);
     for (name, count) in sums.counts.fields() {
         say(&format!("{count:>12} {name}"))?;
@@ -159,7 +160,7 @@ fn summarize(sums: &Sums, begun: Instant) -> io::Result<()> {
 }
 
 /// Reports a failure, shrinks its plan, and shows how the small plan fails.
-fn present(request: &Request, failure: Box<Failure>) -> io::Result<()> {
+fn present(request: &RunArgs, failure: Box<Failure>) -> io::Result<()> {
     let seed = failure.seed;
     for line in &failure.lines {
         say(line)?;

@@ -9,12 +9,12 @@ use quorate_testkit::recipes::steady;
 use quorate_testkit::shrink::{Budget, Shrunk, shrink};
 use quorate_testkit::{Failure, Options, Plan};
 
-use crate::arguments::{self, Words, only_file};
+use crate::arguments::{self, ArgList, only_file};
 use crate::replay::read_plan;
 use crate::workload::run_plan;
 use crate::{UNUSABLE, say};
 
-struct Request {
+struct ShrinkArgs {
     plan: PathBuf,
     out: PathBuf,
     budget: Budget,
@@ -22,11 +22,11 @@ struct Request {
 }
 
 /// Runs the command.
-pub(crate) fn main(words: Words) -> Result<io::Result<ExitCode>, String> {
+pub(crate) fn main(words: ArgList) -> Result<io::Result<ExitCode>, String> {
     Ok(shrink_file(&parse(words)?))
 }
 
-fn parse(mut words: Words) -> Result<Request, String> {
+fn parse(mut words: ArgList) -> Result<ShrinkArgs, String> {
     let mut options = Options::default();
     let mut budget = Budget::default();
     let mut plan = None;
@@ -45,10 +45,10 @@ fn parse(mut words: Words) -> Result<Request, String> {
     }
     let plan: PathBuf = plan.ok_or_else(|| "shrink needs the file of a plan".to_owned())?.into();
     let out = out.unwrap_or_else(|| plan.with_extension("small.json"));
-    Ok(Request { plan, out, budget, options })
+    Ok(ShrinkArgs { plan, out, budget, options })
 }
 
-fn shrink_file(request: &Request) -> io::Result<ExitCode> {
+fn shrink_file(request: &ShrinkArgs) -> io::Result<ExitCode> {
     let Some(plan) = read_plan(&request.plan) else { return Ok(ExitCode::from(UNUSABLE)) };
     let Err(failure) = run_plan(&plan, &request.options) else {
         say("the plan breaks no promise: there is nothing to shrink")?;

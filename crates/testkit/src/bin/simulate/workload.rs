@@ -6,14 +6,14 @@ use quorate_testkit::{Failure, Faults, Options, Plan, Report};
 
 /// The value of `--workload`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Workload {
+pub(crate) enum WorkloadArg {
     Mixed,
     Operations,
     Features,
     Steady,
 }
 
-impl Workload {
+impl WorkloadArg {
     pub(crate) fn parse(name: &str) -> Option<Self> {
         match name {
             "mixed" => Some(Self::Mixed),

@@ -19,8 +19,8 @@ fn batch(first: u64, terms: &[u64], data: &'static str) -> LogBatch {
 
 /// Returns a member with a log of entries of these terms, of which the first `durable` are
 /// persisted.
-fn holding(terms: &[u64], durable: usize) -> Holdings {
-    let mut holdings = Holdings::default();
+fn holding(terms: &[u64], durable: usize) -> RaftDisk {
+    let mut holdings = RaftDisk::default();
     holdings.issued.append(&batch(1, terms, ""));
     holdings.durable.append(&batch(1, &terms[..durable], ""));
     holdings
@@ -47,13 +47,13 @@ fn probe(term: u64, role: Role, commit: u64, applied: u64) -> Probe {
 }
 
 /// Returns a run in which two of three members voted for this member.
-fn voted_for(member: u64, term: u64) -> Consensus {
-    let mut consensus = Consensus::of_founders(3);
+fn voted_for(member: u64, term: u64) -> RaftOracle {
+    let mut consensus = RaftOracle::bootstrapped(3);
     votes(&mut consensus, member, term);
     consensus
 }
 
-fn votes(consensus: &mut Consensus, member: u64, term: u64) {
+fn votes(consensus: &mut RaftOracle, member: u64, term: u64) {
     consensus.votes.insert((term, member), member);
     consensus.votes.insert((term, member % 3 + 1), member);
 }
@@ -64,7 +64,7 @@ fn found(result: Result<(), Violation>) -> Option<&'static str> {
 
 #[test]
 fn two_leaders_of_one_term_are_found() {
-    let holdings = vec![Holdings::default(); 3];
+    let holdings = vec![RaftDisk::default(); 3];
     let mut consensus = voted_for(1, 1);
     votes(&mut consensus, 2, 2);
     let mut look = |member, term| {
@@ -82,7 +82,7 @@ fn terms_and_commits_that_go_back_are_found() {
     let holdings = vec![holding(&[1, 1, 1], 3); 3];
     let check = |last: LastSeen, now: Probe| {
         let mut last = last;
-        found(Consensus::of_founders(3).look(1, &now, &mut last, &holdings))
+        found(RaftOracle::bootstrapped(3).look(1, &now, &mut last, &holdings))
     };
     let last = LastSeen { term: 2, commit: 2, applied: 2, ..LastSeen::default() };
     assert_eq!(check(last, probe(2, Role::Follower, 3, 2)), None);
@@ -123,9 +123,9 @@ fn an_acknowledged_entry_must_be_on_a_durable_quorum() {
 
 #[test]
 fn members_that_commit_different_entries_are_found() {
-    let mut consensus = Consensus::of_founders(3);
+    let mut consensus = RaftOracle::bootstrapped(3);
     let mut holdings = vec![holding(&[1, 1], 2); 3];
-    let mut commit = |member, holdings: &[Holdings]| {
+    let mut commit = |member, holdings: &[RaftDisk]| {
         let follower = probe(2, Role::Follower, 2, 0);
         found(consensus.look(member, &follower, &mut LastSeen::default(), holdings))
     };
@@ -135,7 +135,7 @@ fn members_that_commit_different_entries_are_found() {
     assert_eq!(commit(3, &holdings), Some("commit-agreement"));
     holdings[2] = holding(&[1], 1);
     assert_eq!(commit(3, &holdings), Some("commit-agreement"));
-    let mut fresh = Consensus::of_founders(3);
+    let mut fresh = RaftOracle::bootstrapped(3);
     let ahead = probe(2, Role::Follower, 9, 0);
     let result = fresh.look(1, &ahead, &mut LastSeen::default(), &holdings);
     assert_eq!(found(result), Some("commit-in-log"));
@@ -172,7 +172,7 @@ fn a_leader_whose_votes_came_late_may_lack_what_was_committed_since() {
 #[test]
 fn logs_that_differ_below_an_equal_entry_are_found() {
     let check = |first: LogBatch, second: LogBatch, before: &[u64]| {
-        let mut consensus = Consensus::of_founders(3);
+        let mut consensus = RaftOracle::bootstrapped(3);
         let empty = LogTerms::default();
         let mut other = LogTerms::default();
         other.append(&batch(1, before, ""));
@@ -191,7 +191,7 @@ fn votes_and_acknowledgements_are_durable_before_they_are_sent() {
     let vote = |kind, term, to| RaftFields { kind, to, from: 1, term, ..RaftFields::default() };
     let mut own = holding(&[1], 1);
     own.durable.hard_state = HardState { term: Term::new(2), vote: 3, commit: LogIndex::new(0) };
-    let check = |message: RaftFields| found(Consensus::of_founders(3).sent(1, &message, &own));
+    let check = |message: RaftFields| found(RaftOracle::bootstrapped(3).sent(1, &message, &own));
     assert_eq!(check(vote(REQUEST_VOTE_RESPONSE, 2, 3)), None);
     assert_eq!(check(vote(REQUEST_VOTE_RESPONSE, 1, 2)), None);
     assert_eq!(check(vote(REQUEST_VOTE_RESPONSE, 2, 2)), Some("vote-durable"));
@@ -199,19 +199,19 @@ fn votes_and_acknowledgements_are_durable_before_they_are_sent() {
     assert_eq!(check(vote(REQUEST_VOTE, 2, 3)), Some("vote-durable"));
     let refusal = RaftFields { reject: true, ..vote(REQUEST_VOTE_RESPONSE, 2, 2) };
     assert_eq!(check(refusal), None);
-    let answer = |index| RaftFields { index, ..vote(APPEND_RESPONSE, 2, 3) };
-    assert_eq!(check(answer(1)), None);
-    assert_eq!(check(answer(2)), Some("answer-durable"));
-    assert_eq!(check(RaftFields { term: 1, ..answer(2) }), None);
+    let reply = |index| RaftFields { index, ..vote(APPEND_RESPONSE, 2, 3) };
+    assert_eq!(check(reply(1)), None);
+    assert_eq!(check(reply(2)), Some("answer-durable"));
+    assert_eq!(check(RaftFields { term: 1, ..reply(2) }), None);
 }
 
 #[test]
 fn a_member_sends_under_its_own_id_and_in_a_durable_term() {
-    let mut own = Holdings::default();
+    let mut own = RaftDisk::default();
     own.durable.hard_state.term = Term::new(2);
     let check = |kind, from, term| {
         let message = RaftFields { kind, to: 3, from, term, ..RaftFields::default() };
-        found(Consensus::of_founders(3).sent(1, &message, &own))
+        found(RaftOracle::bootstrapped(3).sent(1, &message, &own))
     };
     const HEARTBEAT: u64 = 8;
     assert_eq!(check(HEARTBEAT, 1, 2), None);
@@ -224,8 +224,8 @@ fn a_member_sends_under_its_own_id_and_in_a_durable_term() {
 #[test]
 fn a_leader_has_the_votes_of_a_quorum() {
     let check = |voters: &[u64], members: usize| {
-        let holdings = vec![Holdings::default(); members];
-        let mut consensus = Consensus::of_founders(members);
+        let holdings = vec![RaftDisk::default(); members];
+        let mut consensus = RaftOracle::bootstrapped(members);
         consensus.votes.extend(voters.iter().map(|voter| ((5, *voter), 1)));
         consensus.votes.insert((5, 9), 2);
         consensus.votes.insert((4, 8), 1);
@@ -244,7 +244,7 @@ fn a_leader_commits_by_entries_of_its_own_term() {
     let check = |leads, term, commit| {
         let mut last = LastSeen { term: 2, leads, ..LastSeen::default() };
         let leader = probe(term, if leads { Role::Leader } else { Role::Follower }, commit, 0);
-        found(Consensus::of_founders(3).look(1, &leader, &mut last, &holdings))
+        found(RaftOracle::bootstrapped(3).look(1, &leader, &mut last, &holdings))
     };
     assert_eq!(check(true, 2, 3), None);
     assert_eq!(check(true, 2, 2), Some("commit-own-term"));
@@ -253,9 +253,9 @@ fn a_leader_commits_by_entries_of_its_own_term() {
 
 #[test]
 fn all_entries_of_a_term_come_from_one_leader() {
-    let mut consensus = Consensus::of_founders(3);
+    let mut consensus = RaftOracle::bootstrapped(3);
     let mut authored = |member, role, term, batch: LogBatch| {
-        found(consensus.authored(member, &probe(term, role, 0, 0), &batch, &Holdings::default()))
+        found(consensus.authored(member, &probe(term, role, 0, 0), &batch, &RaftDisk::default()))
     };
     assert_eq!(authored(1, Role::Leader, 2, batch(1, &[2], "")), None);
     assert_eq!(authored(2, Role::Follower, 2, batch(1, &[2], "")), None);
@@ -265,9 +265,9 @@ fn all_entries_of_a_term_come_from_one_leader() {
 
 #[test]
 fn two_votes_in_one_term_are_found_across_restarts() {
-    let mut consensus = Consensus::of_founders(3);
+    let mut consensus = RaftOracle::bootstrapped(3);
     let mut vote = |to: u64| {
-        let mut own = Holdings::default();
+        let mut own = RaftDisk::default();
         own.durable.hard_state =
             HardState { term: Term::new(5), vote: to, commit: LogIndex::new(0) };
         let kind = REQUEST_VOTE_RESPONSE;

@@ -9,39 +9,39 @@ use std::collections::BTreeMap;
 use quorate_types::Instant;
 
 use super::reads;
-use super::writes::Callers;
+use super::writes::CommandCalls;
 use crate::oracle::applied::AppliedLog;
-use crate::oracle::history::{Call, Ending, Record};
+use crate::oracle::history::{Call, CallEnd, Record};
 use crate::oracle::model::{Moment, Moments};
-use crate::response::{Found, revision_of, revision_of_refusal};
+use crate::response::{ReadData, revision_of, revision_of_refusal};
 use crate::timeline::describe_record;
 use crate::violation::Violation;
 
 /// The newest moment that any client has observed, and the call that returned it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Known {
+struct NewestMoment {
     moment: Moment,
     call: Option<usize>,
 }
 
 /// What the clients of one incarnation of a member have observed.
 #[derive(Clone, Copy, Debug, Default)]
-struct Shown {
+struct ObservedState {
     /// Time of the last response.
     at: Instant,
     /// What was known before that time.
-    before: Known,
+    before: NewestMoment,
     /// What is known since that time.
-    now: Known,
+    now: NewestMoment,
 }
 
 /// Returns the store revision at which a read was served, if the response contains it. A read at an
 /// older revision returns it, too, so its position in time is known.
 pub(super) fn head(record: &Record) -> Option<i64> {
     match (&record.call, record.ending()?) {
-        (Call::Hash(0), Ending::Read(Ok(Found::Hash(hash)))) => Some(hash.revision),
-        (_, Ending::Read(Ok(found))) => found.head(),
-        (_, Ending::Read(Err(cause))) => revision_of_refusal(cause),
+        (Call::Hash(0), CallEnd::Read(Ok(ReadData::Hash(hash)))) => Some(hash.revision),
+        (_, CallEnd::Read(Ok(found))) => found.head(),
+        (_, CallEnd::Read(Err(cause))) => revision_of_refusal(cause),
         _ => None,
     }
 }
@@ -53,7 +53,7 @@ pub(super) fn head(record: &Record) -> Option<i64> {
 pub(super) fn check(
     history: &[Record],
     applied: &AppliedLog,
-    callers: &Callers,
+    callers: &CommandCalls,
 ) -> Result<(), Violation> {
     let mut events: Vec<(Instant, bool, usize)> = Vec::with_capacity(history.len() * 2);
     for (call, record) in history.iter().enumerate() {
@@ -64,17 +64,17 @@ pub(super) fn check(
     }
     // Calls at the same time as responses come first: they may have overlapped.
     events.sort_unstable();
-    let mut known = Known::default();
+    let mut known = NewestMoment::default();
     let mut known_at_call = vec![known; history.len()];
-    let mut shown: BTreeMap<(usize, u64), Shown> = BTreeMap::new();
+    let mut shown: BTreeMap<(usize, u64), ObservedState> = BTreeMap::new();
     for (at, is_end, call) in events {
         if !is_end {
             known_at_call[call] = known;
             continue;
         }
         let record = &history[call];
-        let shown = shown.entry((record.member, record.life)).or_default();
-        let search = Search {
+        let shown = shown.entry((record.member, record.incarnation)).or_default();
+        let search = MomentSearch {
             record,
             applied,
             callers,
@@ -82,29 +82,29 @@ pub(super) fn check(
             shown: shown.before(at),
             last: callers.last_moment(at),
         };
-        let told = search.moment().map_err(|violation| violation.about(call))?;
-        if let Some(moment) = told {
-            let told = Known { moment, call: Some(call) };
-            known = known.later(told);
+        let reported = search.moment().map_err(|violation| violation.about(call))?;
+        if let Some(moment) = reported {
+            let reported = NewestMoment { moment, call: Some(call) };
+            known = known.later(reported);
             // An early response does not come from the state of its member.
-            if !matches!(record.ending(), Some(Ending::Answered(answer)) if answer.is_early) {
-                shown.now = shown.now.later(told);
+            if !matches!(record.ending(), Some(CallEnd::Reply(reply)) if reply.is_early) {
+                shown.now = shown.now.later(reported);
             }
         }
     }
     Ok(())
 }
 
-impl Known {
+impl NewestMoment {
     fn later(self, other: Self) -> Self {
         if other.moment > self.moment { other } else { self }
     }
 }
 
-impl Shown {
+impl ObservedState {
     /// Returns what was known before `at`, the time of the next response. The order of responses at
     /// the same time is unknown.
-    fn before(&mut self, at: Instant) -> Known {
+    fn before(&mut self, at: Instant) -> NewestMoment {
         if at > self.at {
             (self.at, self.before) = (at, self.now);
         }
@@ -113,26 +113,26 @@ impl Shown {
 }
 
 /// The search for the moment that a response belongs to.
-struct Search<'a> {
+struct MomentSearch<'a> {
     record: &'a Record,
     applied: &'a AppliedLog,
-    callers: &'a Callers,
+    callers: &'a CommandCalls,
     /// What any client had observed before the call.
-    known: Known,
+    known: NewestMoment,
     /// What the member had returned before the response.
-    shown: Known,
+    shown: NewestMoment,
     /// The last moment that can have been reached by the time of the response.
     last: Moment,
 }
 
-impl Search<'_> {
+impl MomentSearch<'_> {
     /// Returns the first moment that the response can belong to; `None` if it says nothing about
     /// the state.
     fn moment(&self) -> Result<Option<Moment>, Violation> {
         match self.record.ending() {
-            Some(Ending::Answered(answer)) => {
-                let Some((place, _)) = self.applied.command(answer.id) else { return Ok(None) };
-                let moment = place + 1;
+            Some(CallEnd::Reply(reply)) => {
+                let Some((position, _)) = self.applied.command(reply.id) else { return Ok(None) };
+                let moment = position + 1;
                 if moment <= self.known.moment {
                     return Err(self.too_early("real-time-order", self.known));
                 }
@@ -141,10 +141,9 @@ impl Search<'_> {
                 }
                 Ok(Some(moment))
             }
-            Some(Ending::Read(_)) => self.moment_of_read().map(Some),
-            Some(Ending::Refused(_) | Ending::Failed | Ending::Unknown | Ending::Lost) | None => {
-                Ok(None)
-            }
+            Some(CallEnd::Read(_)) => self.moment_of_read().map(Some),
+            Some(CallEnd::Refused(_) | CallEnd::Failed | CallEnd::Unknown | CallEnd::Lost)
+            | None => Ok(None),
         }
     }
 
@@ -181,7 +180,7 @@ impl Search<'_> {
         }
     }
 
-    fn too_early(&self, checker: &'static str, known: Known) -> Violation {
+    fn too_early(&self, checker: &'static str, known: NewestMoment) -> Violation {
         let revision = self.applied.model().head_at(known.moment);
         let detail = format!(
             "{}, expected revision {revision} as of command {} of the log, or later, which \
@@ -196,7 +195,7 @@ impl Search<'_> {
     /// Returns a short description of what the client observed.
     fn found(&self) -> String {
         let revision = match self.record.ending() {
-            Some(Ending::Answered(answer)) => revision_of(&answer.result),
+            Some(CallEnd::Reply(reply)) => revision_of(&reply.result),
             _ => head(self.record),
         };
         revision
@@ -215,7 +214,8 @@ impl Search<'_> {
 /// Returns whether a response may be behind the store: that of a watch which reached its deadline
 /// without an event says how far the watch came, not where the store was.
 fn may_lag(record: &Record) -> bool {
-    let is_empty = |found: &Found| matches!(found, Found::Watch(batch) if batch.events.is_empty());
-    let found = matches!(record.ending(), Some(Ending::Read(Ok(found))) if is_empty(found));
+    let is_empty =
+        |found: &ReadData| matches!(found, ReadData::Watch(batch) if batch.events.is_empty());
+    let found = matches!(record.ending(), Some(CallEnd::Read(Ok(found))) if is_empty(found));
     found && matches!(record.call, Call::Watch(_))
 }

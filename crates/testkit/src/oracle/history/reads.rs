@@ -4,12 +4,12 @@ use quorate_kv_api::{
     KvError, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, MembersResponse, OpRequest,
     ResponseHeader, TxnRequest,
 };
-use quorate_mvcc::TreeNews;
+use quorate_mvcc::V2Update;
 
 use super::order::head;
-use crate::oracle::history::{Call, Ending, Record};
+use crate::oracle::history::{Call, CallEnd, Record};
 use crate::oracle::model::{Model, Moment, Moments};
-use crate::response::Found;
+use crate::response::ReadData;
 use crate::timeline::{describe_record, difference};
 use crate::violation::Violation;
 
@@ -17,7 +17,7 @@ use crate::violation::Violation;
 /// cannot be older than the revision that it covers.
 pub(super) fn without_head(record: &Record, model: &Model) -> Moments {
     let covered = match record.ending() {
-        Some(Ending::Read(Ok(Found::Hash(hash)))) => model.moments_at(hash.revision),
+        Some(CallEnd::Read(Ok(ReadData::Hash(hash)))) => model.moments_at(hash.revision),
         _ => None,
     };
     Moments { first: covered.map_or(0, |moments| moments.first), ..model.moments() }
@@ -27,7 +27,7 @@ pub(super) fn without_head(record: &Record, model: &Model) -> Moments {
 /// its response; `None` if there is none. If the response contains the store revision, the store
 /// had that revision at all of these moments.
 pub(crate) fn find(record: &Record, moments: Moments, model: &Model) -> Option<Moment> {
-    let Some(Ending::Read(result)) = record.ending() else { return None };
+    let Some(CallEnd::Read(result)) = record.ending() else { return None };
     match (&record.call, result) {
         (Call::ReadTxn(txn), Err(cause)) if head(record).is_none() => {
             find_refused_txn(txn, cause, moments, model)
@@ -35,7 +35,7 @@ pub(crate) fn find(record: &Record, moments: Moments, model: &Model) -> Option<M
         (Call::Range(_) | Call::ReadTxn(_) | Call::Hash(_), _) => {
             find_content(record, result, moments, model)
         }
-        (Call::LeaseTimeToLive(request), Ok(Found::LeaseTimeToLive(found))) => {
+        (Call::LeaseTimeToLive(request), Ok(ReadData::LeaseTimeToLive(found))) => {
             let keys = match request.keys && found.ttl >= 0 {
                 true => model.attached(request.id, model.head_at(moments.last)),
                 false => Vec::new(),
@@ -44,31 +44,31 @@ pub(crate) fn find(record: &Record, moments: Moments, model: &Model) -> Option<M
                 found.keys == keys && fits_time_to_live(request, found, known)
             })
         }
-        (Call::Leases, Ok(Found::Leases(found))) => {
+        (Call::Leases, Ok(ReadData::Leases(found))) => {
             let mut ids: Vec<i64> = found.leases.iter().map(|lease| lease.id).collect();
             ids.sort_unstable();
             first(model.leases_during(moments), |known| known.iter().map(|(id, _)| id).eq(&ids))
         }
-        (Call::Alarms, Ok(Found::Alarms(found))) => {
+        (Call::Alarms, Ok(ReadData::Alarms(found))) => {
             first(model.alarms_during(moments), |known| *known == found.alarms)
         }
-        (Call::Members, Ok(Found::Members(found))) => {
-            let told = MembersResponse { header: ResponseHeader::default(), ..found.clone() };
-            first(model.clusters_during(moments), |known| known.response() == told)
+        (Call::Members, Ok(ReadData::Members(found))) => {
+            let reported = MembersResponse { header: ResponseHeader::default(), ..found.clone() };
+            first(model.clusters_during(moments), |known| known.response() == reported)
         }
-        (Call::Tree(read), Ok(Found::Tree(found))) => model.tree_read_at(read, Ok(found), moments),
-        (Call::Tree(read), Err(refused)) => model.tree_read_at(read, Err(refused), moments),
-        (Call::TreeWait(wait), Ok(Found::TreeNews(TreeNews { index, event, next }))) => {
-            model.tree_told_at(wait, (*index, event.as_ref(), *next), moments)
+        (Call::V2(read), Ok(ReadData::V2(found))) => model.v2_read_at(read, Ok(found), moments),
+        (Call::V2(read), Err(refused)) => model.v2_read_at(read, Err(refused), moments),
+        (Call::V2Wait(wait), Ok(ReadData::V2Update(V2Update { index, event, next }))) => {
+            model.v2_reported_at(wait, (*index, event.as_ref(), *next), moments)
         }
-        (Call::TreeWait(wait), Err(KvError::Tree(refused))) => {
-            model.tree_forgotten_at(wait, refused, moments)
+        (Call::V2Wait(wait), Err(KvError::Tree(refused))) => {
+            model.v2_forgotten_at(wait, refused, moments)
         }
         (Call::Watch(_) | Call::WatchNow(_), Err(KvError::Compacted { compact_revision, .. })) => {
             first(model.compacted_during(moments), |compacted| compacted == *compact_revision)
         }
         // The rest of a watch response is checked in `checkers::watch`.
-        (Call::Watch(_) | Call::WatchNow(_) | Call::Swept(_), _) => Some(moments.first),
+        (Call::Watch(_) | Call::WatchNow(_) | Call::Collected(_), _) => Some(moments.first),
         _ => None,
     }
 }
@@ -85,7 +85,7 @@ fn first<T>(
 /// revision.
 fn find_content(
     record: &Record,
-    result: &Result<Found, KvError>,
+    result: &Result<ReadData, KvError>,
     moments: Moments,
     model: &Model,
 ) -> Option<Moment> {
@@ -95,7 +95,7 @@ fn find_content(
         // Hashes are expensive to compute.
         let may_fit = match result {
             Err(KvError::Compacted { compact_revision, .. }) => *compact_revision == compacted,
-            Ok(Found::Hash(hash)) => hash.compact_revision == compacted,
+            Ok(ReadData::Hash(hash)) => hash.compact_revision == compacted,
             _ => true,
         };
         may_fit && content(&record.call, head, compacted, model).as_ref() == Some(result)
@@ -109,17 +109,17 @@ fn content(
     head: i64,
     compacted: i64,
     model: &Model,
-) -> Option<Result<Found, KvError>> {
+) -> Option<Result<ReadData, KvError>> {
     Some(match call {
         Call::Range(read) => model.range(&read.range, head, compacted).map(|mut found| {
             if read.is_part {
                 // Keys beyond the limit were not scanned.
                 found.count = found.kvs.len() as i64;
             }
-            Found::Range(found)
+            ReadData::Range(found)
         }),
-        Call::ReadTxn(txn) => model.read_txn(txn, head, compacted).map(Found::Txn),
-        Call::Hash(revision) => model.hash(*revision, head, compacted).map(Found::Hash),
+        Call::ReadTxn(txn) => model.read_txn(txn, head, compacted).map(ReadData::Txn),
+        Call::Hash(revision) => model.hash(*revision, head, compacted).map(ReadData::Hash),
         _ => return None,
     })
 }
@@ -161,17 +161,17 @@ pub(super) fn explain(record: &Record, model: &Model) -> Violation {
     let checker = match &record.call {
         Call::Hash(_) => "read-hash",
         Call::Watch(_) | Call::WatchNow(_) => "watch-compacted",
-        Call::Tree(_) => "tree-read",
-        Call::TreeWait(_) => "tree-wait",
+        Call::V2(_) => "tree-read",
+        Call::V2Wait(_) => "tree-wait",
         _ => "read-replay",
     };
     let head = head(record).unwrap_or(model.revision());
     let expected = content(&record.call, head, model.compact_revision(), model);
-    let told = match (record.ending(), expected) {
-        (Some(Ending::Read(found)), Some(expected)) => difference(found, &expected),
+    let reported = match (record.ending(), expected) {
+        (Some(CallEnd::Read(found)), Some(expected)) => difference(found, &expected),
         _ => "found a state that never existed at that revision".to_owned(),
     };
-    Violation::new(checker, format!("{told}: {}", describe_record(record)))
+    Violation::new(checker, format!("{reported}: {}", describe_record(record)))
 }
 
 /// Largest extension of a lease by a change of leadership, in seconds: one election timeout.

@@ -32,9 +32,9 @@ fn put_response(revision: i64) -> CommandResponse {
     CommandResponse::Put(PutResponse { header: ResponseHeader::at(revision), prev_kv: None })
 }
 
-fn answer(sequence: u64) -> Answer {
+fn reply(sequence: u64) -> LogReply {
     let result = Ok(put_response(sequence as i64 + 1));
-    Answer { id: id(sequence), index: LogIndex::new(sequence), result, is_early: false }
+    LogReply { id: id(sequence), index: LogIndex::new(sequence), result, is_early: false }
 }
 
 /// Returns a log of commands: command 1 is applied at index 1, and so on. `others` has the
@@ -47,11 +47,11 @@ fn log_of(commands: &[Command], others: &[(u64, CommandResponse)]) -> AppliedLog
         let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
         let entry = CommittedEntry { position, commands, membership: None };
         let other = others.iter().find(|(other, _)| *other == sequence);
-        let answer = match other {
-            Some((_, response)) => Answer { result: Ok(response.clone()), ..answer(sequence) },
-            None => answer(sequence),
+        let reply = match other {
+            Some((_, response)) => LogReply { result: Ok(response.clone()), ..reply(sequence) },
+            None => reply(sequence),
         };
-        log.applied(1, &[(entry, 0)], &[answer]).expect("the model agrees");
+        log.applied(1, &[(entry, 0)], &[reply]).expect("the model agrees");
     }
     log
 }
@@ -62,13 +62,13 @@ fn log(values: &[&str]) -> AppliedLog {
     log_of(&puts, &[])
 }
 
-fn record(call: Call, times: (u64, u64), ending: Ending) -> Record {
+fn record(call: Call, times: (u64, u64), ending: CallEnd) -> Record {
     let called = Instant::from_nanos(times.0);
     let ended = Some((Instant::from_nanos(times.1), ending));
-    Record { member: 0, life: 0, limits: Limits::default(), call, called, ended }
+    Record { member: 0, incarnation: 0, limits: Limits::default(), call, called, ended }
 }
 
-fn write(value: &str, times: (u64, u64), ending: Ending) -> Record {
+fn write(value: &str, times: (u64, u64), ending: CallEnd) -> Record {
     record(Call::Write(payload(value)), times, ending)
 }
 
@@ -86,8 +86,8 @@ fn read(local: bool, times: (u64, u64), revision: i64, value: Option<&'static st
     let range = RangeRequest { serializable: local, ..RangeRequest::key("k") };
     let count = kvs.len() as i64;
     let header = ResponseHeader::at(revision);
-    let found = Found::Range(RangeResponse { header, kvs, more: false, count });
-    record(Call::Range(range.into()), times, Ending::Read(Ok(found)))
+    let found = ReadData::Range(RangeResponse { header, kvs, more: false, count });
+    record(Call::Range(range.into()), times, CallEnd::Read(Ok(found)))
 }
 
 fn check_log(history: &[Record], log: &AppliedLog, expected: Option<&str>) {
@@ -105,12 +105,12 @@ fn check_history(history: &[Record], values: &[&str], expected: Option<&str>) {
 #[test]
 fn overlapping_calls_may_come_in_any_order() {
     let history = [
-        write("a", (0, 100), Ending::Answered(answer(2))),
-        write("b", (0, 50), Ending::Answered(answer(1))),
+        write("a", (0, 100), CallEnd::Reply(reply(2))),
+        write("b", (0, 50), CallEnd::Reply(reply(1))),
         read(false, (0, 40), 1, None),
         read(false, (10, 60), 3, Some("a")),
-        write("c", (0, 10), Ending::Failed),
-        write("d", (0, 10), Ending::Unknown),
+        write("c", (0, 10), CallEnd::Failed),
+        write("d", (0, 10), CallEnd::Unknown),
     ];
     check_history(&history, &["b", "a"], None);
     check_history(&history, &["b", "a", "d"], None);
@@ -119,8 +119,8 @@ fn overlapping_calls_may_come_in_any_order() {
 #[test]
 fn a_write_older_than_an_earlier_response_is_found() {
     let history = [
-        write("a", (0, 10), Ending::Answered(answer(2))),
-        write("b", (11, 20), Ending::Answered(answer(1))),
+        write("a", (0, 10), CallEnd::Reply(reply(2))),
+        write("b", (11, 20), CallEnd::Reply(reply(1))),
     ];
     check_history(&history, &["b", "a"], Some("real-time-order"));
 }
@@ -129,7 +129,7 @@ fn a_write_older_than_an_earlier_response_is_found() {
 fn a_stale_read_is_found_unless_it_was_local() {
     let history = |local, member| {
         let read = Record { member, ..read(local, (11, 20), 1, None) };
-        [write("a", (0, 10), Ending::Answered(answer(1))), read]
+        [write("a", (0, 10), CallEnd::Reply(reply(1))), read]
     };
     check_history(&history(true, 1), &["a"], None);
     check_history(&history(false, 1), &["a"], Some("real-time-order"));
@@ -140,13 +140,13 @@ fn a_stale_read_is_found_unless_it_was_local() {
 #[test]
 fn a_read_after_a_newer_read_must_not_go_back() {
     let history = [
-        write("a", (0, 90), Ending::Answered(answer(1))),
+        write("a", (0, 90), CallEnd::Reply(reply(1))),
         read(false, (1, 10), 2, Some("a")),
         Record { member: 1, ..read(false, (11, 20), 1, None) },
     ];
     check_history(&history, &["a"], Some("real-time-order"));
     let local = [
-        write("a", (0, 90), Ending::Answered(answer(1))),
+        write("a", (0, 90), CallEnd::Reply(reply(1))),
         read(true, (1, 10), 2, Some("a")),
         read(true, (11, 20), 1, None),
     ];
@@ -158,8 +158,8 @@ fn a_watch_without_events_may_be_behind_its_member() {
     let history = |events| {
         let batch = WatchBatch { events, next: WatchPosition::at(2), revision: 1, fragment: false };
         let query = WatchQuery::new(KeySpan::Key("other".into()), 1);
-        let watch = record(Call::Watch(query), (11, 20), Ending::Read(Ok(Found::Watch(batch))));
-        [write("a", (0, 9), Ending::Answered(answer(1))), read(true, (1, 10), 2, Some("a")), watch]
+        let watch = record(Call::Watch(query), (11, 20), CallEnd::Read(Ok(ReadData::Watch(batch))));
+        [write("a", (0, 9), CallEnd::Reply(reply(1))), read(true, (1, 10), 2, Some("a")), watch]
     };
     check_history(&history(vec![]), &["a"], None);
     check_history(&history(vec![Event::default()]), &["a"], Some("member-order"));
@@ -167,16 +167,16 @@ fn a_watch_without_events_may_be_behind_its_member() {
 
 #[test]
 fn a_refused_revision_and_a_hash_have_a_position_in_time() {
-    let write_a = write("a", (0, 10), Ending::Answered(answer(1)));
+    let write_a = write("a", (0, 10), CallEnd::Reply(reply(1)));
     let future = |current| {
         let range = RangeRequest { revision: 9, ..RangeRequest::key("k") };
         let cause = KvError::FutureRevision { requested: 9, current };
-        record(Call::Range(range.into()), (11, 20), Ending::Read(Err(cause)))
+        record(Call::Range(range.into()), (11, 20), CallEnd::Read(Err(cause)))
     };
     check_history(&[write_a.clone(), future(2)], &["a"], None);
     check_history(&[write_a.clone(), future(1)], &["a"], Some("real-time-order"));
     let stale = StoreHash { hash: crc("key"), revision: 1, compact_revision: -1 };
-    let hash = |call| record(call, (11, 20), Ending::Read(Ok(Found::Hash(stale))));
+    let hash = |call| record(call, (11, 20), CallEnd::Read(Ok(ReadData::Hash(stale))));
     check_history(&[write_a.clone(), hash(Call::Hash(1))], &["a"], None);
     check_history(&[write_a, hash(Call::Hash(0))], &["a"], Some("real-time-order"));
 }
@@ -186,29 +186,29 @@ fn a_refused_revision_and_a_hash_have_a_position_in_time() {
 #[test]
 fn a_lost_write_or_a_response_to_another_command_is_found() {
     let wrong = [
-        write("a", (0, 10), Ending::Answered(answer(2))),
-        write("b", (0, 10), Ending::Answered(answer(1))),
+        write("a", (0, 10), CallEnd::Reply(reply(2))),
+        write("b", (0, 10), CallEnd::Reply(reply(1))),
     ];
     check_history(&wrong, &["a", "b"], Some("answer-true"));
-    let lost = [write("a", (0, 10), Ending::Answered(answer(1)))];
+    let lost = [write("a", (0, 10), CallEnd::Reply(reply(1)))];
     check_history(&lost, &[], Some("answer-true"));
-    let other = Answer { result: Ok(put_response(9)), ..answer(1) };
-    let other = [write("a", (0, 10), Ending::Answered(other))];
+    let other = LogReply { result: Ok(put_response(9)), ..reply(1) };
+    let other = [write("a", (0, 10), CallEnd::Reply(other))];
     check_history(&other, &["a"], Some("answer-true"));
-    let refused = Answer { result: Err(KvError::KeyNotFound), ..answer(1) };
-    check_history(&[write("a", (0, 10), Ending::Answered(refused))], &["a"], Some("answer-true"));
+    let refused = LogReply { result: Err(KvError::KeyNotFound), ..reply(1) };
+    check_history(&[write("a", (0, 10), CallEnd::Reply(refused))], &["a"], Some("answer-true"));
 }
 
 #[test]
 fn a_failed_call_that_took_effect_is_found() {
-    let history = [write("a", (0, 10), Ending::Failed)];
+    let history = [write("a", (0, 10), CallEnd::Failed)];
     check_history(&history, &[], None);
     check_history(&history, &["a"], Some("failed-without-effect"));
 }
 
 #[test]
 fn commands_applied_twice_or_never_requested_are_found() {
-    let history = [write("a", (0, 10), Ending::Unknown)];
+    let history = [write("a", (0, 10), CallEnd::Unknown)];
     check_history(&history, &["a"], None);
     check_history(&history, &["a", "a"], Some("nothing-invented"));
     check_history(&history, &["a", "b"], Some("nothing-invented"));
@@ -216,20 +216,20 @@ fn commands_applied_twice_or_never_requested_are_found() {
 
 #[test]
 fn calls_may_carry_the_same_bytes() {
-    let calls = |second: Ending, third: Ending| {
+    let calls = |second: CallEnd, third: CallEnd| {
         [
-            write("a", (0, 10), Ending::Answered(answer(1))),
+            write("a", (0, 10), CallEnd::Reply(reply(1))),
             write("a", (0, 10), second),
             write("a", (0, 10), third),
         ]
     };
-    let history = calls(Ending::Unknown, Ending::Failed);
+    let history = calls(CallEnd::Unknown, CallEnd::Failed);
     check_history(&history, &["a"], None);
     check_history(&history, &["a", "a"], None);
     check_history(&history, &["a", "a", "a"], Some("failed-without-effect"));
-    let history = calls(Ending::Unknown, Ending::Unknown);
+    let history = calls(CallEnd::Unknown, CallEnd::Unknown);
     check_history(&history, &["a", "a", "a", "a"], Some("nothing-invented"));
-    let history = calls(Ending::Answered(answer(1)), Ending::Unknown);
+    let history = calls(CallEnd::Reply(reply(1)), CallEnd::Unknown);
     check_history(&history, &["a", "a"], Some("answer-true"));
 }
 
@@ -244,10 +244,10 @@ fn a_wrong_prev_kv_is_found() {
     };
     let log = log_of(&[put("k", "a"), with_prev.clone()], &[(2, response("a"))]);
     let history = |value| {
-        let answer = Answer { result: Ok(response(value)), ..answer(2) };
+        let reply = LogReply { result: Ok(response(value)), ..reply(2) };
         let call = Call::Write(with_prev.to_payload());
-        let first = write("a", (0, 10), Ending::Unknown);
-        [first, record(call, (0, 10), Ending::Answered(answer))]
+        let first = write("a", (0, 10), CallEnd::Unknown);
+        [first, record(call, (0, 10), CallEnd::Reply(reply))]
     };
     check_log(&history("a"), &log, None);
     check_log(&history("b"), &log, Some("answer-true"));
@@ -256,10 +256,10 @@ fn a_wrong_prev_kv_is_found() {
 #[test]
 fn only_invalid_requests_may_be_rejected() {
     let empty = Call::Write(put("", "v").to_payload());
-    let refused = |call: &Call, cause| record(call.clone(), (0, 9), Ending::Refused(cause));
+    let refused = |call: &Call, cause| record(call.clone(), (0, 9), CallEnd::Refused(cause));
     check_history(&[refused(&empty, KvError::EmptyKey)], &[], None);
     check_history(&[refused(&empty, KvError::DuplicateKey)], &[], Some("refusal"));
-    check_history(&[record(empty, (0, 9), Ending::Failed)], &[], Some("refusal"));
+    check_history(&[record(empty, (0, 9), CallEnd::Failed)], &[], Some("refusal"));
     let fine = Call::Range(RangeRequest::key("k").into());
     check_history(&[refused(&fine, KvError::EmptyKey)], &[], Some("refusal"));
 }
@@ -268,7 +268,7 @@ fn only_invalid_requests_may_be_rejected() {
 
 #[test]
 fn a_read_of_a_value_that_never_existed_is_found() {
-    let write_a = write("a", (0, 90), Ending::Answered(answer(1)));
+    let write_a = write("a", (0, 90), CallEnd::Reply(reply(1)));
     let wrong_value = [write_a.clone(), read(false, (0, 9), 2, Some("b"))];
     check_history(&wrong_value, &["a"], Some("read-replay"));
     let too_early = [write_a.clone(), read(false, (0, 9), 1, Some("a"))];
@@ -308,12 +308,12 @@ fn found(kvs: Vec<KeyValue>, more: bool, count: i64) -> RangeResponse {
 }
 
 /// Checks one read after the puts, which have no responses yet.
-fn check_one(call: Call, result: Result<Found, KvError>, expected: Option<&str>) {
+fn check_one(call: Call, result: Result<ReadData, KvError>, expected: Option<&str>) {
     let mut history: Vec<Record> = puts()
         .iter()
-        .map(|put| record(Call::Write(put.to_payload()), (0, 9), Ending::Unknown))
+        .map(|put| record(Call::Write(put.to_payload()), (0, 9), CallEnd::Unknown))
         .collect();
-    history.push(record(call, (1, 5), Ending::Read(result)));
+    history.push(record(call, (1, 5), CallEnd::Read(result)));
     check_log(&history, &log_of(&puts(), &[]), expected);
 }
 
@@ -330,11 +330,15 @@ fn compacted() -> AppliedLog {
 fn check_compacted(revision: i64, result: Result<RangeResponse, KvError>, expected: Option<&str>) {
     let log = compacted();
     let unknown = |command: &crate::oracle::applied::AppliedCommand| {
-        record(Call::Write(command.payload.clone()), (0, 9), Ending::Unknown)
+        record(Call::Write(command.payload.clone()), (0, 9), CallEnd::Unknown)
     };
     let mut history: Vec<Record> = log.commands().iter().map(unknown).collect();
     let range = RangeRequest { revision, ..RangeRequest::key("a") };
-    history.push(record(Call::Range(range.into()), (1, 5), Ending::Read(result.map(Found::Range))));
+    history.push(record(
+        Call::Range(range.into()),
+        (1, 5),
+        CallEnd::Read(result.map(ReadData::Range)),
+    ));
     check_log(&history, &log, expected);
 }
 
@@ -359,23 +363,23 @@ fn wrong_lists_of_leases_and_alarms_are_found() {
     let granted =
         LeaseGrantResponse { header: ResponseHeader::at(1), id: 7, ttl: 2, error: String::new() };
     let log = log_of(&commands, &[(1, CommandResponse::LeaseGrant(granted))]);
-    let check = |call: Call, found: Found, expected: Option<&str>| {
+    let check = |call: Call, found: ReadData, expected: Option<&str>| {
         let write = Call::Write(commands[0].to_payload());
-        let write = record(write, (0, 9), Ending::Unknown);
-        check_log(&[write, record(call, (1, 5), Ending::Read(Ok(found)))], &log, expected);
+        let write = record(write, (0, 9), CallEnd::Unknown);
+        check_log(&[write, record(call, (1, 5), CallEnd::Read(Ok(found)))], &log, expected);
     };
     let header = ResponseHeader::at(1);
     let listed = |ids: &[i64]| {
         let leases = ids.iter().map(|id| LeaseStatus { id: *id }).collect();
-        Found::Leases(LeaseLeasesResponse { header, leases })
+        ReadData::Leases(LeaseLeasesResponse { header, leases })
     };
     check(Call::Leases, listed(&[]), None);
     check(Call::Leases, listed(&[7]), None);
     check(Call::Leases, listed(&[8]), Some("read-replay"));
     let asked = LeaseTimeToLiveRequest { id: 7, keys: true };
-    let told = |ttl, granted_ttl, keys| {
+    let reported = |ttl, granted_ttl, keys| {
         let found = LeaseTimeToLiveResponse { header, id: 7, ttl, granted_ttl, keys };
-        (Call::LeaseTimeToLive(asked), Found::LeaseTimeToLive(found))
+        (Call::LeaseTimeToLive(asked), ReadData::LeaseTimeToLive(found))
     };
     for ((ttl, granted_ttl), expected) in [
         ((1, 2), None),
@@ -384,19 +388,19 @@ fn wrong_lists_of_leases_and_alarms_are_found() {
         ((-1, 2), Some("read-replay")),
         ((100, 2), Some("read-replay")),
     ] {
-        let (call, found) = told(ttl, granted_ttl, vec![]);
+        let (call, found) = reported(ttl, granted_ttl, vec![]);
         check(call, found, expected);
     }
-    let (call, found) = told(1, 2, vec!["a".into()]);
+    let (call, found) = reported(1, 2, vec!["a".into()]);
     check(call, found, Some("read-replay"));
     let alarm = AlarmMember { member_id: 1, alarm: 1 };
-    let alarms = |alarms| Found::Alarms(AlarmResponse { header, alarms });
+    let alarms = |alarms| ReadData::Alarms(AlarmResponse { header, alarms });
     check(Call::Alarms, alarms(vec![]), None);
     check(Call::Alarms, alarms(vec![alarm]), Some("read-replay"));
 }
 
 fn check_range_read(range: &RangeRequest, response: RangeResponse, expected: Option<&str>) {
-    check_one(Call::Range(range.clone().into()), Ok(Found::Range(response)), expected);
+    check_one(Call::Range(range.clone().into()), Ok(ReadData::Range(response)), expected);
 }
 
 #[test]
@@ -459,7 +463,7 @@ fn a_wrong_branch_of_a_transaction_is_found() {
         let range = found(kvs, false, 1);
         let header = range.header;
         let responses = vec![quorate_kv_api::OpResponse::Range(range).into()];
-        Ok(Found::Txn(TxnResponse { header, succeeded, responses }))
+        Ok(ReadData::Txn(TxnResponse { header, succeeded, responses }))
     };
     let call = || Call::ReadTxn(txn.clone());
     check_one(call(), response(true, vec![b()]), None);
@@ -472,19 +476,20 @@ fn a_wrong_branch_of_a_transaction_is_found() {
 
 /// No part of the request permits stale data.
 #[test]
-fn a_stale_answer_to_a_transaction_that_only_compares_is_found() {
+fn a_stale_response_to_a_transaction_that_only_compares_is_found() {
     let is_old = Compare::key("k", CompareResult::Equal, TargetUnion::ModRevision(2));
     let check = |success: Vec<RequestOp>, expected| {
         let header = ResponseHeader::at(2);
         let found =
             RangeResponse { header, kvs: vec![kv("k", [2, 2, 1], "x")], more: false, count: 1 };
         let responses = success.iter().map(|_| OpResponse::Range(found.clone()).into()).collect();
-        let told = TxnResponse { header, succeeded: true, responses };
+        let reported = TxnResponse { header, succeeded: true, responses };
         let txn = TxnRequest { compare: vec![is_old.clone()], success, failure: Vec::new() };
-        let stale = record(Call::ReadTxn(txn), (21, 30), Ending::Read(Ok(Found::Txn(told))));
+        let stale =
+            record(Call::ReadTxn(txn), (21, 30), CallEnd::Read(Ok(ReadData::Txn(reported))));
         let history = [
-            write("x", (0, 10), Ending::Answered(answer(1))),
-            write("y", (11, 20), Ending::Answered(answer(2))),
+            write("x", (0, 10), CallEnd::Reply(reply(1))),
+            write("y", (11, 20), CallEnd::Reply(reply(2))),
             Record { member: 1, ..stale },
         ];
         check_history(&history, &["x", "y"], expected);
@@ -496,7 +501,8 @@ fn a_stale_answer_to_a_transaction_that_only_compares_is_found() {
 
 #[test]
 fn a_wrong_hash_is_found() {
-    let hash = |hash, revision| Ok(Found::Hash(StoreHash { hash, revision, compact_revision: -1 }));
+    let hash =
+        |hash, revision| Ok(ReadData::Hash(StoreHash { hash, revision, compact_revision: -1 }));
     check_one(Call::Hash(1), hash(crc("key"), 1), None);
     check_one(Call::Hash(1), hash(crc("key") ^ 1, 1), Some("read-hash"));
     check_one(Call::Hash(2), hash(crc("key"), 1), Some("read-hash"));
@@ -523,7 +529,7 @@ fn a_long_history_is_accepted() {
     for (number, command) in (1..).zip(&commands) {
         let times = (number * 4, number * 4 + 6);
         let call = Call::Write(command.to_payload());
-        history.push(record(call, times, Ending::Answered(answer(number))));
+        history.push(record(call, times, CallEnd::Reply(reply(number))));
         let value = if number.is_multiple_of(3) { "same" } else { "other" };
         let read_times = (times.1 - 2, times.1 - 1);
         history.push(read(number.is_multiple_of(5), read_times, number as i64 + 1, Some(value)));

@@ -8,15 +8,15 @@ use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_types::Instant;
 
 use crate::oracle::applied::AppliedLog;
-use crate::oracle::history::{Call, Ending, Record};
+use crate::oracle::history::{Call, CallEnd, Record};
 use crate::oracle::model::Moment;
-use crate::response::Answer;
+use crate::response::LogReply;
 use crate::timeline::{describe_call, describe_record, describe_result, difference};
 use crate::violation::Violation;
 
 /// Calls with the same bytes that got no response, and how often the command was applied.
 #[derive(Clone, Debug, Default)]
-struct Unanswered {
+struct OpenCalls {
     /// Calls with an unknown outcome, ordered by time.
     unknown: Vec<(Instant, usize)>,
     /// Number of calls that were reported as applied without a response.
@@ -29,9 +29,9 @@ struct Unanswered {
 
 /// The calls that requested the commands of the log, and their times.
 #[derive(Debug)]
-pub(super) struct Callers(Vec<(Instant, usize)>);
+pub(super) struct CommandCalls(Vec<(Instant, usize)>);
 
-impl Callers {
+impl CommandCalls {
     /// Returns the last moment that can have been reached by this time: no command before it was
     /// called later.
     pub(super) fn last_moment(&self, at: Instant) -> Moment {
@@ -47,29 +47,29 @@ impl Callers {
 /// Checks all writes of a history: each call with a response is one command that was applied, and
 /// every other command belongs to one of the calls with an unknown outcome. So no call is applied
 /// twice, no command was never requested, and a failed call has no effect.
-pub(super) fn check(history: &[Record], applied: &AppliedLog) -> Result<Callers, Violation> {
+pub(super) fn check(history: &[Record], applied: &AppliedLog) -> Result<CommandCalls, Violation> {
     let mut callers: Vec<Option<(Instant, usize)>> = vec![None; applied.commands().len()];
-    let mut rest: BTreeMap<&Bytes, Unanswered> = BTreeMap::new();
+    let mut rest: BTreeMap<&Bytes, OpenCalls> = BTreeMap::new();
     for (number, record) in history.iter().enumerate() {
         let Call::Write(payload) = &record.call else { continue };
         let caller = (record.called, number);
         match record.ending() {
-            Some(Ending::Answered(answer)) => {
-                let place = check_answer(payload, answer, applied)
+            Some(CallEnd::Reply(reply)) => {
+                let position = check_response(payload, reply, applied)
                     .map_err(|violation| violation.about(number))?;
-                let before = callers[place].replace(caller);
+                let before = callers[position].replace(caller);
                 Violation::unless(before.is_none(), "answer-true", || {
-                    let told = "found two calls with the response to one command, expected one";
-                    format!("{told}: {}", describe_record(record))
+                    let reported = "found two calls with the response to one command, expected one";
+                    format!("{reported}: {}", describe_record(record))
                 })?;
             }
-            Some(Ending::Failed | Ending::Refused(_)) => {
+            Some(CallEnd::Failed | CallEnd::Refused(_)) => {
                 rest.entry(payload).or_default().failed += 1;
             }
-            Some(Ending::Unknown | Ending::Lost | Ending::Read(_)) | None => {
+            Some(CallEnd::Unknown | CallEnd::Lost | CallEnd::Read(_)) | None => {
                 let calls = rest.entry(payload).or_default();
                 calls.unknown.push(caller);
-                calls.lost += usize::from(matches!(record.ending(), Some(Ending::Lost)));
+                calls.lost += usize::from(matches!(record.ending(), Some(CallEnd::Lost)));
             }
         }
     }
@@ -114,25 +114,26 @@ fn begins_cluster(payload: &Bytes) -> bool {
 
 /// Moves the time of each command to the latest call among it and the commands before it, because
 /// commands are applied in the order of the log.
-fn in_order_of_log(callers: Vec<Option<(Instant, usize)>>) -> Callers {
+fn in_order_of_log(callers: Vec<Option<(Instant, usize)>>) -> CommandCalls {
     let mut latest = (Instant::ZERO, 0);
     let latest_of_all = callers.into_iter().map(|caller| {
         latest = caller.map_or(latest, |caller| caller.max(latest));
         latest
     });
-    Callers(latest_of_all.collect())
+    CommandCalls(latest_of_all.collect())
 }
 
 /// Checks a response; returns the position of its command among those of the log.
-fn check_answer(
+fn check_response(
     payload: &Bytes,
-    answer: &Answer,
+    reply: &LogReply,
     applied: &AppliedLog,
 ) -> Result<usize, Violation> {
     let asked = || describe_call(&Call::Write(payload.clone()));
-    let Some((place, command)) = applied.command(answer.id) else {
-        let told = describe_result(&answer.result);
-        let detail = format!("found {told}, expected no response: {} was never applied", asked());
+    let Some((position, command)) = applied.command(reply.id) else {
+        let reported = describe_result(&reply.result);
+        let detail =
+            format!("found {reported}, expected no response: {} was never applied", asked());
         return Err(Violation::new("answer-true", detail));
     };
     Violation::unless(command.payload == *payload, "answer-true", || {
@@ -140,23 +141,23 @@ fn check_answer(
         format!("found the response to {other}, expected that to {}", asked())
     })?;
     let result = command.outcome.as_ref().map(|outcome| &outcome.result);
-    let is_true = result.is_some_and(|result| is_same(answer, result));
+    let is_true = result.is_some_and(|result| is_same(reply, result));
     Violation::unless(is_true, "answer-true", || match result {
-        Some(result) => format!("{}: response to {}", difference(&answer.result, result), asked()),
-        None => format!("found {}, expected none: {}", describe_result(&answer.result), asked()),
+        Some(result) => format!("{}: response to {}", difference(&reply.result, result), asked()),
+        None => format!("found {}, expected none: {}", describe_result(&reply.result), asked()),
     })?;
-    Ok(place)
+    Ok(position)
 }
 
 /// Returns whether a response is the result of its command. An early one may have an older header.
-fn is_same(answer: &Answer, result: &Result<CommandResponse, KvError>) -> bool {
-    match (&answer.result, result) {
+fn is_same(reply: &LogReply, result: &Result<CommandResponse, KvError>) -> bool {
+    match (&reply.result, result) {
         (Ok(CommandResponse::LeaseKeepAlive(early)), Ok(CommandResponse::LeaseKeepAlive(late)))
-            if answer.is_early =>
+            if reply.is_early =>
         {
             (early.id, early.ttl) == (late.id, late.ttl)
                 && early.header.revision <= late.header.revision
         }
-        _ => answer.result == *result,
+        _ => reply.result == *result,
     }
 }

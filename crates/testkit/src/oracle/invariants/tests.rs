@@ -133,7 +133,7 @@ fn persisted_committed_entries_survive_a_restart() {
 
 #[test]
 fn revisions_grow_with_the_index_and_are_the_same_for_all() {
-    let mut revisions = Revisions::default();
+    let mut revisions = RevisionLog::default();
     assert_eq!(found(revisions.stands(1, 10, 5)), None);
     assert_eq!(found(revisions.stands(2, 20, 9)), None);
     assert_eq!(found(revisions.stands(3, 20, 9)), None);

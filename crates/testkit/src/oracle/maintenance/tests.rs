@@ -30,7 +30,7 @@ fn check(
     plan.clocks[2].nanos_per_milli *= 2;
     change(&mut plan);
     let mut model = Model::new();
-    let mut progress = Progress::default();
+    let mut progress = LogTimes::default();
     for index in 1..=4 {
         let command: Command = match index {
             1 => LeaseGrantRequest { id: 7, ttl: 2 }.into(),
@@ -41,7 +41,7 @@ fn check(
         model.apply(index, id, 1, &payload).expect("it is new");
         progress.note(at(index), index, model.revision());
     }
-    let rules = Rules { plan: &plan, model: &model, progress: &progress, now: at(seconds) };
+    let rules = ProposalRules { plan: &plan, model: &model, progress: &progress, now: at(seconds) };
     rules.check(&by, &command.into()).err().map(|violation| violation.checker)
 }
 
@@ -61,7 +61,7 @@ fn only_leaders_expire_leases_compact_and_compare_hashes() {
 }
 
 #[test]
-fn a_lease_lives_its_whole_time_by_the_fastest_clock() {
+fn a_lease_lasts_its_whole_time_by_the_fastest_clock() {
     let expire = LeaseExpireRequest { id: 7, renewed_at: 1, of_node: false };
     assert_eq!(check(as_planned, LEADER, 1, expire), Some("lease-early"));
     assert_eq!(check(as_planned, LEADER, 2, expire), None);

@@ -92,7 +92,7 @@ pub(crate) fn takes_space(command: &Command) -> bool {
     match command {
         Command::Txn(txn) => puts(txn),
         Command::Put(_) | Command::LeaseGrant(_) => true,
-        Command::Tree(request) => !request.action().removes(),
+        Command::V2(request) => !request.action().removes(),
         _ => false,
     }
 }

@@ -5,7 +5,7 @@ use quorate_kv_api::KeyValue;
 
 /// One change of one key.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Change {
+pub(crate) struct ModelChange {
     /// The revision, and the position among the changes of that revision, from 0.
     pub(crate) at: (i64, i64),
     pub(crate) key: Bytes,
@@ -15,7 +15,7 @@ pub(crate) struct Change {
     pub(crate) before: Option<KeyValue>,
 }
 
-impl Change {
+impl ModelChange {
     pub(super) fn new(
         at: (i64, i64),
         key: &Bytes,

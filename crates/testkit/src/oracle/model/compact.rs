@@ -34,7 +34,7 @@ impl Model {
 
     /// Returns the changes, by main and sub revision, that are left after garbage collection of all
     /// compactions.
-    pub(crate) fn left_by_sweeps(&self) -> Vec<(i64, i64)> {
+    pub(crate) fn left_by_gc(&self) -> Vec<(i64, i64)> {
         self.hashes.left(self.compact_revision())
     }
 }

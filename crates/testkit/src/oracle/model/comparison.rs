@@ -9,14 +9,14 @@ use super::alarms::CORRUPT;
 
 /// The comparison in progress.
 #[derive(Debug, Default)]
-pub(super) struct Comparison {
+pub(super) struct HashRound {
     /// Index of the log entry that began it.
     mark: Option<u64>,
     /// By member: the compact revision of its hash, and the hash.
     reports: BTreeMap<u64, (i64, u32)>,
 }
 
-impl Comparison {
+impl HashRound {
     /// Adds a report. Returns the members with a hash that differs from the most frequent one with
     /// the same compact revision, or 0 if no hash is more frequent than every other one.
     fn add(&mut self, report: &HashReportRequest) -> Vec<u64> {
@@ -39,7 +39,7 @@ impl Comparison {
 
 impl Model {
     pub(super) fn hash_mark(&mut self) -> ResponseHeader {
-        self.comparison = Comparison { mark: Some(self.index), reports: BTreeMap::new() };
+        self.comparison = HashRound { mark: Some(self.index), reports: BTreeMap::new() };
         ResponseHeader::at(self.revision)
     }
 
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn members_that_differ_from_most_others_are_suspected() {
-        let mut comparison = Comparison { mark: Some(9), ..Comparison::default() };
+        let mut comparison = HashRound { mark: Some(9), ..HashRound::default() };
         let mut add = |mark, member_id, compact_revision, hash| {
             comparison.add(&HashReportRequest { mark, member_id, compact_revision, hash })
         };

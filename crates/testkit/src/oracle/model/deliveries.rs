@@ -12,7 +12,7 @@ use quorate_types::CommandId;
 use super::{Model, Moment, Moments, header};
 
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Hold {
+pub(super) struct ModelHold {
     revisions_max: u64,
     /// The position that a command has set, and the revision of the store before that.
     position: Option<(Position, i64)>,
@@ -136,7 +136,7 @@ impl Model {
         self.keys().filter(|kv| kv.key.starts_with(&start)).count()
     }
 
-    fn change_hold(&mut self, key: &Bytes, change: impl FnOnce(&mut Hold)) {
+    fn change_hold(&mut self, key: &Bytes, change: impl FnOnce(&mut ModelHold)) {
         let mut all = self.native.holds.last().clone();
         change(all.entry(key.clone()).or_default());
         self.native.holds.set(self.next_moment(), all);
@@ -146,12 +146,12 @@ impl Model {
     pub(super) fn forget_position(&mut self, key: &Bytes) {
         if self.native.holds.last().contains_key(key) {
             self.change_hold(key, |hold| {
-                let Hold { revisions_max, consumer, .. } = *hold;
-                *hold = Hold {
+                let ModelHold { revisions_max, consumer, .. } = *hold;
+                *hold = ModelHold {
                     revisions_max,
                     consumer,
                     is_displaced: consumer != 0,
-                    ..Hold::default()
+                    ..ModelHold::default()
                 };
             });
         }
@@ -159,7 +159,7 @@ impl Model {
 
     /// Returns the position in the store at `head`. One at which no change waited when it was set
     /// has moved on to the next change, or to the end of the history.
-    fn position(&self, key: &[u8], hold: &Hold, head: i64) -> Option<Position> {
+    fn position(&self, key: &[u8], hold: &ModelHold, head: i64) -> Option<Position> {
         let (position, set_at) = hold.position?;
         let Some((prefix, known_after)) = &hold.prefix else { return Some(position) };
         if position.revision <= *known_after {
@@ -180,7 +180,7 @@ impl Model {
     }
 
     /// Returns the first revision that a hold protects.
-    fn needed(&self, key: &Bytes, hold: &Hold) -> Option<i64> {
+    fn needed(&self, key: &Bytes, hold: &ModelHold) -> Option<i64> {
         let text = String::from_utf8_lossy(&self.versions.get(key, self.revision)?.value);
         let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
         let position = self.position(key, hold, self.revision).map(|it| it.revision);
@@ -217,7 +217,7 @@ impl Model {
         Ok(())
     }
 
-    fn hold_at(&self, key: &[u8], moment: Moment) -> Option<&Hold> {
+    fn hold_at(&self, key: &[u8], moment: Moment) -> Option<&ModelHold> {
         let at = Moments { first: moment, last: moment };
         self.native.holds.during(at).find_map(|(_, all)| all.get(key))
     }

@@ -12,11 +12,11 @@ pub(super) struct HashChain {
     /// By revision, from 0.
     hashes: Vec<u32>,
     /// All changes in their order.
-    changes: Vec<Change>,
+    changes: Vec<HashedChange>,
 }
 
 #[derive(Debug)]
-struct Change {
+struct HashedChange {
     main: i64,
     sub: i64,
     key: Bytes,
@@ -48,7 +48,7 @@ impl HashChain {
         let hash = append(last, &bytes);
         let key = key.clone();
         let is_put = now.is_some();
-        self.changes.push(Change { main, sub, key, is_put, bytes });
+        self.changes.push(HashedChange { main, sub, key, is_put, bytes });
         if sub == 0 {
             self.hashes.push(hash);
         } else if let Some(last) = self.hashes.last_mut() {
@@ -67,14 +67,14 @@ impl HashChain {
     pub(super) fn compacted_at(&self, revision: i64, compacted: i64, in_force_at: i64) -> u32 {
         let until = |main| self.changes.partition_point(|change| change.main <= main);
         let mut last = BTreeMap::new();
-        for (place, change) in self.changes[..until(in_force_at)].iter().enumerate() {
-            last.insert(&change.key, place);
+        for (position, change) in self.changes[..until(in_force_at)].iter().enumerate() {
+            last.insert(&change.key, position);
         }
-        let counts = |place: usize, change: &Change| {
-            change.main > compacted || (change.is_put && last.get(&change.key) == Some(&place))
+        let counts = |position: usize, change: &HashedChange| {
+            change.main > compacted || (change.is_put && last.get(&change.key) == Some(&position))
         };
         let counted = self.changes[..until(revision)].iter().enumerate();
-        let counted = counted.filter(|(place, change)| counts(*place, change));
+        let counted = counted.filter(|(position, change)| counts(*position, change));
         counted.fold(append(0, b"key"), |hash, (_, change)| append(hash, &change.bytes))
     }
 

@@ -8,25 +8,25 @@ use quorate_kv_api::{
 };
 use quorate_types::CommandId;
 
-use super::standing::{Moment, Moments, Standing};
-use super::times::{Renewal, Times};
+use super::standing::{Moment, Moments, ValueHistory};
+use super::times::{Renewal, TtlTable};
 use super::{Model, header};
 use crate::rng::split_mix;
 
 /// All leases, present and past.
 #[derive(Debug)]
-pub(super) struct Leases {
-    times: Times,
+pub(super) struct ModelLeases {
+    times: TtlTable,
     /// The ids with their granted times to live.
-    standing: Standing<Vec<(i64, i64)>>,
+    standing: ValueHistory<Vec<(i64, i64)>>,
     /// Leases that have expired.
     expired: Vec<i64>,
 }
 
-impl Leases {
+impl ModelLeases {
     pub(super) fn new() -> Self {
-        let standing = Standing::new(Vec::new());
-        Self { times: Times::default(), standing, expired: Vec::new() }
+        let standing = ValueHistory::new(Vec::new());
+        Self { times: TtlTable::default(), standing, expired: Vec::new() }
     }
 
     /// Records the leases that exist after a command.
@@ -93,7 +93,7 @@ impl Model {
     /// Expires a lease, unless it was renewed since.
     pub(super) fn lease_expire(&mut self, request: &LeaseExpireRequest) -> ResponseHeader {
         if request.of_node {
-            self.tree_expire(request);
+            self.v2_expire(request);
         } else if self.leases.times.is_of(request.id, request.renewed_at) {
             self.end_lease(request.id);
             self.leases.expired.push(request.id);
@@ -103,7 +103,7 @@ impl Model {
 
     pub(super) fn lease_checkpoint(&mut self, request: &LeaseCheckpointRequest) -> ResponseHeader {
         match request.of_nodes {
-            true => self.tree.times.note(request),
+            true => self.v2.times.note(request),
             false => self.leases.times.note(request),
         }
         ResponseHeader::at(self.revision)
@@ -154,12 +154,12 @@ impl Model {
     /// Returns the granted times of the present leases, and of the nodes of the v2 store that
     /// expire.
     pub(crate) fn lease_times(&self) -> impl Iterator<Item = i64> {
-        self.leases.times.all().chain(self.tree.times.all()).map(|(_, granted)| granted)
+        self.leases.times.all().chain(self.v2.times.all()).map(|(_, granted)| granted)
     }
 
     /// Returns the time that a lease, or a node of the v2 store, got from a log entry.
     pub(crate) fn renewal(&self, id: i64, of_node: bool, index: u64) -> Option<Renewal> {
-        let times = if of_node { &self.tree.times } else { &self.leases.times };
+        let times = if of_node { &self.v2.times } else { &self.leases.times };
         times.renewal(id, index)
     }
 

@@ -11,7 +11,7 @@ use super::{Model, Moment, Moments, header};
 
 /// The present and the removed members.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Cluster {
+pub(crate) struct ModelCluster {
     /// Ordered by id; empty until the bootstrap members are written to the log.
     pub(crate) members: Vec<Member>,
     /// Ids of all removed members.
@@ -20,13 +20,13 @@ pub(crate) struct Cluster {
     pub(crate) changed: u64,
     pub(crate) version: u32,
     /// Log index at which each member last published its own data.
-    pub(crate) told_at: BTreeMap<u64, u64>,
+    pub(crate) published_at: BTreeMap<u64, u64>,
 }
 
-impl Cluster {
+impl ModelCluster {
     fn find(&self, id: u64) -> Result<usize, KvError> {
-        let place = self.members.iter().position(|member| member.id == id);
-        place.ok_or(KvError::MemberNotFound { member: id })
+        let position = self.members.iter().position(|member| member.id == id);
+        position.ok_or(KvError::MemberNotFound { member: id })
     }
 
     fn carry_out(&mut self, change: &MemberChangeKind, index: u64) -> Result<(), KvError> {
@@ -53,41 +53,41 @@ impl Cluster {
                 self.members.sort_by_key(|member| member.id);
             }
             MemberChangeKind::Remove(id) => {
-                let place = self.find(*id)?;
-                self.leave(place);
+                let position = self.find(*id)?;
+                self.leave(position);
             }
             MemberChangeKind::Promote(id) => {
-                let place = self.find(*id)?;
-                let member = &mut self.members[place];
+                let position = self.find(*id)?;
+                let member = &mut self.members[position];
                 if !member.is_learner {
                     return Err(KvError::NotLearner { member: *id });
                 }
                 let replaced = member.replaces;
                 (member.is_learner, member.is_joining, member.replaces) = (false, false, 0);
                 member.since = index;
-                if let Ok(place) = self.find(replaced) {
-                    self.leave(place);
+                if let Ok(position) = self.find(replaced) {
+                    self.leave(position);
                 }
             }
             MemberChangeKind::Demote(id) => {
-                let place = self.find(*id)?;
-                let member = &mut self.members[place];
+                let position = self.find(*id)?;
+                let member = &mut self.members[position];
                 if !std::mem::replace(&mut member.is_learner, true) {
                     member.since = index;
                 }
                 member.is_joining = false;
             }
             MemberChangeKind::Move(moved) => {
-                let place = self.find(moved.id)?;
-                self.members[place].peer_urls = moved.peer_urls.clone();
+                let position = self.find(moved.id)?;
+                self.members[position].peer_urls = moved.peer_urls.clone();
             }
         }
         Ok(())
     }
 
     /// Removes a member for ever and cancels its pending replacement.
-    fn leave(&mut self, place: usize) {
-        let left = self.members.remove(place).id;
+    fn leave(&mut self, position: usize) {
+        let left = self.members.remove(position).id;
         self.removed.insert(left);
         self.members.iter_mut().filter(|member| member.replaces == left).for_each(|member| {
             member.replaces = 0;
@@ -104,9 +104,11 @@ impl Cluster {
         }
         let addresses: Vec<&String> =
             self.members.iter().flat_map(|member| &member.peer_urls).collect();
-        let is_second = |place: &usize| addresses[..*place].contains(&addresses[*place]);
+        let is_second = |position: &usize| addresses[..*position].contains(&addresses[*position]);
         match (0..addresses.len()).find(is_second) {
-            Some(place) => Err(KvError::PeerAddressExists { address: addresses[place].clone() }),
+            Some(position) => {
+                Err(KvError::PeerAddressExists { address: addresses[position].clone() })
+            }
             None => Ok(()),
         }
     }
@@ -127,14 +129,15 @@ impl Model {
         members.sort_by_key(|member| member.id);
         members.iter_mut().for_each(|member| member.since = self.index);
         // The leader that begins the log knows what most members would publish.
-        let is_told = |member: &&Member| member.data_id != 0;
-        let told = members.iter().filter(is_told).map(|member| (member.id, self.index)).collect();
-        let cluster = Cluster {
+        let is_published = |member: &&Member| member.data_id != 0;
+        let published =
+            members.iter().filter(is_published).map(|member| (member.id, self.index)).collect();
+        let cluster = ModelCluster {
             members,
-            told_at: told,
+            published_at: published,
             changed: self.index,
             version: request.version,
-            ..Cluster::default()
+            ..ModelCluster::default()
         };
         self.members.set(self.next_moment(), cluster);
     }
@@ -162,30 +165,35 @@ impl Model {
     }
 
     /// Applies the data that a member publishes about itself; other members cannot do that for it.
-    pub(super) fn member_publish(&mut self, told: &Member, teller: u64) -> Result<(), KvError> {
-        if told.id != teller {
+    pub(super) fn member_publish(
+        &mut self,
+        published: &Member,
+        sender: u64,
+    ) -> Result<(), KvError> {
+        if published.id != sender {
             return Err(KvError::InvalidMember);
         }
         let mut cluster = self.cluster().clone();
-        let place = cluster.find(told.id)?;
-        let known = &mut cluster.members[place];
+        let position = cluster.find(published.id)?;
+        let known = &mut cluster.members[position];
         let is_first = known.data_id == 0;
-        let goes_on = known.data_id == told.data_id
-            && (told.life > known.life
-                || told.life == known.life && (known.birth == 0 || known.birth == told.birth));
+        let goes_on = known.data_id == published.data_id
+            && (published.incarnation() > known.incarnation()
+                || published.incarnation() == known.incarnation()
+                    && (known.boot_id() == 0 || known.boot_id() == published.boot_id()));
         if !is_first && !goes_on {
-            return Err(KvError::MemberDataLost { member: told.id });
+            return Err(KvError::MemberDataLost { member: published.id });
         }
         *known = Member {
-            name: told.name.clone(),
-            client_urls: told.client_urls.clone(),
-            data_id: told.data_id,
-            life: told.life,
-            birth: told.birth,
-            version: told.version,
+            name: published.name.clone(),
+            client_urls: published.client_urls.clone(),
+            data_id: published.data_id,
+            life: published.incarnation(),
+            birth: published.boot_id(),
+            version: published.version,
             ..known.clone()
         };
-        cluster.told_at.insert(told.id, self.index);
+        cluster.published_at.insert(published.id, self.index);
         self.members.set(self.next_moment(), cluster);
         Ok(())
     }
@@ -194,7 +202,7 @@ impl Model {
         let cluster = self.cluster();
         let is_known = cluster.members.iter().all(|member| member.version >= version);
         if is_known && !cluster.members.is_empty() && version > cluster.version {
-            let cluster = Cluster { version, ..cluster.clone() };
+            let cluster = ModelCluster { version, ..cluster.clone() };
             self.members.set(self.next_moment(), cluster);
         }
     }
@@ -203,12 +211,12 @@ impl Model {
     pub(crate) fn clusters_during(
         &self,
         moments: Moments,
-    ) -> impl Iterator<Item = (Moment, &Cluster)> {
+    ) -> impl Iterator<Item = (Moment, &ModelCluster)> {
         self.members.during(moments)
     }
 
     /// Returns the present members.
-    pub(crate) fn cluster(&self) -> &Cluster {
+    pub(crate) fn cluster(&self) -> &ModelCluster {
         self.members.last()
     }
 }

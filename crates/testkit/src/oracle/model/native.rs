@@ -11,8 +11,8 @@ use quorate_kv_api::{
 };
 use quorate_kv_api::{HoldRequest, SetLimitsRequest};
 
-use super::deliveries::Hold;
-use super::standing::Standing;
+use super::deliveries::ModelHold;
+use super::standing::ValueHistory;
 use super::{Model, Moment, header};
 
 #[derive(Debug)]
@@ -21,33 +21,33 @@ pub(super) struct Native {
     pub(super) users: BTreeMap<i64, String>,
     /// The accepted marks, each with the first moment that has it.
     pub(super) marks: Vec<(Moment, TimeMark)>,
-    pub(super) limits: Standing<BTreeMap<Bytes, PrefixLimits>>,
+    pub(super) limits: ValueHistory<BTreeMap<Bytes, PrefixLimits>>,
     /// The bytes of the restores that were checked against a quota.
     restored_size: u64,
-    pub(super) holds: Standing<BTreeMap<Bytes, Hold>>,
+    pub(super) holds: ValueHistory<BTreeMap<Bytes, ModelHold>>,
 }
 
 impl Native {
     pub(super) fn new() -> Self {
-        let limits = Standing::new(BTreeMap::new());
+        let limits = ValueHistory::new(BTreeMap::new());
         Self {
             users: BTreeMap::new(),
             marks: Vec::new(),
             restored_size: 0,
             limits,
-            holds: Standing::new(BTreeMap::new()),
+            holds: ValueHistory::new(BTreeMap::new()),
         }
     }
 }
 
 /// The keys that a command changes, with the sizes of their new values; `None` for a deletion.
-type Writes = BTreeMap<Bytes, Option<usize>>;
+type WrittenSizes = BTreeMap<Bytes, Option<usize>>;
 
 impl Model {
     /// Rejects commands that some members do not support yet.
     pub(super) fn check_known(&self, command: &Command) -> Result<(), KvError> {
         let since = match command {
-            Command::Tree(_) => 2,
+            Command::V2(_) => 2,
             Command::Auth(_) => 3,
             Command::Restore(_)
             | Command::MarkTime(_)
@@ -183,26 +183,26 @@ impl Model {
     }
 
     pub(super) fn check_put_limits(&self, put: &PutRequest) -> Result<(), KvError> {
-        let mut writes = Writes::new();
+        let mut writes = WrittenSizes::new();
         self.add_put(put, &mut writes);
         self.check_limits(&writes)
     }
 
     pub(super) fn check_txn_limits(&self, txn: &TxnRequest) -> Result<(), KvError> {
-        let mut writes = Writes::new();
+        let mut writes = WrittenSizes::new();
         if !self.native.limits.last().is_empty() {
             self.add_txn(txn, &mut writes);
         }
         self.check_limits(&writes)
     }
 
-    fn add_put(&self, put: &PutRequest, writes: &mut Writes) {
+    fn add_put(&self, put: &PutRequest, writes: &mut WrittenSizes) {
         if !put.ignore_value {
             writes.insert(put.key.clone(), Some(put.value.len()));
         }
     }
 
-    fn add_txn(&self, txn: &TxnRequest, writes: &mut Writes) {
+    fn add_txn(&self, txn: &TxnRequest, writes: &mut WrittenSizes) {
         for op in self.taken(txn, self.revision).1.iter().flat_map(|op| &op.request) {
             match op {
                 OpRequest::Put(put) => self.add_put(put, writes),
@@ -218,13 +218,14 @@ impl Model {
         }
     }
 
-    fn check_limits(&self, writes: &Writes) -> Result<(), KvError> {
+    fn check_limits(&self, writes: &WrittenSizes) -> Result<(), KvError> {
         for (prefix, limits) in self.native.limits.last() {
-            let before = self.usage(prefix, self.revision, &Writes::new());
+            let before = self.usage(prefix, self.revision, &WrittenSizes::new());
             let after = self.usage(prefix, self.revision, writes);
             let kinds = [(LimitKind::Keys, limits.keys_max), (LimitKind::Bytes, limits.bytes_max)];
-            for (place, (kind, max)) in kinds.into_iter().enumerate() {
-                if let Some(limit) = max.filter(|max| after[place] > before[place].max(*max)) {
+            for (position, (kind, max)) in kinds.into_iter().enumerate() {
+                if let Some(limit) = max.filter(|max| after[position] > before[position].max(*max))
+                {
                     return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit });
                 }
             }
@@ -233,7 +234,7 @@ impl Model {
     }
 
     /// Returns the keys and the bytes of a prefix at a revision, after `writes`.
-    pub(super) fn usage(&self, prefix: &[u8], revision: i64, writes: &Writes) -> [u64; 2] {
+    pub(super) fn usage(&self, prefix: &[u8], revision: i64, writes: &WrittenSizes) -> [u64; 2] {
         let stored = self.versions.all(revision).filter(|kv| !writes.contains_key(&kv.key));
         let written = writes.iter().filter_map(|(key, size)| Some((key, (*size)?)));
         let all = stored.map(|kv| (&kv.key, kv.value.len())).chain(written);

@@ -12,20 +12,20 @@ use quorate_kv_api::{
 
 use super::users::Users;
 use super::{Model, Moment, Moments, header};
-use crate::actors::stage::Asked;
+use crate::actors::stage::CallKind;
 
 type Verdict = Result<(), AuthError>;
 
 /// A caller that is not root, and the keys that exist.
-struct Judge<'a> {
+struct AccessCheck<'a> {
     grants: Vec<Permission>,
     keys: Vec<&'a KeyValue>,
 }
 
 impl Model {
     /// Decides a request by the state at a moment.
-    pub(crate) fn allows(&self, caller: &Caller, request: &Asked, at: Moment) -> Verdict {
-        if let Asked::Query(Query::Range(read)) = request {
+    pub(crate) fn allows(&self, caller: &Caller, request: &CallKind, at: Moment) -> Verdict {
+        if let CallKind::Query(Query::Range(read)) = request {
             let range = &read.range;
             if range.count_only && range.key == range.range_end && range.key != "\0" {
                 return Ok(());
@@ -65,7 +65,7 @@ impl Model {
         Ok(header(self.revision).into())
     }
 
-    /// Answers a question about users and roles by the state at a moment.
+    /// Serves a question about users and roles by the state at a moment.
     pub(crate) fn query_users(
         &self,
         caller: &Caller,
@@ -90,15 +90,20 @@ impl Model {
             };
             is_allowed.then_some(()).ok_or(AuthError::NotRoot)?;
         }
-        users.answer(query)
+        users.respond(query)
     }
 
-    fn judge(&self, caller: &Caller, at: Moment, rule: impl Fn(&Judge<'_>) -> Verdict) -> Verdict {
+    fn judge(
+        &self,
+        caller: &Caller,
+        at: Moment,
+        rule: impl Fn(&AccessCheck<'_>) -> Verdict,
+    ) -> Verdict {
         for constraint in caller.constraints() {
             let mut users = self.users.during(Moments { first: at, last: at });
             let (_, users) = users.next().expect("each moment has a value");
             if let Some(grants) = grants(users, constraint)? {
-                rule(&Judge { grants, keys: self.versions.all(self.head_at(at)).collect() })?;
+                rule(&AccessCheck { grants, keys: self.versions.all(self.head_at(at)).collect() })?;
             }
         }
         Ok(())
@@ -131,11 +136,11 @@ fn grants(users: &Users, constraint: &Constraint) -> Result<Option<Vec<Permissio
     Ok((!users.has(user, "root")).then(|| own.collect()))
 }
 
-impl Judge<'_> {
-    fn request(&self, request: &Asked) -> Verdict {
+impl AccessCheck<'_> {
+    fn request(&self, request: &CallKind) -> Verdict {
         let query = match request {
-            Asked::Command(command) => return self.command(command),
-            Asked::Query(query) => query,
+            CallKind::Command(command) => return self.command(command),
+            CallKind::Query(query) => query,
         };
         match query {
             Query::Range(read) => self.range(Read, &read.range.key, &read.range.range_end),

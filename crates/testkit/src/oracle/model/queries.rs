@@ -15,14 +15,14 @@ use super::native::check_readable;
 use super::{Model, Moment, Moments};
 
 /// The model at one moment.
-struct Past<'a> {
+struct ModelView<'a> {
     model: &'a Model,
     moment: Moment,
     head: i64,
     compacted: i64,
 }
 
-type Verdict = Result<(), String>;
+type QueryVerdict = Result<(), String>;
 
 impl Model {
     /// Returns what is wrong with the result of a query.
@@ -32,21 +32,21 @@ impl Model {
         query: &ViewQuery,
         moment: Moment,
         result: &Result<Response, KvError>,
-    ) -> Verdict {
+    ) -> QueryVerdict {
         let at = Moments { first: moment, last: moment };
         let compacted = self.compacted_during(at).next().map_or(-1, |(_, revision)| revision);
-        let past = Past { model: self, moment, head: self.head_at(moment), compacted };
+        let view = ModelView { model: self, moment, head: self.head_at(moment), compacted };
         let allowed = self.allows_query(caller, query, moment).map_err(KvError::from);
-        let refusal = allowed.and_then(|()| past.refusal(query)).err();
+        let refusal = allowed.and_then(|()| view.refusal(query)).err();
         same(&result.as_ref().err(), &refusal.as_ref())?;
         match (query, result) {
             (_, Err(_)) => Ok(()),
             (ViewQuery::History(query), Ok(Response::History(page))) => {
-                past.check_history(query, page)
+                view.check_history(query, page)
             }
-            (ViewQuery::Diff(query), Ok(Response::Diff(page))) => past.check_diff(query, page),
+            (ViewQuery::Diff(query), Ok(Response::Diff(page))) => view.check_diff(query, page),
             (ViewQuery::RevisionAt(time_us), Ok(Response::RevisionAt(found))) => {
-                past.check_revision_at(*time_us, *found)
+                view.check_revision_at(*time_us, *found)
             }
             (ViewQuery::Delivery(key), Ok(Response::Delivery(found))) => {
                 let found = found.map(|it| (it.position, it.consumer, it.is_displaced));
@@ -57,7 +57,7 @@ impl Model {
                 let limits = self.native.limits.during(at).flat_map(|(_, limits)| limits);
                 let is_asked =
                     |it: &Bytes| it == prefix || (*with_nested && it.starts_with(prefix));
-                let usage = |it| self.usage(it, past.head, &BTreeMap::new());
+                let usage = |it| self.usage(it, view.head, &BTreeMap::new());
                 let expected =
                     limits.filter(|it| is_asked(it.0)).map(|it| (it.0, usage(it.0), *it.1));
                 same(&found.collect::<Vec<_>>(), &expected.collect())
@@ -67,7 +67,7 @@ impl Model {
     }
 }
 
-impl Past<'_> {
+impl ModelView<'_> {
     fn refusal(&self, query: &ViewQuery) -> Result<(), KvError> {
         let readable = |revision| check_readable(revision, self.head, self.compacted);
         match query {
@@ -92,7 +92,7 @@ impl Past<'_> {
         marks.map(|(_, mark)| *mark).filter(|mark| mark.revision >= self.compacted)
     }
 
-    fn check_history(&self, query: &HistoryQuery, page: &HistoryPage) -> Verdict {
+    fn check_history(&self, query: &HistoryQuery, page: &HistoryPage) -> QueryVerdict {
         let is_before =
             |one: (i64, i64), other| if query.newest_first { one > other } else { one < other };
         let [from, next] = [query.from, page.next].map(|it| it.map(|it| (it.revision, it.event)));
@@ -119,7 +119,7 @@ impl Past<'_> {
         same(&found.collect::<Vec<_>>(), &expected)
     }
 
-    fn check_diff(&self, query: &DiffQuery, page: &DiffPage) -> Verdict {
+    fn check_diff(&self, query: &DiffQuery, page: &DiffPage) -> QueryVerdict {
         let (key, end) = match &query.span {
             KeySpan::Key(key) => (key, &b""[..]),
             KeySpan::From(key) => (key, &b"\0"[..]),
@@ -142,7 +142,7 @@ impl Past<'_> {
     }
 
     /// The marks of two leaders may be out of order. Any mark up to the time is right then.
-    fn check_revision_at(&self, time_us: u64, found: i64) -> Verdict {
+    fn check_revision_at(&self, time_us: u64, found: i64) -> QueryVerdict {
         let earlier = self.marks().filter(|mark| mark.time_us <= time_us);
         let earlier: Vec<i64> = earlier.map(|mark| mark.revision).collect();
         if !self.marks().is_sorted_by_key(|mark| mark.time_us) && earlier.contains(&found) {
@@ -152,6 +152,6 @@ impl Past<'_> {
     }
 }
 
-fn same<T: PartialEq + Debug>(found: &T, expected: &T) -> Verdict {
+fn same<T: PartialEq + Debug>(found: &T, expected: &T) -> QueryVerdict {
     if found == expected { Ok(()) } else { Err(format!("found {found:?}, expected {expected:?}")) }
 }

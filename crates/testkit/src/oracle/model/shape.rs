@@ -3,8 +3,8 @@
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     DeleteRangeRequest, KvError, Limits, Member, MemberChange, MemberChangeKind,
-    MembersChangeRequest, OpRequest, PutRequest, RangeRequest, RequestOp, TreeAction, TreeError,
-    TreeErrorKind, TreeRequest, TxnRequest,
+    MembersChangeRequest, OpRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, V2Action,
+    V2Error, V2ErrorKind, V2Request,
 };
 
 /// Rejects a command as a client of a member with these limits must.
@@ -25,7 +25,7 @@ pub(crate) fn check_command(command: &Command, limits: &Limits) -> Result<(), Kv
         Command::MemberPublish(request) => {
             check_member(request.member.as_ref().ok_or(KvError::InvalidMember)?)?;
         }
-        Command::Tree(request) => check_tree(request, limits)?,
+        Command::V2(request) => check_v2(request, limits)?,
         _ => {}
     }
     let size = command.encoded_len() as u64;
@@ -63,7 +63,7 @@ fn check_member(member: &Member) -> Result<(), KvError> {
     if is_fine { Ok(()) } else { Err(KvError::InvalidMember) }
 }
 
-fn check_tree(request: &TreeRequest, limits: &Limits) -> Result<(), KvError> {
+fn check_v2(request: &V2Request, limits: &Limits) -> Result<(), KvError> {
     check_path(&request.path)?;
     if let Some(ttl) = request.ttl.map(|ttl| ttl as i64).filter(|ttl| *ttl > TTL_MAX) {
         return Err(KvError::LeaseTtlTooLarge { ttl, limit: TTL_MAX });
@@ -73,7 +73,7 @@ fn check_tree(request: &TreeRequest, limits: &Limits) -> Result<(), KvError> {
     if size > u64::from(limit) {
         return Err(KvError::ValueTooLarge { size, limit });
     }
-    let is_change = ![TreeAction::Get, TreeAction::Expire].contains(&request.action());
+    let is_change = ![V2Action::Get, V2Action::Expire].contains(&request.action());
     if is_change { Ok(()) } else { Err(KvError::MalformedCommand) }
 }
 
@@ -83,11 +83,11 @@ pub(crate) fn check_path(path: &str) -> Result<(), KvError> {
     let is_absolute = parts.next() == Some("") && !path.is_empty();
     let names: Vec<&str> = if path == "/" { Vec::new() } else { parts.collect() };
     let kind = match is_absolute && !names.iter().any(|name| ["", ".", ".."].contains(name)) {
-        true if names.len() <= TREE_DEPTH_MAX => return Ok(()),
-        true => TreeErrorKind::TooDeep,
-        false => TreeErrorKind::InvalidPath,
+        true if names.len() <= V2_DEPTH_MAX => return Ok(()),
+        true => V2ErrorKind::TooDeep,
+        false => V2ErrorKind::InvalidPath,
     };
-    Err(TreeError { kind, cause: String::new(), index: 0 }.into())
+    Err(V2Error { kind, cause: String::new(), index: 0 }.into())
 }
 
 /// Checks a range.
@@ -151,7 +151,7 @@ fn check_put(put: &PutRequest, limits: &Limits) -> Result<(), KvError> {
 }
 
 /// Largest number of parts in the path of a node.
-const TREE_DEPTH_MAX: usize = 256;
+const V2_DEPTH_MAX: usize = 256;
 
 /// Largest time to live of a lease in seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
@@ -162,12 +162,12 @@ fn check_key(key: &[u8]) -> Result<(), KvError> {
 
 /// The writes of a branch, with everything nested in it.
 #[derive(Default)]
-struct Written<'a> {
+struct BranchWrites<'a> {
     puts: Vec<&'a [u8]>,
     deletions: Vec<&'a DeleteRangeRequest>,
 }
 
-impl Written<'_> {
+impl BranchWrites<'_> {
     fn check_not_deleted(&self, key: &[u8]) -> Result<(), KvError> {
         let hit = |deletion: &&DeleteRangeRequest| match &deletion.range_end[..] {
             [] => key == &deletion.key[..],
@@ -185,8 +185,8 @@ impl Written<'_> {
 /// Collects the writes of a branch: the deletions of the level first, then nested transactions in
 /// order, then the puts of the level. A put must not overlap anything collected before it, with one
 /// exception: the two branches of one transaction may put the same key.
-fn written(ops: &[RequestOp]) -> Result<Written<'_>, KvError> {
-    let mut all = Written::default();
+fn written(ops: &[RequestOp]) -> Result<BranchWrites<'_>, KvError> {
+    let mut all = BranchWrites::default();
     for op in ops {
         if let Some(OpRequest::DeleteRange(deletion)) = &op.request {
             all.deletions.push(deletion);

@@ -13,7 +13,7 @@ pub(crate) struct Moments {
 
 /// A value with all its earlier values, each with the first moment at which it was in force.
 #[derive(Debug)]
-pub(super) struct Standing<T>(Vec<(Moment, T)>);
+pub(super) struct ValueHistory<T>(Vec<(Moment, T)>);
 
 impl Moments {
     /// Returns the moments that are in both ranges; `None` if there are none.
@@ -24,7 +24,7 @@ impl Moments {
     }
 }
 
-impl<T: PartialEq> Standing<T> {
+impl<T: PartialEq> ValueHistory<T> {
     /// Creates the value of a fresh store.
     pub(super) fn new(value: T) -> Self {
         Self(vec![(0, value)])
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn values_are_returned_with_their_first_moments() {
-        let mut standing = Standing::new('a');
+        let mut standing = ValueHistory::new('a');
         standing.set(3, 'b');
         standing.set(4, 'b');
         standing.set(5, 'c');

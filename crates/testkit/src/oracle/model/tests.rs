@@ -7,18 +7,18 @@ use quorate_kv_api::{
     COMMANDS_VERSION, Compare, CompareResult, LeaseExpireRequest, LeaseTimeToLiveRequest, Limits,
     Member, MembersFoundRequest, TargetUnion,
 };
-use quorate_mvcc::{RequestError, Store, TreeHistory};
+use quorate_mvcc::{RequestError, Store, V2History};
 use quorate_types::{
     CommittedEntry, Instant, LogIndex, LogPosition, LoggedCommand, MemberId, Term,
 };
 
 use super::*;
 use crate::member::machine::new_engine;
-use crate::oracle::history::{Call, Ending, Record, reads};
+use crate::oracle::history::{Call, CallEnd, Record, reads};
 use crate::oracle::state_hash::{changes, logical_hash};
 use crate::plan::draw::Mix;
-use crate::plan::trees;
-use crate::response::{Answer, Found, Seen};
+use crate::plan::v2;
+use crate::response::{ClientView, LogReply, ReadData};
 use crate::rng::{Purpose, Stream};
 
 fn id(incarnation: u64, sequence: u64) -> CommandId {
@@ -29,14 +29,14 @@ fn bytes(command: impl Into<Command>) -> Bytes {
     command.into().to_payload()
 }
 
-fn put(model: &mut Model, sequence: u64, key: &'static str) -> Option<Outcome> {
+fn put(model: &mut Model, sequence: u64, key: &'static str) -> Option<CommandEffect> {
     model.apply(1, id(1, sequence), 1, &bytes(PutRequest::new(key, "v")))
 }
 
-fn put_at(revision: i64) -> Option<Outcome> {
+fn put_at(revision: i64) -> Option<CommandEffect> {
     let header = ResponseHeader::at(revision);
     let result = Ok(CommandResponse::Put(PutResponse { header, prev_kv: None }));
-    Some(Outcome { result, changed: true })
+    Some(CommandEffect { result, changed: true })
 }
 
 #[test]
@@ -47,7 +47,8 @@ fn each_change_makes_one_revision_and_no_change_makes_none() {
     let outcome = model.apply(1, id(1, 3), 1, &bytes(DeleteRangeRequest::key("b")));
     let header = ResponseHeader::at(3);
     let nothing = DeleteRangeResponse { header, deleted: 0, prev_kvs: vec![] };
-    let expected = Outcome { result: Ok(CommandResponse::DeleteRange(nothing)), changed: false };
+    let expected =
+        CommandEffect { result: Ok(CommandResponse::DeleteRange(nothing)), changed: false };
     assert_eq!(outcome, Some(expected));
     let kv = model.keys().next().expect("one key");
     assert_eq!((kv.create_revision, kv.mod_revision, kv.version), (2, 3, 2));
@@ -75,7 +76,7 @@ fn a_transaction_sees_the_state_before_and_then_its_own_writes() {
         failure: vec![RangeRequest::key("a").into()],
     };
     let mut taken = |sequence| match model.apply(1, id(1, sequence), 1, &bytes(txn.clone())) {
-        Some(Outcome { result: Ok(CommandResponse::Txn(txn)), .. }) => txn,
+        Some(CommandEffect { result: Ok(CommandResponse::Txn(txn)), .. }) => txn,
         other => panic!("{other:?}"),
     };
     let first = taken(2);
@@ -90,7 +91,7 @@ fn a_transaction_sees_the_state_before_and_then_its_own_writes() {
 struct Pair {
     store: Store,
     model: Model,
-    seen: Seen,
+    seen: ClientView,
     index: u64,
     /// Numbers of requests that were rejected as invalid, refused by the state machine, and
     /// applied.
@@ -100,7 +101,7 @@ struct Pair {
 impl Pair {
     fn new() -> Self {
         let store = Store::open(Arc::new(new_engine())).expect("a fresh engine is a store");
-        Self { store, model: Model::new(), seen: Seen::default(), index: 0, refused: [0; 3] }
+        Self { store, model: Model::new(), seen: ClientView::default(), index: 0, refused: [0; 3] }
     }
 
     /// Runs one request on both, and checks that the results are equal.
@@ -108,27 +109,27 @@ impl Pair {
         match call {
             Call::Write(payload) => {
                 let command = Command::decode(payload).expect("requests are commands");
-                let told = command.validate(limits);
-                assert_eq!(told, check_command(&command, limits), "{command:?}");
-                self.refused[0] += u64::from(told.is_err());
+                let reported = command.validate(limits);
+                assert_eq!(reported, check_command(&command, limits), "{command:?}");
+                self.refused[0] += u64::from(reported.is_err());
                 // Rejected requests are applied all the same, because members may have other
                 // limits; but no limits permit an empty key or a path that is not normalized.
-                if !matches!(told, Err(KvError::EmptyKey | KvError::Tree(_))) {
+                if !matches!(reported, Err(KvError::EmptyKey | KvError::Tree(_))) {
                     self.write(payload);
                 }
             }
             Call::Range(read) => {
                 let range = &read.range;
-                let told = range.validate(limits);
-                assert_eq!(told, check_range(range), "{range:?}");
-                self.refused[0] += u64::from(told.is_err());
-                if told.is_ok() {
+                let reported = range.validate(limits);
+                assert_eq!(reported, check_range(range), "{range:?}");
+                self.refused[0] += u64::from(reported.is_err());
+                if reported.is_ok() {
                     let reader = self.store.reader();
                     let found = match read.is_part {
                         true => reader.range_part(range),
                         false => reader.range(range),
                     };
-                    let found = found.map(Found::Range);
+                    let found = found.map(ReadData::Range);
                     let expected = self.model.range(
                         range,
                         self.model.revision(),
@@ -138,63 +139,63 @@ impl Pair {
                         if read.is_part {
                             found.count = found.kvs.len() as i64;
                         }
-                        Found::Range(found)
+                        ReadData::Range(found)
                     };
                     self.read(call, found, expected.map(part));
                 }
             }
             Call::ReadTxn(txn) => {
-                let told = txn.validate(limits);
-                assert_eq!(told, check_txn(txn, limits), "{txn:?}");
-                self.refused[0] += u64::from(told.is_err());
-                if told.is_ok() {
-                    let found = self.store.reader().txn(txn).map(Found::Txn);
+                let reported = txn.validate(limits);
+                assert_eq!(reported, check_txn(txn, limits), "{txn:?}");
+                self.refused[0] += u64::from(reported.is_err());
+                if reported.is_ok() {
+                    let found = self.store.reader().txn(txn).map(ReadData::Txn);
                     let expected = self.model.read_txn(
                         txn,
                         self.model.revision(),
                         self.model.compact_revision(),
                     );
-                    self.read(call, found, expected.map(Found::Txn));
+                    self.read(call, found, expected.map(ReadData::Txn));
                 }
             }
             Call::LeaseTimeToLive(request) => self.check_time_to_live(request),
             Call::Leases => self.check_leases(),
             Call::Alarms => assert_eq!(self.store.reader().alarms(), self.model.alarms()),
-            Call::Tree(_) | Call::TreeWait(_) => self.check_tree(call),
-            Call::Members | Call::Watch(_) | Call::WatchNow(_) | Call::Swept(_) => {}
+            Call::V2(_) | Call::V2Wait(_) => self.check_v2(call),
+            Call::Members | Call::Watch(_) | Call::WatchNow(_) | Call::Collected(_) => {}
             Call::Hash(revision) => {
-                let found = self.store.reader().hash(*revision).map(Found::Hash);
+                let found = self.store.reader().hash(*revision).map(ReadData::Hash);
                 let expected = self.model.hash(
                     *revision,
                     self.model.revision(),
                     self.model.compact_revision(),
                 );
-                self.read(call, found, expected.map(Found::Hash));
+                self.read(call, found, expected.map(ReadData::Hash));
             }
         }
     }
 
-    fn check_tree(&mut self, call: &Call) {
+    fn check_v2(&mut self, call: &Call) {
         let reader = self.store.reader();
         match call {
-            Call::Tree(read) if check_path(&read.path).is_ok() => {
-                let found = reader.tree(read, Instant::ZERO);
-                self.check_found(call, found.map(Found::Tree));
+            Call::V2(read) if check_path(&read.path).is_ok() => {
+                let found = reader.v2(read, Instant::ZERO);
+                self.check_found(call, found.map(ReadData::V2));
             }
-            Call::TreeWait(wait) if check_path(&wait.path).is_ok() => {
-                let found = reader.tree_news(wait, 1_000);
-                self.check_found(call, found.map(Found::TreeNews));
+            Call::V2Wait(wait) if check_path(&wait.path).is_ok() => {
+                let found = reader.v2_update(wait, 1_000);
+                self.check_found(call, found.map(ReadData::V2Update));
             }
             _ => self.refused[0] += 1,
         }
     }
 
     /// Checks that the result of a read is right for the present state.
-    fn check_found(&mut self, call: &Call, found: Result<Found, RequestError>) {
-        let ending = Ending::Read(found.map_err(refusal));
+    fn check_found(&mut self, call: &Call, found: Result<ReadData, RequestError>) {
+        let ending = CallEnd::Read(found.map_err(refusal));
         let record = Record {
             member: 0,
-            life: 0,
+            incarnation: 0,
             limits: Limits::default(),
             call: call.clone(),
             called: Instant::ZERO,
@@ -203,7 +204,7 @@ impl Pair {
         let last = self.model.moments().last;
         let now = Moments { first: last, last };
         assert_eq!(reads::find(&record, now, &self.model), Some(last), "{call:?}: {ending:?}");
-        let Ending::Read(found) = ending else { return };
+        let CallEnd::Read(found) = ending else { return };
         self.refused[1] += u64::from(found.is_err());
         self.refused[2] += u64::from(found.is_ok());
         if let Ok(found) = &found {
@@ -238,20 +239,20 @@ impl Pair {
 
     /// Checks that a complete garbage collection keeps what it must, and that no hash depends on
     /// it.
-    fn check_sweep(&self) {
+    fn check_gc(&self) {
         let hashes = |pair: &Self| {
             let engine = &**pair.store.engine();
             let revisions = -1..=pair.model.revision();
-            let told: Vec<_> =
+            let reported: Vec<_> =
                 revisions.map(|revision| pair.store.reader().hash(revision).ok()).collect();
-            (told, logical_hash(engine).expect("the engine works"))
+            (reported, logical_hash(engine).expect("the engine works"))
         };
         let before = hashes(self);
-        let sweeper = self.store.sweeper();
-        while sweeper.step(2).expect("the engine works") {}
+        let collector = self.store.garbage_collector();
+        while collector.step(2).expect("the engine works") {}
         assert_eq!(hashes(self), before);
         let left = changes(&**self.store.engine()).expect("the engine works");
-        assert_eq!(left, self.model.left_by_sweeps());
+        assert_eq!(left, self.model.left_by_gc());
     }
 
     fn write(&mut self, payload: &Bytes) {
@@ -269,14 +270,14 @@ impl Pair {
         assert_eq!(self.store.reader().revision(), self.model.revision());
         self.refused[1] += u64::from(result.is_err());
         self.refused[2] += u64::from(result.is_ok());
-        self.seen.learn_answer(&Answer { id, index, result, is_early: false });
+        self.seen.learn_reply(&LogReply { id, index, result, is_early: false });
     }
 
     fn read(
         &mut self,
         call: &Call,
-        found: Result<Found, RequestError>,
-        expected: Result<Found, KvError>,
+        found: Result<ReadData, RequestError>,
+        expected: Result<ReadData, KvError>,
     ) {
         let found = found.map_err(refusal);
         assert_eq!(found, expected, "{call:?}");
@@ -296,23 +297,23 @@ fn refusal(error: RequestError) -> KvError {
 }
 
 #[test]
-fn tree_and_model_agree_on_thousands_of_sequences() {
+fn v2_store_and_model_agree_on_thousands_of_sequences() {
     let limits = Limits { request_bytes_max: 8_192, value_bytes_max: 8_192, ..Limits::default() };
     let mut refused = [0; 3];
     for seed in 0..1_500 {
         let mut pair = Pair::new();
-        let history = TreeHistory { events_max: TREE_EVENTS_MAX, ..TreeHistory::default() };
-        pair.store = pair.store.with_tree_history(history);
+        let history = V2History { events_max: V2_EVENTS_MAX, ..V2History::default() };
+        pair.store = pair.store.with_v2_history(history);
         let version = COMMANDS_VERSION;
         let member = Member { id: 1, name: "a".into(), version, ..Member::default() };
         let found = MembersFoundRequest { members: vec![member], version };
         pair.check(&Call::write(found), &limits);
         for number in 0..100 {
             let mut stream = Stream::new(seed, Purpose::Trees, 1, number);
-            let call = trees::tree(&mut stream).call(&pair.seen, number as usize);
+            let call = v2::v2(&mut stream).call(&pair.seen, number as usize);
             pair.check(&call, &limits);
             let end = stream.between(1, 100) as i64;
-            if let Some((renewed_at, _)) = pair.model.tree.times.last_renewal(end, u64::MAX) {
+            if let Some((renewed_at, _)) = pair.model.v2.times.last_renewal(end, u64::MAX) {
                 let expire = LeaseExpireRequest { id: end, renewed_at, of_node: true };
                 pair.check(&Call::write(expire), &limits);
             }
@@ -339,7 +340,7 @@ fn store_and_model_agree_on_thousands_of_sequences() {
         let every = RangeRequest { range_end: "\0".into(), ..RangeRequest::key("\0") };
         let found = pair.store.reader().range(&every).expect("the engine works");
         assert!(found.kvs.iter().eq(pair.model.keys()), "seed {seed}");
-        pair.check_sweep();
+        pair.check_gc();
         for (sum, count) in refused.iter_mut().zip(pair.refused) {
             *sum += count;
         }

@@ -6,7 +6,7 @@ use quorate_kv_api::LeaseCheckpointRequest;
 
 /// The times of all leases, or of all nodes of the v2 store, by their ids.
 #[derive(Debug, Default)]
-pub(super) struct Times {
+pub(super) struct TtlTable {
     /// The granted time to live, and the log entry that granted or renewed it last.
     now: BTreeMap<i64, (i64, u64)>,
     renewals: BTreeMap<(i64, u64), Renewal>,
@@ -21,7 +21,7 @@ pub(crate) struct Renewal {
     pub(crate) left: i64,
 }
 
-impl Times {
+impl TtlTable {
     /// Sets the time of an id, granted by the log entry at `index`.
     pub(super) fn set(&mut self, id: i64, granted: i64, index: u64) {
         self.now.insert(id, (granted, index));

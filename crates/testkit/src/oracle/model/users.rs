@@ -28,8 +28,8 @@ impl Users {
         self.changes + 1
     }
 
-    /// Answers a question that its caller may ask. Permissions are sorted by key and range end.
-    pub(super) fn answer(&self, query: &AuthQuery) -> Result<AuthInfo, AuthError> {
+    /// Serves a question that its caller may ask. Permissions are sorted by key and range end.
+    pub(super) fn respond(&self, query: &AuthQuery) -> Result<AuthInfo, AuthError> {
         let mut info = AuthInfo::default();
         info.is_enabled = self.is_enabled;
         info.revision = self.revision();

@@ -4,8 +4,8 @@ use prost::Message;
 use quorate_kv_api::{Event, EventType, KeyValue};
 use quorate_mvcc::{WatchBatch, WatchPosition, WatchQuery};
 
-use super::Truth;
-use crate::oracle::model::Change;
+use super::LogFacts;
+use crate::oracle::model::ModelChange;
 use crate::timeline::difference;
 use crate::violation::Violation;
 
@@ -13,7 +13,7 @@ use crate::violation::Violation;
 pub(super) fn check(
     query: &WatchQuery,
     batch: &WatchBatch,
-    truth: &Truth<'_>,
+    truth: &LogFacts<'_>,
 ) -> Result<(), Violation> {
     check_bounds(query, batch, truth)?;
     let end = WatchPosition::at(batch.revision + 1);
@@ -41,7 +41,7 @@ pub(super) fn check(
 fn check_bounds(
     query: &WatchQuery,
     batch: &WatchBatch,
-    truth: &Truth<'_>,
+    truth: &LogFacts<'_>,
 ) -> Result<(), Violation> {
     let WatchBatch { next, revision, .. } = batch;
     let end = query.from.max(WatchPosition::at(revision + 1));
@@ -66,11 +66,11 @@ fn check_bounds(
 fn check_events(
     query: &WatchQuery,
     batch: &WatchBatch,
-    truth: &Truth<'_>,
+    truth: &LogFacts<'_>,
 ) -> Result<(), Violation> {
     let due = truth.between(query.from, batch.next);
     let mut expected = due.iter().filter(|change| wants(query, change)).peekable();
-    for (place, event) in batch.events.iter().enumerate() {
+    for (position, event) in batch.events.iter().enumerate() {
         while expected.peek().is_some_and(|change| {
             !is_of(event, change) && truth.may_be_gone(change, batch.revision)
         }) {
@@ -80,7 +80,7 @@ fn check_events(
             Some(change) if is_of(event, change) => {
                 check_content(query, event, change, batch, truth)?;
             }
-            other => return Err(explain(query, batch, (place, other), truth)),
+            other => return Err(explain(query, batch, (position, other), truth)),
         }
     }
     match expected.find(|change| !truth.may_be_gone(change, batch.revision)) {
@@ -93,10 +93,10 @@ fn check_events(
 fn explain(
     query: &WatchQuery,
     batch: &WatchBatch,
-    (place, expected): (usize, Option<&Change>),
-    truth: &Truth<'_>,
+    (index, expected): (usize, Option<&ModelChange>),
+    truth: &LogFacts<'_>,
 ) -> Violation {
-    let event = &batch.events[place];
+    let event = &batch.events[index];
     let Some(change) = truth.changes.iter().find(|change| is_of(event, change)) else {
         return Violation::new("watch-event", format!("{event:?} never happened"));
     };
@@ -106,15 +106,16 @@ fn explain(
     }
     // One transaction may change a key several times.
     let alike = |event: &&Event| is_of(event, change);
-    let told = batch.events[..=place].iter().filter(alike).count();
+    let delivered = batch.events[..=index].iter().filter(alike).count();
     let happened = truth.changes.iter().filter(|change| is_of(event, change)).count();
-    if position < query.from || told > happened {
+    if position < query.from || delivered > happened {
         return Violation::new("watch-unique", format!("{event:?} was sent before"));
     }
     if position >= batch.next {
         return Violation::new("watch-unique", format!("{event:?} will be sent again"));
     }
-    let comes_later = |due: &Change| batch.events[place..].iter().any(|event| is_of(event, due));
+    let comes_later =
+        |due: &ModelChange| batch.events[index..].iter().any(|event| is_of(event, due));
     if expected.is_some_and(comes_later) {
         return Violation::new("watch-order", format!("{event:?} comes before {expected:?}"));
     }
@@ -124,9 +125,9 @@ fn explain(
 fn check_content(
     query: &WatchQuery,
     event: &Event,
-    change: &Change,
+    change: &ModelChange,
     batch: &WatchBatch,
-    truth: &Truth<'_>,
+    truth: &LogFacts<'_>,
 ) -> Result<(), Violation> {
     let deletion =
         || KeyValue { key: change.key.clone(), mod_revision: change.at.0, ..KeyValue::default() };
@@ -149,7 +150,7 @@ fn check_content(
 fn check_fragment(
     query: &WatchQuery,
     batch: &WatchBatch,
-    truth: &Truth<'_>,
+    truth: &LogFacts<'_>,
 ) -> Result<(), Violation> {
     let Some(last) = batch.events.last() else { return Ok(()) };
     let rest = truth.between(batch.next, WatchPosition::at(last.revision() + 1));
@@ -170,12 +171,12 @@ fn check_fragment(
 }
 
 /// Returns whether the event belongs to this change, whatever its content.
-fn is_of(event: &Event, change: &Change) -> bool {
+fn is_of(event: &Event, change: &ModelChange) -> bool {
     let kind = if change.now.is_some() { EventType::Put } else { EventType::Delete };
     event.r#type == i32::from(kind) && event.revision() == change.at.0 && event.kv.key == change.key
 }
 
-fn wants(query: &WatchQuery, change: &Change) -> bool {
+fn wants(query: &WatchQuery, change: &ModelChange) -> bool {
     let wanted = if change.now.is_some() { query.puts } else { query.deletes };
     wanted && query.span.contains(&change.key)
 }

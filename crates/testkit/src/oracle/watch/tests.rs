@@ -11,7 +11,7 @@ use quorate_types::{
 
 use super::*;
 use crate::oracle::model::Model;
-use crate::response::Answer;
+use crate::response::LogReply;
 
 /// Returns a model in which revision 2 puts `a`, 3 puts `b`, 4 deletes `a` and puts `b` and `c`,
 /// and 5 puts `a` again.
@@ -37,9 +37,9 @@ fn model() -> Model {
     model
 }
 
-fn truth<'a>(model: &'a Model, compactions: &[(i64, i64)]) -> Truth<'a> {
-    let compacted = |&(revision, head): &(i64, i64)| Compacted { revision, head };
-    Truth {
+fn truth<'a>(model: &'a Model, compactions: &[(i64, i64)]) -> LogFacts<'a> {
+    let compacted = |&(revision, head): &(i64, i64)| Compaction { revision, head };
+    LogFacts {
         changes: model.history(),
         revision: model.revision(),
         compactions: compactions.iter().map(compacted).collect(),
@@ -237,10 +237,10 @@ fn wrong_progress_is_found() {
 fn a_split_revision_is_found_unless_permitted_and_marked() {
     let events = events();
     check_batch(&all(1), &batch(&events[..3], (4, 1)), Some("watch-atomic"));
-    let told = WatchBatch { fragment: true, ..batch(&events[..3], (4, 1)) };
-    check_batch(&all(1), &told, Some("watch-atomic"));
+    let delivered = WatchBatch { fragment: true, ..batch(&events[..3], (4, 1)) };
+    check_batch(&all(1), &delivered, Some("watch-atomic"));
     let pieces = WatchQuery { fragment_bytes: Some(100), ..all(1) };
-    check_batch(&pieces, &told, None);
+    check_batch(&pieces, &delivered, None);
     let from = WatchPosition { revision: 4, event: 1 };
     let rest = WatchQuery { from, ..pieces.clone() };
     check_batch(&rest, &batch(&events[3..5], (5, 0)), None);
@@ -248,7 +248,7 @@ fn a_split_revision_is_found_unless_permitted_and_marked() {
     let whole = WatchBatch { fragment: true, ..batch(&events[3..5], (5, 0)) };
     check_batch(&rest, &whole, Some("watch-atomic"));
     let tiny = WatchQuery { fragment_bytes: Some(20), ..all(1) };
-    check_batch(&tiny, &told, Some("watch-atomic"));
+    check_batch(&tiny, &delivered, Some("watch-atomic"));
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn log() -> AppliedLog {
         let commands = vec![LoggedCommand { id: id(sequence), floor: 1, payload: payload() }];
         let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
         let entry = CommittedEntry { position, commands, membership: None };
-        log.applied(1, &[(entry, 0)], &[answer(sequence)]).expect("the model agrees");
+        log.applied(1, &[(entry, 0)], &[reply(sequence)]).expect("the model agrees");
     }
     log
 }
@@ -288,41 +288,41 @@ fn payload() -> Bytes {
 }
 
 /// Returns the response to the command that makes the revision after `sequence`.
-fn answer(sequence: u64) -> Answer {
+fn reply(sequence: u64) -> LogReply {
     let header = ResponseHeader::at(sequence as i64 + 1);
     let result = Ok(CommandResponse::Put(PutResponse { header, prev_kv: None }));
-    Answer { id: id(sequence), index: LogIndex::new(sequence), result, is_early: false }
+    LogReply { id: id(sequence), index: LogIndex::new(sequence), result, is_early: false }
 }
 
 fn id(sequence: u64) -> CommandId {
     CommandId { origin: MemberId::new(1), incarnation: 1, sequence }
 }
 
-fn record(call: Call, times: (u64, u64), ending: Ending) -> Record {
+fn record(call: Call, times: (u64, u64), ending: CallEnd) -> Record {
     let at = Instant::from_nanos;
     let limits = quorate_kv_api::Limits::default();
     let ended = Some((at(times.1), ending));
-    Record { member: 0, life: 0, limits, call, called: at(times.0), ended }
+    Record { member: 0, incarnation: 0, limits, call, called: at(times.0), ended }
 }
 
 /// Returns a watch of `k` from one revision up to another.
-fn told(from: i64, next: i64) -> Record {
-    let told = (from..next).map(|revision| put("k", [2, revision, revision - 1], "v"));
-    let batch = WatchBatch { events: told.collect(), ..batch(&[], (next, 0)) };
+fn delivered(from: i64, next: i64) -> Record {
+    let delivered = (from..next).map(|revision| put("k", [2, revision, revision - 1], "v"));
+    let batch = WatchBatch { events: delivered.collect(), ..batch(&[], (next, 0)) };
     let batch = WatchBatch { revision: next - 1, ..batch };
-    record(Call::Watch(all(from)), (50, 60), Ending::Read(Ok(Found::Watch(batch))))
+    record(Call::Watch(all(from)), (50, 60), CallEnd::Read(Ok(ReadData::Watch(batch))))
 }
 
 fn refused(from: i64, requested: i64, compact_revision: i64) -> Record {
     let cause = KvError::Compacted { requested, compact_revision };
-    record(Call::Watch(all(from)), (50, 60), Ending::Read(Err(cause)))
+    record(Call::Watch(all(from)), (50, 60), CallEnd::Read(Err(cause)))
 }
 
 fn now(revision: i64) -> Record {
     let header = ResponseHeader::at(revision);
-    let found = Found::Range(RangeResponse { header, ..RangeResponse::default() });
+    let found = ReadData::Range(RangeResponse { header, ..RangeResponse::default() });
     let call = Call::Range(RangeRequest::key("k").into());
-    record(call, (10, 20), Ending::Read(Ok(found)))
+    record(call, (10, 20), CallEnd::Read(Ok(found)))
 }
 
 /// Checks the history of one watcher that begins with the current revision, or with revision 2 if
@@ -334,7 +334,8 @@ fn check_history(history: &[Record], expected: Option<&str>) {
 }
 
 fn check_watcher(from: Option<i64>, history: &[Record], expected: Option<&str>) {
-    let calls = (0..history.len()).filter(|place| !matches!(history[*place].call, Call::Write(_)));
+    let calls =
+        (0..history.len()).filter(|position| !matches!(history[*position].call, Call::Write(_)));
     let result = check(history, &[Chain { from, calls: calls.collect() }], &log());
     let found = result.as_ref().err().map(|violation| violation.checker);
     assert_eq!(found, expected, "{result:?}");
@@ -342,28 +343,28 @@ fn check_watcher(from: Option<i64>, history: &[Record], expected: Option<&str>) 
 
 #[test]
 fn a_watcher_continues_where_it_stopped() {
-    let failed = record(Call::Watch(all(4)), (70, 80), Ending::Failed);
-    check_history(&[now(1), told(2, 4), failed.clone(), told(4, 5)], None);
-    check_history(&[told(2, 4), failed.clone(), told(3, 5)], Some("watch-resume"));
-    check_history(&[told(2, 3), failed], Some("watch-resume"));
-    check_history(&[now(2), told(2, 4)], Some("watch-resume"));
+    let failed = record(Call::Watch(all(4)), (70, 80), CallEnd::Failed);
+    check_history(&[now(1), delivered(2, 4), failed.clone(), delivered(4, 5)], None);
+    check_history(&[delivered(2, 4), failed.clone(), delivered(3, 5)], Some("watch-resume"));
+    check_history(&[delivered(2, 3), failed], Some("watch-resume"));
+    check_history(&[now(2), delivered(2, 4)], Some("watch-resume"));
 }
 
 #[test]
 fn a_watcher_begins_at_the_requested_revision() {
-    check_watcher(Some(2), &[told(2, 4), told(4, 5)], None);
-    check_watcher(Some(2), &[told(3, 4)], Some("watch-resume"));
-    check_watcher(Some(3), &[told(2, 4)], Some("watch-resume"));
+    check_watcher(Some(2), &[delivered(2, 4), delivered(4, 5)], None);
+    check_watcher(Some(2), &[delivered(3, 4)], Some("watch-resume"));
+    check_watcher(Some(3), &[delivered(2, 4)], Some("watch-resume"));
     // It never got the current revision.
-    check_watcher(None, &[told(2, 4)], Some("watch-resume"));
-    let failed = Record { ended: now(1).ended.map(|(at, _)| (at, Ending::Failed)), ..now(1) };
-    check_watcher(None, &[failed.clone(), told(2, 4)], Some("watch-resume"));
-    check_watcher(None, &[failed, now(1), told(2, 4)], None);
+    check_watcher(None, &[delivered(2, 4)], Some("watch-resume"));
+    let failed = Record { ended: now(1).ended.map(|(at, _)| (at, CallEnd::Failed)), ..now(1) };
+    check_watcher(None, &[failed.clone(), delivered(2, 4)], Some("watch-resume"));
+    check_watcher(None, &[failed, now(1), delivered(2, 4)], None);
 }
 
 #[test]
 fn a_watch_from_the_current_revision_misses_no_later_write() {
-    let write = |called| record(Call::Write(payload()), (called, 90), Ending::Answered(answer(2)));
+    let write = |called| record(Call::Write(payload()), (called, 90), CallEnd::Reply(reply(2)));
     check_history(&[now(2), write(21)], None);
     check_history(&[now(3), write(19)], None);
     check_history(&[now(3), write(21)], Some("watch-from-now"));
@@ -377,7 +378,7 @@ fn a_compaction_that_never_happened_is_found() {
     let model = model();
     let truth = truth(&model, &[(3, 5)]);
     let check = |record: &Record| match &record.call {
-        Call::Watch(query) => check_answer(record, query, &truth).map_err(|v| v.checker),
+        Call::Watch(query) => check_response(record, query, &truth).map_err(|v| v.checker),
         _ => Ok(()),
     };
     assert_eq!(check(&refused(2, 2, 3)), Ok(()));
@@ -389,10 +390,10 @@ fn a_compaction_that_never_happened_is_found() {
 fn watch_errors_have_a_matching_cause() {
     let empty = KeySpan::Range { start: "b".into(), end: "a".into() };
     let query = WatchQuery { span: empty, ..all(2) };
-    let none = || Ending::Read(Err(KvError::EmptyWatchRange));
+    let none = || CallEnd::Read(Err(KvError::EmptyWatchRange));
     check_history(&[record(Call::Watch(query), (1, 2), none())], None);
     check_history(&[record(Call::Watch(all(2)), (1, 2), none())], Some("watch-end"));
-    check_history(&[record(Call::Watch(all(2)), (1, 2), Ending::Unknown)], Some("watch-end"));
-    let other = Ending::Read(Err(KvError::KeyNotFound));
+    check_history(&[record(Call::Watch(all(2)), (1, 2), CallEnd::Unknown)], Some("watch-end"));
+    let other = CallEnd::Read(Err(KvError::KeyNotFound));
     check_history(&[record(Call::WatchNow(all(2)), (1, 2), other)], Some("watch-end"));
 }

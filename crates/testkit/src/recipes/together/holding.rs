@@ -14,15 +14,15 @@ use crate::check::{self, Checker};
 use crate::ensure;
 use crate::oracle::facts::Facts;
 use crate::recipes::elections::{self, NAME as ELECTION};
-use crate::recipes::locks::{self, COUNTER, LOCK, Write};
+use crate::recipes::locks::{self, COUNTER, LOCK, WriteMode};
 use crate::recipes::{KNOWN_MAX, eviction_mark, forgive, giving_up, undo};
 use crate::sim::{millis, secs};
 
 pub(super) const FEATURE: Feature = Feature {
     actors: &[
-        |me| locks::contend(me.through(tenant::user), Write::Fenced),
-        |me| locks::contend(me.through(tenant::owner), Write::Fenced),
-        |me| locks::contend(me.through(tenant::owner), Write::Fenced),
+        |me| locks::contend(me.through(tenant::user), WriteMode::Fenced),
+        |me| locks::contend(me.through(tenant::owner), WriteMode::Fenced),
+        |me| locks::contend(me.through(tenant::owner), WriteMode::Fenced),
         |me| elections::stand(me.through(tenant::user)),
         |me| elections::stand(me.through(tenant::owner)),
         |me| elections::observe(me.through(tenant::user)),
@@ -35,12 +35,12 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 fn interfere(me: &Actor) -> Outcome {
-    if me.random(0..3) == 0 { restore_two_places(&me.db()) } else { break_in(me) }
+    if me.random(0..3) == 0 { restore_two_entries(&me.db()) } else { break_in(me) }
 }
 
 /// Restores a lock to a time with a holder and a waiter, which have both left since. Their keys
 /// would return with one create revision, but they must not both get the lock.
-fn restore_two_places(db: &Client) -> Outcome {
+fn restore_two_entries(db: &Client) -> Outcome {
     let sessions = [Session::open(db, 3).wait()?, Session::open(db, 3).wait()?];
     let [one, other] = sessions.each_ref().map(|session| Mutex::new(session, PAIR));
     let Some(Some(first)) = forgive(&sessions[0], one.try_lock().wait())? else { return Ok(()) };
@@ -64,9 +64,9 @@ fn restore_two_places(db: &Client) -> Outcome {
 fn break_in(me: &Actor) -> Outcome {
     let db = me.db();
     let name = undo::pick(me, [LOCK, ELECTION]);
-    let places = db.list(Range::prefix(format!("{name}/"))).wait()?;
-    let holder = places.iter().min_by_key(|place| place.create_revision);
-    let chosen = if me.random(0..4) == 0 { places.first() } else { holder };
+    let entries = db.list(Range::prefix(format!("{name}/"))).wait()?;
+    let holder = entries.iter().min_by_key(|entry| entry.create_revision);
+    let chosen = if me.random(0..4) == 0 { entries.first() } else { holder };
     let Some(KeyValue { key, create_revision: token, lease, .. }) = chosen else { return Ok(()) };
     me.note("evicts", format!("{name} {token}"));
     let txn = db.txn().when(create_revision(key.clone()).equals(*token)).then(delete(key.clone()));
@@ -78,7 +78,7 @@ fn break_in(me: &Actor) -> Outcome {
 /// when its key is deleted.
 fn trial(me: &Actor) -> Outcome {
     let db = tenant::user(me.db());
-    restore_two_places(&db)?;
+    restore_two_entries(&db)?;
     let session = Session::open(&db, 3).wait()?;
     let notices = |key: &str, mut lost: Pending<()>, is_lost: &dyn Fn() -> bool| {
         ensure!(!is_lost(), "the holder of {key} reports a loss too early");

@@ -40,7 +40,7 @@ fn audit(history: &RunHistory, facts: &Facts<'_>) -> Outcome {
     }
     for item in returned {
         let take = notes.iter().position(|note| note.name == "taken" && note.value == item);
-        take.map(|place| notes.remove(place));
+        take.map(|position| notes.remove(position));
     }
     let history = RunHistory { notes, is_cut_short: history.is_cut_short, ..RunHistory::default() };
     check::queue()

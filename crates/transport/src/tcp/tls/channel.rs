@@ -9,32 +9,32 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 
-use super::records::Records;
-use crate::tcp::line::Line;
-use crate::tcp::pace::Pace;
+use super::records::RecordBuffer;
+use crate::tcp::line::RawSocket;
+use crate::tcp::pace::WaitBudget;
 
 /// TLS on an open connection.
-pub(super) struct Channel {
+pub(super) struct TlsChannel {
     tls: Mutex<rustls::Connection>,
-    incoming: Mutex<Records>,
+    incoming: Mutex<RecordBuffer>,
     /// Locked from encryption until everything is sent, so that records leave in order.
-    outgoing: Mutex<Outgoing>,
+    outgoing: Mutex<SendBuffer>,
 }
 
 /// Encrypted bytes that are not sent yet.
-struct Outgoing {
+struct SendBuffer {
     bytes: Vec<u8>,
     sent: usize,
-    pace: Pace,
+    pace: WaitBudget,
 }
 
-impl Channel {
+impl TlsChannel {
     /// Creates a channel for `tls`, before its handshake.
-    pub(super) fn new(tls: rustls::Connection, pace: Pace) -> Self {
-        let outgoing = Outgoing { bytes: Vec::new(), sent: 0, pace: pace.clone() };
+    pub(super) fn new(tls: rustls::Connection, pace: WaitBudget) -> Self {
+        let outgoing = SendBuffer { bytes: Vec::new(), sent: 0, pace: pace.clone() };
         Self {
             tls: Mutex::new(tls),
-            incoming: Mutex::new(Records::new(pace)),
+            incoming: Mutex::new(RecordBuffer::new(pace)),
             outgoing: Mutex::new(outgoing),
         }
     }
@@ -51,7 +51,7 @@ impl Channel {
 
     /// Does the TLS handshake. If this member refuses the peer, the alert with the reason has been
     /// sent when this returns the error.
-    pub(super) fn shake_hands(&self, line: Line<'_>) -> io::Result<()> {
+    pub(super) fn shake_hands(&self, line: RawSocket<'_>) -> io::Result<()> {
         self.settle(line)?;
         while self.tls.lock().is_handshaking() {
             if !self.advance(&mut self.incoming.lock(), line)? {
@@ -64,7 +64,7 @@ impl Channel {
 
     /// Reads some bytes from the peer. Returns 0 at the end of the stream, also without a close
     /// notification: everything that must be complete has an end marker of its own.
-    pub(super) fn read(&self, line: Line<'_>, bytes: &mut [u8]) -> io::Result<usize> {
+    pub(super) fn read(&self, line: RawSocket<'_>, bytes: &mut [u8]) -> io::Result<usize> {
         let mut incoming = self.incoming.lock();
         loop {
             match self.tls.lock().reader().read(bytes) {
@@ -78,21 +78,21 @@ impl Channel {
     }
 
     /// Decrypts the next record; returns false at the end of the stream.
-    fn advance(&self, incoming: &mut Records, line: Line<'_>) -> io::Result<bool> {
+    fn advance(&self, incoming: &mut RecordBuffer, line: RawSocket<'_>) -> io::Result<bool> {
         let Some(mut record) = incoming.next(line)? else { return Ok(false) };
         let mut tls = self.tls.lock();
         while !record.is_empty() && tls.read_tls(&mut record)? > 0 {}
         let processed = tls.process_new_packets();
-        // Without this, the answer to a key update would not be sent before the next write.
-        let answered = tls.writer().write(&[]);
+        // Without this, the reply to a key update would not be sent before the next write.
+        let result = tls.writer().write(&[]);
         drop(tls);
-        let told = self.settle(line);
+        let settled = self.settle(line);
         processed.map_err(broken)?;
-        answered.and(told).map(|()| true)
+        result.and(settled).map(|()| true)
     }
 
     /// Encrypts some of `bytes` and sends them.
-    pub(super) fn write(&self, line: Line<'_>, bytes: &[u8]) -> io::Result<usize> {
+    pub(super) fn write(&self, line: RawSocket<'_>, bytes: &[u8]) -> io::Result<usize> {
         let mut outgoing = self.outgoing.lock();
         let mut tls = self.tls.lock();
         let count = tls.writer().write(bytes)?;
@@ -106,7 +106,7 @@ impl Channel {
 
     /// Sends what TLS itself has to send, such as alerts. If another thread is sending, it does
     /// this instead, since it checks again when it is done.
-    fn settle(&self, line: Line<'_>) -> io::Result<()> {
+    fn settle(&self, line: RawSocket<'_>) -> io::Result<()> {
         while self.tls.lock().wants_write() {
             let Some(mut outgoing) = self.outgoing.try_lock() else { return Ok(()) };
             outgoing.gather(&mut self.tls.lock())?;
@@ -116,14 +116,14 @@ impl Channel {
     }
 
     /// Sends the notification that nothing more follows.
-    pub(super) fn take_leave(&self, line: Line<'_>) {
+    pub(super) fn take_leave(&self, line: RawSocket<'_>) {
         self.tls.lock().send_close_notify();
         // A failure means that the connection is broken, which the peer notices.
         let _ = self.settle(line);
     }
 }
 
-impl Outgoing {
+impl SendBuffer {
     /// Moves everything that TLS has encrypted into the buffer.
     fn gather(&mut self, tls: &mut rustls::Connection) -> io::Result<()> {
         while tls.wants_write() {
@@ -133,7 +133,7 @@ impl Outgoing {
     }
 
     /// Sends everything. After an error, the next call continues with the rest.
-    fn send(&mut self, mut line: Line<'_>) -> io::Result<()> {
+    fn send(&mut self, mut line: RawSocket<'_>) -> io::Result<()> {
         while self.sent < self.bytes.len() {
             let begun = Instant::now();
             match line.write(&self.bytes[self.sent..]) {

@@ -18,15 +18,15 @@ use crate::TlsFault;
 use crate::tcp::security::Side;
 
 /// A certificate, and the intermediate certificates up to an authority.
-type Chain = Vec<CertificateDer<'static>>;
+type CertChain = Vec<CertificateDer<'static>>;
 
 /// Certificates and keys, decoded but not checked.
-pub(super) struct Parts {
+pub(super) struct PemParts {
     pub(super) authorities: Vec<CertificateDer<'static>>,
-    pub(super) chain: Chain,
+    pub(super) chain: CertChain,
     pub(super) key: PrivateKeyDer<'static>,
     /// The certificate for outgoing connections, if it is another one.
-    pub(super) as_client: Option<(Chain, PrivateKeyDer<'static>)>,
+    pub(super) as_client: Option<(CertChain, PrivateKeyDer<'static>)>,
     /// Revocation lists as PEM or DER.
     pub(super) revocations: Option<Vec<u8>>,
 }
@@ -35,8 +35,8 @@ pub(super) struct Parts {
 pub(super) struct Credentials {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    client_chain: Chain,
-    server_chain: Chain,
+    client_chain: CertChain,
+    server_chain: CertChain,
     trust: Arc<Trust>,
     allowed_names: Vec<String>,
     /// Whether the certificates of incoming connections must name the host of their member.
@@ -45,8 +45,8 @@ pub(super) struct Credentials {
 
 impl Credentials {
     /// Creates the credentials; an error names the part that cannot be used.
-    pub(super) fn new(parts: Parts, allowed_names: Vec<String>) -> Result<Self, String> {
-        let Parts { authorities, chain, key, as_client, revocations } = parts;
+    pub(super) fn new(parts: PemParts, allowed_names: Vec<String>) -> Result<Self, String> {
+        let PemParts { authorities, chain, key, as_client, revocations } = parts;
         let refused = |error| format!("invalid authorities or revocation lists: {error}");
         // Names are compared after the handshake, in the same way for both sides.
         let mut trust = Trust::new(authorities).map_err(refused)?.with_any_server_name();
@@ -85,7 +85,7 @@ impl Credentials {
 
     /// Returns when the first of the own certificates expires.
     pub(super) fn expiry(&self) -> Option<SystemTime> {
-        let expiry = |chain: &Chain| Certificate::parse(chain.first()?).ok()?.expiry();
+        let expiry = |chain: &CertChain| Certificate::parse(chain.first()?).ok()?.expiry();
         expiry(&self.server_chain).min(expiry(&self.client_chain))
     }
 

@@ -19,7 +19,7 @@ pub(in crate::tcp) fn explain(peer: &str, error: io::Error) -> Result<TransportE
     }
     let Some(tls) = tls else { return Err(error) };
     if let Error::AlertReceived(alert) = tls {
-        let fault = fault_told(*alert);
+        let fault = fault_of_alert(*alert);
         return Ok(TransportError::Distrusted { peer, fault, cause: Some(Arc::new(error)) });
     }
     let fault = fault_of(tls);
@@ -49,7 +49,7 @@ pub(super) fn fault_of(error: &Error) -> TlsFault {
 }
 
 /// Returns why the other member refuses this one.
-fn fault_told(alert: AlertDescription) -> TlsFault {
+fn fault_of_alert(alert: AlertDescription) -> TlsFault {
     match alert {
         AlertDescription::UnknownCA => TlsFault::UnknownAuthority,
         AlertDescription::CertificateExpired => TlsFault::OutOfDate,

@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::{Level, info, warn};
 
-use super::credentials::{Credentials, Parts};
+use super::credentials::{Credentials, PemParts};
 use super::name::HostCheck;
 use crate::counter::Counter;
 use crate::events::defer;
@@ -53,13 +53,13 @@ pub enum Pem {
 /// TLS with certificates that the operator provides. Clones share the loaded certificates.
 #[derive(Clone)]
 pub struct Tls {
-    shared: Arc<Shared>,
+    shared: Arc<FileState>,
 }
 
-struct Shared {
+struct FileState {
     config: TlsConfig,
-    callers: Callers,
-    loaded: RwLock<Option<Loaded>>,
+    callers: ClientConfigs,
+    loaded: RwLock<Option<LoadedFiles>>,
     /// When the files were last checked for changes; `None` during a check.
     looked: Mutex<Option<Instant>>,
     failures: Counter,
@@ -67,21 +67,21 @@ struct Shared {
 
 /// Settings for the connecting side.
 #[derive(Clone, PartialEq, Eq, Default)]
-struct Callers {
+struct ClientConfigs {
     /// The certificate and key for outgoing connections, if they are other ones.
     own: Option<(Pem, Pem)>,
     accepts_any_host: bool,
 }
 
 #[derive(Clone)]
-struct Loaded {
-    texts: Texts,
+struct LoadedFiles {
+    texts: FileTexts,
     credentials: Arc<Credentials>,
 }
 
 /// The contents of the files.
 #[derive(Clone, PartialEq, Eq)]
-struct Texts {
+struct FileTexts {
     authorities: Vec<u8>,
     certificate: Vec<u8>,
     key: Vec<u8>,
@@ -92,7 +92,7 @@ struct Texts {
 impl Tls {
     /// Creates the settings without reading any file: that happens when a member is opened.
     pub fn new(config: TlsConfig) -> Self {
-        Self::with_callers(config, Callers::default())
+        Self::with_callers(config, ClientConfigs::default())
     }
 
     /// Presents another certificate on outgoing connections, like etcd's `--peer-client-cert-file`.
@@ -100,7 +100,7 @@ impl Tls {
     /// connections are then also accepted if they name no host at all.
     #[must_use]
     pub fn with_client_certificate(self, certificate: Pem, key: Pem) -> Self {
-        let callers = Callers { own: Some((certificate, key)), ..self.shared.callers };
+        let callers = ClientConfigs { own: Some((certificate, key)), ..self.shared.callers };
         Self::with_callers(self.config().clone(), callers)
     }
 
@@ -109,13 +109,13 @@ impl Tls {
     /// can then speak for any member.
     #[must_use]
     pub fn with_any_client_host(self) -> Self {
-        let callers = Callers { accepts_any_host: true, ..self.shared.callers.clone() };
+        let callers = ClientConfigs { accepts_any_host: true, ..self.shared.callers.clone() };
         Self::with_callers(self.config().clone(), callers)
     }
 
-    fn with_callers(config: TlsConfig, callers: Callers) -> Self {
+    fn with_callers(config: TlsConfig, callers: ClientConfigs) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(FileState {
                 config,
                 callers,
                 loaded: RwLock::default(),
@@ -162,7 +162,7 @@ impl Tls {
                 return Err(TransportError::InvalidTls { what, detail: fault.to_string() });
             }
         }
-        *loaded = Some(Loaded { texts, credentials });
+        *loaded = Some(LoadedFiles { texts, credentials });
         Ok(())
     }
 
@@ -208,14 +208,14 @@ impl Tls {
     }
 }
 
-impl Shared {
-    fn read(&self) -> Result<Texts, TransportError> {
+impl FileState {
+    fn read(&self) -> Result<FileTexts, TransportError> {
         let config = &self.config;
         let as_client = match &self.callers.own {
             Some((certificate, key)) => Some((certificate.read()?, key.read()?)),
             None => None,
         };
-        Ok(Texts {
+        Ok(FileTexts {
             authorities: config.authorities.read()?,
             certificate: config.certificate.read()?,
             key: config.key.read()?,
@@ -224,7 +224,7 @@ impl Shared {
         })
     }
 
-    fn credentials(&self, texts: &Texts) -> Result<Credentials, TransportError> {
+    fn credentials(&self, texts: &FileTexts) -> Result<Credentials, TransportError> {
         let config = &self.config;
         let authorities = quorate_pki::read_bundle(&texts.authorities);
         if authorities.is_empty() {
@@ -236,7 +236,7 @@ impl Shared {
             }
             _ => None,
         };
-        let parts = Parts {
+        let parts = PemParts {
             authorities,
             chain: config.certificate.chain(&texts.certificate)?,
             key: config.key.key(&texts.key)?,

@@ -25,21 +25,26 @@ pub(super) use secret::Issuer;
 pub(super) use session::Session;
 
 use self::credentials::Credentials;
-use super::line::Line;
-use super::pace::Pace;
+use super::line::RawSocket;
+use super::pace::WaitBudget;
 use super::security::Side;
 use crate::TransportError;
 
 /// The source of one member's certificates.
-pub(super) enum Source {
+pub(super) enum CertSource {
     Files(Tls),
     Secret(Issuer),
 }
 
-impl Source {
+impl CertSource {
     /// Does the TLS handshake on a new connection. If this member refuses the other side, the alert
     /// with the reason has been sent when this returns the error.
-    pub(super) fn establish(&self, side: Side, pace: Pace, line: Line<'_>) -> io::Result<Session> {
+    pub(super) fn establish(
+        &self,
+        side: Side,
+        pace: WaitBudget,
+        line: RawSocket<'_>,
+    ) -> io::Result<Session> {
         let credentials = self.credentials().map_err(io::Error::other)?;
         Session::establish(&credentials, side, pace, line)
     }

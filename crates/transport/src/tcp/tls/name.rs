@@ -5,7 +5,7 @@ use quorate_types::{ClusterId, MemberId};
 use rustls::pki_types::CertificateDer;
 
 use crate::TlsFault;
-use crate::tcp::security::Claim;
+use crate::tcp::security::PeerClaim;
 
 /// When a certificate must name the host of its member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,7 +21,7 @@ pub(super) enum HostCheck {
 /// a host of the member's address.
 pub(super) fn check(
     certificate: &CertificateDer<'_>,
-    claim: &Claim<'_>,
+    claim: &PeerClaim<'_>,
     hosts: HostCheck,
 ) -> Result<(), TlsFault> {
     let certificate = parse(certificate)?;

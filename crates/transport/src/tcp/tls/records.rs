@@ -8,19 +8,19 @@ use std::io::{self, Read};
 use std::time::Instant;
 
 use crate::TlsFault;
-use crate::tcp::line::Line;
-use crate::tcp::pace::Pace;
+use crate::tcp::line::RawSocket;
+use crate::tcp::pace::WaitBudget;
 
 /// Received bytes that are not decrypted yet.
-pub(super) struct Records {
+pub(super) struct RecordBuffer {
     buffer: Vec<u8>,
     start: usize,
     end: usize,
-    pace: Pace,
+    pace: WaitBudget,
 }
 
-impl Records {
-    pub(super) fn new(pace: Pace) -> Self {
+impl RecordBuffer {
+    pub(super) fn new(pace: WaitBudget) -> Self {
         Self { buffer: vec![0; RECORD_SIZE_MAX], start: 0, end: 0, pace }
     }
 
@@ -31,7 +31,7 @@ impl Records {
     }
 
     /// Waits for the next complete record; returns `None` if the stream ends before it.
-    pub(super) fn next(&mut self, mut line: Line<'_>) -> io::Result<Option<&[u8]>> {
+    pub(super) fn next(&mut self, mut line: RawSocket<'_>) -> io::Result<Option<&[u8]>> {
         loop {
             let held = &self.buffer[self.start..self.end];
             if let Some(size) = record_size(held)?.filter(|size| *size <= held.len()) {

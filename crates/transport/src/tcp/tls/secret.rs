@@ -19,7 +19,7 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use tracing::warn;
 
-use super::credentials::{Credentials, Parts};
+use super::credentials::{Credentials, PemParts};
 use super::name::member_uri;
 use crate::TransportError;
 
@@ -81,10 +81,10 @@ pub(in crate::tcp) struct Issuer {
     secret: SharedSecret,
     /// The member that the certificates name; `None` for a caller without ids.
     member: Option<(ClusterId, MemberId)>,
-    issued: Mutex<Issued>,
+    issued: Mutex<IssuedCert>,
 }
 
-struct Issued {
+struct IssuedCert {
     at: SystemTime,
     credentials: Arc<Credentials>,
 }
@@ -120,7 +120,7 @@ impl Issuer {
 fn issue(
     secret: &SharedSecret,
     member: Option<(ClusterId, MemberId)>,
-) -> Result<Issued, TransportError> {
+) -> Result<IssuedCert, TransportError> {
     let at = SystemTime::now();
     let credentials = secret
         .authority_key()
@@ -130,14 +130,14 @@ fn issue(
             what: "the shared secret".to_owned(),
             detail,
         })?;
-    Ok(Issued { at, credentials: Arc::new(credentials) })
+    Ok(IssuedCert { at, credentials: Arc::new(credentials) })
 }
 
 fn certify(
     key: KeyPair,
     member: Option<(ClusterId, MemberId)>,
     now: SystemTime,
-) -> Result<Parts, rcgen::Error> {
+) -> Result<PemParts, rcgen::Error> {
     let mut authority = CertificateParams::default();
     // The name distinguishes authorities of different secrets, and reveals nothing of the secret.
     let name: String = key.public_key_raw().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -162,7 +162,7 @@ fn certify(
     let key = KeyPair::generate_for(&PKCS_ED25519)?;
     let chain = vec![own.signed_by(&key, &signer)?.der().clone()];
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    Ok(Parts { authorities, chain, key, as_client: None, revocations: None })
+    Ok(PemParts { authorities, chain, key, as_client: None, revocations: None })
 }
 
 /// 128 random bits, too many for a brute-force search.

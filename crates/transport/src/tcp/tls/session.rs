@@ -4,17 +4,17 @@ use std::io;
 
 use rustls::pki_types::CertificateDer;
 
-use super::channel::Channel;
+use super::channel::TlsChannel;
 use super::credentials::Credentials;
 use super::name;
 use crate::TlsFault;
-use crate::tcp::line::Line;
-use crate::tcp::pace::Pace;
-use crate::tcp::security::{Claim, Side};
+use crate::tcp::line::RawSocket;
+use crate::tcp::pace::WaitBudget;
+use crate::tcp::security::{PeerClaim, Side};
 
 /// A connection after the TLS handshake.
 pub(in crate::tcp) struct Session {
-    channel: Channel,
+    channel: TlsChannel,
     /// The peer's certificate.
     certificate: CertificateDer<'static>,
     is_allowed: Result<(), TlsFault>,
@@ -27,10 +27,10 @@ impl Session {
     pub(super) fn establish(
         credentials: &Credentials,
         side: Side,
-        pace: Pace,
-        line: Line<'_>,
+        pace: WaitBudget,
+        line: RawSocket<'_>,
     ) -> io::Result<Self> {
-        let channel = Channel::new(credentials.begin(side).map_err(io::Error::other)?, pace);
+        let channel = TlsChannel::new(credentials.begin(side).map_err(io::Error::other)?, pace);
         if let Err(error) = channel.shake_hands(line) {
             return Err(if channel.is_tls() { error } else { io::Error::other(plaintext(side)) });
         }
@@ -45,23 +45,23 @@ impl Session {
     }
 
     /// Checks that the peer is the one in `claim`, and that its certificate has an allowed name.
-    pub(in crate::tcp) fn check(&self, claim: &Claim<'_>) -> Result<(), TlsFault> {
+    pub(in crate::tcp) fn check(&self, claim: &PeerClaim<'_>) -> Result<(), TlsFault> {
         self.is_allowed?;
         name::check(&self.certificate, claim, self.hosts)
     }
 
     /// Reads some bytes from the peer.
-    pub(in crate::tcp) fn read(&self, line: Line<'_>, bytes: &mut [u8]) -> io::Result<usize> {
+    pub(in crate::tcp) fn read(&self, line: RawSocket<'_>, bytes: &mut [u8]) -> io::Result<usize> {
         self.channel.read(line, bytes)
     }
 
     /// Sends some of `bytes`.
-    pub(in crate::tcp) fn write(&self, line: Line<'_>, bytes: &[u8]) -> io::Result<usize> {
+    pub(in crate::tcp) fn write(&self, line: RawSocket<'_>, bytes: &[u8]) -> io::Result<usize> {
         self.channel.write(line, bytes)
     }
 
     /// Sends the notification that nothing more follows.
-    pub(in crate::tcp) fn take_leave(&self, line: Line<'_>) {
+    pub(in crate::tcp) fn take_leave(&self, line: RawSocket<'_>) {
         self.channel.take_leave(line);
     }
 }

@@ -11,13 +11,13 @@ const HELLO: Hello = Hello {
     kind: StreamKind::Message,
 };
 
-const ANSWER: Answer = Answer { code: AnswerCode::Welcome, version: WIRE_VERSION };
+const REPLY: HelloReply = HelloReply { code: ReplyCode::Welcome, version: WIRE_VERSION };
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn read(bytes: &[u8], size_max: u64) -> Result<Frame, Malformed> {
+fn read(bytes: &[u8], size_max: u64) -> Result<Frame, WireError> {
     let header = bytes[..FRAME_HEADER_SIZE].try_into().expect("the length is right");
     let size = payload_size(header, size_max)?;
     let payload = Bytes::copy_from_slice(&bytes[FRAME_HEADER_SIZE..][..size]);
@@ -36,7 +36,7 @@ fn encoding_matches_the_documented_bytes() {
         hex(&HELLO.encode()),
         "515254480002010001020304050607080000000000000011000000000000002200000000059eecb7"
     );
-    assert_eq!(hex(&ANSWER.encode()), "5152544100020000515aa2ca");
+    assert_eq!(hex(&REPLY.encode()), "5152544100020000515aa2ca");
     assert_eq!(hex(&frame(FrameKind::Message, b"raft")), "000000059ac0432f000000000172616674");
     assert_eq!(hex(&frame(FrameKind::KeepAlive, b"")), "00000001b5ee734d0000000002");
     assert_eq!(
@@ -50,13 +50,13 @@ fn encoding_matches_the_documented_bytes() {
         "0000000d6666c8e500000000050000000000000009e3069283"
     );
     assert_eq!(
-        hex(&introduction_hello()),
+        hex(&contact_hello()),
         "51525448000300000000000000000000000000000000000000000000000000000000000078ffedab"
     );
-    assert_eq!(hex(&frame(FrameKind::Introduction, b"me")), "0000000311f2cd9300000000076d65");
-    let answer = IntroductionAnswer::Given(Bytes::from_static(b"you"));
+    assert_eq!(hex(&frame(FrameKind::ContactRequest, b"me")), "0000000311f2cd9300000000076d65");
+    let reply = ContactResponse::Given(Bytes::from_static(b"you"));
     assert_eq!(
-        hex(&frame(FrameKind::IntroductionAnswer, &answer.encode())),
+        hex(&frame(FrameKind::ContactResponse, &reply.encode())),
         "0000000579186541000000000800796f75"
     );
 }
@@ -67,14 +67,14 @@ fn encoded_values_decode_to_the_same() {
     let bulk = Hello { kind: StreamKind::Bulk, ..HELLO };
     assert_eq!(Hello::decode(&bulk.encode()), Ok(bulk));
     for code in [
-        AnswerCode::Welcome,
-        AnswerCode::ForeignCluster,
-        AnswerCode::WrongMember,
-        AnswerCode::UnsupportedVersion,
-        AnswerCode::UnknownCaller,
+        ReplyCode::Welcome,
+        ReplyCode::ForeignCluster,
+        ReplyCode::WrongMember,
+        ReplyCode::UnsupportedVersion,
+        ReplyCode::UnknownCaller,
     ] {
-        let answer = Answer { code, ..ANSWER };
-        assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+        let reply = HelloReply { code, ..REPLY };
+        assert_eq!(HelloReply::decode(&reply.encode()), Ok(reply));
     }
     for number in 1..=8 {
         let kind = FrameKind::from_u8(number).expect("all kinds are known");
@@ -88,13 +88,13 @@ fn encoded_values_decode_to_the_same() {
     for verdict in [Ok(()), Err("no".to_owned()), Err(String::new())] {
         assert_eq!(decode_verdict(&encode_verdict(&verdict)), Ok(verdict));
     }
-    for answer in [
-        IntroductionAnswer::Given(Bytes::new()),
-        IntroductionAnswer::Given(Bytes::from_static(b"answer")),
-        IntroductionAnswer::Refused("no".to_owned()),
-        IntroductionAnswer::Busy,
+    for reply in [
+        ContactResponse::Given(Bytes::new()),
+        ContactResponse::Given(Bytes::from_static(b"answer")),
+        ContactResponse::Refused("no".to_owned()),
+        ContactResponse::Busy,
     ] {
-        assert_eq!(IntroductionAnswer::decode(answer.encode().into()), Ok(answer));
+        assert_eq!(ContactResponse::decode(reply.encode().into()), Ok(reply));
     }
 }
 
@@ -135,7 +135,7 @@ fn other_versions_are_distinguished_from_invalid_bytes() {
     seal(&mut bytes);
     assert_eq!(Hello::decode(&bytes), Err(HelloError::Version(3)));
     // Members without support for requests of unknown peers see another version here.
-    assert_eq!(Hello::decode(&introduction_hello()), Err(HelloError::Version(3)));
+    assert_eq!(Hello::decode(&contact_hello()), Err(HelloError::Version(3)));
     bytes[0] = b'X';
     assert!(matches!(Hello::decode(&bytes), Err(HelloError::Malformed(_))));
     for (offset, what) in [(6, "stream kind"), (8, "cluster"), (16, "from"), (24, "to")] {
@@ -155,9 +155,9 @@ fn a_long_reason_is_truncated_between_characters() {
     let verdict = encode_verdict(&Err("ä".repeat(1_000)));
     assert_eq!(verdict.len(), 1 + REASON_SIZE_MAX);
     assert_eq!(decode_verdict(&verdict), Ok(Err("ä".repeat(512))));
-    assert_eq!(IntroductionAnswer::Refused("ä".repeat(1_000)).encode(), verdict);
-    for answer in [&[][..], &[2, 0], &[3]] {
-        assert!(IntroductionAnswer::decode(Bytes::from_static(answer)).is_err(), "{answer:?}");
+    assert_eq!(ContactResponse::Refused("ä".repeat(1_000)).encode(), verdict);
+    for reply in [&[][..], &[2, 0], &[3]] {
+        assert!(ContactResponse::decode(Bytes::from_static(reply)).is_err(), "{reply:?}");
     }
     assert!(decode_verdict(&[]).is_err() && decode_verdict(&[0, 1]).is_err());
     assert!(BulkEnd::decode(&[0; 11]).is_err());
@@ -193,13 +193,13 @@ proptest! {
     }
 
     #[test]
-    fn any_answer_is_refused_or_decoded(bytes: [u8; ANSWER_SIZE]) {
-        let _ = Answer::decode(&bytes);
-        let mut bytes = sealed(bytes, ANSWER_MAGIC);
-        if let Ok(answer) = Answer::decode(&bytes) {
+    fn any_response_is_refused_or_decoded(bytes: [u8; REPLY_SIZE]) {
+        let _ = HelloReply::decode(&bytes);
+        let mut bytes = sealed(bytes, REPLY_MAGIC);
+        if let Ok(reply) = HelloReply::decode(&bytes) {
             bytes[7] = 0;
             seal(&mut bytes);
-            prop_assert_eq!(answer.encode(), bytes);
+            prop_assert_eq!(reply.encode(), bytes);
         } else {
             prop_assert!(bytes[6] > 4);
         }
@@ -213,8 +213,8 @@ proptest! {
         prop_assert_eq!(BulkHead::decode(payload.clone()).is_ok(), payload.len() >= 8);
         prop_assert_eq!(BulkEnd::decode(&payload).is_ok(), payload.len() == 12);
         let _ = decode_verdict(&payload);
-        if let Ok(IntroductionAnswer::Given(answer)) = IntroductionAnswer::decode(payload.clone()) {
-            prop_assert_eq!(IntroductionAnswer::Given(answer).encode(), payload);
+        if let Ok(ContactResponse::Given(reply)) = ContactResponse::decode(payload.clone()) {
+            prop_assert_eq!(ContactResponse::Given(reply).encode(), payload);
         }
     }
 }

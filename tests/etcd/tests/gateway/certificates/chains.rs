@@ -140,7 +140,7 @@ impl Cases {
         let valid = &Form::authority();
         let expired = &Form { years: [2000, 2001], ..Form::authority() };
         for name in CHOICES {
-            let [own, middle, root, other] = [0, 1, 2, 3].map(|place| self.subject(place));
+            let [own, middle, root, other] = [0, 1, 2, 3].map(|index| self.subject(index));
             let impostor = self.subject(2);
             let leaf = middle.issue(&own, &Form::leaf());
             let mut trusted = vec![root.issue(&root, valid)];
@@ -178,9 +178,9 @@ impl Cases {
 
     /// Adds a chain from its leaf to its root, which is self-signed and trusted.
     fn chain(&mut self, name: String, verdict: u8, forms: &[Form]) {
-        let mut subjects: Vec<_> = (0..forms.len()).map(|place| self.subject(place)).collect();
-        let issue = |(place, form)| {
-            subjects[(forms.len() - 1).min(place + 1)].issue(&subjects[place], form)
+        let mut subjects: Vec<_> = (0..forms.len()).map(|index| self.subject(index)).collect();
+        let issue = |(index, form)| {
+            subjects[(forms.len() - 1).min(index + 1)].issue(&subjects[index], form)
         };
         let mut presented: Vec<_> = forms.iter().enumerate().map(issue).collect();
         let trusted = presented[forms.len() - 1..].to_vec();
@@ -200,8 +200,8 @@ impl Cases {
     }
 
     /// Returns a subject whose name no other case has, so that one server can trust all roots.
-    fn subject(&self, place: usize) -> Subject {
-        Subject::new(&format!("{}.{place}", self.0.len()))
+    fn subject(&self, index: usize) -> Subject {
+        Subject::new(&format!("{}.{index}", self.0.len()))
     }
 }
 

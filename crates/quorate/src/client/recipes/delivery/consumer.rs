@@ -13,7 +13,7 @@ use quorate_types::ByteSize;
 use tracing::warn;
 
 use super::records::FailedChange;
-use super::turn::{End, Turn, is_stopped};
+use super::turn::{ConsumerTurn, End, is_stopped};
 use super::{Delivery, is_temporary};
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::watch::Watch;
@@ -47,7 +47,7 @@ where
             delivery.create().await?;
             *is_created = true;
         }
-        let mut turn = Turn::take(delivery).await?;
+        let mut turn = ConsumerTurn::take(delivery).await?;
         loop {
             match self.deliver(&mut turn).await {
                 Err(End::Failed(compacted @ Error::Refused(KvError::Compacted { .. }))) => {
@@ -68,7 +68,7 @@ where
     }
 
     /// Delivers changes until the turn or its watch ends.
-    async fn deliver(&mut self, turn: &mut Turn<'_>) -> Result<(), End> {
+    async fn deliver(&mut self, turn: &mut ConsumerTurn<'_>) -> Result<(), End> {
         let delivery = turn.delivery;
         let watch = Watch::prefix(delivery.prefix.clone()).from_revision(turn.position.revision);
         let watch = watch.prev_kv().fragmented(BATCH_SIZE).progress_notify(STORE_INTERVAL);
@@ -99,7 +99,7 @@ where
     /// after the change.
     async fn handle(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut ConsumerTurn<'_>,
         event: &Event,
         after: Position,
     ) -> Result<(), End> {
@@ -150,7 +150,7 @@ fn describe_panic(payload: Box<dyn Any + Send>) -> String {
 
 /// Stores a change together with the position after it. Returns whether there was room for that.
 async fn move_aside(
-    turn: &mut Turn<'_>,
+    turn: &mut ConsumerTurn<'_>,
     event: &Event,
     error: &str,
     after: Position,

@@ -11,19 +11,19 @@ use quorate_kv_api::{LeaseGrantResponse, TxnResponse};
 use quorate_types::Instant;
 
 use super::Delivery;
-use super::version_5::{self, Lock};
+use super::version_5::{self, ConsumerLock};
 use crate::client::IN_KIND;
 use crate::client::recipes::Session;
-use crate::client::recipes::limit::Limit;
+use crate::client::recipes::limit::TimeLimit;
 use crate::error::Error;
 
 /// The turn of a consumer. Dropping it lets another one take over.
-pub(super) struct Turn<'a> {
+pub(super) struct ConsumerTurn<'a> {
     pub(super) delivery: &'a Delivery,
     session: Session,
     /// Only under cluster version 5.
-    lock: Option<Lock>,
-    /// The place after the last change that was handled.
+    lock: Option<ConsumerLock>,
+    /// The position after the last change that was handled.
     pub(super) position: Position,
     stored: Position,
     stored_at: Instant,
@@ -46,12 +46,13 @@ impl From<Error> for End {
     }
 }
 
-impl<'a> Turn<'a> {
+impl<'a> ConsumerTurn<'a> {
     /// Waits until this process is the consumer.
     pub(super) async fn take(delivery: &'a Delivery) -> Result<Self, End> {
         let (session, lock) = if delivery.client.is_before_guards() {
             let session = Session::open(&delivery.client, delivery.session_seconds).await?;
-            let lock = unless_ended(delivery, &session, Lock::acquire(delivery, &session)).await?;
+            let lock =
+                unless_ended(delivery, &session, ConsumerLock::acquire(delivery, &session)).await?;
             (session, Some(lock))
         } else {
             (claim(delivery).await?, None)
@@ -164,7 +165,7 @@ async fn unless_ended<T>(
     let mut work = pin!(work);
     loop {
         check(delivery, session)?;
-        let limit = Limit::new(client, Some(CHECK_INTERVAL));
+        let limit = TimeLimit::new(client, Some(CHECK_INTERVAL));
         if let Some(result) = limit.wait(client, work.as_mut()).await? {
             return Ok(result);
         }

@@ -24,13 +24,13 @@ pub(super) async fn seek(delivery: &Delivery, revision: i64) -> Result<(), Error
 }
 
 /// The lock of a consumer.
-pub(super) struct Lock {
+pub(super) struct ConsumerLock {
     guard: Guard,
     /// The revision that has stored the position.
     stored_at: i64,
 }
 
-impl Lock {
+impl ConsumerLock {
     pub(super) async fn acquire(delivery: &Delivery, session: &Session) -> Result<Self, Error> {
         let name = format!("{}{}", delivery.folder, CONSUMER.trim_end_matches('/'));
         let guard = Mutex::new(session, name).lock().await?;

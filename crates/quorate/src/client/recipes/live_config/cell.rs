@@ -15,22 +15,22 @@ use crate::error::Error;
 pub(super) struct LiveCell<T> {
     /// The value while the key does not exist.
     default: Arc<T>,
-    inner: Mutex<Inner<T>>,
+    inner: Mutex<CellState<T>>,
     /// Cancels the background task when the last handle is dropped.
     task: OnceLock<TaskHandle>,
 }
 
-struct Inner<T> {
+struct CellState<T> {
     state: LiveState<T>,
     /// Promises for a state that is newer than a given revision, by number.
     waiting: BTreeMap<u64, ResponsePromise>,
     /// The number of the next promise.
     number: u64,
-    end: Option<End>,
+    end: Option<CellEnd>,
 }
 
 /// The reason why the state no longer changes.
-enum End {
+enum CellEnd {
     /// The member has stopped.
     Stopped,
     /// The watch failed.
@@ -41,7 +41,7 @@ impl<T> LiveCell<T> {
     pub(super) fn new(default: T) -> Self {
         let default = Arc::new(default);
         let state = LiveState { value: default.clone(), revision: 0, problem: None };
-        let inner = Inner { state, waiting: BTreeMap::new(), number: 0, end: None };
+        let inner = CellState { state, waiting: BTreeMap::new(), number: 0, end: None };
         Self { default, inner: Mutex::new(inner), task: OnceLock::new() }
     }
 
@@ -71,15 +71,15 @@ impl<T> LiveCell<T> {
 
     /// Records an error after which the state no longer changes.
     pub(super) fn fail(&self, error: Error) {
-        self.end(End::Failed(error));
+        self.end(CellEnd::Failed(error));
     }
 
     /// Records that the member has stopped, unless there was an error before.
     pub(super) fn stop(&self) {
-        self.end(End::Stopped);
+        self.end(CellEnd::Stopped);
     }
 
-    fn end(&self, end: End) {
+    fn end(&self, end: CellEnd) {
         let mut inner = self.inner.lock();
         let end = inner.end.get_or_insert(end);
         let error = end.error();
@@ -91,7 +91,7 @@ impl<T> LiveCell<T> {
     }
 }
 
-impl End {
+impl CellEnd {
     fn error(&self) -> Option<Error> {
         match self {
             Self::Stopped => None,
@@ -108,12 +108,12 @@ fn give_up(promise: ResponsePromise, error: Option<Error>) {
 }
 
 /// A wait for a new state. Dropping it ends the wait.
-pub(super) struct Waiting<'a, T> {
+pub(super) struct CellWait<'a, T> {
     shared: &'a LiveCell<T>,
     number: u64,
 }
 
-impl<'a, T> Waiting<'a, T> {
+impl<'a, T> CellWait<'a, T> {
     /// Fulfills `promise` as soon as the state is newer than the revision `after`.
     pub(super) fn new(shared: &'a LiveCell<T>, after: i64, promise: ResponsePromise) -> Self {
         let mut inner = shared.inner.lock();
@@ -133,7 +133,7 @@ impl<'a, T> Waiting<'a, T> {
     }
 }
 
-impl<T> Drop for Waiting<'_, T> {
+impl<T> Drop for CellWait<'_, T> {
     fn drop(&mut self) {
         let promise = self.shared.inner.lock().waiting.remove(&self.number);
         drop(promise);

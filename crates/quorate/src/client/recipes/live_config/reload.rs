@@ -13,26 +13,26 @@ use quorate_types::Task;
 use super::LiveState;
 use super::cell::LiveCell;
 use crate::client::recipes::RecipeError;
-use crate::client::recipes::follow::{Followed, Follower};
+use crate::client::recipes::follow::{KeyFollower, KeyUpdate};
 use crate::error::Error;
 
 /// Parses a value, or returns the reason why it cannot.
-pub(super) type Parse<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send>;
+pub(super) type ParseConfig<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send>;
 
 /// Follows a key and parses its value.
-pub(super) struct Reload<T> {
-    follower: Follower,
+pub(super) struct ReloadTask<T> {
+    follower: KeyFollower,
     key: Bytes,
-    parse: Parse<T>,
+    parse: ParseConfig<T>,
     /// Dropped with the last handle.
     shared: Weak<LiveCell<T>>,
 }
 
-impl<T> Reload<T> {
+impl<T> ReloadTask<T> {
     pub(super) fn new(
-        follower: Follower,
+        follower: KeyFollower,
         key: Bytes,
-        parse: Parse<T>,
+        parse: ParseConfig<T>,
         shared: &Arc<LiveCell<T>>,
     ) -> Self {
         Self { follower, key, parse, shared: Arc::downgrade(shared) }
@@ -43,11 +43,11 @@ impl<T> Reload<T> {
         let followed = ready!(self.follower.poll(context))?;
         let Some(shared) = self.shared.upgrade() else { return Poll::Ready(Ok(())) };
         match followed {
-            Followed::All { kvs, revision } => match kvs.into_iter().next() {
+            KeyUpdate::All { kvs, revision } => match kvs.into_iter().next() {
                 Some(kv) => self.take(&shared, &kv),
                 None => self.take_absence(&shared, revision),
             },
-            Followed::Changes(events) => {
+            KeyUpdate::Changes(events) => {
                 for event in events {
                     let is_delete = event.is_delete();
                     let kv = event.kv;
@@ -86,7 +86,7 @@ impl<T> Reload<T> {
     }
 }
 
-impl<T: Send + Sync> Task for Reload<T> {
+impl<T: Send + Sync> Task for ReloadTask<T> {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         let shared = self.shared.upgrade()?;
         match self.poll(&mut Context::from_waker(Waker::noop())) {
@@ -101,7 +101,7 @@ impl<T: Send + Sync> Task for Reload<T> {
     }
 }
 
-impl<T> Drop for Reload<T> {
+impl<T> Drop for ReloadTask<T> {
     fn drop(&mut self) {
         // After an error, there are no more waiters; otherwise the member has stopped.
         if let Some(shared) = self.shared.upgrade() {

@@ -10,8 +10,8 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
         Response::Command(response) => command(prefix, response),
         Response::Range(range) => values(prefix, &mut range.kvs),
         Response::LeaseTimeToLive(found) => lease_keys(prefix, &mut found.keys),
-        Response::Watch(answer) => {
-            for event in &mut answer.batch.events {
+        Response::Watch(reply) => {
+            for event in &mut reply.batch.events {
                 values(prefix, std::slice::from_mut(&mut event.kv));
                 values(prefix, &mut event.prev_kv);
             }
@@ -34,7 +34,7 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
         // These have no keys.
         Response::Hash(_)
         | Response::Leases(_)
-        | Response::TreeNews(_)
+        | Response::V2Update(_)
         | Response::Auth(_)
         | Response::RevisionAt(_)
         | Response::Delivery(_)
@@ -54,7 +54,7 @@ fn command(prefix: &Bytes, response: &mut CommandResponse) {
         | CommandResponse::LeaseKeepAlive(_)
         | CommandResponse::Alarm(_)
         | CommandResponse::Members(_)
-        | CommandResponse::Tree(_)
+        | CommandResponse::V2(_)
         | CommandResponse::Restore(_)
         | CommandResponse::Header(_) => {}
     }

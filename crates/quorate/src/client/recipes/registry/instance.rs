@@ -48,21 +48,21 @@ impl Instance {
         if name.is_empty() || name.contains('/') {
             return None;
         }
-        let Record { address, metadata } = Record::decode(&kv.value[..]).ok()?;
+        let InstanceRecord { address, metadata } = InstanceRecord::decode(&kv.value[..]).ok()?;
         Some(Self { name: name.to_owned(), address, metadata })
     }
 }
 
 /// The value of an instance's key.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Record {
+pub(super) struct InstanceRecord {
     #[prost(string, tag = "1")]
     address: String,
     #[prost(btree_map = "string, string", tag = "2")]
     metadata: BTreeMap<String, String>,
 }
 
-impl Record {
+impl InstanceRecord {
     pub(super) fn of(instance: &Instance) -> Self {
         Self { address: instance.address.clone(), metadata: instance.metadata.clone() }
     }

@@ -8,7 +8,7 @@ use quorate_kv_api::{Event, EventType, KeyValue};
 
 use super::instance::Instance;
 use crate::client::Client;
-use crate::client::recipes::follow::{Followed, Follower};
+use crate::client::recipes::follow::{KeyFollower, KeyUpdate};
 use crate::client::streamed::Streamed;
 use crate::error::Error;
 
@@ -33,37 +33,37 @@ pub enum InstanceChange {
 pub struct Instances {
     client: Client,
     prefix: String,
-    follower: Follower,
+    follower: KeyFollower,
     /// The instances that were returned as live, by key, with the revision of their last put.
     known: BTreeMap<Bytes, (i64, Instance)>,
     /// Changes that were not returned yet.
-    untold: VecDeque<InstanceChange>,
+    undelivered: VecDeque<InstanceChange>,
     is_ended: bool,
 }
 
 impl Instances {
-    pub(super) fn new(client: &Client, prefix: String, follower: Follower) -> Self {
+    pub(super) fn new(client: &Client, prefix: String, follower: KeyFollower) -> Self {
         Self {
             client: client.clone(),
             prefix,
             follower,
             known: BTreeMap::new(),
-            untold: VecDeque::new(),
+            undelivered: VecDeque::new(),
             is_ended: false,
         }
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<InstanceChange, Error>>> {
         loop {
-            if let Some(change) = self.untold.pop_front() {
+            if let Some(change) = self.undelivered.pop_front() {
                 return Poll::Ready(Some(Ok(change)));
             }
             if self.is_ended {
                 return Poll::Ready(None);
             }
             match ready!(self.follower.poll(context)) {
-                Ok(Followed::All { kvs, .. }) => self.take_all(kvs),
-                Ok(Followed::Changes(events)) => {
+                Ok(KeyUpdate::All { kvs, .. }) => self.take_all(kvs),
+                Ok(KeyUpdate::Changes(events)) => {
                     events.into_iter().for_each(|event| self.take(event));
                 }
                 Err(error) => {
@@ -101,7 +101,7 @@ impl Instances {
             return self.remove(&kv.key);
         };
         let known = self.known.insert(kv.key, (kv.mod_revision, instance.clone()));
-        self.untold.push_back(match known {
+        self.undelivered.push_back(match known {
             None => InstanceChange::Joined(instance),
             Some(_) => InstanceChange::Updated(instance),
         });
@@ -109,7 +109,7 @@ impl Instances {
 
     fn remove(&mut self, key: &[u8]) {
         if let Some((_, instance)) = self.known.remove(key) {
-            self.untold.push_back(InstanceChange::Left(instance));
+            self.undelivered.push_back(InstanceChange::Left(instance));
         }
     }
 }
@@ -119,9 +119,9 @@ impl Iterator for Instances {
 
     fn next(&mut self) -> Option<Self::Item> {
         let runtime = self.client.runtime();
-        let mut told = None;
-        runtime.wait(None, &mut |context| self.poll(context).map(|next| told = next));
-        told
+        let mut delivered = None;
+        runtime.wait(None, &mut |context| self.poll(context).map(|next| delivered = next));
+        delivered
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::TreeAction;
-use quorate_mvcc::TreeCounts;
+use quorate_kv_api::V2Action;
+use quorate_mvcc::V2Counts;
 
 use super::Metrics;
 use super::page::Page;
@@ -26,7 +26,7 @@ impl Metrics {
         self.log(&mut text);
         self.requests(&mut text);
         self.store(&mut text);
-        self.tree(&mut text);
+        self.v2(&mut text);
         super::prefixes::render(&self.prefixes, &mut text);
         self.disk(&mut text);
         crate::member::repairs::render(self, &mut text);
@@ -136,7 +136,7 @@ impl Metrics {
             ("etcd_debugging_lease_revoked_total", "revoked leases", "LeaseRevoke"),
             ("etcd_debugging_lease_renewed_total", "lease renewals", "LeaseKeepAlive"),
         ] {
-            text.count(name, help, self.answered(kind));
+            text.count(name, help, self.successes(kind));
         }
         let work = &self.work;
         text.histogram(
@@ -194,11 +194,11 @@ impl Metrics {
     }
 
     /// Counts of the operations on the v2 store, with etcd's names.
-    fn tree(&self, text: &mut Page) {
-        let Some(TreeCounts { succeeded, refused, waiting }) = self.store.map(|it| it.tree) else {
+    fn v2(&self, text: &mut Page) {
+        let Some(V2Counts { succeeded, refused, waiting }) = self.store.map(|it| it.tree) else {
             return;
         };
-        let of = |counts: [u64; 8], actions: &'static [TreeAction]| {
+        let of = |counts: [u64; 8], actions: &'static [V2Action]| {
             actions.iter().map(move |action| (action.name(), counts[*action as usize]))
         };
         for (name, help, counts, actions) in [
@@ -210,7 +210,7 @@ impl Metrics {
             let name = format!("etcd_debugging_store_{name}");
             text.labelled(&name, "counter", help, "action", of(counts, actions));
         }
-        let expired = succeeded[TreeAction::Expire as usize];
+        let expired = succeeded[V2Action::Expire as usize];
         text.count("etcd_debugging_store_expires_total", "expired nodes", expired);
         text.gauge("etcd_debugging_store_watchers", "watchers of the v2 store", waiting);
     }
@@ -320,12 +320,12 @@ impl Metrics {
 /// The limit of the first bucket above etcd's 100 ms.
 const SLOW_APPLY: Duration = Duration::from_micros(131_072);
 
-const READS: &[TreeAction] = &[TreeAction::Get];
-const WRITES: &[TreeAction] = &[
-    TreeAction::Set,
-    TreeAction::Create,
-    TreeAction::Update,
-    TreeAction::CompareAndSwap,
-    TreeAction::Delete,
-    TreeAction::CompareAndDelete,
+const READS: &[V2Action] = &[V2Action::Get];
+const WRITES: &[V2Action] = &[
+    V2Action::Set,
+    V2Action::Create,
+    V2Action::Update,
+    V2Action::CompareAndSwap,
+    V2Action::Delete,
+    V2Action::CompareAndDelete,
 ];

@@ -17,7 +17,7 @@ impl Peers {
         if !std::mem::take(&mut self.has_changed) {
             return None;
         }
-        if self.roster.is_none() && self.contacts.is_empty() && self.introduced.is_none() {
+        if self.target.is_none() && self.contacts.is_empty() && self.requested.is_none() {
             return None;
         }
         Some(self.all_addresses())
@@ -36,7 +36,7 @@ impl Peers {
     /// Returns the other members, and the removed ones that are still notified.
     pub(in crate::core) fn all_addresses(&self) -> Vec<PeerAddress> {
         let mut addresses = self.addresses();
-        let removed = self.roster.iter().flat_map(|roster| &roster.removed);
+        let removed = self.target.iter().flat_map(|target| &target.removed);
         for (peer, address) in removed.filter_map(|peer| Some((peer.id, peer.address.as_ref()?))) {
             addresses.entry(peer).or_insert_with(|| {
                 let mut address = address.clone();
@@ -50,26 +50,26 @@ impl Peers {
 
     /// Returns the addresses of all other members, as far as this member knows them.
     pub(in crate::core) fn addresses(&self) -> BTreeMap<MemberId, String> {
-        let first = self.first_contacts.iter().filter(|_| self.roster.is_none());
-        let members = self.roster.iter().flat_map(|roster| &roster.members);
-        let told = |contact: &Contact| {
+        let first = self.first_contacts.iter().filter(|_| self.target.is_none());
+        let members = self.target.iter().flat_map(|target| &target.members);
+        let reported = |contact: &Contact| {
             Some((MemberId::from_u64(contact.member)?, contact.address.clone()))
         };
         let mut addresses = BTreeMap::new();
         // A contact request may add members but replaces no address.
-        addresses.extend(self.introduced.iter().flat_map(|it| &it.members).filter_map(told));
+        addresses.extend(self.requested.iter().flat_map(|it| &it.members).filter_map(reported));
         addresses.extend(first.map(|peer| (peer.member, peer.address.clone())));
         addresses.extend(members.map(|member| (member.id, member.address.clone())));
         // Peers report later changes, the latest last. An earlier address is kept, because it may
         // have been configured on this member only.
         let known = addresses.clone();
-        for (member, mut address) in self.contacts_of_peers().filter_map(told) {
+        for (member, mut address) in self.contacts_of_peers().filter_map(reported) {
             add_addresses(&mut address, known.get(&member).map_or("", String::as_str));
             addresses.insert(member, address);
         }
         // All first contacts may have moved before this member got its state.
-        let introduced = self.introduced.iter().filter(|_| self.roster.is_none());
-        for (member, address) in introduced.flat_map(|it| &it.members).filter_map(told) {
+        let requested = self.requested.iter().filter(|_| self.target.is_none());
+        for (member, address) in requested.flat_map(|it| &it.members).filter_map(reported) {
             if address.len() <= ADDRESS_SIZE_MAX {
                 add_addresses(addresses.entry(member).or_default(), &address);
             }
@@ -85,9 +85,9 @@ impl Peers {
     /// that peers have for it.
     pub(super) fn own_contact(&self) -> Option<Contact> {
         let configured = self.first_contacts.iter().filter(|it| it.member == self.member);
-        let told = self.contacts_of_peers().filter(|it| it.member == self.member.get());
+        let reported = self.contacts_of_peers().filter(|it| it.member == self.member.get());
         let mut address = String::new();
-        for more in configured.map(|it| &it.address).chain(told.map(|it| &it.address)) {
+        for more in configured.map(|it| &it.address).chain(reported.map(|it| &it.address)) {
             add_addresses(&mut address, more);
         }
         (!address.is_empty()).then(|| Contact { member: self.member.get(), address })
@@ -98,7 +98,7 @@ impl Peers {
         let own = contacts.members.iter().find(|contact| contact.member == from.get());
         let Some(Contact { address, .. }) = own else { return };
         // The vote of a removed member may be needed until the membership without it is in effect.
-        let known = self.roster.as_ref().and_then(|roster| roster.address(from));
+        let known = self.target.as_ref().and_then(|target| target.address(from));
         let is_news = self.moved.get(&from) != Some(address) && !is_among(address, known);
         if is_news && known.is_some() && address.len() <= ADDRESS_SIZE_MAX {
             self.moved.insert(from, address.clone());
@@ -108,9 +108,9 @@ impl Peers {
 
     /// Forgets self-reported addresses that the state now contains, and those of peers that are no
     /// longer members.
-    pub(super) fn forget_moves(&mut self, roster: &TargetMembership) {
+    pub(super) fn forget_moves(&mut self, target: &TargetMembership) {
         self.moved.retain(|member, address| {
-            let known = roster.address(*member);
+            let known = target.address(*member);
             known.is_some() && !is_among(address, known)
         });
     }
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use crate::membership::target::{RemovedPeer, TargetMember};
 
-    fn roster(changed: u64, address: &str) -> Option<Arc<TargetMembership>> {
+    fn target(changed: u64, address: &str) -> Option<Arc<TargetMembership>> {
         let member = |id, address: &str| TargetMember {
             id: MemberId::new(id),
             address: address.to_owned(),
@@ -160,7 +160,7 @@ mod tests {
         }))
     }
 
-    fn told(member: u64, address: &str) -> Contacts {
+    fn note_reported(member: u64, address: &str) -> Contacts {
         let contact = Contact { member, address: address.to_owned() };
         Contacts { changed: 5, members: vec![contact] }
     }
@@ -168,21 +168,21 @@ mod tests {
     #[test]
     fn a_peer_that_moved_is_reached_at_its_new_address() {
         let [own, moved, other] = [1, 2, 3].map(MemberId::new);
-        let mut peers = Peers::new(own, None, roster(5, "old"), Vec::new(), false);
+        let mut peers = Peers::new(own, None, target(5, "old"), Vec::new(), false);
         let served = |peers: &mut Peers| {
             let served = peers.take_addresses()?;
             assert_eq!(served.len(), 1, "there is no other member: {served:?}");
             Some(served[0].address.clone())
         };
         assert_eq!(served(&mut peers).as_deref(), Some("old"));
-        peers.take_contacts(other, told(2, "elsewhere"));
-        peers.take_contacts(other, told(3, "a stranger"));
+        peers.take_contacts(other, note_reported(2, "elsewhere"));
+        peers.take_contacts(other, note_reported(3, "a stranger"));
         assert_eq!(served(&mut peers), None, "each tells of itself alone");
-        peers.take_contacts(moved, told(2, "new"));
+        peers.take_contacts(moved, note_reported(2, "new"));
         assert_eq!(served(&mut peers).as_deref(), Some("old,new"));
-        peers.take_contacts(moved, told(2, "new"));
+        peers.take_contacts(moved, note_reported(2, "new"));
         assert_eq!(served(&mut peers), None, "it is known");
-        peers.update(roster(6, "new"));
+        peers.update(target(6, "new"));
         assert_eq!(served(&mut peers).as_deref(), Some("new"));
     }
 
@@ -195,7 +195,7 @@ mod tests {
         let changed = LogIndex::new(7);
         let members = Vec::new();
         peers.update(Some(Arc::new(TargetMembership { changed, members, removed: vec![gone] })));
-        peers.take_contacts(removed, told(2, "new"));
+        peers.take_contacts(removed, note_reported(2, "new"));
         let served = peers.take_addresses().expect("the members have changed");
         assert_eq!(served, [PeerAddress { member: removed, address: "old,new".to_owned() }]);
         assert_eq!(peers.silent(&[own, removed], Instant::ZERO), [removed]);

@@ -6,16 +6,16 @@ use crate::membership::target::{RemovedPeer, TargetMember};
 #[test]
 fn a_member_detects_lost_data_from_its_state() {
     let own = MemberId::new(1);
-    for (data, life, is_lost) in [(7, 3, false), (7, 4, false), (7, 2, true), (8, 4, true)] {
-        let sender = Sender { data, life, birth: 33, version: 1, changed: 0 };
+    for (data, incarnation, is_lost) in [(7, 3, false), (7, 4, false), (7, 2, true), (8, 4, true)] {
+        let sender = Sender { data, incarnation, boot_id: 33, version: 1, changed: 0 };
         let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
         let listed = TargetMember { id: own, address: String::new(), votes: true, origin };
         let members = vec![listed];
-        let roster = TargetMembership { changed: LogIndex::new(5), members, removed: Vec::new() };
+        let target = TargetMembership { changed: LogIndex::new(5), members, removed: Vec::new() };
         let mut peers = Peers::new(own, Some(sender), None, Vec::new(), true);
         assert!(!peers.has_lost_data());
-        peers.update(Some(Arc::new(roster)));
-        assert_eq!(peers.has_lost_data(), is_lost, "life {life} on folder {data}");
+        peers.update(Some(Arc::new(target)));
+        assert_eq!(peers.has_lost_data(), is_lost, "life {incarnation} on folder {data}");
     }
 }
 
@@ -26,15 +26,15 @@ fn a_rejected_peer_does_not_count_as_heard() {
     let other = MemberId::new(2);
     let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
     let listed = TargetMember { id: other, address: String::new(), votes: true, origin };
-    let roster =
+    let target =
         TargetMembership { changed: LogIndex::new(5), members: vec![listed], removed: Vec::new() };
-    let mut peers = Peers::new(own, None, Some(Arc::new(roster)), Vec::new(), false);
-    let sender = |data| Sender { data, life: 4, birth: 44, version: 1, changed: 5 };
+    let mut peers = Peers::new(own, None, Some(Arc::new(target)), Vec::new(), false);
+    let sender = |data| Sender { data, incarnation: 4, boot_id: 44, version: 1, changed: 5 };
     let now = Instant::ZERO;
-    assert!(matches!(peers.hear(other, Some(sender(7)), true, now), Heeded::Yes));
+    assert!(matches!(peers.hear(other, Some(sender(7)), true, now), PeerVerdict::Yes));
     assert!(peers.silence(other, now).is_some());
     let refused = peers.hear(other, Some(sender(8)), true, now);
-    assert!(matches!(refused, Heeded::No(DismissalReason::DataLost)));
+    assert!(matches!(refused, PeerVerdict::No(RemovalReason::DataLost)));
     assert!(peers.silence(other, now).is_none());
 }
 
@@ -45,12 +45,13 @@ fn a_member_without_its_data_is_rejected_even_after_its_removal() {
     let gone = MemberId::new(2);
     let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
     let removed = vec![RemovedPeer { id: gone, address: None, origin }];
-    let roster = TargetMembership { changed: LogIndex::new(5), members: Vec::new(), removed };
-    let peers = Peers::new(own, None, Some(Arc::new(roster)), Vec::new(), false);
-    let sender = |life, birth| Sender { data: 7, life, birth, version: 1, changed: 5 };
+    let target = TargetMembership { changed: LogIndex::new(5), members: Vec::new(), removed };
+    let peers = Peers::new(own, None, Some(Arc::new(target)), Vec::new(), false);
+    let sender =
+        |incarnation, boot_id| Sender { data: 7, incarnation, boot_id, version: 1, changed: 5 };
     assert_eq!(peers.refusal(gone, sender(3, 33), true), None);
-    assert_eq!(peers.refusal(gone, sender(3, 34), true), Some(DismissalReason::DataLost));
-    assert_eq!(peers.refusal(gone, sender(3, 33), false), Some(DismissalReason::Removed));
+    assert_eq!(peers.refusal(gone, sender(3, 34), true), Some(RemovalReason::DataLost));
+    assert_eq!(peers.refusal(gone, sender(3, 33), false), Some(RemovalReason::Removed));
 }
 
 /// A new member that replaces the leader must accept its messages until it leads itself.
@@ -58,20 +59,20 @@ fn a_member_without_its_data_is_rejected_even_after_its_removal() {
 fn a_removed_member_stays_in_the_contacts_while_it_takes_part() {
     let [own, other, removed] = [1, 2, 3].map(MemberId::new);
     let address = "node-3".to_owned();
-    let roster = TargetMembership {
+    let target = TargetMembership {
         changed: LogIndex::new(5),
         members: Vec::new(),
         removed: vec![RemovedPeer { id: removed, address: Some(address.clone()), origin: None }],
     };
-    let mut peers = Peers::new(own, None, Some(Arc::new(roster)), Vec::new(), false);
-    let mut told = |needed: &[MemberId]| {
+    let mut peers = Peers::new(own, None, Some(Arc::new(target)), Vec::new(), false);
+    let mut reported = |needed: &[MemberId]| {
         peers.contacts_for(other, needed, Instant::ZERO).map(|contacts| contacts.members)
     };
-    assert_eq!(told(&[own, removed]), Some(vec![Contact { member: 3, address }]));
-    assert_eq!(told(&[own]), Some(Vec::new()));
+    assert_eq!(reported(&[own, removed]), Some(vec![Contact { member: 3, address }]));
+    assert_eq!(reported(&[own]), Some(Vec::new()));
 }
 
-fn told_of(changed: u64, address: &str) -> Contacts {
+fn contacts_of(changed: u64, address: &str) -> Contacts {
     let contact = Contact { member: 2, address: address.to_owned() };
     Contacts { changed, members: vec![contact] }
 }
@@ -81,8 +82,8 @@ fn told_of(changed: u64, address: &str) -> Contacts {
 fn a_member_without_state_uses_the_contacts_it_receives() {
     let mut peers = Peers::new(MemberId::new(1), None, None, Vec::new(), false);
     assert_eq!(peers.take_addresses(), None);
-    peers.take_contacts(MemberId::new(2), told_of(9, "new"));
-    peers.take_contacts(MemberId::new(3), told_of(7, "old"));
+    peers.take_contacts(MemberId::new(2), contacts_of(9, "new"));
+    peers.take_contacts(MemberId::new(3), contacts_of(7, "old"));
     let newest = PeerAddress { member: MemberId::new(2), address: "new".to_owned() };
     assert_eq!(peers.take_addresses(), Some(vec![newest]));
     assert_eq!(peers.take_addresses(), None);

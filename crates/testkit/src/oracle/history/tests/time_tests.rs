@@ -30,21 +30,21 @@ const ALARM: AlarmMember = AlarmMember { member_id: 1, alarm: 1 };
 
 /// Checks a history with calls of these commands, the first from 10 to 20, the second from 30 to 40
 /// and so on, and one read at member 1.
-fn check_read(call: Call, found: Found, times: (u64, u64), expected: Option<&str>) {
+fn check_read(call: Call, found: ReadData, times: (u64, u64), expected: Option<&str>) {
     let (commands, responses): (Vec<Command>, Vec<CommandResponse>) =
         commands().into_iter().unzip();
-    let answers: Vec<(u64, CommandResponse)> = (1..).zip(responses).collect();
+    let replies: Vec<(u64, CommandResponse)> = (1..).zip(responses).collect();
     let mut history: Vec<Record> = commands
         .iter()
-        .zip(&answers)
+        .zip(&replies)
         .map(|(command, (sequence, response))| {
-            let answer = Answer { result: Ok(response.clone()), ..answer(*sequence) };
+            let reply = LogReply { result: Ok(response.clone()), ..reply(*sequence) };
             let call = Call::Write(command.to_payload());
-            record(call, (sequence * 20 - 10, sequence * 20), Ending::Answered(answer))
+            record(call, (sequence * 20 - 10, sequence * 20), CallEnd::Reply(reply))
         })
         .collect();
-    history.push(Record { member: 1, ..record(call, times, Ending::Read(Ok(found))) });
-    check_log(&history, &log_of(&commands, &answers), expected);
+    history.push(Record { member: 1, ..record(call, times, CallEnd::Read(Ok(found))) });
+    check_log(&history, &log_of(&commands, &replies), expected);
 }
 
 #[test]
@@ -63,11 +63,16 @@ fn leases_exist_from_their_grant_to_their_end() {
         (false, (41, 99), None),
     ] {
         let leases = if is_there { vec![LeaseStatus { id: 7 }] } else { vec![] };
-        let listed = Found::Leases(LeaseLeasesResponse { header, leases });
+        let listed = ReadData::Leases(LeaseLeasesResponse { header, leases });
         check_read(Call::Leases, listed, times, expected);
         let (ttl, granted_ttl) = if is_there { (1, 2) } else { (-1, 0) };
-        let told = LeaseTimeToLiveResponse { header, id: 7, ttl, granted_ttl, keys: vec![] };
-        check_read(Call::LeaseTimeToLive(asked), Found::LeaseTimeToLive(told), times, expected);
+        let reported = LeaseTimeToLiveResponse { header, id: 7, ttl, granted_ttl, keys: vec![] };
+        check_read(
+            Call::LeaseTimeToLive(asked),
+            ReadData::LeaseTimeToLive(reported),
+            times,
+            expected,
+        );
     }
 }
 
@@ -81,7 +86,7 @@ fn an_alarm_exists_once_it_was_raised() {
         (vec![ALARM], (61, 70), None),
     ] {
         let header = ResponseHeader::at(1);
-        let found = Found::Alarms(AlarmResponse { header, alarms });
+        let found = ReadData::Alarms(AlarmResponse { header, alarms });
         check_read(Call::Alarms, found, times, expected);
     }
 }
@@ -90,12 +95,12 @@ fn an_alarm_exists_once_it_was_raised() {
 fn state_without_a_revision_does_not_go_back_between_reads() {
     let (grant, granted) = commands()[0].clone();
     let log = log_of(std::slice::from_ref(&grant), &[(1, granted)]);
-    let write = record(Call::Write(grant.to_payload()), (0, 10), Ending::Unknown);
+    let write = record(Call::Write(grant.to_payload()), (0, 10), CallEnd::Unknown);
     let list = |leases: &[i64], times| {
         let header = ResponseHeader::at(1);
         let leases = leases.iter().map(|id| LeaseStatus { id: *id }).collect();
-        let found = Found::Leases(LeaseLeasesResponse { header, leases });
-        record(Call::Leases, times, Ending::Read(Ok(found)))
+        let found = ReadData::Leases(LeaseLeasesResponse { header, leases });
+        record(Call::Leases, times, CallEnd::Read(Ok(found)))
     };
     check_log(&[write.clone(), list(&[], (11, 20)), list(&[7], (21, 30))], &log, None);
     let back = [write, list(&[7], (11, 20)), list(&[], (21, 30))];
@@ -109,20 +114,20 @@ fn compacted_revisions_can_be_read_until_the_compaction() {
     let response = CommandResponse::Compaction(response);
     let log = log_of(&[put("k", "a"), put("k", "b"), compact.clone()], &[(3, response.clone())]);
     let check = |serializable, is_found, times, expected| {
-        let compacted = Answer { result: Ok(response.clone()), ..answer(3) };
+        let compacted = LogReply { result: Ok(response.clone()), ..reply(3) };
         let call = Call::Write(compact.to_payload());
         let range = RangeRequest { revision: 2, serializable, ..RangeRequest::key("k") };
         let header = ResponseHeader::at(3);
         let kvs = vec![kv("k", [2, 2, 1], "a")];
         let result = match is_found {
-            true => Ok(Found::Range(RangeResponse { header, kvs, more: false, count: 1 })),
+            true => Ok(ReadData::Range(RangeResponse { header, kvs, more: false, count: 1 })),
             false => Err(KvError::Compacted { requested: 2, compact_revision: 3 }),
         };
-        let read = record(Call::Range(range.into()), times, Ending::Read(result));
+        let read = record(Call::Range(range.into()), times, CallEnd::Read(result));
         let history = [
-            write("a", (0, 1), Ending::Answered(answer(1))),
-            write("b", (2, 3), Ending::Answered(answer(2))),
-            record(call, (10, 20), Ending::Answered(compacted)),
+            write("a", (0, 1), CallEnd::Reply(reply(1))),
+            write("b", (2, 3), CallEnd::Reply(reply(2))),
+            record(call, (10, 20), CallEnd::Reply(compacted)),
             Record { member: 1, ..read },
         ];
         check_log(&history, &log, expected);
@@ -147,8 +152,8 @@ fn writes_without_a_revision_have_a_position_in_time() {
     };
     let log = log_of(&[delete("a"), delete("b")], &[(1, nothing()), (2, nothing())]);
     let call = |key, sequence, times| {
-        let answer = Answer { result: Ok(nothing()), ..answer(sequence) };
-        record(Call::Write(delete(key).to_payload()), times, Ending::Answered(answer))
+        let reply = LogReply { result: Ok(nothing()), ..reply(sequence) };
+        record(Call::Write(delete(key).to_payload()), times, CallEnd::Reply(reply))
     };
     check_log(&[call("b", 2, (0, 10)), call("a", 1, (10, 20))], &log, None);
     check_log(&[call("b", 2, (0, 10)), call("a", 1, (11, 20))], &log, Some("real-time-order"));
@@ -160,12 +165,12 @@ fn no_response_depends_on_a_later_call() {
         let next = WatchPosition::at(revision + 1);
         let batch = WatchBatch { events: vec![], next, revision, fragment: false };
         let query = WatchQuery::new(KeySpan::Key("other".into()), 1);
-        record(Call::Watch(query), times, Ending::Read(Ok(Found::Watch(batch))))
+        record(Call::Watch(query), times, CallEnd::Read(Ok(ReadData::Watch(batch))))
     };
-    for open in [None, Some((Instant::from_nanos(90), Ending::Unknown))] {
+    for open in [None, Some((Instant::from_nanos(90), CallEnd::Unknown))] {
         let open = |value, called| Record {
             ended: open.clone(),
-            ..write(value, (called, 0), Ending::Unknown)
+            ..write(value, (called, 0), CallEnd::Unknown)
         };
         let check = |seen: Record, expected| {
             check_history(&[open("a", 30), seen], &["a"], expected);
@@ -177,7 +182,7 @@ fn no_response_depends_on_a_later_call() {
         check(watch((10, 30), 2), None);
         check(watch((10, 29), 1), None);
         // Another write cannot follow it in the log and get its response earlier.
-        let behind = |ended| write("b", (0, ended), Ending::Answered(answer(2)));
+        let behind = |ended| write("b", (0, ended), CallEnd::Reply(reply(2)));
         check_history(&[open("a", 30), behind(29)], &["a", "b"], Some("real-time-order"));
         check_history(&[open("a", 30), behind(31)], &["a", "b"], None);
         // One of the two calls with the same bytes was made in time.

@@ -1,0 +1,174 @@
+//! Conversion of gRPC responses into HTTP and JSON.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+
+use axum::body::{Body, HttpBody as _};
+use axum::response::Response;
+use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::stream::unfold;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use super::schema::JsonMethod;
+
+/// Converts the response to a call.
+pub(super) struct JsonEncoder(JsonMethod);
+
+/// The messages of a response.
+struct MessageStream {
+    body: Body,
+    /// The received part of the next messages.
+    begun: BytesMut,
+    has_ended: bool,
+}
+
+impl JsonEncoder {
+    pub(super) fn to(call: JsonMethod) -> Self {
+        Self(call)
+    }
+
+    pub(super) async fn write(self, response: Response) -> Response {
+        // A call that is refused immediately has its status in the headers.
+        if let Some(status) = Status::from_header_map(response.headers())
+            && status.code() != Code::Ok
+        {
+            return self.refuse(&status);
+        }
+        let body = response.into_body();
+        let mut messages = MessageStream { body, begun: BytesMut::new(), has_ended: false };
+        match messages.next().await.and_then(|message| self.value(message)) {
+            Err(status) => self.refuse(&status),
+            Ok(None) => respond(StatusCode::OK, Body::empty()),
+            Ok(Some(value)) if !self.0.is_streaming() => {
+                // Reads the status, without which the call would count as cancelled.
+                let _end = messages.next().await;
+                respond(StatusCode::OK, Body::from(value.to_string()))
+            }
+            Ok(Some(first)) => {
+                let lines = unfold((Some(line(&first)), self, messages), |state| async move {
+                    let (next, reply, mut messages) = state;
+                    let line = match next {
+                        Some(line) => line,
+                        None => reply.next_line(&mut messages).await?,
+                    };
+                    Some((Ok::<_, Infallible>(line), (None, reply, messages)))
+                });
+                respond(StatusCode::OK, Body::from_stream(lines))
+            }
+        }
+    }
+
+    /// Returns the response for a call that failed before its first message.
+    pub(super) fn refuse(&self, status: &Status) -> Response {
+        let error = self.error(status);
+        respond(http_status(status.code()), Body::from(error.to_string()))
+    }
+
+    /// Returns the next message as a line, which is one chunk of the body, because some clients
+    /// parse chunk by chunk.
+    async fn next_line(&self, messages: &mut MessageStream) -> Option<Bytes> {
+        match messages.next().await.and_then(|message| self.value(message)) {
+            Ok(value) => Some(line(&value?)),
+            Err(status) => {
+                messages.has_ended = true;
+                Some(format!("{}\n", self.error(&status)).into())
+            }
+        }
+    }
+
+    fn value(&self, message: Option<Bytes>) -> Result<Option<Value>, Status> {
+        message.map(|message| self.0.write(message).map_err(Status::internal)).transpose()
+    }
+
+    /// Returns an error with the fields of all etcd versions, because clients use different ones.
+    fn error(&self, status: &Status) -> Value {
+        let code = i32::from(status.code());
+        let message = status.message();
+        if !self.0.is_streaming() {
+            return json!({ "error": message, "code": code, "message": message, "details": [] });
+        }
+        let http = http_status(status.code());
+        json!({ "error": {
+            "grpc_code": code,
+            "http_code": http.as_u16(),
+            "message": message,
+            "http_status": http.canonical_reason().unwrap_or_default(),
+            "code": code,
+            "details": [],
+        }})
+    }
+}
+
+impl MessageStream {
+    /// Returns the next message; `None` after the last one.
+    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        while !self.has_ended {
+            if let Some(message) = self.take_begun() {
+                return Ok(Some(message));
+            }
+            let frame =
+                std::future::poll_fn(|context| Pin::new(&mut self.body).poll_frame(context));
+            let Some(frame) = frame.await else { break };
+            let frame = frame.map_err(|error| Status::internal(error.to_string()))?;
+            match frame.into_data() {
+                Ok(data) => self.begun.extend_from_slice(&data),
+                Err(frame) => {
+                    let trailers = frame.trailers_ref().and_then(Status::from_header_map);
+                    self.has_ended = true;
+                    match trailers {
+                        Some(status) if status.code() != Code::Ok => return Err(status),
+                        _ => {}
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next message if it is complete. It follows a flag and its length.
+    fn take_begun(&mut self) -> Option<Bytes> {
+        let (_, size) = self.begun.first_chunk::<5>()?.split_at(1);
+        let size = size.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
+        if self.begun.len() < 5 + size {
+            return None;
+        }
+        self.begun.advance(5);
+        Some(self.begun.split_to(size).freeze())
+    }
+}
+
+fn line(value: &Value) -> Bytes {
+    format!("{}\n", json!({ "result": value })).into()
+}
+
+fn respond(status: StatusCode, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert("grpc-metadata-content-type", HeaderValue::from_static("application/grpc"));
+    response
+}
+
+/// Converts a status code as etcd's gateway does since 3.5.
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::Cancelled => StatusCode::REQUEST_TIMEOUT,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
