@@ -20,6 +20,7 @@ mod rust_file;
 mod test_code;
 mod text;
 mod tokens;
+mod vocabulary;
 mod words;
 
 pub use calls::{forbidden_calls, pure_core_calls};
@@ -32,4 +33,5 @@ pub use mutants::mutants;
 pub use parts::part_order;
 pub use project::{Project, SourceFile, Violation};
 pub use text::{crate_docs, machine_paths};
+pub use vocabulary::vocabulary;
 pub use words::plain_words;

@@ -81,6 +81,11 @@ fn the_first_program_of_the_pages_is_the_one_that_runs_as_a_test() {
 }
 
 #[test]
+fn names_use_the_words_of_the_glossary() {
+    check(tidy::vocabulary);
+}
+
+#[test]
 fn public_calls_say_how_they_fail() {
     check(tidy::errors_sections);
 }
