@@ -9,13 +9,11 @@ use quorate::{ByteSize, Node, Operator};
 
 use crate::browsers::{self, BrowserPolicy};
 use crate::calls::{CallLimits, ShutdownSignal};
-use crate::console;
 use crate::console::settings::ConsoleSettings;
 use crate::json::{self, JsonHandler};
 use crate::login::Authenticator;
 use crate::login::settings::AuthSettings;
 use crate::metrics::GatewayMetrics;
-use crate::pages;
 use crate::server::Gateway;
 use crate::server::connection::OfferedServices;
 use crate::server::socket::{ListenError, Socket};
@@ -24,7 +22,7 @@ use crate::services::Services;
 use crate::services::access::MemberAccess;
 use crate::services::txn_limits::TxnLimits;
 use crate::settings::{ClientLimits, ServiceSet};
-use crate::v2;
+use crate::{console, pages, v2};
 
 /// The configuration of a gateway; see [`Gateway::builder`].
 #[must_use = "a gateway does nothing until it serves"]
@@ -108,12 +106,6 @@ impl Builder {
     pub fn limits(mut self, limits: ClientLimits) -> Self {
         self.limits = limits;
         self
-    }
-
-    /// Does the same as [`Self::limits`], its present name.
-    #[deprecated(since = "0.1.1", note = "use `limits`")]
-    pub fn bounds(self, limits: ClientLimits) -> Self {
-        self.limits(limits)
     }
 
     /// Enables etcd's v2 API: `/v2/keys` and related paths, stored in the cluster's [v2

@@ -20,6 +20,7 @@
 mod browsers;
 mod builder;
 mod calls;
+mod compat;
 mod console;
 mod json;
 mod login;
@@ -36,6 +37,8 @@ mod v2;
 mod version;
 
 pub use builder::Builder;
+#[expect(deprecated, reason = "its released path")]
+pub use compat::Bounds;
 pub use console::settings::ConsoleSettings;
 pub use login::jwt::Jwt;
 pub use login::settings::{AuthSettings, AuthSettingsError};
@@ -47,7 +50,3 @@ pub use settings::{ClientLimits, ServiceSet};
 /// The former name of [`ServiceSet`]. It is no type alias, whose variants could not be imported.
 #[doc(hidden)]
 pub use settings::ServiceSet as Offer;
-
-/// The former name of [`ClientLimits`].
-#[deprecated(since = "0.1.1", note = "use `ClientLimits`")]
-pub type Bounds = ClientLimits;

@@ -84,6 +84,8 @@ pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};
 pub use prefix_limits::{LimitKind, PrefixLimits, SetLimitsRequest, Usage};
 pub use range::{RangeRequest, RangeResponse, Read, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};
+#[doc(hidden)]
+pub use span::key_after;
 pub use span::{KeySpan, prefix_end};
 pub use stored::{
     Stored, StoredAuth, StoredChange, StoredLease, StoredRole, StoredRow, StoredUser,

@@ -34,6 +34,15 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// Returns the largest number of compares and operations of a transaction, nested ones
+    /// included. It is higher than any transaction with one level of nesting can reach. etcd has no
+    /// such limit: it decodes all operations, which may be encoded in two bytes each, before it
+    /// checks them.
+    pub fn txn_parts_max(&self) -> u32 {
+        let ops_max = self.txn_ops_max.saturating_add(1);
+        ops_max.saturating_mul(ops_max).saturating_mul(2).min(Self::COMMAND_PARTS_MAX)
+    }
+
     /// The largest nesting depth of transactions; the outermost one counts. The decoder follows at
     /// most 100 nested messages, and each nested transaction takes two. etcd has no such limit.
     pub const TXN_DEPTH_MAX: u32 = 32;
@@ -93,17 +102,6 @@ impl Limits {
 
 /// The nesting depth of messages at which `prost` stops decoding.
 const DECODER_DEPTH_MAX: u32 = 100;
-
-impl Limits {
-    /// Returns the largest number of compares and operations of a transaction, nested ones
-    /// included. It is higher than any transaction with one level of nesting can reach. etcd has no
-    /// such limit: it decodes all operations, which may be encoded in two bytes each, before it
-    /// checks them.
-    pub fn txn_parts_max(&self) -> u32 {
-        let ops_max = self.txn_ops_max.saturating_add(1);
-        ops_max.saturating_mul(ops_max).saturating_mul(2).min(Self::COMMAND_PARTS_MAX)
-    }
-}
 
 // The command, its nested transactions and the innermost operation must all be decodable.
 const _: () = assert!(1 + 2 * (Limits::TXN_DEPTH_MAX - 1) + 2 <= DECODER_DEPTH_MAX);

@@ -85,3 +85,8 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
         None => Bytes::from_static(b"\0"),
     }
 }
+
+/// Returns the smallest key after `key`. Not for applications.
+pub fn key_after(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::culprit;
 use super::search::{Search, SearchState};
-use super::{Model, Operation};
+use super::{Model, Operation, culprit};
 
 /// Limits on the cost of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

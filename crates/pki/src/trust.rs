@@ -120,31 +120,6 @@ impl Trust {
         let issuer = certificate.fields.issuer().to_string();
         warn!(subject, issuer, %error, "refused a certificate: {}", remedy(error));
     }
-
-    fn verify_tls12(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let known = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme);
-        let algorithms = known.map_or(&[][..], |(_, algorithms)| algorithms);
-        if !has_signed(&Certificate::parse(der)?, algorithms, message, signature.signature()) {
-            return Err(CertificateError::BadSignature.into());
-        }
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = Certificate::parse(der)?;
-        let key = certificate.public_key();
-        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
-    }
 }
 
 /// Returns the common name of an issuer. Tools that write revocation lists may encode the whole
@@ -201,19 +176,26 @@ impl ServerCertVerifier for Trust {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        certificate: &CertificateDer<'_>,
+        der: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls12(message, certificate, signature)
+        let known = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme);
+        let algorithms = known.map_or(&[][..], |(_, algorithms)| algorithms);
+        if !has_signed(&Certificate::parse(der)?, algorithms, message, signature.signature()) {
+            return Err(CertificateError::BadSignature.into());
+        }
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        certificate: &CertificateDer<'_>,
+        der: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls13(message, certificate, signature)
+        let certificate = Certificate::parse(der)?;
+        let key = certificate.public_key();
+        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -242,7 +224,7 @@ impl ClientCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls12(message, certificate, signature)
+        ServerCertVerifier::verify_tls12_signature(self, message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -251,7 +233,7 @@ impl ClientCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls13(message, certificate, signature)
+        ServerCertVerifier::verify_tls13_signature(self, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -52,11 +52,9 @@ pub(crate) mod streamed;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::KvError;
-use quorate_kv_api::V2_VERSION;
 use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_kv_api::{KvError, V2_VERSION};
+use quorate_types::{Instant, Task};
 
 use crate::client::backend::{Backend, ResponsePromise, Runtime, TaskKind};
 use crate::client::pending::Pending;

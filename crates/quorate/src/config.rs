@@ -28,8 +28,7 @@ use quorate_types::{ByteSize, ClusterId, MemberId};
 use crate::config::cluster::Cluster;
 use crate::config::engine::Engine;
 use crate::config::first_start::JoinSettings;
-use crate::config::maintenance::AutoCompaction;
-use crate::config::maintenance::KeptHistory;
+use crate::config::maintenance::{AutoCompaction, KeptHistory};
 use crate::config::memory::MemoryData;
 use crate::error::ConfigError;
 

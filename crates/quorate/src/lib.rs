@@ -89,7 +89,6 @@ mod tools;
 pub use client::cached::{Cached, CachedView};
 pub use client::lazy_request::LazyRequest;
 pub use client::lease::{Lease, LeaseKeeper};
-pub use client::members;
 pub use client::pending::Pending;
 pub use client::request::{
     Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
@@ -99,7 +98,9 @@ pub use client::txn::{Txn, nested};
 #[cfg(feature = "serde")]
 pub use client::typed;
 pub use client::watch::{Watch, Watcher};
-pub use client::{Client, recipes, v2};
+pub use client::{Client, members, recipes, v2};
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::names::{Steps, tree};
 #[doc(hidden)]
 pub use compat::seam;
 pub use config::Config;
@@ -121,14 +122,8 @@ pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 pub use tools::{backup, migration, repair};
 
 // For the programs of this workspace; applications must not use them.
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::names::tree;
 #[doc(hidden)]
 pub use {quorate_kv_api::COMMANDS_VERSION, quorate_mvcc::STATE_FORMAT};
-
-/// The former name of [`LazyRequest`].
-#[deprecated(since = "0.1.1", note = "use `LazyRequest`")]
-pub type Steps<T> = LazyRequest<T>;
 
 /// Complete requests and responses: etcd's messages with etcd's field numbers, and their builders.
 pub mod api {
@@ -225,15 +220,11 @@ pub mod monitoring {
 
     pub use crate::client::known::Known;
     #[expect(deprecated, reason = "the released paths")]
-    pub use crate::compat::names::{Survey, Surveyed, TreeCounts};
+    pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
     pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
     pub use crate::member::monitoring::metrics::page::Page;
     pub use crate::member::monitoring::problems::Problem;
     pub use crate::status::{Consensus, Progress, Status};
-
-    /// The former name of [`ChangeStream`].
-    #[deprecated(since = "0.1.1", note = "use `ChangeStream`")]
-    pub type Notices<T> = ChangeStream<T>;
 }

@@ -21,7 +21,8 @@ pub struct MembersRange {
 }
 
 /// The text is no valid range of members.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("members cannot be {found}, expected 1 to {MEMBERS_MAX}, such as 3 or 3..5")]
 pub struct MembersRangeError {
     /// The text.
     pub found: String,
@@ -62,18 +63,6 @@ impl fmt::Display for MembersRange {
         }
     }
 }
-
-impl fmt::Display for MembersRangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "members cannot be {}, expected 1 to {MEMBERS_MAX}, such as 3 or 3..5",
-            self.found
-        )
-    }
-}
-
-impl std::error::Error for MembersRangeError {}
 
 /// Largest number of members of a cluster.
 const MEMBERS_MAX: usize = 7;

@@ -15,6 +15,27 @@ pub type TreeGet = crate::plan::V2Get;
 #[deprecated(since = "0.1.2", note = "use `V2Next`")]
 pub type TreeNext = crate::plan::V2Next;
 
+/// Files of the crate `quorate`. Their calls are made by the simulations of
+/// [`recipes`](crate::recipes) or by the tests of actors, except those of
+/// [`PLAYED_EXEMPT`](crate::coverage::PLAYED_EXEMPT).
+#[deprecated(since = "0.1.2", note = "incomplete; the test of the coverage finds all files itself")]
+pub const PLAYED: &[&str] = &[
+    "lease",
+    "recipes/barrier",
+    "recipes/delivery",
+    "recipes/double_barrier",
+    "recipes/election",
+    "recipes/guard",
+    "recipes/live_config",
+    "recipes/mutex",
+    "recipes/queue",
+    "recipes/registry",
+    "recipes/rw_lock",
+    "recipes/semaphore",
+    "recipes/session",
+    "recipes/transact",
+];
+
 impl crate::rng::Stream {
     /// The former name of [`Self::index`].
     #[deprecated(since = "0.1.2", note = "use `index`")]

@@ -12,9 +12,9 @@ mod features;
 mod recipes;
 mod table;
 
-pub(crate) use features::{features_of, refusal_name};
 #[expect(deprecated, reason = "it is released")]
-pub use recipes::PLAYED;
+pub use crate::compat::PLAYED;
+pub(crate) use features::{features_of, refusal_name};
 pub use recipes::PLAYED_EXEMPT;
 pub use table::{EXEMPT, SURFACE};
 

@@ -237,6 +237,11 @@ impl SimMember {
         (usual * self.slow_factor).min(usual.max(SLOWED_MAX))
     }
 
+    /// Returns the process of an incarnation, if that runs.
+    pub(crate) fn process(&self, incarnation: u64) -> Option<&SimProcess> {
+        self.running.as_ref().filter(|_| self.incarnation == incarnation)
+    }
+
     /// Returns the time that this member's clock shows.
     pub(crate) fn local_time(&self, now: Instant) -> Instant {
         let until = self.frozen_since.map_or(now, |since| since.min(now));

@@ -1,7 +1,6 @@
 //! Results of a run.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use quorate_types::Instant;
@@ -35,7 +34,8 @@ pub struct Report {
 }
 
 /// Result of a run that broke a promise.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("seed {seed} at {at:?}: {violation}")]
 pub struct Failure {
     /// Seed that its plan was created from.
     pub seed: u64,
@@ -66,17 +66,5 @@ impl Failure {
             self.violation.headline(),
             self.seed
         )
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "seed {} at {:?}: {}", self.seed, self.at, self.violation)
-    }
-}
-
-impl std::error::Error for Failure {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        None
     }
 }

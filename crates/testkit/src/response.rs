@@ -6,9 +6,9 @@ use bytes::Bytes;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
     AlarmResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveResponse, MembersResponse,
-    OpResponse, RangeResponse, ResponseOp, TxnResponse, V2Response,
+    OpResponse, RangeResponse, ResponseOp, StoreHash, TxnResponse, V2Response, V2Update,
+    WatchBatch,
 };
-use quorate_mvcc::{StoreHash, V2Update, WatchBatch};
 use quorate_types::{CommandId, LogIndex};
 
 /// The response of the state machine to a command: the command's id, its position in the log, and

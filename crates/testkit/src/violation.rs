@@ -2,11 +2,11 @@
 
 mod promises;
 
-use std::fmt;
 use std::panic::Location;
 
 /// A broken promise.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{checker}: {detail}")]
 pub struct Violation {
     /// The checker that found it.
     pub checker: &'static str,
@@ -55,11 +55,3 @@ impl Violation {
         if holds { Ok(()) } else { Err(Self::new(checker, detail())) }
     }
 }
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.checker, self.detail)
-    }
-}
-
-impl std::error::Error for Violation {}

@@ -352,7 +352,7 @@ impl<'a> World<'a> {
 
     fn is_of_earlier_incarnation(&self, event: &Event) -> bool {
         let Some((slot, Some(incarnation))) = event.member() else { return false };
-        self.members[slot].incarnation != incarnation || self.members[slot].running.is_none()
+        self.members[slot].process(incarnation).is_none()
     }
 
     /// Starts a member, unless it runs already or must stay down.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate::api::{TxnOp, prefix_end};
 use quorate::auth::Permission;
 use quorate::{Client, Range, mod_revision};
+use quorate_kv_api::key_after;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -48,7 +49,7 @@ pub(super) async fn children(visitor: &Visitor, listing: Listing) -> Result<Valu
                     );
                 }
                 let folder = folder_of(&kv.key, prefix.len(), &separator);
-                position = folder.map_or_else(|| Some(successor(&kv.key)), end_of);
+                position = folder.map_or_else(|| Some(key_after(&kv.key)), end_of);
                 entries.push(json!({
                     "key": wire::binary(folder.unwrap_or(&kv.key)),
                     "isFolder": folder.is_some(),
@@ -140,7 +141,7 @@ struct Span {
 impl Span {
     fn of(permission: &Permission) -> Self {
         let end = match &permission.range_end[..] {
-            b"" => Some(successor(&permission.key)),
+            b"" => Some(key_after(&permission.key)),
             b"\0" => None,
             _ => Some(permission.range_end.clone()),
         };
@@ -196,10 +197,6 @@ fn folder_of<'a>(key: &'a [u8], prefix_size: usize, separator: &[u8]) -> Option<
 /// Returns the first key after all keys with a prefix; `None` if there is no such key.
 fn end_of(prefix: &[u8]) -> Option<Bytes> {
     Some(prefix_end(prefix)).filter(|end| *end != LOWEST_KEY)
-}
-
-fn successor(key: &[u8]) -> Bytes {
-    [key, b"\0"].concat().into()
 }
 
 /// As the end of a range, it stands for no end.

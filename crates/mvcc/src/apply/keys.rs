@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorate_kv_api::{
     DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError, OpRequest, OpResponse,
     PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    key_after,
 };
 
 use crate::apply::execute::{Execute, Execution};
@@ -13,7 +14,6 @@ use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, dec
 use crate::keys::response::{response_size, starting_at, visit_current};
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
-use crate::tables::codec::following;
 use crate::tables::meta::Head;
 use crate::{LIVE, RequestError, StoreError};
 
@@ -181,7 +181,7 @@ impl Execution<'_, '_> {
         })?;
         assert!(doomed.len() <= DOOMED_MAX, "a step of {} keys is bounded", doomed.len());
         let last = doomed.last().filter(|_| budget.is_spent());
-        let rest = last.map(|last| starting_at(&span, following(&last.key)));
+        let rest = last.map(|last| starting_at(&span, key_after(&last.key)));
         Ok((doomed, rest))
     }
 

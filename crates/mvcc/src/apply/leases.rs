@@ -4,13 +4,12 @@ use bytes::Bytes;
 use quorate_kv_api::{
     KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse,
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
-    ResponseHeader,
+    ResponseHeader, key_after,
 };
 use quorate_types::LogIndex;
 
 use crate::apply::execute::{Execute, Execution};
 use crate::lease::{Lease, attached_key, attachments, user_key};
-use crate::tables::codec::following;
 use crate::{LEASE_KEYS, RequestError, StoreError};
 
 impl Execute for LeaseGrantRequest {
@@ -132,7 +131,7 @@ impl Execution<'_, '_> {
                 self.delete_attached(id, key)?;
             }
             match keys.last() {
-                Some(last) if !is_last => rows.start = attached_key(id, &following(last)),
+                Some(last) if !is_last => rows.start = attached_key(id, &key_after(last)),
                 _ => break,
             }
         }

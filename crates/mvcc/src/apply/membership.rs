@@ -24,14 +24,10 @@ impl Execute for MembersFoundRequest {
 impl Execute for MembersChangeRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<MembersResponse, RequestError> {
         let index = execution.head.applied.index.get();
+        let header = execution.header();
         let members = execution.cluster.members_mut();
         members.change(self, index)?;
-        Ok(MembersResponse {
-            members: members.list().cloned().collect(),
-            changed: members.changed(),
-            version: members.version(),
-            header: execution.header(),
-        })
+        Ok(members.response(header))
     }
 
     fn changes_content(&self) -> bool {

@@ -1,9 +1,9 @@
 //! Restores: keys get the values that they had at an earlier revision.
 
-use quorate_kv_api::DiffQuery;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Caller, CommandRequest as _, Difference, GuardedRestoreRequest, KvError, PutRequest, Restored,
+    Caller, CommandRequest as _, DiffQuery, Difference, GuardedRestoreRequest, KvError, PutRequest,
+    Restored,
 };
 
 use crate::apply::execute::Execution;

@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_kv_api::HistoryCursor;
-use quorate_kv_api::HistoryPage;
-use quorate_kv_api::HistoryQuery;
-use quorate_kv_api::{Change, KeySpan, KvError};
+use quorate_kv_api::{Change, HistoryCursor, HistoryPage, HistoryQuery, KeySpan, KvError};
 use quorate_storage::{Direction, KeyRange};
 
 use super::timeline::TimelineReader;

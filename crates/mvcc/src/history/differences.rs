@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::DiffPage;
-use quorate_kv_api::DiffQuery;
 use quorate_kv_api::delivery::{POSITION, is_failed_key};
-use quorate_kv_api::{Difference, KeySpan, KeyValue, bookkeeping};
+use quorate_kv_api::{DiffPage, DiffQuery, Difference, KeySpan, KeyValue, bookkeeping, key_after};
 
 use super::PAGE_SIZE;
 use crate::StoreError;
@@ -16,7 +14,6 @@ use crate::keys::record::{Revision, decode_live, key_value};
 use crate::keys::response::{put_at, visit_current};
 use crate::keys::source::Source;
 use crate::keys::versions::{OldItem, OldVersions};
-use crate::tables::codec::following;
 
 /// Returns whether a key has a hold.
 pub(crate) type HasHold<'a> = &'a dyn Fn(&[u8]) -> Result<bool, StoreError>;
@@ -214,7 +211,7 @@ impl VersionRef {
 /// Turns a single key into a range, so that it can be cut like any other span.
 fn as_range(span: &KeySpan) -> KeySpan {
     match span {
-        KeySpan::Key(key) => KeySpan::Range { start: key.clone(), end: following(key) },
+        KeySpan::Key(key) => KeySpan::Range { start: key.clone(), end: key_after(key) },
         other => other.clone(),
     }
 }

@@ -9,8 +9,7 @@ use quorate_kv_api::delivery::{POSITION, Position, is_delivered};
 use quorate_kv_api::{HoldRequest, KvError, Limits, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 
-pub(crate) use self::hold::Hold;
-pub(crate) use self::hold::delivery_state;
+pub(crate) use self::hold::{Hold, delivery_state};
 use crate::keys::record::decode_live;
 use crate::keys::source::Source;
 use crate::tables::meta::Head;

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::StoreHash;
-use quorate_kv_api::{KeyValue, KvError};
+use quorate_kv_api::{KeyValue, KvError, StoreHash};
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;

@@ -6,7 +6,7 @@
 //! as the better way.
 
 use bytes::Bytes;
-use quorate_kv_api::KeySpan;
+use quorate_kv_api::{KeySpan, key_after};
 
 use crate::StoreError;
 use crate::budget::Budget;
@@ -15,7 +15,6 @@ use crate::keys::record::decode_live;
 use crate::keys::response::{FoundKeys, live_range, visit_current};
 use crate::keys::source::Source;
 use crate::keys::versions::{OldItem, OldVersions, old_version};
-use crate::tables::codec::following;
 
 /// The changes since the revision of a read, as far as they are read.
 pub(crate) struct RecentChanges {
@@ -125,7 +124,7 @@ pub(crate) fn collect_before(
         let passed = row.as_ref().filter(|(live, _)| live == key);
         passed.iter().for_each(|(_, record)| budget.spend(record.len()));
         if !found.goes_on() || found.only_counts() || budget.is_spent() {
-            return Ok(found.goes_on().then(|| following(key)));
+            return Ok(found.goes_on().then(|| key_after(key)));
         }
         if passed.is_some() {
             row = current.next().transpose()?;
@@ -178,7 +177,7 @@ pub(crate) fn collect_at(
             if let OldItem::Found(_, revision) = &old {
                 found.add_old(source, old_key.clone(), *revision)?;
                 if reads && found.only_counts() {
-                    rest = Some(following(old_key));
+                    rest = Some(key_after(old_key));
                     return Ok(false);
                 }
             }
@@ -193,10 +192,10 @@ pub(crate) fn collect_at(
         // Not earlier, or a large value would leave no budget to pass the versions of its key.
         budget.spend(record.len());
         if budget.is_spent() {
-            rest = Some(following(&key));
+            rest = Some(key_after(&key));
         }
         if found.goes_on() && was_there(&key, &record, at)? {
-            let next = (reads && found.takes_one_more()).then(|| following(&key));
+            let next = (reads && found.takes_one_more()).then(|| key_after(&key));
             found.add_live(key, &record)?;
             rest = rest.take().or(next);
         }
@@ -205,7 +204,7 @@ pub(crate) fn collect_at(
     while rest.is_none() && found.goes_on() {
         match old {
             OldItem::Found(key, revision) => {
-                let next = (reads && found.takes_one_more()).then(|| following(&key));
+                let next = (reads && found.takes_one_more()).then(|| key_after(&key));
                 found.add_old(source, key, revision)?;
                 if next.is_some() {
                     return Ok(next.filter(|_| found.goes_on()));

@@ -1,7 +1,7 @@
 //! Range reads: current revisions are read from `live`; see `old_range.rs` for older ones.
 
 use bytes::Bytes;
-use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse};
+use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse, key_after};
 use quorate_storage::KeyRange;
 
 use crate::budget::Budget;
@@ -10,7 +10,6 @@ use crate::keys::response::{
     FoundKeys, ResponseRoom, live_range, respond, starting_at, visit_current,
 };
 use crate::keys::source::{Source, ViewSource};
-use crate::tables::codec::following;
 use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
 
@@ -220,7 +219,7 @@ impl Walk {
         };
         budget.spend_keys(counted.count);
         self.found.add_unread(counted.count);
-        let next = counted.last.map(|last| following(&last)).or(until);
+        let next = counted.last.map(|last| key_after(&last)).or(until);
         if let Some(next) = &next {
             source.key_counts().learn(&known, next, counted.count, self.revision);
         }
@@ -253,7 +252,7 @@ fn collect_current(
     visit_current(source, span, |key, record| {
         budget.spend(record.len());
         if budget.is_spent() || found.takes_one_more() {
-            rest = Some(following(&key));
+            rest = Some(key_after(&key));
         }
         found.add_live(key, &record)?;
         Ok(found.goes_on() && rest.is_none())

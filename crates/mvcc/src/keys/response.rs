@@ -5,14 +5,13 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use quorate_kv_api::{
     KeySpan, KeyValue, KvError, Limits, RangeRequest, RangeResponse, ResponseHeader, SortOrder,
-    SortTarget,
+    SortTarget, key_after,
 };
 use quorate_storage::KeyRange;
 
 use crate::keys::record::{Attributes, HistoryRecord, KeyChange, Revision, decode_live, key_value};
 use crate::keys::single_copy::value_is_missing;
 use crate::keys::source::Source;
-use crate::tables::codec::following;
 use crate::{HISTORY, StoreError};
 
 /// The space left in a response, and whether a caller needs its content.
@@ -212,7 +211,7 @@ fn taken_max(request: &RangeRequest) -> usize {
 /// Converts a span into a range of the table `live`; a single key becomes a range of one key.
 pub(crate) fn live_range(span: &KeySpan) -> KeyRange {
     match span {
-        KeySpan::Key(key) => KeyRange::new(key.clone(), following(key)),
+        KeySpan::Key(key) => KeyRange::new(key.clone(), key_after(key)),
         KeySpan::From(start) => KeyRange { start: start.clone(), end: None },
         KeySpan::Range { start, end } => KeyRange::new(start.clone(), end.clone()),
     }

@@ -3,14 +3,13 @@
 use bytes::Bytes;
 use quorate_kv_api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KeyValue, KvError,
-    OpRequest, PutRequest, RangeRequest, RequestOp, TargetUnion, TxnRequest,
+    OpRequest, PutRequest, RangeRequest, RequestOp, TargetUnion, TxnRequest, key_after,
 };
 
 use crate::budget::Budget;
 use crate::keys::record::decode_live;
 use crate::keys::response::{starting_at, visit_current};
 use crate::keys::source::Source;
-use crate::tables::codec::following;
 use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
 
@@ -118,7 +117,7 @@ impl CompareScan {
         visit_current(source, &self.span, |key, record| {
             self.is_missing = false;
             budget.spend(record.len());
-            rest = budget.is_spent().then(|| following(&key));
+            rest = budget.is_spent().then(|| key_after(&key));
             let kv = decode_live(&key, &record)?.key_value(key, &record);
             all_hold = holds_for(compare, &kv);
             Ok(all_hold && rest.is_none())

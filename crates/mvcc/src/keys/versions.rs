@@ -1,13 +1,13 @@
 //! Search for the versions that were current at an older revision.
 
 use bytes::Bytes;
-use quorate_kv_api::KeySpan;
+use quorate_kv_api::{KeySpan, key_after};
 use quorate_storage::{KeyRange, Scan};
 
 use crate::budget::Budget;
 use crate::keys::record::{OldVersion, REVISION_LEN, Revision, encode_version_key, user_key};
 use crate::keys::source::Source;
-use crate::tables::codec::{Malformed, following, put_escaped};
+use crate::tables::codec::{Malformed, put_escaped};
 use crate::{StoreError, VERSIONS};
 
 /// Iterates over the rows of `versions` that were current at one revision, in key order. There is
@@ -59,7 +59,7 @@ impl<'a> OldVersions<'a> {
             if budget.is_spent() {
                 let key = user_key(&key).map_err(corrupt)?;
                 let was_found = self.found.as_ref() == Some(&key);
-                return Ok(OldItem::Paused(if was_found { following(&key) } else { key }));
+                return Ok(OldItem::Paused(if was_found { key_after(&key) } else { key }));
             }
             budget.spend(0);
             let version = OldVersion::decode(&key, &value).map_err(corrupt)?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{
     COMMANDS_VERSION, KvError, Limits, Member, MemberChange, MemberChangeKind,
-    MembersChangeRequest, MembersFoundRequest, V2_VERSION,
+    MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader, V2_VERSION,
 };
 use quorate_storage::WriteBatch;
 
@@ -136,6 +136,13 @@ impl Members {
     /// Returns all members, sorted by id.
     pub fn list(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
+    }
+
+    /// Returns the response to a request for the members. Not for applications.
+    #[doc(hidden)]
+    pub fn response(&self, header: ResponseHeader) -> MembersResponse {
+        let members = self.list().cloned().collect();
+        MembersResponse { header, members, changed: self.changed(), version: self.version() }
     }
 
     /// Returns the member with an id.

@@ -2,7 +2,7 @@
 
 use quorate_kv_api::{
     LeaseLeasesResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-    ResponseHeader,
+    ResponseHeader, key_after,
 };
 use quorate_storage::{Direction, KeyRange};
 use quorate_types::Instant;
@@ -11,7 +11,6 @@ use crate::budget::Budget;
 use crate::keys::response::{ResponseRoom, response_size};
 use crate::keys::source::ViewSource;
 use crate::lease::record::{attachments, decode_lease, lease_key, user_key};
-use crate::tables::codec::following;
 use crate::{LEASE_KEYS, LEASES, Reader, RequestError};
 
 impl Reader {
@@ -104,7 +103,7 @@ impl LeaseReading {
                 self.response.keys.push(key);
                 budget.spend(0);
                 if budget.is_spent() {
-                    self.rows = Some(KeyRange { start: following(&row), end: rows.end });
+                    self.rows = Some(KeyRange { start: key_after(&row), end: rows.end });
                     return Ok(None);
                 }
             }

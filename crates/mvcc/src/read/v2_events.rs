@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_kv_api::V2Update;
-use quorate_kv_api::WatchQuery;
-use quorate_kv_api::{KeySpan, KvError, V2Error, V2ErrorKind, V2Event, V2Wait};
+use quorate_kv_api::{
+    KeySpan, KvError, V2Error, V2ErrorKind, V2Event, V2Update, V2Wait, WatchQuery,
+};
 use quorate_storage::{Direction, KeyRange};
 
 use crate::budget::Budget;

@@ -4,8 +4,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::KvError;
-use quorate_kv_api::{WatchBatch, WatchPosition, WatchQuery};
+use quorate_kv_api::{KvError, WatchBatch, WatchPosition, WatchQuery};
 use quorate_storage::{Direction, KeyRange};
 
 use crate::budget::Budget;

@@ -6,6 +6,7 @@ mod mutations;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_kv_api::key_after;
 use quorate_storage::{KeyRange, View};
 use quorate_types::{ByteSize, LogPosition, SnapshotPart};
 
@@ -13,7 +14,6 @@ use crate::snapshot::block::{
     BLOCK_OVERHEAD_MAX, BlockBuilder, EndBlock, HeadBlock, ROW_OVERHEAD_MAX, extend_part,
 };
 use crate::snapshot::marks::{NextBlock, StreamMark, StreamMarks};
-use crate::tables::codec::following;
 use crate::tables::meta::{FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format};
 use crate::{META, StoreError, TABLES};
 
@@ -130,7 +130,7 @@ impl SnapshotReader {
             }
             if let Some(last) = last {
                 self.mark.next = match self.is_full(&builder) {
-                    true => NextBlock::Rows(number, following(&last)),
+                    true => NextBlock::Rows(number, key_after(&last)),
                     false => NextBlock::Rows(number + 1, Bytes::new()),
                 };
                 return Ok(Some(builder.finish()));

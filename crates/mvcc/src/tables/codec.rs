@@ -24,14 +24,6 @@ pub(crate) fn varint_len(value: u64) -> usize {
     bits.div_ceil(7) as usize
 }
 
-/// Returns the smallest key after `key`.
-pub(crate) fn following(key: &[u8]) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next.into()
-}
-
 /// Reads a record from its beginning.
 pub(crate) struct Decoder<'a> {
     bytes: &'a [u8],

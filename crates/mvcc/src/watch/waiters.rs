@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
-use quorate_kv_api::KeySpan;
-use quorate_kv_api::{WatchPosition, WatchQuery};
+use quorate_kv_api::{KeySpan, WatchPosition, WatchQuery};
 
 use crate::keys::record::{HistoryRecord, KeyChange};
 

@@ -5,8 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
 use crate::client::Client;
 use crate::client::backend::TaskKind;

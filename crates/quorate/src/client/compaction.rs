@@ -1,8 +1,7 @@
 //! Requests about the whole history: compaction and hashes.
 
-use quorate_kv_api::StoreHash;
 use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{CompactionRequest, CompactionResponse};
+use quorate_kv_api::{CompactionRequest, CompactionResponse, StoreHash};
 
 use crate::client::Client;
 use crate::client::pending::Pending;

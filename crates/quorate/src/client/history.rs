@@ -5,10 +5,9 @@ mod paged;
 mod selection;
 mod version_5;
 
-use quorate_kv_api::DiffQuery;
 use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{
-    Difference, GuardedRestoreRequest, KvError, RestoreRequest, Restored, TimeMark,
+    DiffQuery, Difference, GuardedRestoreRequest, KvError, RestoreRequest, Restored, TimeMark,
 };
 
 pub use self::changes::History;

@@ -1,10 +1,9 @@
 //! Reads and writes of keys.
 
 use bytes::Bytes;
-use quorate_kv_api::Read;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
-    DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeResponse,
+    DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeResponse, Read,
 };
 
 use crate::client::Client;

@@ -15,15 +15,13 @@ use quorate_kv_api::{
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 };
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
 pub use handle::Lease;
 
 use crate::client::Client;
 use crate::client::backend::{Runtime, TaskHandle, TaskKind};
-use crate::client::pending::Pending;
-use crate::client::pending::Wait;
+use crate::client::pending::{Pending, Wait};
 use crate::error::Error;
 
 impl Client {

@@ -14,12 +14,10 @@ use crate::client::backend::Unique;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
-use crate::error::Error;
-use crate::error::{CoreError, StopCause};
+use crate::error::{CoreError, Error, StopCause};
 use crate::ids::first_eight;
 use crate::status::HealthReport;
-pub use crate::status::MemberHealth;
-pub use crate::status::Membership;
+pub use crate::status::{MemberHealth, Membership};
 
 /// A member to be added.
 ///
@@ -96,13 +94,6 @@ impl NewMember {
     pub fn learner(mut self) -> Self {
         self.votes = false;
         self
-    }
-
-    /// Does the same as [`Self::learner`], its present name.
-    #[deprecated(since = "0.1.1", note = "use `learner`")]
-    #[must_use]
-    pub fn only_listening(self) -> Self {
-        self.learner()
     }
 
     /// Creates the record of the member. Its id is derived, as in etcd, from its addresses and a

@@ -138,6 +138,21 @@ impl<T> Pending<T> {
             }
         }
     }
+
+    /// Polls the request as a future.
+    pub(crate) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
+        if let Some(result) = self.take_ready() {
+            return Poll::Ready(result);
+        }
+        let polled = match self.0.as_mut().expect(TAKEN) {
+            PendingState::Waiting(wait) => wait.poll(context),
+            PendingState::Ready(_) => Poll::Pending,
+        };
+        if polled.is_ready() {
+            self.0 = None;
+        }
+        polled
+    }
 }
 
 impl<A: 'static> Pending<A> {
@@ -215,23 +230,6 @@ where
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
         self.wait_mut().poll(context).map(|response| self.finish(response))
-    }
-}
-
-impl<T> Pending<T> {
-    /// Polls the request as a future.
-    pub(crate) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
-        if let Some(result) = self.take_ready() {
-            return Poll::Ready(result);
-        }
-        let polled = match self.0.as_mut().expect(TAKEN) {
-            PendingState::Waiting(wait) => wait.poll(context),
-            PendingState::Ready(_) => Poll::Pending,
-        };
-        if polled.is_ready() {
-            self.0 = None;
-        }
-        polled
     }
 }
 

@@ -3,8 +3,7 @@
 use std::iter::FusedIterator;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
-use quorate_kv_api::{KvError, RangeRequest, RangeResponse, SortOrder, SortTarget};
+use quorate_kv_api::{KvError, RangeRequest, RangeResponse, SortOrder, SortTarget, key_after};
 
 use crate::client::Client;
 use crate::client::pending::Pending;
@@ -75,6 +74,47 @@ pub struct RangeParts {
 }
 
 impl RangeParts {
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// let mut parts = node.range_parts(quorate::Range::all());
+    /// let next = std::future::poll_fn(|context| parts.poll_next(context));
+    /// assert_eq!(pollster::block_on(next).expect("there is a part")?.kvs.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::range_parts`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<RangeResponse, Error>>> {
+        let Some(pending) = self.pending() else { return Poll::Ready(None) };
+        let response = ready!(pending.poll_result(context));
+        Poll::Ready(Some(self.accept(response)))
+    }
+
+    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
+    ///
+    /// ```
+    /// use std::pin::Pin;
+    /// use futures_core::Stream;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("k", "v").wait()?;
+    /// let mut parts = node.range_parts(quorate::Range::all()).stream();
+    /// let next = std::future::poll_fn(|context| Pin::new(&mut parts).poll_next(context));
+    /// assert_eq!(pollster::block_on(next).expect("there is a part")?.count, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+
     pub(crate) fn new(client: Client, range: Range) -> Self {
         let left = (range.request.limit > 0).then_some(range.request.limit);
         let refused = refusal(&range.request);
@@ -151,14 +191,6 @@ fn refusal(request: &RangeRequest) -> Option<KvError> {
     (!is_ordered || is_filtered).then_some(KvError::UnorderedStream)
 }
 
-/// Returns the first possible key after `key`.
-fn key_after(key: &Bytes) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next.into()
-}
-
 /// Returns the number of keys of the next part, after a part of `part` keys took `size` bytes.
 fn next_part(part: i64, size: usize) -> i64 {
     if size < PART_SIZE / 2 {
@@ -181,49 +213,6 @@ impl Iterator for RangeParts {
 }
 
 impl FusedIterator for RangeParts {}
-
-impl RangeParts {
-    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
-    ///
-    /// ```
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// node.put("k", "v").wait()?;
-    /// let mut parts = node.range_parts(quorate::Range::all());
-    /// let next = std::future::poll_fn(|context| parts.poll_next(context));
-    /// assert_eq!(pollster::block_on(next).expect("there is a part")?.kvs.len(), 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`Client::range_parts`].
-    ///
-    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
-    pub fn poll_next(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<RangeResponse, Error>>> {
-        let Some(pending) = self.pending() else { return Poll::Ready(None) };
-        let response = ready!(pending.poll_result(context));
-        Poll::Ready(Some(self.accept(response)))
-    }
-
-    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
-    ///
-    /// ```
-    /// use std::pin::Pin;
-    /// use futures_core::Stream;
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// node.put("k", "v").wait()?;
-    /// let mut parts = node.range_parts(quorate::Range::all()).stream();
-    /// let next = std::future::poll_fn(|context| Pin::new(&mut parts).poll_next(context));
-    /// assert_eq!(pollster::block_on(next).expect("there is a part")?.count, 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn stream(self) -> Streamed<Self> {
-        Streamed::new(self, Self::poll_next)
-    }
-}
 
 impl std::fmt::Debug for RangeParts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

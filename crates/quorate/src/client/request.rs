@@ -319,13 +319,6 @@ impl Range {
         self
     }
 
-    /// Does the same as [`Self::lease_read`], its present name.
-    #[deprecated(since = "0.1.1", note = "use `lease_read`")]
-    #[must_use]
-    pub fn by_clock(self) -> Self {
-        self.lease_read()
-    }
-
     /// Keeps only keys that were last put at `revision` or later. As in etcd, the filters by
     /// revision do not change [`RangeResponse::count`](crate::api::RangeResponse::count). 0
     /// disables this filter and the following ones.

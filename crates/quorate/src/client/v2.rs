@@ -6,12 +6,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use quorate_kv_api::V2Update;
 use quorate_kv_api::check_v2_path;
 use quorate_kv_api::protocol::{Query, Response};
 pub use quorate_kv_api::{
-    V2Action, V2Error, V2ErrorKind, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl, V2Wait,
-    v2_path,
+    V2Action, V2Error, V2ErrorKind, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl,
+    V2Update, V2Wait, v2_path,
 };
 
 use crate::client::Client;
@@ -438,6 +437,37 @@ impl V2Watcher {
         }
     }
 
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.v2().watch("/hosts").wait()?;
+    /// node.v2().set("/hosts/a", "10.0.0.1").wait()?;
+    /// let next = std::future::poll_fn(|context| watcher.poll_next(context));
+    /// pollster::block_on(next).expect("a watch goes on")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`V2Watcher`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<V2Event, Error>>> {
+        loop {
+            let Some(pending) = self.pending() else { return Poll::Ready(None) };
+            let response = ready!(Pin::new(pending).poll(context));
+            if let Some(event) = self.accept(response) {
+                return Poll::Ready(Some(event));
+            }
+        }
+    }
+
+    /// Converts the watcher into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+
     /// Returns the request in flight, after sending it if necessary; `None` if the watch has ended.
     fn pending(&mut self) -> Option<&mut Pending<Response>> {
         if self.has_ended {
@@ -483,39 +513,6 @@ impl Iterator for V2Watcher {
 }
 
 impl FusedIterator for V2Watcher {}
-
-impl V2Watcher {
-    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
-    ///
-    /// ```
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let mut watcher = node.v2().watch("/hosts").wait()?;
-    /// node.v2().set("/hosts/a", "10.0.0.1").wait()?;
-    /// let next = std::future::poll_fn(|context| watcher.poll_next(context));
-    /// pollster::block_on(next).expect("a watch goes on")?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The error that ends the watch; see [`V2Watcher`].
-    ///
-    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
-    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<V2Event, Error>>> {
-        loop {
-            let Some(pending) = self.pending() else { return Poll::Ready(None) };
-            let response = ready!(Pin::new(pending).poll(context));
-            if let Some(event) = self.accept(response) {
-                return Poll::Ready(Some(event));
-            }
-        }
-    }
-
-    /// Converts the watcher into a stream, which can be awaited; see [`Streamed`] for an example.
-    pub fn stream(self) -> Streamed<Self> {
-        Streamed::new(self, Self::poll_next)
-    }
-}
 
 impl std::fmt::Debug for V2Watcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -8,10 +8,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::WatchQuery;
-use quorate_kv_api::WatchUpdate;
 use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{Event, ResponseHeader};
+use quorate_kv_api::{Event, ResponseHeader, WatchQuery, WatchUpdate};
 
 pub use self::events::Events;
 pub use self::selection::Watch;
@@ -270,6 +268,43 @@ impl Watcher {
         Events(self)
     }
 
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let mut watcher = node.watch(quorate::Watch::all()).wait()?;
+    /// node.put("k", "v").wait()?;
+    /// let next = std::future::poll_fn(|context| watcher.poll_next(context));
+    /// assert_eq!(pollster::block_on(next).expect("a watch goes on")?.events.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the watch; see [`Watcher`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<WatchResponse, Error>>> {
+        if let Some(begun) = self.take_begun() {
+            return Poll::Ready(Some(Ok(begun)));
+        }
+        loop {
+            let Some(pending) = self.pending() else { return Poll::Ready(None) };
+            let reply = ready!(Pin::new(pending).poll(context));
+            if let Some(response) = self.accept(reply) {
+                return Poll::Ready(Some(response));
+            }
+        }
+    }
+
+    /// Converts the watcher into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+
     /// Takes the rest of a response that was returned event by event.
     fn take_begun(&mut self) -> Option<WatchResponse> {
         let mut begun = self.begun.take()?;
@@ -328,45 +363,6 @@ impl Iterator for Watcher {
 }
 
 impl FusedIterator for Watcher {}
-
-impl Watcher {
-    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
-    ///
-    /// ```
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let mut watcher = node.watch(quorate::Watch::all()).wait()?;
-    /// node.put("k", "v").wait()?;
-    /// let next = std::future::poll_fn(|context| watcher.poll_next(context));
-    /// assert_eq!(pollster::block_on(next).expect("a watch goes on")?.events.len(), 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The error that ends the watch; see [`Watcher`].
-    ///
-    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
-    pub fn poll_next(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<WatchResponse, Error>>> {
-        if let Some(begun) = self.take_begun() {
-            return Poll::Ready(Some(Ok(begun)));
-        }
-        loop {
-            let Some(pending) = self.pending() else { return Poll::Ready(None) };
-            let reply = ready!(Pin::new(pending).poll(context));
-            if let Some(response) = self.accept(reply) {
-                return Poll::Ready(Some(response));
-            }
-        }
-    }
-
-    /// Converts the watcher into a stream, which can be awaited; see [`Streamed`] for an example.
-    pub fn stream(self) -> Streamed<Self> {
-        Streamed::new(self, Self::poll_next)
-    }
-}
 
 impl std::fmt::Debug for Watcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

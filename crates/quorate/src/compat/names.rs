@@ -2,10 +2,13 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::Config;
-use crate::monitoring::{Consensus, HealthReport, MemberReport, Metrics, V2Counts};
+use crate::api::Comparand;
+use crate::members::NewMember;
+use crate::monitoring::{ChangeStream, Consensus, HealthReport, MemberReport, Metrics, V2Counts};
 use crate::settings::V2History;
+use crate::{Config, LazyRequest, Range, Watch};
 
 /// The former name of [`crate::v2`].
 #[deprecated(since = "0.1.2", note = "use `v2`")]
@@ -43,6 +46,14 @@ pub type Survey = HealthReport;
 /// The former name of [`MemberReport`].
 #[deprecated(since = "0.1.1", note = "use `MemberReport`")]
 pub type Surveyed = MemberReport;
+
+/// The former name of [`LazyRequest`].
+#[deprecated(since = "0.1.1", note = "use `LazyRequest`")]
+pub type Steps<T> = LazyRequest<T>;
+
+/// The former name of [`ChangeStream`].
+#[deprecated(since = "0.1.1", note = "use `ChangeStream`")]
+pub type Notices<T> = ChangeStream<T>;
 
 impl Config {
     /// The former name of [`Self::v2_history`].
@@ -91,5 +102,40 @@ impl crate::repair::Found {
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.place
+    }
+}
+
+impl Watch {
+    /// The former name of [`Self::progress_notify`].
+    #[deprecated(since = "0.1.1", note = "use `progress_notify`")]
+    pub fn progress_every(self, interval: Duration) -> Self {
+        self.progress_notify(interval)
+    }
+}
+
+impl<T> Comparand<T> {
+    /// Does the same as [`Self::prefix`], its present name.
+    #[deprecated(since = "0.1.1", note = "use `prefix`")]
+    #[must_use]
+    pub fn all_below(self) -> Self {
+        self.prefix()
+    }
+}
+
+impl NewMember {
+    /// Does the same as [`Self::learner`], its present name.
+    #[deprecated(since = "0.1.1", note = "use `learner`")]
+    #[must_use]
+    pub fn only_listening(self) -> Self {
+        self.learner()
+    }
+}
+
+impl Range {
+    /// Does the same as [`Self::lease_read`], its present name.
+    #[deprecated(since = "0.1.1", note = "use `lease_read`")]
+    #[must_use]
+    pub fn by_clock(self) -> Self {
+        self.lease_read()
     }
 }

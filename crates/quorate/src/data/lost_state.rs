@@ -15,9 +15,8 @@ use crate::config::Data;
 #[cfg(feature = "durable")]
 use crate::config::engine::Engine;
 use crate::config::{Config, Network};
-use crate::data::last_backup;
 use crate::data::repairs::damaged_file;
-use crate::data::{HeldData, OpenData};
+use crate::data::{HeldData, OpenData, last_backup};
 use crate::error::OpenError;
 
 impl OpenData {

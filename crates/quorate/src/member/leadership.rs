@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::Task;
-use quorate_types::{Instant, MemberId};
+use quorate_types::{Instant, MemberId, Task};
 
 use crate::client::Client;
 use crate::client::liveness::Liveness;

@@ -14,18 +14,15 @@ use quorate_types::{ClusterId, DataId, MemberId};
 
 use crate::address;
 use crate::client::Client;
-use crate::client::pending::Pending;
-use crate::client::pending::Wait as _;
+use crate::client::pending::{Pending, Wait as _};
 use crate::config::identity::Identity;
 use crate::config::{Config, Network};
 use crate::data::OpenData;
 use crate::data::given_addresses::GivenAddresses;
 use crate::error::OpenError;
 use crate::ids::draw_number;
-use crate::member::Member;
 use crate::member::admission::PrefixAdmission;
 use crate::member::foreign_tasks::{self, ForeignTasks};
-use crate::member::join;
 use crate::member::leadership::HandOver;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
@@ -40,6 +37,7 @@ use crate::member::requests::MemberBackend;
 use crate::member::room::DiskSpace;
 use crate::member::shutdown::{self, StopHandle};
 use crate::member::space_quota::SpaceQuota;
+use crate::member::{Member, join};
 
 /// A member of a cluster, running in this process. Dropping it stops the member.
 ///

@@ -10,11 +10,10 @@ use quorate_types::{ClusterId, MemberId};
 
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::member::Member;
-use crate::member::leadership;
 use crate::member::monitoring::change_stream::{self, ChangeStream, Leader};
 use crate::member::monitoring::metrics::Metrics;
 use crate::member::monitoring::problems::Problem;
+use crate::member::{Member, leadership};
 
 /// A handle for administration: a [`Client`] with the additional methods of a
 /// [`Node`](crate::Node). It is cheap to clone and can be used from any thread. It does not keep

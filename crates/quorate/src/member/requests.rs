@@ -11,19 +11,17 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::Read;
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
 use quorate_kv_api::{
     AlarmResponse, AuthQuery, Caller, Constraint, KeySpan, KvError, LeaseTimeToLiveRequest, Limits,
-    MembersResponse, ResponseHeader,
+    Read, ResponseHeader,
 };
 use quorate_mvcc::{Milestone, Operation, Reader, RequestError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Abandoned, Completion, Signal};
 
 use crate::client::Client;
-use crate::client::backend::Runtime as _;
-use crate::client::backend::{Backend, WatchPermit, is_local_txn};
+use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
 use crate::client::pending::{Pending, Wait};
 use crate::error::Error;
 use crate::member::Member;
@@ -191,7 +189,8 @@ impl MemberBackend {
                 guard.pass(reader, || Ok(AlarmResponse { header, alarms: reader.alarms() }.into()))
             }),
             Query::Members => self.at_once(usual, timeout, move |reader| {
-                guard.pass(reader, || Ok(members_response(reader).into()))
+                let header = ResponseHeader::at(reader.revision());
+                guard.pass(reader, || Ok(reader.members().response(header).into()))
             }),
             Query::Watch(query) => self.next_events(guard, query, timeout),
             Query::WatchNow(query) => self.watch_now(guard, query, timeout),
@@ -361,17 +360,6 @@ enum Freshness {
 impl Freshness {
     fn local_if(local: bool, otherwise: Self) -> Self {
         if local { Self::Local } else { otherwise }
-    }
-}
-
-/// Returns the members as of the last applied entry.
-pub(crate) fn members_response(reader: &Reader) -> MembersResponse {
-    let members = reader.members();
-    MembersResponse {
-        header: ResponseHeader::at(reader.revision()),
-        members: members.list().cloned().collect(),
-        changed: members.changed(),
-        version: members.version(),
     }
 }
 

@@ -4,10 +4,9 @@ use bytes::Bytes;
 use quorate_kv_api::delivery::{self, Advance, DeliveryStep, POSITION};
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    AlarmAction, AlarmRequest, AlarmType, DeleteRangeRequest, KvError, LimitKind, OpRequest,
-    PutRequest, RangeRequest, TxnRequest,
+    AlarmAction, AlarmRequest, AlarmType, DeleteRangeRequest, HoldRequest, KvError, LimitKind,
+    OpRequest, PutRequest, RangeRequest, RestoreRequest, TxnRequest,
 };
-use quorate_kv_api::{HoldRequest, RestoreRequest};
 use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};
 

@@ -10,12 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{CommandId, Instant, MemberId};
+use quorate_types::{CommandId, Instant, LoggedCommand, MemberId};
 
 use super::config::Tuning;
 use super::outputs::ProposeError;
 use crate::wire::{CommandBatch, WireCommand};
-use quorate_types::LoggedCommand;
 
 /// Decides from the payload of a command whether it is urgent. Urgent commands pass all others in
 /// every queue, so they must be short, and callers cannot rely on their order relative to others.

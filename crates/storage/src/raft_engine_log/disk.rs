@@ -147,9 +147,7 @@ impl WriteGuard {
     fn sync(&self, path: &Path, sync: impl FnMut() -> io::Result<()>) {
         let _ = self.run("sync", path, DiskOperation::Sync, sync);
     }
-}
 
-impl WriteGuard {
     /// Syncs the files of appended records that are newer than `removed`. raft-engine removes a
     /// file once newer records replace its content, and does not wait until these are durable: a
     /// power failure could then leave neither. A file that is renamed to be used again is no

@@ -183,13 +183,15 @@ impl fmt::Debug for Actor {
 }
 
 /// Reason why application code or a check in a [`Sim`](crate::Sim) ended early.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ActorError {
     /// A request failed, as requests do under faults. An actor that ends with an error caused by
     /// faults only (retryable, unknown outcome, stopped, a lost session or lease) is restarted, as
     /// a supervised process would be.
+    #[error("a request failed: {0}")]
     Request(Error),
     /// A condition does not hold; created by [`ensure!`](crate::ensure).
+    #[error("{detail}")]
     Broken {
         /// Description of the problem.
         detail: String,
@@ -227,17 +229,6 @@ impl From<Error> for ActorError {
         Self::Request(error)
     }
 }
-
-impl fmt::Display for ActorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Request(error) => write!(f, "a request failed: {error}"),
-            Self::Broken { detail, .. } => f.write_str(detail),
-        }
-    }
-}
-
-impl std::error::Error for ActorError {}
 
 /// Returns from an actor or a check with a [`ActorError`] unless a condition holds.
 ///

@@ -13,13 +13,11 @@ use std::time::Duration;
 use quorate::Error;
 use quorate::monitoring::Status;
 use quorate::simulation::PrefixAdmission;
-use quorate_kv_api::AUTH_VERSION;
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
-use quorate_kv_api::{AuthQuery, Caller};
+use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_raft_node::driver::Completer;
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
 /// The state shared by the simulator and the actors of one run.
 pub(crate) struct ActorHub {
@@ -109,6 +107,7 @@ pub(crate) struct ClusterView {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct StuckActor;
 
+#[derive(Default)]
 struct TurnState {
     /// The actor that has the turn; `None` if the simulator has it.
     turn: Option<usize>,
@@ -134,16 +133,9 @@ pub(crate) struct RunOver;
 impl ActorHub {
     pub(crate) fn new(actors: usize) -> Self {
         let shared = TurnState {
-            turn: None,
             waiting: vec![ActorWait { number: 0, until: None }; actors],
             ended: vec![false; actors],
-            woken: Vec::new(),
-            asks: Vec::new(),
-            uniques: 0,
-            tasks: 0,
-            admissions: BTreeMap::new(),
-            seen: ClusterView::default(),
-            over: false,
+            ..TurnState::default()
         };
         Self {
             shared: Mutex::new(shared),

@@ -4,9 +4,8 @@ use bytes::Bytes;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KvError, OpRequest,
-    PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, V2Action, V2Request,
+    PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, V2Action, V2Request, WatchQuery,
 };
-use quorate_mvcc::WatchQuery;
 
 use crate::oracle::history::Call;
 

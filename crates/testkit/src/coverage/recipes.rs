@@ -2,26 +2,6 @@
 
 use super::Exempt;
 
-/// Files of the crate `quorate`. Their calls are made by the simulations of
-/// [`recipes`](crate::recipes) or by the tests of actors, except those of [`PLAYED_EXEMPT`].
-#[deprecated(since = "0.1.2", note = "incomplete; the test of the coverage finds all files itself")]
-pub const PLAYED: &[&str] = &[
-    "lease",
-    "recipes/barrier",
-    "recipes/delivery",
-    "recipes/double_barrier",
-    "recipes/election",
-    "recipes/guard",
-    "recipes/live_config",
-    "recipes/mutex",
-    "recipes/queue",
-    "recipes/registry",
-    "recipes/rw_lock",
-    "recipes/semaphore",
-    "recipes/session",
-    "recipes/transact",
-];
-
 /// Calls that no actor of a simulation makes, with the reason.
 pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("recipes/election::stream", STREAM),

@@ -10,12 +10,11 @@ pub(crate) mod reads;
 mod writes;
 
 use bytes::Bytes;
-use quorate_kv_api::Read;
 use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{
-    KvError, LeaseTimeToLiveRequest, Limits, OpRequest, RequestOp, TxnRequest, V2Read, V2Wait,
+    KvError, LeaseTimeToLiveRequest, Limits, OpRequest, Read, RequestOp, TxnRequest, V2Read,
+    V2Wait, WatchQuery,
 };
-use quorate_mvcc::WatchQuery;
 use quorate_types::Instant;
 
 use super::applied::AppliedLog;

@@ -32,12 +32,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
-    AlarmMember, DeleteRangeRequest, DeleteRangeResponse, KeyValue, KvError, MemberPublishRequest,
-    OpRequest, OpResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
-    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    AlarmMember, Caller, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest, KeyValue,
+    KvError, MemberPublishRequest, OpRequest, OpResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RequestOp, ResponseHeader, ResponseOp, StoreHash, TxnRequest, TxnResponse,
 };
-use quorate_kv_api::{Caller, GuardedRestoreRequest};
-use quorate_mvcc::StoreHash;
 use quorate_types::CommandId;
 
 pub(crate) use self::alarms::takes_space;

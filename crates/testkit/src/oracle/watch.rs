@@ -7,9 +7,8 @@
 
 mod batch;
 
-use quorate_kv_api::KvError;
 use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_mvcc::{WatchPosition, WatchQuery};
+use quorate_kv_api::{KvError, WatchPosition, WatchQuery};
 
 use super::applied::AppliedLog;
 use super::history::{Call, CallEnd, Record};

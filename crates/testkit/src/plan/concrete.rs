@@ -1,16 +1,14 @@
 //! Turns a planned request into a call.
 
 use bytes::Bytes;
-use quorate_kv_api::Read;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, OpRequest, PutRequest,
-    RangeRequest, RequestOp, TargetUnion, TxnRequest, V2Read, V2Request, V2Wait,
+    RangeRequest, Read, RequestOp, TargetUnion, TxnRequest, V2Read, V2Request, V2Wait,
 };
 
-use super::request;
-use super::{Given, Op, Request, Revision, V2Change, V2Get, V2Next, Value};
+use super::{Given, Op, Request, Revision, V2Change, V2Get, V2Next, Value, request};
 use crate::oracle::history::Call;
 use crate::response::ClientView;
 

@@ -11,10 +11,11 @@ use super::Plan;
 use crate::rng::nanos;
 
 /// An error while reading the file of a plan.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlanError {
     /// The text is no plan: it is no JSON, or a field is missing, unknown or of another type.
+    #[error("invalid plan at line {line}, column {column}: {detail}")]
     Malformed {
         /// Line of the error, counted from 1.
         line: usize,
@@ -24,6 +25,7 @@ pub enum PlanError {
         detail: String,
     },
     /// The file has a format that this program does not support.
+    #[error("unknown plan format {found}, expected {supported}")]
     UnknownFormat {
         /// Format number of the file.
         found: u64,
@@ -31,6 +33,7 @@ pub enum PlanError {
         supported: u64,
     },
     /// A field has an invalid value.
+    #[error("{field} is {found}, expected {expected}")]
     Invalid {
         /// The field, with its position in lists: `operations[3].member`.
         field: String,
@@ -40,24 +43,6 @@ pub enum PlanError {
         expected: String,
     },
 }
-
-impl std::fmt::Display for PlanError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Malformed { line, column, detail } => {
-                write!(f, "invalid plan at line {line}, column {column}: {detail}")
-            }
-            Self::UnknownFormat { found, supported } => {
-                write!(f, "unknown plan format {found}, expected {supported}")
-            }
-            Self::Invalid { field, found, expected } => {
-                write!(f, "{field} is {found}, expected {expected}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for PlanError {}
 
 impl PlanError {
     pub(super) fn invalid(

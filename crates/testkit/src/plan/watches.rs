@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::KeySpan;
-use quorate_mvcc::{WatchPosition, WatchQuery};
+use quorate_kv_api::{KeySpan, WatchPosition, WatchQuery};
 use quorate_types::Instant;
 use serde::{Deserialize, Serialize};
 

@@ -220,8 +220,7 @@ impl World<'_> {
                 Ok(())
             }
             ActorOp::Request { slot, incarnation, caller, mut request, timeout, completer } => {
-                let member = &self.members[slot];
-                if member.incarnation != incarnation || member.running.is_none() {
+                if self.members[slot].process(incarnation).is_none() {
                     completer.complete(Err(Error::Stopped(StopCause::Closed)));
                     return Ok(());
                 }
@@ -255,7 +254,7 @@ impl World<'_> {
 
     fn status(&self, slot: usize, incarnation: u64) -> Status {
         let member = &self.members[slot];
-        let running = member.running.as_ref().filter(|_| member.incarnation == incarnation);
+        let running = member.process(incarnation);
         let reader = running.map(|running| running.machine.kv.store().reader());
         Status {
             progress: Vec::new(),

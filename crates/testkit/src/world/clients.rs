@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate::backend::is_local_txn;
 use quorate_kv_api::protocol::Proposal;
 use quorate_kv_api::{
-    AlarmResponse, KvError, Limits, MembersResponse, ResponseHeader, V2Read, V2Wait, check_v2_path,
+    AlarmResponse, KvError, Limits, ResponseHeader, V2Read, V2Wait, check_v2_path,
 };
 use quorate_mvcc::RequestError;
 use quorate_raft_node::core::{Input, ProposeError};
@@ -192,13 +192,8 @@ impl World<'_> {
                 Ok(ReadData::Alarms(AlarmResponse { header, alarms: reader.alarms() }))
             }
             Call::Members => {
-                let members = reader.members();
-                Ok(ReadData::Members(MembersResponse {
-                    header: ResponseHeader::at(reader.revision()),
-                    members: members.list().cloned().collect(),
-                    changed: members.changed(),
-                    version: members.version(),
-                }))
+                let header = ResponseHeader::at(reader.revision());
+                Ok(ReadData::Members(reader.members().response(header)))
             }
             Call::Watch(query) | Call::WatchNow(query) => {
                 reader.watch_now(query).map(ReadData::Watch)

@@ -25,9 +25,7 @@ impl World<'_> {
         caller: &Caller,
         query: &ViewQuery,
     ) -> Result<Result<Response, Error>, Violation> {
-        let member = &self.members[slot];
-        let Some(running) = member.running.as_ref().filter(|_| member.incarnation == incarnation)
-        else {
+        let Some(running) = self.members[slot].process(incarnation) else {
             return Ok(Err(Error::Stopped(StopCause::Closed)));
         };
         let reader = running.machine.kv.store().reader();

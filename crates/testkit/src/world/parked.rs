@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use quorate_mvcc::{Milestone, WatchBatch, WatchPosition, WatchQuery};
 use quorate_raft_node::core::ProposeError;
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
 use super::World;
 use super::steps::note_limits;
@@ -238,8 +237,7 @@ impl World<'_> {
         number: u64,
         task: Box<dyn Task>,
     ) {
-        let member = &self.members[slot];
-        if member.incarnation != incarnation || member.running.is_none() {
+        if self.members[slot].process(incarnation).is_none() {
             return;
         }
         self.holders.add_task(number);

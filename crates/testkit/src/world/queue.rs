@@ -1,7 +1,6 @@
 //! The queue of all events of a run.
 
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -151,67 +150,38 @@ impl Event {
 #[derive(Debug)]
 pub(crate) struct EventQueue {
     seed: u64,
-    heap: BinaryHeap<QueuedEvent>,
+    /// By time, then by a random number, then by the sequence number, which is unique.
+    events: BTreeMap<(Instant, u64, u64), Event>,
     sequence: u64,
-}
-
-#[derive(Debug)]
-struct QueuedEvent {
-    at: Instant,
-    order: u64,
-    sequence: u64,
-    event: Event,
 }
 
 impl EventQueue {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { seed, heap: BinaryHeap::new(), sequence: 0 }
+        Self { seed, events: BTreeMap::new(), sequence: 0 }
     }
 
     pub(crate) fn push(&mut self, at: Instant, event: Event) {
         self.sequence += 1;
         let order = rng(self.seed, Purpose::Order, 0, self.sequence);
-        self.heap.push(QueuedEvent { at, order, sequence: self.sequence, event });
+        self.events.insert((at, order, self.sequence), event);
     }
 
     /// Drops the messages in flight from or to a member.
     pub(crate) fn lose_messages(&mut self, slot: usize) {
-        self.heap.retain(|scheduled| match &scheduled.event {
+        self.events.retain(|_, event| match event {
             Event::Message { from, to, .. } => *from != slot && *to != slot,
             _ => true,
         });
     }
 
     pub(crate) fn next_at(&self) -> Option<Instant> {
-        self.heap.peek().map(|scheduled| scheduled.at)
+        self.events.first_key_value().map(|((at, ..), _)| *at)
     }
 
     pub(crate) fn pop(&mut self) -> Option<(Instant, Event)> {
-        self.heap.pop().map(|scheduled| (scheduled.at, scheduled.event))
+        self.events.pop_first().map(|((at, ..), event)| (at, event))
     }
 }
-
-impl Ord for QueuedEvent {
-    /// Compares in reverse, because the heap returns its greatest element first.
-    fn cmp(&self, other: &Self) -> Ordering {
-        let key = |scheduled: &Self| (scheduled.at, scheduled.order, scheduled.sequence);
-        key(other).cmp(&key(self))
-    }
-}
-
-impl PartialOrd for QueuedEvent {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for QueuedEvent {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for QueuedEvent {}
 
 #[cfg(test)]
 mod tests {

@@ -1,10 +1,9 @@
 //! Reads of members: long reads in several steps, and the limits that watches reached.
 
 use prost::Message;
-use quorate_kv_api::Read;
 use quorate_kv_api::{
-    Event, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, TxnRequest, TxnResponse,
-    V2Read, V2Response,
+    Event, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, Read, TxnRequest,
+    TxnResponse, V2Read, V2Response,
 };
 use quorate_mvcc::{Reader, RequestError, StoreHash, WatchBatch, WatchPosition};
 use quorate_types::Instant;

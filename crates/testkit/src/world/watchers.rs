@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_kv_api::{KvError, RangeRequest};
-use quorate_mvcc::{WatchPosition, WatchQuery};
+use quorate_kv_api::{KvError, RangeRequest, WatchPosition, WatchQuery};
 use quorate_types::Instant;
 
 use super::World;
@@ -28,6 +27,7 @@ pub(super) struct SimWatchers {
 }
 
 /// One watcher.
+#[derive(Default)]
 struct SimWatcher {
     /// The member that it calls.
     member: usize,
@@ -49,16 +49,7 @@ struct SimWatcher {
 
 impl SimWatchers {
     pub(super) fn new(plan: &Plan) -> Self {
-        let watcher = |member| SimWatcher {
-            member,
-            asked: None,
-            from: None,
-            query: None,
-            calls: Vec::new(),
-            step: 0,
-            is_idle: false,
-            has_ended: false,
-        };
+        let watcher = |member| SimWatcher { member, ..SimWatcher::default() };
         let list = plan.watches.iter().map(|watch| watcher(watch.member)).collect();
         Self { list, waiting: BTreeMap::new(), catching_up: None }
     }

@@ -1,7 +1,6 @@
 //! Holds delayed messages until they are due, on one thread that runs only while there are any.
 
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -11,30 +10,22 @@ use parking_lot::{Condvar, Mutex};
 use super::slot::{MemberTable, Slot};
 use crate::mailbox::Envelope;
 
-/// A message that is not due yet.
-struct DelayedMessage {
-    due: Instant,
-    /// Orders messages that are due at the same time.
-    sequence: u64,
-    to: Arc<Slot>,
-    letter: Envelope,
-}
-
 pub(super) struct DelayTimer {
     shared: Arc<DelayQueue>,
 }
 
 struct DelayQueue {
     network: Arc<MemberTable>,
-    state: Mutex<DelayHeap>,
+    state: Mutex<DelayState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct DelayHeap {
-    heap: BinaryHeap<DelayedMessage>,
+struct DelayState {
+    /// Messages with their receivers, by the time when they are due and then by sequence number.
+    messages: BTreeMap<(Instant, u64), (Arc<Slot>, Envelope)>,
     sequence: u64,
-    /// The thread that empties the heap. It clears this and ends when the heap is empty.
+    /// The thread that delivers the messages. It clears this and ends when there are none.
     thread: Option<JoinHandle<()>>,
 }
 
@@ -48,7 +39,7 @@ impl DelayTimer {
     /// already waiting.
     pub(super) fn delay(&self, delay: Duration, to: Arc<Slot>, letter: Envelope) {
         let mut state = self.shared.state.lock();
-        let full = state.heap.len() >= DELAYED_COUNT_MAX;
+        let full = state.messages.len() >= DELAYED_COUNT_MAX;
         if full || (state.thread.is_none() && !self.run(&mut state)) {
             drop(state);
             self.shared.network.deliver(&to, letter);
@@ -56,9 +47,9 @@ impl DelayTimer {
         }
         let sequence = state.sequence;
         state.sequence += 1;
-        let delayed = DelayedMessage { due: Instant::now() + delay, sequence, to, letter };
-        let first = state.heap.peek().is_none_or(|first| delayed.due < first.due);
-        state.heap.push(delayed);
+        let due = Instant::now() + delay;
+        let first = state.messages.first_key_value().is_none_or(|((first, _), _)| due < *first);
+        state.messages.insert((due, sequence), (to, letter));
         drop(state);
         if first {
             self.shared.changed.notify_one();
@@ -66,7 +57,7 @@ impl DelayTimer {
     }
 
     /// Starts the thread; returns false if the operating system refuses.
-    fn run(&self, state: &mut DelayHeap) -> bool {
+    fn run(&self, state: &mut DelayState) -> bool {
         let shared = Arc::clone(&self.shared);
         let name = "quorate-hub-timer".to_owned();
         state.thread = thread::Builder::new().name(name).spawn(move || shared.deliver_all()).ok();
@@ -77,7 +68,7 @@ impl DelayTimer {
 impl Drop for DelayTimer {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
-        state.heap.clear();
+        state.messages.clear();
         let thread = state.thread.take();
         drop(state);
         self.shared.changed.notify_one();
@@ -91,43 +82,21 @@ impl DelayQueue {
     fn deliver_all(&self) {
         let mut state = self.state.lock();
         loop {
-            let Some(first) = state.heap.peek() else {
+            let Some((&(due, _), _)) = state.messages.first_key_value() else {
                 state.thread = None;
                 return;
             };
-            let due = first.due;
             if due > Instant::now() {
                 self.changed.wait_until(&mut state, due);
                 continue;
             }
-            let Some(DelayedMessage { to, letter, .. }) = state.heap.pop() else { continue };
+            let Some((_, (to, letter))) = state.messages.pop_first() else { continue };
             drop(state);
             self.network.deliver(&to, letter);
             state = self.state.lock();
         }
     }
 }
-
-impl Ord for DelayedMessage {
-    /// The heap returns the greatest element first, which must be the earliest.
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.due, other.sequence).cmp(&(self.due, self.sequence))
-    }
-}
-
-impl PartialOrd for DelayedMessage {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for DelayedMessage {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for DelayedMessage {}
 
 /// The most messages that can be delayed at the same time: ten seconds of a busy network. Further
 /// messages are delivered at once.

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::delivery::DeliveryState;
-use quorate_kv_api::delivery::Position;
+use quorate_kv_api::delivery::{DeliveryState, Position};
 use quorate_storage::View;
 
 use super::{HOLD_PREFIX, stored_position};

@@ -8,8 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_kv_api::{KeyValue, KvError};
-use quorate_types::Task;
-use quorate_types::{ByteSize, Instant};
+use quorate_types::{ByteSize, Instant, Task};
 
 use super::CachedView;
 use crate::client::Client;

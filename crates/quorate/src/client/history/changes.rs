@@ -3,9 +3,8 @@
 use std::iter::FusedIterator;
 use std::task::{Context, Poll};
 
-use quorate_kv_api::HistoryQuery;
 use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::{Change, KeySpan, KvError};
+use quorate_kv_api::{Change, HistoryQuery, KeySpan, KvError};
 
 use super::paged::{Page, Paged};
 use super::{At, IN_KIND};

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::delivery::DeliveryState;
 use quorate_kv_api::delivery::{
-    self, CONSUMER, DeliveryRequest, DeliveryStep, FAILED, POSITION, Position, is_delivered,
+    self, CONSUMER, DeliveryRequest, DeliveryState, DeliveryStep, FAILED, POSITION, Position,
+    is_delivered,
 };
 use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
 use quorate_kv_api::{Event, KvError};

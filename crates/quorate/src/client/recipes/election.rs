@@ -415,6 +415,37 @@ impl Observer {
         }
     }
 
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Election, Session};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let session = Session::open(&node, 60).wait()?;
+    /// let election = Election::new("scheduler");
+    /// let leadership = election.campaign(&session, "host-a").wait()?;
+    /// let mut leaders = election.observe(&node);
+    /// let next = std::future::poll_fn(|context| leaders.poll_next(context));
+    /// assert!(pollster::block_on(next).is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the iterator; see [`Client::watch`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<KeyValue, Error>>> {
+        self.poll_with_header(context).map_ok(|(_, leader)| leader)
+    }
+
+    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+
     fn look(&self) -> ObserverState {
         ObserverState::Looking(self.client.range(QueueKey::first(self.prefix.clone())))
     }
@@ -451,38 +482,5 @@ impl Iterator for Observer {
         let mut delivered = None;
         runtime.wait(None, &mut |context| self.poll_next(context).map(|next| delivered = next));
         delivered
-    }
-}
-
-impl Observer {
-    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
-    ///
-    /// ```
-    /// # use quorate::recipes::{Election, Session};
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
-    /// let election = Election::new("scheduler");
-    /// let leadership = election.campaign(&session, "host-a").wait()?;
-    /// let mut leaders = election.observe(&node);
-    /// let next = std::future::poll_fn(|context| leaders.poll_next(context));
-    /// assert!(pollster::block_on(next).is_some());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The error that ends the iterator; see [`Client::watch`].
-    ///
-    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
-    pub fn poll_next(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<KeyValue, Error>>> {
-        self.poll_with_header(context).map_ok(|(_, leader)| leader)
-    }
-
-    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
-    pub fn stream(self) -> Streamed<Self> {
-        Streamed::new(self, Self::poll_next)
     }
 }

@@ -126,13 +126,6 @@ impl<T> Comparand<T> {
         self.up_to(end)
     }
 
-    /// Does the same as [`Self::prefix`], its present name.
-    #[deprecated(since = "0.1.1", note = "use `prefix`")]
-    #[must_use]
-    pub fn all_below(self) -> Self {
-        self.prefix()
-    }
-
     /// Requires equality with `right`.
     ///
     /// ```

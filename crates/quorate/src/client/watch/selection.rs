@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{KeySpan, KvError, prefix_end};
-use quorate_kv_api::{WatchPosition, WatchQuery};
+use quorate_kv_api::{KeySpan, KvError, WatchPosition, WatchQuery, prefix_end};
 use quorate_types::ByteSize;
 
 /// The keys to watch, the start revision and the form of the events.
@@ -222,12 +221,6 @@ impl Watch {
     pub fn progress_notify(mut self, interval: Duration) -> Self {
         self.progress_interval = Some(interval);
         self
-    }
-
-    /// The former name of [`Self::progress_notify`].
-    #[deprecated(since = "0.1.1", note = "use `progress_notify`")]
-    pub fn progress_every(self, interval: Duration) -> Self {
-        self.progress_notify(interval)
     }
 
     /// The first key. Unlike `key`, it must not be empty in a query.

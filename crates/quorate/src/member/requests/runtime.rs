@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::{Deadline, block_on, completion, wake};
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
 use super::MemberBackend;
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};

@@ -135,6 +135,10 @@ impl Comparison {
         // The first one, if several are equal.
         known().rev().max_by_key(|(_, holding)| holding.last).map(|(index, _)| index)
     }
+
+    fn holding(&self, index: usize) -> Option<&Holding> {
+        self.found.get(index).and_then(|found| found.holding.as_ref().ok())
+    }
 }
 
 impl fmt::Display for Comparison {
@@ -168,11 +172,5 @@ impl fmt::Display for Comparison {
             )?;
         }
         Ok(())
-    }
-}
-
-impl Comparison {
-    fn holding(&self, index: usize) -> Option<&Holding> {
-        self.found.get(index).and_then(|found| found.holding.as_ref().ok())
     }
 }

@@ -278,12 +278,36 @@ impl SnapshotSource for EndlessSnapshot {
 
 const BLOCK: &[u8] = b"block";
 
-/// A transport with streams that block at the first write until it stops.
-struct SlowTransport {
+/// A transport that has only streams, which `open` creates.
+struct StreamTransport<F> {
+    open: F,
+    /// Notified of each stream.
     opened: Sender<()>,
-    stopped: Arc<Receiver<()>>,
 }
 
+impl<S: BulkSink + 'static, F: Fn() -> S + Send + Sync + 'static> Transport for StreamTransport<F> {
+    fn start(&self, _inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
+        Ok(())
+    }
+
+    fn send(&self, _to: MemberId, _message: Bytes) {}
+
+    fn open_bulk(
+        &self,
+        _to: MemberId,
+        _header: Bytes,
+        _size_max: u64,
+    ) -> Result<Box<dyn BulkSink>, TransportError> {
+        self.opened.send(()).expect("the test counts");
+        Ok(Box::new((self.open)()))
+    }
+
+    fn set_peers(&self, _peers: &[PeerAddress]) {}
+
+    fn stop(&self) {}
+}
+
+/// A stream that blocks at the first write until the channel closes.
 struct SlowSink(Arc<Receiver<()>>);
 
 impl io::Write for SlowSink {
@@ -303,36 +327,15 @@ impl BulkSink for SlowSink {
     }
 }
 
-impl Transport for SlowTransport {
-    fn start(&self, _inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
-        Ok(())
-    }
-
-    fn send(&self, _to: MemberId, _message: Bytes) {}
-
-    fn open_bulk(
-        &self,
-        _to: MemberId,
-        _header: Bytes,
-        _size_max: u64,
-    ) -> Result<Box<dyn BulkSink>, TransportError> {
-        self.opened.send(()).expect("the test counts");
-        Ok(Box::new(SlowSink(self.stopped.clone())))
-    }
-
-    fn set_peers(&self, _peers: &[PeerAddress]) {}
-
-    fn stop(&self) {}
-}
-
 #[test]
 fn a_snapshot_has_one_stream_at_a_time_and_is_dropped_at_the_end() {
     check(|| {
         let member = TestReceiver::new();
         let (opened, count) = channel::unbounded();
         let (stop, stopped) = channel::unbounded();
-        let transport: Arc<dyn Transport> =
-            Arc::new(SlowTransport { opened, stopped: Arc::new(stopped) });
+        let stopped = Arc::new(stopped);
+        let open = move || SlowSink(stopped.clone());
+        let transport: Arc<dyn Transport> = Arc::new(StreamTransport { open, opened });
         let (held, dropped) = channel::unbounded();
         let to = MemberId::new(2);
         let send = || {
@@ -355,13 +358,7 @@ fn a_snapshot_has_one_stream_at_a_time_and_is_dropped_at_the_end() {
     });
 }
 
-/// A transport with streams that accept `left` bytes each and then break.
-struct Brittle {
-    left: usize,
-    /// Notified of each stream.
-    opened: Sender<()>,
-}
-
+/// A stream that accepts this many bytes and then breaks.
 struct BrittleSink(usize);
 
 impl io::Write for BrittleSink {
@@ -381,28 +378,6 @@ impl BulkSink for BrittleSink {
     }
 }
 
-impl Transport for Brittle {
-    fn start(&self, _inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
-        Ok(())
-    }
-
-    fn send(&self, _to: MemberId, _message: Bytes) {}
-
-    fn open_bulk(
-        &self,
-        _to: MemberId,
-        _header: Bytes,
-        _size_max: u64,
-    ) -> Result<Box<dyn BulkSink>, TransportError> {
-        self.opened.send(()).expect("the test counts");
-        Ok(Box::new(BrittleSink(self.left)))
-    }
-
-    fn set_peers(&self, _peers: &[PeerAddress]) {}
-
-    fn stop(&self) {}
-}
-
 /// Returns a member with a snapshot open for member 2, and a channel that closes when the snapshot
 /// is dropped.
 fn sender(rate_max: Option<ByteSize>) -> (TestReceiver, MemberId, Receiver<()>) {
@@ -418,7 +393,8 @@ fn a_snapshot_stays_open_after_a_broken_stream_until_it_is_closed() {
     check(|| {
         let (member, to, dropped) = sender(None);
         let (opened, _count) = channel::unbounded();
-        let transport: Arc<dyn Transport> = Arc::new(Brittle { left: 40, opened });
+        let open = || BrittleSink(40);
+        let transport: Arc<dyn Transport> = Arc::new(StreamTransport { open, opened });
         member.send(to, SnapshotPart::default(), &transport);
         assert_eq!(member.sent(), SnapshotEnd::Broken);
         let seen = member.progress().expect("it may go on");
@@ -447,7 +423,8 @@ fn a_sender_that_waits_for_the_rate_limit_ends_at_once_when_closed() {
         check(move || {
             let (member, to, dropped) = sender(Some(ByteSize::new(1)));
             let (opened, count) = channel::unbounded();
-            let transport: Arc<dyn Transport> = Arc::new(Brittle { left: usize::MAX, opened });
+            let open = || BrittleSink(usize::MAX);
+            let transport: Arc<dyn Transport> = Arc::new(StreamTransport { open, opened });
             member.send(to, SnapshotPart::default(), &transport);
             assert!(count.recv().is_ok(), "the stream begins");
             if closes {

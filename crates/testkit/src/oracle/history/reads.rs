@@ -2,9 +2,8 @@
 
 use quorate_kv_api::{
     KvError, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, MembersResponse, OpRequest,
-    ResponseHeader, TxnRequest,
+    ResponseHeader, TxnRequest, V2Update,
 };
-use quorate_mvcc::V2Update;
 
 use super::order::head;
 use crate::oracle::history::{Call, CallEnd, Record};

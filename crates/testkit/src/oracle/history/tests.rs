@@ -5,9 +5,9 @@ use quorate_kv_api::{
     AlarmMember, AlarmResponse, CompactionRequest, CompactionResponse, Compare, CompareResult,
     Event, KeySpan, KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesResponse,
     LeaseStatus, LeaseTimeToLiveResponse, OpResponse, PutRequest, PutResponse, RangeRequest,
-    RangeResponse, ResponseHeader, SortOrder, SortTarget, TargetUnion, TxnResponse,
+    RangeResponse, ResponseHeader, SortOrder, SortTarget, StoreHash, TargetUnion, TxnResponse,
+    WatchBatch, WatchPosition,
 };
-use quorate_mvcc::{StoreHash, WatchBatch, WatchPosition};
 use quorate_types::{
     CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand, MemberId, Term,
 };

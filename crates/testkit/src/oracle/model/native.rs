@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Caller, GuardedRestoreRequest, KeyValue, KvError, LimitKind, OpRequest, PrefixLimits,
-    PutRequest, RestoreRequest, Restored, TimeMark, TxnRequest,
+    Caller, GuardedRestoreRequest, HoldRequest, KeyValue, KvError, LimitKind, OpRequest,
+    PrefixLimits, PutRequest, RestoreRequest, Restored, SetLimitsRequest, TimeMark, TxnRequest,
 };
-use quorate_kv_api::{HoldRequest, SetLimitsRequest};
 
 use super::deliveries::ModelHold;
 use super::standing::ValueHistory;

@@ -1,8 +1,7 @@
 //! Checks of one watch response: events between two positions.
 
 use prost::Message;
-use quorate_kv_api::{Event, EventType, KeyValue};
-use quorate_mvcc::{WatchBatch, WatchPosition, WatchQuery};
+use quorate_kv_api::{Event, EventType, KeyValue, WatchBatch, WatchPosition, WatchQuery};
 
 use super::LogFacts;
 use crate::oracle::model::ModelChange;

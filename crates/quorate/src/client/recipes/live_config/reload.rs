@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::KeyValue;
-use quorate_types::Instant;
-use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
 use super::LiveState;
 use super::cell::LiveCell;

@@ -42,6 +42,25 @@ pub struct Instances {
 }
 
 impl Instances {
+    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
+    ///
+    /// # Errors
+    ///
+    /// The error that ends the iterator; see [`Client::watch`].
+    ///
+    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<InstanceChange, Error>>> {
+        self.poll(context)
+    }
+
+    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
+    pub fn stream(self) -> Streamed<Self> {
+        Streamed::new(self, Self::poll_next)
+    }
+
     pub(super) fn new(client: &Client, prefix: String, follower: KeyFollower) -> Self {
         Self {
             client: client.clone(),
@@ -126,27 +145,6 @@ impl Iterator for Instances {
 }
 
 impl std::iter::FusedIterator for Instances {}
-
-impl Instances {
-    /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
-    ///
-    /// # Errors
-    ///
-    /// The error that ends the iterator; see [`Client::watch`].
-    ///
-    /// [`Stream::poll_next`]: futures_core::Stream::poll_next
-    pub fn poll_next(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<InstanceChange, Error>>> {
-        self.poll(context)
-    }
-
-    /// Converts the iterator into a stream, which can be awaited; see [`Streamed`] for an example.
-    pub fn stream(self) -> Streamed<Self> {
-        Streamed::new(self, Self::poll_next)
-    }
-}
 
 impl std::fmt::Debug for Instances {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -3,9 +3,8 @@
 
 use quorate_kv_api::{
     AlarmRequest, DeleteRangeRequest, DeleteRangeResponse, KeySpan, LeaseRevokeRequest,
-    LeaseRevokeResponse,
+    LeaseRevokeResponse, WatchBatch, WatchPosition,
 };
-use quorate_mvcc::{WatchBatch, WatchPosition};
 
 use super::*;
 
