@@ -3,7 +3,10 @@
 //! This part reaches a member only through [`backend`], so it runs unchanged in the simulator.
 
 // The page of `Client` lists its methods in the order of these modules.
+pub(crate) mod error;
 pub(crate) mod keys;
+pub(crate) mod recipe_error;
+pub(crate) mod status;
 
 pub(crate) mod scan;
 
@@ -57,10 +60,10 @@ use quorate_kv_api::{KvError, V2_VERSION};
 use quorate_types::{Instant, Task};
 
 use crate::client::backend::{Backend, ResponsePromise, Runtime, TaskKind};
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::staleness::LastQuorumRead;
-use crate::error::Error;
-use crate::status::Status;
+use crate::client::status::Status;
 
 /// A handle to one member. It is cheap to clone and can be used from any thread. Every member
 /// accepts every call: a follower forwards requests to the leader.

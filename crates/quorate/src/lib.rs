@@ -83,7 +83,6 @@ mod member;
 mod mutations;
 #[doc(hidden)]
 pub mod simulation;
-mod status;
 mod tools;
 
 pub use client::cached::{Cached, CachedView};
@@ -99,6 +98,7 @@ pub use client::txn::{Txn, nested};
 pub use client::typed;
 pub use client::watch::{Watch, Watcher};
 pub use client::{Client, members, recipes, v2};
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::names::{Steps, tree};
 #[doc(hidden)]
@@ -114,7 +114,6 @@ pub use member::operator::Operator;
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
-#[doc(hidden)]
 pub use quorate_transport as transport;
 pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;
@@ -219,6 +218,7 @@ pub mod monitoring {
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
     pub use crate::client::known::Known;
+    pub use crate::client::status::{Consensus, Progress, Status};
     #[expect(deprecated, reason = "the released paths")]
     pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
@@ -226,5 +226,4 @@ pub mod monitoring {
     #[doc(hidden)]
     pub use crate::member::monitoring::metrics::page::Page;
     pub use crate::member::monitoring::problems::Problem;
-    pub use crate::status::{Consensus, Progress, Status};
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod audit_log;
+mod conversions;
 pub(crate) mod damage;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
@@ -40,6 +41,7 @@ use quorate_raft_node::driver::{Completion, Driver, StopCause, Timers};
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::{ClusterId, Instant, MemberId};
 
+use crate::client::status::{Consensus, Progress, Status};
 use crate::data::given_addresses::GivenAddresses;
 use crate::error::Error;
 use crate::member::admission::PrefixAdmission;
@@ -50,7 +52,6 @@ use crate::member::open_store::OpenStore;
 use crate::member::repairs::RepairLog;
 use crate::member::space_quota::SpaceQuota;
 use crate::member::tokens::TokenStore;
-use crate::status::{Consensus, Progress, Status};
 
 /// The result of a command, as consensus returns it.
 pub(crate) type CommandResult = Result<CommandResponse, KvError>;

@@ -1,10 +1,10 @@
 //! The interface between consensus and the replicated state machine.
 
-use std::error::Error;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::StorageError;
+pub use quorate_types::errors::MachineError;
 use quorate_types::{CommandId, CommittedEntry, Instant, LogPosition, SnapshotPart};
 
 use crate::bootstrap::BootstrapCommand;
@@ -269,17 +269,4 @@ pub trait Staged: Send {
 
     /// Converts to `Any`, so that [`StateMachine::install`] can get its own type back.
     fn into_any(self: Box<Self>) -> Box<dyn std::any::Any>;
-}
-
-/// The cause for which the state machine cannot continue. Opaque to consensus; cloneable, so that
-/// it can be returned to every caller.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct MachineError(pub Arc<dyn Error + Send + Sync>);
-
-impl MachineError {
-    /// Wraps the cause.
-    pub fn new(cause: impl Error + Send + Sync + 'static) -> Self {
-        Self(Arc::new(cause))
-    }
 }

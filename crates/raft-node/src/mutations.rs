@@ -237,8 +237,8 @@ seed! { in pump_reads:
 // core/snapshots.rs
 seed! { in on_snapshot_opened: mutant!(M96, self.retention.hold(to, position.index), ()) }
 seed! { in on_snapshot_opened:
-    metadata.set_conf_state(mutant!(M53, membership,
-        Membership::of_voters([self.member])).to_raft());
+    metadata.set_conf_state(conf_state_of(&mutant!(M53, membership,
+        Membership::of_voters([self.member]))));
 }
 seed! { in on_snapshot_sent:
     if pauses {

@@ -11,6 +11,12 @@ use crate::{Repair, ScrubStep, StorageError, WriteBatch, WriteOp};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Table(pub &'static str);
 
+impl From<Table> for &'static str {
+    fn from(table: Table) -> Self {
+        table.0
+    }
+}
+
 /// Keys from `start` (included) to `end` (excluded); without `end`, to the last key of the table.
 ///
 /// A range is empty if its end is not after its start.

@@ -26,7 +26,6 @@ pub mod conformance;
 #[cfg(feature = "durable")]
 mod descriptors;
 mod engine;
-mod error;
 #[cfg(feature = "durable")]
 pub mod files;
 mod latch;
@@ -52,8 +51,8 @@ mod threads;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
-pub use error::StorageError;
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, LogStore};
+pub use quorate_types::errors::StorageError;
 pub use repair::{Remedy, Repair};
 #[cfg(feature = "durable")]
 pub use reserve::Reserve;

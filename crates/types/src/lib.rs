@@ -1,10 +1,12 @@
-//! Plain types that all Quorate crates share: ids, log positions, time and sizes.
+//! Plain types that all Quorate crates share: ids, log positions, time, sizes, and the failures and
+//! the status that members pass to their clients.
 //!
 //! No code here does I/O or reads a clock. Time is a number that the caller passes in: see
 //! [`Instant`].
 
 mod command;
 mod compat;
+pub mod errors;
 mod ids;
 mod log;
 mod mutant;
@@ -13,6 +15,7 @@ pub mod mutants;
 mod random;
 mod size;
 mod snapshot;
+pub mod status;
 mod task;
 mod throttle;
 mod time;

@@ -8,9 +8,9 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, TxnRequest};
 use quorate_types::{Instant, Task};
 
+use crate::client::error::Error;
 use crate::client::pending::Pending;
-use crate::error::Error;
-use crate::status::{Consensus, Status};
+use crate::client::status::{Consensus, Status};
 
 /// Carries out the requests of a client. No method has a default, so a wrapper cannot forget one.
 pub trait Backend: Send + Sync {

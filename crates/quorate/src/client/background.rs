@@ -9,8 +9,8 @@ use quorate_types::{Instant, Task};
 
 use crate::client::Client;
 use crate::client::backend::TaskKind;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
-use crate::error::Error;
 
 /// Runs `work`: the first step on the calling thread and the rest in the background, until it is
 /// done or the member stops.

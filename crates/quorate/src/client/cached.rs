@@ -15,8 +15,8 @@ use self::follow::{CacheState, CacheTask, ParseEntry};
 pub use self::view::CachedView;
 use crate::client::Client;
 use crate::client::backend::{TaskHandle, TaskKind};
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
-use crate::error::Error;
 
 impl Client {
     /// Loads the keys with a prefix into memory, and keeps them current; see [`Cached`].

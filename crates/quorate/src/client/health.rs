@@ -6,10 +6,10 @@ use quorate_kv_api::{AlarmType, Member as MemberRecord};
 use quorate_types::MemberId;
 
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::liveness::{ALIVE_WITHIN, Liveness};
-use crate::error::Error;
-use crate::status::MemberHealth;
+use crate::client::status::MemberHealth;
 
 impl Client {
     /// Returns the health of all members of the cluster, from the report that the leader sends

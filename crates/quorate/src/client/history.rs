@@ -14,11 +14,11 @@ pub use self::changes::History;
 use self::paged::Page;
 pub use self::paged::Paged;
 pub use self::selection::{At, Keys};
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::{Client, IN_KIND};
-use crate::error::Error;
 
 impl Client {
     /// Returns the changes of the keys with a prefix, or of [other keys](Keys), including those

@@ -9,8 +9,8 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use crate::client::backend::Runtime;
+use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
-use crate::error::Error;
 
 /// A sequence of several requests. Await it on any runtime, or block on it with [`Self::wait`] or
 /// [`Self::wait_timeout`].

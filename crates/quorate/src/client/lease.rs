@@ -21,8 +21,8 @@ pub use handle::Lease;
 
 use crate::client::Client;
 use crate::client::backend::{Runtime, TaskHandle, TaskKind};
+use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
-use crate::error::Error;
 
 impl Client {
     /// Grants a lease that expires `ttl_seconds` after it was granted or last renewed: never

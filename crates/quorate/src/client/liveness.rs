@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_kv_api::{Member, MemberChangeKind};
+use quorate_types::status::HealthReport;
 use quorate_types::{Instant, MemberId};
 
-use crate::error::Error;
-use crate::status::HealthReport;
+use crate::client::error::Error;
 
 /// The health of the members, from the latest report of the leader.
 pub(crate) struct Liveness<'a> {
@@ -113,8 +113,8 @@ const BEHIND_MAX: u64 = 1_000;
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft_node::core::MemberReport;
     use quorate_types::LogIndex;
+    use quorate_types::status::MemberReport;
 
     use super::*;
 

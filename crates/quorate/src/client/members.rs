@@ -5,19 +5,21 @@ use std::time::Duration;
 use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest};
 pub use quorate_kv_api::{Member, MembersResponse};
+use quorate_types::errors::{CoreError, StopCause};
+use quorate_types::status::HealthReport;
+pub use quorate_types::status::Membership;
 use quorate_types::{Instant, MemberId};
 use sha1::{Digest as _, Sha1};
 
 use crate::address;
 use crate::client::Client;
 use crate::client::backend::Unique;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
-use crate::error::{CoreError, Error, StopCause};
+pub use crate::client::status::MemberHealth;
 use crate::ids::first_eight;
-use crate::status::HealthReport;
-pub use crate::status::{MemberHealth, Membership};
 
 /// A member to be added.
 ///

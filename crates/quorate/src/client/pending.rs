@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::error::Error;
+use crate::client::error::Error;
 
 /// A request in flight. Await it on any runtime, or block on it with [`Self::wait`] or
 /// [`Self::wait_timeout`].

@@ -6,10 +6,10 @@ use std::task::{Context, Poll, ready};
 use quorate_kv_api::{KvError, RangeRequest, RangeResponse, SortOrder, SortTarget, key_after};
 
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 impl Client {
     /// Reads a large range in parts, all at one revision and with bounded memory.

@@ -57,7 +57,7 @@ mod semaphore;
 mod session;
 mod transact;
 
-pub use crate::error::recipe::RecipeError;
+pub use crate::client::recipe_error::RecipeError;
 pub use barrier::Barrier;
 pub use delivery::{Delivery, FailedChange, Lag};
 pub use double_barrier::{DoubleBarrier, Participation};

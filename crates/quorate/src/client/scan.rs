@@ -7,11 +7,11 @@ use std::vec;
 use quorate_kv_api::{KeyValue, RangeResponse};
 
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::range_parts::RangeParts;
 use crate::client::request::Range;
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 impl Client {
     /// Reads the keys of a range with their values, all at once. The result must fit into memory;

@@ -5,12 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::{AlarmType, Member as MemberRecord};
-use quorate_mvcc::StoreError;
-pub use quorate_raft_node::Membership;
-pub(crate) use quorate_raft_node::core::HealthReport;
-use quorate_raft_node::core::{Counters, Probe, Role};
-use quorate_raft_node::driver::{SnapshotProgress, StopCause};
-use quorate_types::{ByteSize, ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
+use quorate_types::errors::{StopCause, StoreError};
+use quorate_types::status::{Counters, HealthReport, Membership, Role, SnapshotProgress};
+use quorate_types::{ByteSize, ClusterId, LogIndex, LogPosition, MemberId, Term};
 
 /// A snapshot of a member's status; see [`Client::status`](crate::Client::status).
 #[derive(Clone, Debug)]
@@ -135,26 +132,6 @@ impl Consensus {
     /// ```
     pub fn behind(&self) -> u64 {
         self.commit.get() - self.applied.index.get()
-    }
-
-    /// Converts `probe` into the status at `now`.
-    pub fn seen(probe: Probe, now: Instant) -> Self {
-        Self {
-            term: probe.term,
-            role: probe.role,
-            leader: probe.leader,
-            commit: probe.commit,
-            applied: probe.applied,
-            log_start: probe.log_start,
-            log_last: probe.log_last,
-            log_size: probe.log_size,
-            members: probe.members,
-            membership: probe.membership,
-            survey: probe.survey,
-            requests_pending: probe.commands_pending,
-            writing_for: probe.writing_since.map(|since| now - since),
-            counters: probe.counters,
-        }
     }
 }
 

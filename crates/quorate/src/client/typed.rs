@@ -16,12 +16,12 @@ pub use encoding::{Encoding, Json, Malformed};
 
 use crate::client::Client;
 use crate::client::cached::Cached;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::recipes::LiveConfig;
 use crate::client::request::{Range, mod_revision, version};
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 impl Client {
     /// Returns a handle to the values of type `T` below `prefix`; see [`Typed`]. The values are

@@ -15,13 +15,13 @@ pub use quorate_kv_api::{
 
 use crate::client::Client;
 use crate::client::backend::WatchPermit;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::streamed::Streamed;
 use crate::client::watch::IDLE_MAX;
-use crate::error::Error;
 #[cfg(doc)]
-use crate::error::KvError;
+use quorate_kv_api::KvError;
 
 impl Client {
     /// Returns a handle to the v2 store, a tree of directories and files beside the keys.

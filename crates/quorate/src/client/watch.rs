@@ -15,10 +15,10 @@ pub use self::events::Events;
 pub use self::selection::Watch;
 use crate::client::Client;
 use crate::client::backend::WatchPermit;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 impl Client {
     /// Starts a watch of one or more keys. The watcher receives every change after this call has

@@ -18,8 +18,8 @@ use crate::client::backend::{
 };
 use crate::client::known::Known;
 use crate::client::pending::Pending;
+use crate::client::status::{Consensus, Status};
 use crate::client::{Client, IN_KIND};
-use crate::status::{Consensus, Status};
 
 impl Client {
     /// The former name of [`Self::v2`].

@@ -29,8 +29,8 @@ pub use {
 };
 
 use super::simulation::MaintenanceWork;
+use crate::client::status::{Consensus, Status};
 use crate::member::maintenance::{Maintenance, MaintenanceConfig};
-use crate::status::{Consensus, Status};
 
 /// The former name of [`Maintenance`].
 #[deprecated(since = "0.1.1", note = "use `simulation::Maintenance`")]

@@ -23,13 +23,13 @@ use quorate_raft_node::driver::{Abandoned, Completion, Signal};
 use crate::client::Client;
 use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
 use crate::client::pending::{Pending, Wait};
+use crate::client::status::{Consensus, Status};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::{AuthGate, GatedRequest};
 use crate::member::long_reads::{STEP_RECORDS, SteppedRead, YIELDING_PART};
 use crate::member::open_store::Work;
 use crate::member::parked::{LongPoll, PollResult};
-use crate::status::{Consensus, Status};
 
 /// A reference to a member, which requests in flight can hold.
 #[derive(Clone)]

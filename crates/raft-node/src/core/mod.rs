@@ -10,7 +10,6 @@
 
 mod config;
 mod elections;
-mod error;
 mod health;
 mod log;
 mod membership;
@@ -31,12 +30,12 @@ mod ticks;
 use std::sync::Arc;
 
 use quorate_storage::{HardState, LogState};
+pub use quorate_types::errors::CoreError;
 use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix64, Term};
 use raft::{RawNode, StateRole};
 
 pub use self::config::{CoreConfig, Tuning};
 pub use self::elections::role_change::{RoleCause, RoleChange};
-pub use self::error::CoreError;
 pub use self::health::observations::Observations;
 pub use self::health::report::{HealthReport, MemberReport};
 pub use self::health::resources::{DiskRoom, MemberResources};
@@ -82,6 +81,7 @@ use self::reads::lease::LeaderLease;
 use self::repair::RepairState;
 use self::snapshots::SnapshotTransfers;
 use crate::membership::Membership;
+use crate::membership::{conf_state_of, membership_of};
 use crate::wire::PeerBody;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].
@@ -176,7 +176,7 @@ impl<T, R> Core<T, R> {
         let membership = found.membership.unwrap_or(initial_membership);
         let term = hard_state.term;
         let mut tail = found.tail;
-        tail.start_from(hard_state, membership.to_raft());
+        tail.start_from(hard_state, conf_state_of(&membership));
         let logger = config.logger.unwrap_or_else(|| slog::Logger::root(slog::Discard, slog::o!()));
         let raw = RawNode::new(&raft_config(member, &tuning, found.applied), tail, &logger)
             .map_err(|e| CoreError::Raft { detail: e.to_string() })?;
@@ -407,7 +407,7 @@ impl<T, R> Core<T, R> {
     }
 
     fn membership(&self) -> Membership {
-        Membership::from_raft(&self.raw.raft.prs().conf().to_conf_state())
+        membership_of(&self.raw.raft.prs().conf().to_conf_state())
     }
 
     /// Updates the shared membership. Must be called whenever the membership may have changed.

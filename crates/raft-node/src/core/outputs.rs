@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_storage::{LogBatch, LogEntry};
 use quorate_transport::PeerAddress;
+pub use quorate_types::status::{Counters, Role};
 use quorate_types::{
     ByteSize, CommandId, Instant, LogIndex, LogPosition, MemberId, SnapshotPart, Term,
 };
@@ -386,46 +387,4 @@ pub struct Probe {
     pub writing_since: Option<Instant>,
     /// Events counted since the member was opened.
     pub counters: Counters,
-}
-
-/// The role of a member in its term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// Follows a leader, or waits for one.
-    Follower,
-    /// Requests votes or pre-votes.
-    Candidate,
-    /// Leads.
-    Leader,
-}
-
-/// Events counted since the core was opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Messages rejected because their bytes or fields are invalid.
-    pub messages_refused: u64,
-    /// The reason for the last rejection.
-    pub last_refusal: Option<&'static str>,
-    /// Messages dropped while a snapshot was being installed.
-    pub messages_dropped: u64,
-    /// How often a peer's progress was repaired because its next index was not above its matched
-    /// index.
-    pub progress_repaired: u64,
-    /// Snapshots that replaced this member's state.
-    pub snapshots_installed: u64,
-    /// Append messages that this member accepted without their entries, because too many wait to
-    /// be applied.
-    pub appends_postponed: u64,
-    /// Reads of old log entries that were postponed because too many were in flight.
-    pub fetches_postponed: u64,
-    /// Read requests of followers that were dropped because too many were waiting.
-    pub read_requests_dropped: u64,
-    /// How often this member gave up leadership because its disk did not finish a write.
-    pub stalled_leaderships: u64,
-    /// Membership changes that this member has applied.
-    pub memberships_applied: u64,
-    /// How often this member became leader.
-    pub elections_won: u64,
-    /// Reads served under the leader lease.
-    pub reads_by_clock: u64,
 }

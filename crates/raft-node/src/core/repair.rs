@@ -25,7 +25,7 @@ use super::outputs::Install;
 use super::{Core, Recovered};
 use crate::core::membership::reconfiguration::surely_committed;
 use crate::core::messages::convert;
-use crate::membership::Membership;
+use crate::membership::membership_of;
 use crate::wire::{PeerBody, PeerMessage, SnapshotRequest, ViewPart};
 
 /// The repair of this member's state, and its part in the repairs of its peers.
@@ -283,7 +283,7 @@ impl<T, R> Core<T, R> {
         let metadata = message.get_snapshot().get_metadata();
         let log = &self.raw.raft.raft_log;
         let is_in_log = metadata.term > 0 && log.match_term(metadata.index, metadata.term);
-        let members = Membership::from_raft(metadata.get_conf_state()).members();
+        let members = membership_of(metadata.get_conf_state()).members();
         let fits = is_in_log && metadata.index >= log.committed && members.contains(&self.member);
         (is_valid && fits).then_some((message, after))
     }

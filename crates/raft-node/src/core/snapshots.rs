@@ -16,6 +16,7 @@ use crate::core::messages::{check, convert};
 use crate::core::snapshots::open::{OpenSnapshots, PartOutcome};
 use crate::core::snapshots::received::SnapshotParts;
 use crate::membership::Membership;
+use crate::membership::conf_state_of;
 use crate::wire::{PeerBody, PeerMessage, RaftMessage, ViewName, ViewPart};
 
 /// The state of all snapshot transfers.
@@ -108,7 +109,7 @@ impl<T, R> Core<T, R> {
         let metadata = snapshot.mut_metadata();
         metadata.index = position.index.get();
         metadata.term = position.term.get();
-        metadata.set_conf_state(membership.to_raft());
+        metadata.set_conf_state(conf_state_of(&membership));
         self.snapshots.outgoing.keep_ready(to, position, snapshot.clone(), now);
         self.offer_snapshot(to, snapshot);
         Ok(())

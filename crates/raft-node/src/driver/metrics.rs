@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
+pub use quorate_types::status::SnapshotProgress;
 use quorate_types::{ByteSize, MemberId};
 
 use super::durations::{Durations, Histogram};
@@ -41,22 +42,6 @@ pub struct DriverMetrics {
     pub peers: Vec<PeerMetrics>,
     /// Snapshots that are being transferred now.
     pub snapshots: Vec<SnapshotProgress>,
-}
-
-/// The progress of a snapshot transfer. It also exists while the stream is broken and may be
-/// resumed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SnapshotProgress {
-    /// The other member.
-    pub peer: MemberId,
-    /// Whether the snapshot is sent to the peer; otherwise it is received from there.
-    pub is_outgoing: bool,
-    /// The bytes transferred that need not be sent again.
-    pub done: ByteSize,
-    /// An upper bound for the size, if known.
-    pub size_max: Option<ByteSize>,
-    /// How often the transfer was resumed after its stream broke.
-    pub resumptions: u32,
 }
 
 /// The metrics while they are being collected.

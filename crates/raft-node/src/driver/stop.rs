@@ -4,73 +4,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 
-use quorate_storage::StorageError;
-use thiserror::Error;
-
-use crate::core::CoreError;
-use crate::machine::MachineError;
-
-/// Why a member stopped. It must be opened again to run.
-#[derive(Clone, Debug, Error)]
-#[non_exhaustive]
-pub enum StopCause {
-    /// It was closed by the application.
-    #[error("the member was closed")]
-    Closed,
-    /// Its log store failed.
-    #[error("the log failed: {0}")]
-    Log(StorageError),
-    /// Its state could not be made durable.
-    #[error("cannot flush the state to disk: {0}")]
-    Flush(StorageError),
-    /// Its state machine failed.
-    #[error("the state machine failed: {0}")]
-    Machine(MachineError),
-    /// Consensus cannot continue.
-    #[error("consensus cannot continue: {0}")]
-    Core(CoreError),
-    /// The cluster has applied commands of a later incarnation of this member than the current one.
-    /// Its data folder was lost, or replaced by an older copy. The member must not vote under its
-    /// old identity, and its writes would be taken for duplicates of old ones.
-    #[error(
-        "the cluster knows incarnation {known} of this member, but its data folder is at \
-         incarnation {own}: its data were lost or replaced by an older copy; remove it and add it \
-         as a new member, or let it rejoin"
-    )]
-    DataLost {
-        /// The latest incarnation that the cluster knows.
-        known: u64,
-        /// The current incarnation of the member.
-        own: u64,
-    },
-    /// A log entry cannot be decoded.
-    #[error("damaged log entry at {detail}")]
-    CorruptEntry {
-        /// Its position and what is wrong.
-        detail: String,
-    },
-    /// A broken invariant: a bug in Quorate.
-    #[error("thread {thread} panicked: {message}")]
-    Panic {
-        /// The thread.
-        thread: &'static str,
-        /// The panic message.
-        message: String,
-    },
-}
-
-impl StopCause {
-    /// Whether the cluster knows that the member's data were lost, are a copy, or belong to a
-    /// second cluster. These data must not be opened again as that member.
-    pub fn is_data_lost(&self) -> bool {
-        use CoreError::{Copy, DataLost, LogLost, SecondCluster};
-        matches!(
-            self,
-            Self::DataLost { .. }
-                | Self::Core(DataLost | LogLost { .. } | Copy { .. } | SecondCluster { .. })
-        )
-    }
-}
+pub use quorate_types::errors::StopCause;
 
 /// The first cause, shared by a member's threads and handles.
 #[derive(Clone, Default)]

@@ -1,7 +1,8 @@
 //! Errors of the consensus core.
 
-use quorate_types::{ClusterId, LogIndex, MemberId};
 use thiserror::Error;
+
+use crate::{ClusterId, LogIndex, MemberId};
 
 /// Why a core cannot be opened or cannot continue. Final for the member.
 #[derive(Clone, Debug, Error)]

@@ -4,8 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::{DataId, LogIndex, LogPosition};
 use thiserror::Error;
+
+use crate::{DataId, LogIndex, LogPosition};
 
 /// A failure of the disk, or invalid data on it. Cloneable, so that every caller of a stopped
 /// member can get the same cause.
@@ -118,9 +119,9 @@ impl StorageError {
         Self::Io { action, path: path.into(), cause: Arc::new(source) }
     }
 
-    /// Returns [`StorageError::InvalidOption`] if `found` is not in `range`.
-    #[cfg(feature = "durable")]
-    pub(crate) fn check_option(
+    /// Returns [`StorageError::InvalidOption`] if `found` is not in `range`. Not for applications.
+    #[doc(hidden)]
+    pub fn check_option(
         field: &'static str,
         found: u64,
         range: std::ops::RangeInclusive<u64>,

@@ -1,14 +1,9 @@
 //! Voters and learners, as a value that the state machine stores for consensus.
 
-mod change;
-pub(crate) mod target;
-
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_types::MemberId;
-use raft::eraftpb::ConfState;
 
-pub(crate) use self::change::{MembershipChange, Step};
+use crate::MemberId;
 
 /// The members of a cluster at one position of the log.
 ///
@@ -40,6 +35,22 @@ impl Membership {
         voters.sort_unstable();
         voters.dedup();
         Self { voters, ..Self::default() }
+    }
+
+    /// Creates a membership from its voters, learners, outgoing voters and future learners, each in
+    /// any order. Not for applications.
+    #[doc(hidden)]
+    pub fn from_lists(mut lists: [Vec<u64>; 4], auto_leave: bool) -> Self {
+        lists.iter_mut().for_each(|list| list.sort_unstable());
+        let [voters, learners, voters_outgoing, learners_next] = lists;
+        Self { voters, learners, voters_outgoing, learners_next, auto_leave }
+    }
+
+    /// Returns the arguments of [`Self::from_lists`]. Not for applications.
+    #[doc(hidden)]
+    pub fn to_lists(&self) -> ([Vec<u64>; 4], bool) {
+        let Self { voters, learners, voters_outgoing, learners_next, auto_leave } = self.clone();
+        ([voters, learners, voters_outgoing, learners_next], auto_leave)
     }
 
     /// Returns the voters in ascending order.
@@ -138,31 +149,6 @@ impl Membership {
         }
         (self.auto_leave && outgoing.is_empty()).then_some("no outgoing configuration to leave")
     }
-
-    pub(crate) fn from_raft(state: &ConfState) -> Self {
-        let sorted = |ids: &[u64]| {
-            let mut ids = ids.to_vec();
-            ids.sort_unstable();
-            ids
-        };
-        Self {
-            voters: sorted(state.get_voters()),
-            learners: sorted(state.get_learners()),
-            voters_outgoing: sorted(state.get_voters_outgoing()),
-            learners_next: sorted(state.get_learners_next()),
-            auto_leave: state.auto_leave,
-        }
-    }
-
-    pub(crate) fn to_raft(&self) -> ConfState {
-        let mut state = ConfState::default();
-        state.set_voters(self.voters.clone());
-        state.set_learners(self.learners.clone());
-        state.set_voters_outgoing(self.voters_outgoing.clone());
-        state.set_learners_next(self.learners_next.clone());
-        state.auto_leave = self.auto_leave;
-        state
-    }
 }
 
 #[cfg(test)]
@@ -175,7 +161,6 @@ mod tests {
         let membership = Membership::of_voters(ids);
         assert_eq!(membership, Membership::of_voters([1, 2, 3].map(MemberId::new)));
         assert_eq!(Membership::decode(&membership.encode()).expect("own bytes"), membership);
-        assert_eq!(Membership::from_raft(&membership.to_raft()), membership);
     }
 
     #[test]

@@ -8,16 +8,17 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_kv_api::{KeyValue, KvError};
+use quorate_types::errors::StopCause;
 use quorate_types::{ByteSize, Instant, Task};
 
 use super::CachedView;
 use crate::client::Client;
 use crate::client::background::RETRY_INTERVAL;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::range_parts::RangeParts;
 use crate::client::request::Range;
 use crate::client::watch::{Watch, Watcher};
-use crate::error::{Error, StopCause};
 
 /// Parses a value, or returns the reason why it cannot.
 pub(super) type ParseEntry<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send>;

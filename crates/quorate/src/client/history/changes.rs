@@ -9,9 +9,9 @@ use quorate_kv_api::{Change, HistoryQuery, KeySpan, KvError};
 use super::paged::{Page, Paged};
 use super::{At, IN_KIND};
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 /// The changes of some keys: a blocking iterator, or a stream through [`Self::stream`]. See
 /// [`Client::history`]. Set its options before the first item; they have no effect afterwards.

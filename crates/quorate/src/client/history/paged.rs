@@ -4,9 +4,9 @@ use std::iter::FusedIterator;
 use std::task::{Context, Poll, ready};
 use std::vec;
 
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 /// Some items, and the way to request those after them.
 pub(super) struct Page<T> {

@@ -7,7 +7,7 @@ use quorate_kv_api::{KvError, RestoreRequest};
 
 use super::Keys;
 use crate::client::Client;
-use crate::error::Error;
+use crate::client::error::Error;
 
 /// Makes a restore that has nothing to skip, and refuses any other.
 pub(super) async fn restore(

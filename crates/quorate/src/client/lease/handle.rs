@@ -8,8 +8,8 @@ use quorate_types::Instant;
 
 use super::LeaseKeeper;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
-use crate::error::Error;
 
 /// A handle to a lease that was granted. When the lease ends, all keys attached to it are deleted
 /// in one revision.

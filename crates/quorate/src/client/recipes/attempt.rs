@@ -10,9 +10,9 @@ use super::changes::ChangeFeed;
 use crate::client::Client;
 use crate::client::backend::Unique;
 use crate::client::background::RETRY_INTERVAL;
+use crate::client::error::Error;
 use crate::client::request::{Range, create_revision, put, range};
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 /// One attempt to carry out a transaction.
 ///

@@ -7,9 +7,9 @@ use quorate_kv_api::{Event, KvError};
 
 use super::session::Session;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::watch::{Watch, Watcher};
-use crate::error::Error;
 
 /// The changes of watched keys.
 pub(super) struct ChangeFeed {

@@ -23,10 +23,10 @@ use self::consumer::Consumer;
 pub use self::records::{FailedChange, Lag};
 use super::RecipeError;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, delete, delete_prefix};
-use crate::error::Error;
 
 /// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
 /// cluster at a time. Use it to feed webhooks, brokers and caches.

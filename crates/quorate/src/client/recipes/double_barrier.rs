@@ -12,11 +12,11 @@ use super::limit::TimeLimit;
 use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, mod_revision, put, range};
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 /// A double barrier: participants enter together and leave together. No participant enters before
 /// `count` of them are present at the same time, and none leaves before all that entered want to

@@ -13,11 +13,11 @@ use super::queue_entry::QueueEntry;
 use super::queue_key::QueueKey;
 use super::session::Session;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::streamed::Streamed;
 use crate::client::watch::{Watch, WatchResponse, Watcher};
-use crate::error::Error;
 
 /// An election with a name. The session with the oldest key is the leader; the others succeed it in
 /// the order in which they became candidates. The keys are those of etcd's clients: the name, a

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use quorate_kv_api::{Event, KeyValue, KvError, RangeResponse};
 
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::watch::{Watch, Watcher};
-use crate::error::Error;
 
 /// Reads keys, then watches them from the next revision on. If a compaction overtakes the watch,
 /// the keys are read again.

@@ -14,9 +14,9 @@ use super::changes::ChangeFeed;
 use super::limit::TimeLimit;
 use crate::client::Client;
 use crate::client::background::{RETRY_INTERVAL, in_background};
+use crate::client::error::Error;
 use crate::client::request::{Range, create_revision, delete, mod_revision, put};
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 /// The items of the queue with this name.
 ///

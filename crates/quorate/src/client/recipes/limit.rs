@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use crate::client::Client;
-use crate::error::Error;
+use crate::client::error::Error;
 
 /// A time limit. It never interrupts work that may leave a trace: after a timeout, nothing is left
 /// behind.

@@ -4,8 +4,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use crate::client::error::Error;
 use crate::client::pending::Pending;
-use crate::error::Error;
 
 /// An object that can be removed again.
 pub(super) trait TakeBack<A> {

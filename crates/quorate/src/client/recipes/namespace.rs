@@ -13,7 +13,7 @@ use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
 use crate::client::Client;
 use crate::client::backend::{Backend, WatchPermit};
 use crate::client::pending::Pending;
-use crate::status::{Consensus, Status};
+use crate::client::status::{Consensus, Status};
 
 impl Client {
     /// Returns a handle that is confined to the keys that start with `prefix`: the prefix is added

@@ -12,10 +12,10 @@ use super::changes::ChangeFeed;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::background::RETRY_INTERVAL;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 /// Whether the owner has given its key up, so that the deletion is no loss.
 #[derive(Clone, Default)]

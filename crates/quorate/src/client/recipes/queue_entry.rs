@@ -10,10 +10,10 @@ use super::ownership::{Ownership, ReleaseFlag};
 use super::queue_key::QueueKey;
 use super::session::{HoldGuard, Session};
 use crate::client::background::{in_background, persist_removal};
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::delete;
-use crate::error::Error;
 
 /// A key attached to a session. Its create revision is its position in the queue and its fencing
 /// token. Dropping it gives up the entry.

@@ -11,10 +11,10 @@ use quorate_kv_api::{
 use super::changes::ChangeFeed;
 use super::session::Session;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, put, range};
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 /// A key in such a queue. Its owner, a recipe or the gateway, decides when it is removed.
 /// Applications must not use it.

@@ -14,10 +14,10 @@ use super::ownership::{Ownership, ReleaseFlag};
 use super::session::{HoldGuard, Session};
 use crate::client::Client;
 use crate::client::background::{POLL_INTERVAL, in_background, persist_removal};
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, lease, put};
-use crate::error::Error;
 use instance::InstanceRecord;
 
 pub use instance::Instance;

@@ -6,8 +6,8 @@ use super::guard::Guard;
 use super::limit::TimeLimit;
 use super::queue_entry::QueueEntry;
 use super::session::Session;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
-use crate::error::Error;
 
 /// A lock that many readers or one writer hold at a time, acquired in the order of the calls: a
 /// reader waits for the writers before it, a writer waits for all readers and writers before it. So

@@ -8,8 +8,8 @@ use super::guard::Guard;
 use super::limit::TimeLimit;
 use super::queue_entry::QueueEntry;
 use super::session::Session;
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
-use crate::error::Error;
 
 /// A semaphore. Permits are granted in the order of the calls. Each is held until its guard is
 /// dropped or its session ends. A session may hold several permits.

@@ -12,10 +12,10 @@ use super::making::{CreationWait, TakeBack};
 use super::queue_key::QueueKey;
 use crate::client::Client;
 use crate::client::background::{in_background, persist};
+use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::lease::LeaseKeeper;
 use crate::client::pending::Pending;
-use crate::error::Error;
 
 /// A lease that is renewed in the background. Everything that is held with it is released when the
 /// last clone of the session is dropped. If the process crashes, it is released when the time to

@@ -8,8 +8,8 @@ use quorate_kv_api::{KeySpan, KvError, prefix_end};
 
 use super::RecipeError;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::request::{Range, TxnOp, delete, mod_revision, put};
-use crate::error::Error;
 
 /// Runs `body` as one serializable transaction: as if all its reads and writes took place at one
 /// moment between call and return.

@@ -7,8 +7,8 @@ use std::task::{Context, Poll, ready};
 use quorate_kv_api::Event;
 
 use super::{WatchResponse, Watcher};
+use crate::client::error::Error;
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 /// The single events of a [`Watcher`]: a blocking iterator, or a stream through [`Self::stream`].
 /// See [`Watcher::events`] and [`Watcher::into_events`].

@@ -15,10 +15,10 @@ use quorate_raft_node::driver::DriverMetrics;
 use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
 
+use crate::client::status::Status;
 use crate::data::descriptors;
 use crate::member::Member;
 use crate::member::node::Node;
-use crate::status::Status;
 
 /// The metrics of a member at one moment. All counts start at zero when the member is opened.
 ///

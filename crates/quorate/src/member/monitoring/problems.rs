@@ -13,11 +13,11 @@ use quorate_transport::events::defer;
 use quorate_types::{ClusterId, MemberId};
 use tracing::{Level, info, warn};
 
+use crate::client::status::{Progress, Status};
 use crate::data::last_backup;
 use crate::data::last_backup::BackupInfo;
 use crate::member::Member;
 use crate::member::monitoring::clocks;
-use crate::status::{Progress, Status};
 
 /// A problem that keeps a member from serving normally. Its `Display` is a readable description.
 #[derive(Clone, Debug)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use quorate_types::status::{HealthReport, MemberReport};
 use quorate_types::{Instant, LogIndex, MemberId};
 
 use crate::core::Core;
@@ -10,40 +11,6 @@ use crate::core::membership::rivals::RivalClaim;
 use crate::wire::{
     HealthReportRequest, PeerBody, WireHealthReport, WireMemberReport, WireResources,
 };
-
-/// The leader's health report about all members.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HealthReport {
-    /// When this member made or received the report, by its own clock.
-    pub taken: Instant,
-    /// The last index of the leader's log.
-    pub last: LogIndex,
-    /// The last membership change that a quorum knows, and that therefore survives the loss of any
-    /// minority. `None` if the leader runs an earlier version, which does not report it.
-    pub known_change: Option<LogIndex>,
-    /// All members except those from which the leader has received nothing since it was elected.
-    pub members: Vec<MemberReport>,
-}
-
-/// A member in a [`HealthReport`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MemberReport {
-    /// The member.
-    pub member: MemberId,
-    /// The last index up to which it has the leader's log durably.
-    pub matched: LogIndex,
-    /// How long the leader had received nothing from it.
-    pub silent: Duration,
-    /// The newest command version that it supports.
-    pub version: u32,
-}
-
-impl HealthReport {
-    /// Returns the report about one member.
-    pub fn get(&self, member: MemberId) -> Option<&MemberReport> {
-        self.members.iter().find(|reported| reported.member == member)
-    }
-}
 
 impl<T, R> Core<T, R> {
     /// If this member leads, makes a health report every [`REPORT_INTERVAL`] and sends it to all
@@ -72,7 +39,7 @@ impl<T, R> Core<T, R> {
         let known_change = Some(self.known_change.known());
         let report = HealthReport { taken: now, last, known_change, members: reported.collect() };
         self.copies.note_report(&report, self.raw.raft.raft_log.committed);
-        let mut received = report.to_wire(self.report_resources());
+        let mut received = to_wire(&report, self.report_resources());
         received.clocks = self.report_clocks(now);
         received.lost = self.rivals.lost();
         for MemberReport { member, version, .. } in &report.members {
@@ -111,7 +78,7 @@ impl<T, R> Core<T, R> {
         now: Instant,
     ) {
         if self.leader() == Some(from) && !self.leads() {
-            let report = HealthReport::from_wire(reported, now);
+            let report = from_wire(reported, now);
             report
                 .known_change
                 .into_iter()
@@ -129,38 +96,36 @@ impl<T, R> Core<T, R> {
     }
 }
 
-impl HealthReport {
-    fn to_wire(&self, resources: Vec<WireResources>) -> WireHealthReport {
-        let members = self.members.iter().map(|reported| WireMemberReport {
-            member: reported.member.get(),
-            matched: reported.matched.get(),
-            silent: u64::try_from(reported.silent.as_millis()).unwrap_or(u64::MAX),
-            version: reported.version,
-        });
-        WireHealthReport {
-            last: self.last.get(),
-            known_change: self.known_change.map(LogIndex::get),
-            members: members.collect(),
-            resources,
-            ..WireHealthReport::default()
-        }
+fn to_wire(report: &HealthReport, resources: Vec<WireResources>) -> WireHealthReport {
+    let members = report.members.iter().map(|reported| WireMemberReport {
+        member: reported.member.get(),
+        matched: reported.matched.get(),
+        silent: u64::try_from(reported.silent.as_millis()).unwrap_or(u64::MAX),
+        version: reported.version,
+    });
+    WireHealthReport {
+        last: report.last.get(),
+        known_change: report.known_change.map(LogIndex::get),
+        members: members.collect(),
+        resources,
+        ..WireHealthReport::default()
     }
+}
 
-    fn from_wire(received: &WireHealthReport, now: Instant) -> Self {
-        let members = received.members.iter().take(MEMBERS_MAX).filter_map(|reported| {
-            Some(MemberReport {
-                member: MemberId::from_u64(reported.member)?,
-                matched: LogIndex::new(reported.matched),
-                silent: Duration::from_millis(reported.silent),
-                version: reported.version,
-            })
-        });
-        Self {
-            taken: now,
-            last: LogIndex::new(received.last),
-            known_change: received.known_change.map(LogIndex::new),
-            members: members.collect(),
-        }
+fn from_wire(received: &WireHealthReport, now: Instant) -> HealthReport {
+    let members = received.members.iter().take(MEMBERS_MAX).filter_map(|reported| {
+        Some(MemberReport {
+            member: MemberId::from_u64(reported.member)?,
+            matched: LogIndex::new(reported.matched),
+            silent: Duration::from_millis(reported.silent),
+            version: reported.version,
+        })
+    });
+    HealthReport {
+        taken: now,
+        last: LogIndex::new(received.last),
+        known_change: received.known_change.map(LogIndex::new),
+        members: members.collect(),
     }
 }
 

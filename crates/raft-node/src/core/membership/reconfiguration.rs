@@ -26,6 +26,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::peers::RemovalReason;
 use crate::core::{Core, CoreError};
+use crate::membership::membership_of;
 use crate::membership::{Membership, MembershipChange, Step};
 
 /// Membership changes that are not finished.
@@ -111,7 +112,7 @@ impl<T, R> Core<T, R> {
                 CoreError::CorruptMembership { detail }
             };
             let state = self.raw.apply_conf_change(&change.to_raft());
-            let now = Membership::from_raft(&state.map_err(|e| impossible(e.to_string()))?);
+            let now = membership_of(&state.map_err(|e| impossible(e.to_string()))?);
             if now != result {
                 return Err(impossible(format!("it leads to {now:?} instead of {result:?}")));
             }
@@ -234,7 +235,7 @@ impl<T, R> Core<T, R> {
         } else {
             changer.simple(&raft.changes)
         };
-        changed.ok().map(|(configuration, _)| Membership::from_raft(&configuration.to_conf_state()))
+        changed.ok().map(|(configuration, _)| membership_of(&configuration.to_conf_state()))
     }
 
     /// Transfers leadership to a voter that stays: to each in turn, beginning with the most

@@ -8,7 +8,7 @@ use quorate_types::{CommandId, LogIndex, MemberId};
 use raft::RawNode;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
-use crate::core::error::CoreError;
+use crate::core::CoreError;
 use crate::core::log::tail::Tail;
 use crate::membership::MembershipChange;
 use crate::wire::{NUMBER_MAX, visit_commands};

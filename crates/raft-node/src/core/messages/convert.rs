@@ -4,6 +4,7 @@ use quorate_types::MemberId;
 use raft::eraftpb::{self, MessageType, Snapshot};
 
 use crate::membership::Membership;
+use crate::membership::{conf_state_of, membership_of};
 use crate::wire::{RaftMessage, WireEntry, WireSnapshot};
 
 /// Converts a message of the `raft` crate to the wire format.
@@ -41,7 +42,7 @@ fn snapshot_to_wire(snapshot: &Snapshot) -> WireSnapshot {
     WireSnapshot {
         term: metadata.term,
         index: metadata.index,
-        membership: Membership::from_raft(metadata.get_conf_state()).encode(),
+        membership: membership_of(metadata.get_conf_state()).encode(),
         after: None,
         is_requested: false,
     }
@@ -98,7 +99,7 @@ fn snapshot_from_wire(wire: &WireSnapshot) -> Result<Snapshot, String> {
     let metadata = snapshot.mut_metadata();
     metadata.term = wire.term;
     metadata.index = wire.index;
-    metadata.set_conf_state(membership.to_raft());
+    metadata.set_conf_state(conf_state_of(&membership));
     Ok(snapshot)
 }
 

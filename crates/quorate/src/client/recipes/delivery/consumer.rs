@@ -16,8 +16,8 @@ use super::records::FailedChange;
 use super::turn::{ConsumerTurn, End, is_stopped};
 use super::{Delivery, is_temporary};
 use crate::client::background::RETRY_INTERVAL;
+use crate::client::error::Error;
 use crate::client::watch::Watch;
-use crate::error::Error;
 
 pub(super) struct Consumer<H> {
     handler: H,

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{Event, KeyValue};
 
+use crate::client::error::Error;
 use crate::client::recipes::RecipeError;
-use crate::error::Error;
 
 /// How far a [`Delivery`](super::Delivery) is behind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -13,9 +13,9 @@ use quorate_types::Instant;
 use super::Delivery;
 use super::version_5::{self, ConsumerLock};
 use crate::client::IN_KIND;
+use crate::client::error::Error;
 use crate::client::recipes::Session;
 use crate::client::recipes::limit::TimeLimit;
-use crate::error::Error;
 
 /// The turn of a consumer. Dropping it lets another one take over.
 pub(super) struct ConsumerTurn<'a> {

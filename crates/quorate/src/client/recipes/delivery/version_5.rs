@@ -7,10 +7,10 @@ use quorate_kv_api::delivery::{CONSUMER, POSITION, Position, failed_key};
 use quorate_kv_api::protocol::CommandResponse;
 
 use super::Delivery;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::recipes::{Guard, Mutex, Session};
 use crate::client::request::{mod_revision, put};
-use crate::error::Error;
 
 pub(super) fn create(delivery: &Delivery) -> Pending<CommandResponse> {
     let key = delivery.key(POSITION);

@@ -9,7 +9,7 @@ use quorate_kv_api::protocol::Response;
 
 use super::LiveState;
 use crate::client::backend::{ResponsePromise, TaskHandle};
-use crate::error::Error;
+use crate::client::error::Error;
 
 /// The state, and those that wait for the next one.
 pub(super) struct LiveCell<T> {

@@ -11,9 +11,9 @@ use quorate_types::{Instant, Task};
 
 use super::LiveState;
 use super::cell::LiveCell;
+use crate::client::error::Error;
 use crate::client::recipes::RecipeError;
 use crate::client::recipes::follow::{KeyFollower, KeyUpdate};
-use crate::error::Error;
 
 /// Parses a value, or returns the reason why it cannot.
 pub(super) type ParseConfig<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send>;

@@ -8,9 +8,9 @@ use quorate_kv_api::{Event, EventType, KeyValue};
 
 use super::instance::Instance;
 use crate::client::Client;
+use crate::client::error::Error;
 use crate::client::recipes::follow::{KeyFollower, KeyUpdate};
 use crate::client::streamed::Streamed;
-use crate::error::Error;
 
 /// A change among the instances of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]

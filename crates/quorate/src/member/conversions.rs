@@ -1,0 +1,40 @@
+//! Converts the status and the errors of consensus into those of a client.
+
+use quorate_raft_node::core::{Probe, ProposeError};
+use quorate_types::Instant;
+
+use crate::client::error::Error;
+use crate::client::status::Consensus;
+
+impl Consensus {
+    /// Converts `probe` into the status at `now`.
+    pub fn seen(probe: Probe, now: Instant) -> Self {
+        Self {
+            term: probe.term,
+            role: probe.role,
+            leader: probe.leader,
+            commit: probe.commit,
+            applied: probe.applied,
+            log_start: probe.log_start,
+            log_last: probe.log_last,
+            log_size: probe.log_size,
+            members: probe.members,
+            membership: probe.membership,
+            survey: probe.survey,
+            requests_pending: probe.commands_pending,
+            writing_for: probe.writing_since.map(|since| now - since),
+            counters: probe.counters,
+        }
+    }
+}
+
+impl From<ProposeError> for Error {
+    fn from(cause: ProposeError) -> Self {
+        match cause {
+            ProposeError::Overloaded => Self::Overloaded,
+            ProposeError::TimedOut => Self::TimedOut,
+            ProposeError::AnswerLost => Self::AnswerLost,
+            _ => Self::OutcomeUnknown,
+        }
+    }
+}
