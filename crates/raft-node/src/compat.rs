@@ -64,7 +64,6 @@ impl Probe {
 
 impl<T, R> Outputs<T, R> {
     /// Returns [`Self::answers`].
-    #[must_use]
     pub fn responses(&self) -> &[(T, Result<R, ProposeError>)] {
         &self.answers
     }

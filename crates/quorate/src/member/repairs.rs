@@ -144,8 +144,10 @@ impl Member {
     pub(crate) fn settle_repairs(&self) {
         let mut record = self.repairs.0.lock();
         if self.reader().is_ok_and(|reader| reader.damage().is_none()) {
-            let begun = std::mem::take(&mut record.begun);
-            begun.into_iter().inspect(log).for_each(|repair| record.add(repair));
+            for repair in std::mem::take(&mut record.begun) {
+                log(&repair);
+                record.add(repair);
+            }
         }
     }
 }
