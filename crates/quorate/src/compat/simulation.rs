@@ -24,29 +24,31 @@ use crate::{Client, Error};
 /// The store as the state machine of consensus.
 #[derive(Debug)]
 #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
-pub struct KvMachine(StoreMachine);
+pub struct KvMachine {
+    machine: StoreMachine,
+}
 
 impl KvMachine {
     /// Creates the state machine of a store.
     pub fn new(store: Store) -> Self {
-        Self(StoreMachine::new(store))
+        Self { machine: StoreMachine::new(store) }
     }
 
     /// Makes the first leader of a new cluster register these bootstrap members.
     #[must_use]
     pub fn bootstrapping(self, members: Vec<Member>) -> Self {
-        Self(self.0.bootstrapping(members))
+        Self { machine: self.machine.bootstrapping(members) }
     }
 
     /// Adds configured addresses to those in the store.
     #[must_use]
     pub fn with_given_addresses(self, given: Arc<GivenAddresses>) -> Self {
-        Self(self.0.with_given_addresses(given))
+        Self { machine: self.machine.with_given_addresses(given) }
     }
 
     /// Returns the store, for reading.
     pub fn store(&self) -> &Store {
-        self.0.store()
+        self.machine.store()
     }
 }
 
@@ -59,53 +61,53 @@ impl StateMachine for KvMachine {
         responses: &mut Vec<(CommandId, Self::Response)>,
     ) -> Result<(), MachineError> {
         let mut applied = Vec::new();
-        self.0.apply(entries, &mut applied)?;
+        self.machine.apply(entries, &mut applied)?;
         responses.extend(applied.into_iter().map(|(id, result)| (id, result.map(Into::into))));
         Ok(())
     }
 
     fn applied(&self) -> LogPosition {
-        self.0.applied()
+        self.machine.applied()
     }
 
     fn membership(&self) -> Bytes {
-        self.0.membership()
+        self.machine.membership()
     }
 
     fn roster(&self) -> Option<Arc<TargetMembership>> {
-        self.0.roster()
+        self.machine.roster()
     }
 
     fn bootstrap(&self) -> Option<BootstrapCommand> {
-        self.0.bootstrap()
+        self.machine.bootstrap()
     }
 
     fn is_urgent(&self) -> IsUrgent {
-        self.0.is_urgent()
+        self.machine.is_urgent()
     }
 
     fn is_quick(&self) -> fn(&[u8]) -> bool {
-        self.0.is_quick()
+        self.machine.is_quick()
     }
 
     fn flusher(&self) -> Arc<dyn Flusher> {
-        self.0.flusher()
+        self.machine.flusher()
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
-        self.0.snapshot()
+        self.machine.snapshot()
     }
 
     fn stager(&self) -> Arc<dyn Stager> {
-        self.0.stager()
+        self.machine.stager()
     }
 
     fn install(&mut self, staged: Box<dyn Staged>) -> Result<(), MachineError> {
-        self.0.install(staged)
+        self.machine.install(staged)
     }
 
     fn is_over(&self, id: CommandId) -> bool {
-        self.0.is_over(id)
+        self.machine.is_over(id)
     }
 }
 
