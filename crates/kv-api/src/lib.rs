@@ -19,6 +19,7 @@ pub mod delivery;
 mod error;
 mod history;
 mod key_value;
+mod key_writes;
 mod lease;
 mod limits;
 mod maintenance;

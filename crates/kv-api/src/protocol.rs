@@ -4,6 +4,7 @@
 //! exhaustive, so that the compiler names every place that a new variant concerns.
 
 pub use crate::command::{Command, CommandRow};
+pub use crate::key_writes::KeyWrite;
 pub use crate::proposal::Proposal;
 pub use crate::query::{Query, Response, ViewQuery};
 pub use crate::response::{CommandResponse, RestoreResponse};

@@ -1,7 +1,7 @@
 //! The cost of changing values that are stored once.
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{KeySpan, OpRequest, TxnRequest};
+use quorate_kv_api::KeySpan;
+use quorate_kv_api::protocol::{Command, KeyWrite};
 
 use crate::keys::record::decode_live;
 use crate::keys::response::visit_current;
@@ -18,12 +18,10 @@ impl Reader {
     #[doc(hidden)]
     pub fn copies_more_than(&self, command: &Command, size_max: u64) -> Result<bool, StoreError> {
         let mut spans = Vec::new();
-        match command {
-            Command::Put(put) => spans.push(KeySpan::Key(put.key.clone())),
-            Command::DeleteRange(delete) => spans.push(delete.span()),
-            Command::Txn(txn) => add_changed_spans(txn, &mut spans),
-            _ => {}
-        }
+        command.visit_writes(&mut |write| match write {
+            KeyWrite::Put(key) => spans.push(KeySpan::Key(key.clone())),
+            KeyWrite::Delete(delete) => spans.push(delete.span()),
+        });
         let are_keys = spans.iter().all(|span| matches!(span, KeySpan::Key(_)));
         if are_keys && (spans.len() * VALUE_SIZE_MAX) as u64 <= size_max {
             return Ok(false);
@@ -38,16 +36,5 @@ impl Reader {
             })?;
         }
         Ok(size > size_max)
-    }
-}
-
-fn add_changed_spans(txn: &TxnRequest, spans: &mut Vec<KeySpan>) {
-    for op in txn.success.iter().chain(&txn.failure) {
-        match &op.request {
-            Some(OpRequest::Put(put)) => spans.push(KeySpan::Key(put.key.clone())),
-            Some(OpRequest::DeleteRange(delete)) => spans.push(delete.span()),
-            Some(OpRequest::Txn(nested)) => add_changed_spans(nested, spans),
-            Some(OpRequest::Range(_)) | None => {}
-        }
     }
 }

@@ -54,7 +54,11 @@ impl Backend for SeamBackend {
         let pending = match NativeCommand::try_from(command) {
             Ok(native) => self.0.submit_native(&native, timeout),
             Err(Command::Auth(change)) => self.0.change_auth(&change, timeout),
-            Err(command) => self.0.submit(Request::Write(command.into()), timeout),
+            Err(command) => match quorate_kv_api::Command::from(command) {
+                // A seam has no form for the commands of later versions.
+                later if later.kind.is_none() => Pending::ready(Err(KvError::NotKnownToAll.into())),
+                command => self.0.submit(Request::Write(command), timeout),
+            },
         };
         pending.then(move |response| {
             if !is_restore {

@@ -1,16 +1,16 @@
 //! The limits of prefixes that each member enforces on its own: writes per second, and watches.
 
-use crate::client::backend::WatchPermit;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{KeySpan, KvError, LimitKind, OpRequest, TxnRequest};
+use quorate_kv_api::protocol::{Command, KeyWrite};
+use quorate_kv_api::{KeySpan, KvError, LimitKind};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_types::Instant;
+
+use crate::client::backend::WatchPermit;
 
 /// The load of limited prefixes on one member.
 #[derive(Debug, Default)]
@@ -47,16 +47,12 @@ impl<'a> Rates<'a> {
     #[doc(hidden)]
     pub fn of(prefixes: &'a Arc<LimitedPrefixes>, command: &Command) -> Self {
         let mut rates = Self { prefixes, first: None, others: Vec::new() };
-        match command {
-            Command::Put(put) => rates.add(&put.key),
-            Command::DeleteRange(delete) => rates.add(&delete.key),
-            Command::Txn(txn) => {
-                rates.add_txn(txn);
-                rates.others.sort_unstable();
-                rates.others.dedup();
-            }
-            _ => {}
-        }
+        command.visit_writes(&mut |write| match write {
+            KeyWrite::Put(key) => rates.add(key),
+            KeyWrite::Delete(delete) => rates.add(&delete.key),
+        });
+        rates.others.sort_unstable();
+        rates.others.dedup();
         rates
     }
 
@@ -71,17 +67,6 @@ impl<'a> Rates<'a> {
                 && *self.first.get_or_insert((index, rate)) != (index, rate)
             {
                 self.others.push((index, rate));
-            }
-        }
-    }
-
-    fn add_txn(&mut self, txn: &TxnRequest) {
-        for op in txn.success.iter().chain(&txn.failure) {
-            match &op.request {
-                Some(OpRequest::Put(put)) => self.add(&put.key),
-                Some(OpRequest::DeleteRange(delete)) => self.add(&delete.key),
-                Some(OpRequest::Txn(nested)) => self.add_txn(nested),
-                Some(OpRequest::Range(_)) | None => {}
             }
         }
     }

@@ -246,7 +246,8 @@ impl Member {
     /// because an earlier version has stored them once. A few always fit, so that the keys that
     /// have filled a disk can be deleted in parts.
     pub(crate) fn has_room_for_copies(&self, command: &Command) -> Result<bool, Error> {
-        if !matches!(command, Command::DeleteRange(_) | Command::Txn(_)) {
+        // A put copies at most one value.
+        if matches!(command, Command::Put(_)) {
             return Ok(true);
         }
         let Some(room) = self.room.measured.lock().for_copies else { return Ok(true) };

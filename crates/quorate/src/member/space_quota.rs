@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use quorate_kv_api::delivery::{self, Advance, DeliveryStep, POSITION};
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::protocol::{Command, KeyWrite};
 use quorate_kv_api::{
     AlarmAction, AlarmRequest, AlarmType, DeleteRangeRequest, HoldRequest, KvError, LimitKind,
-    OpRequest, PutRequest, RangeRequest, RestoreRequest, TxnRequest,
+    PutRequest, RangeRequest, RestoreRequest,
 };
 use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};
@@ -51,12 +51,13 @@ impl SpaceQuota {
         size: impl FnOnce() -> u64,
     ) -> Result<(), RequestError> {
         let Some(room) = self.short_room(size) else { return Ok(()) };
-        let check = |key: &[u8]| check_share(reader, key, room);
-        match command {
-            Command::Put(put) => check(&put.key),
-            Command::Txn(txn) => check_puts(txn, &check),
-            _ => Ok(()),
-        }
+        let mut checked = Ok(());
+        command.visit_writes(&mut |write| {
+            if let (KeyWrite::Put(key), Ok(())) = (write, &checked) {
+                checked = check_share(reader, key, room);
+            }
+        });
+        checked
     }
 
     /// Returns the write that a command counts as, if it finds its keys only when it is applied.
@@ -140,18 +141,6 @@ fn check_share(reader: &Reader, key: &[u8], room: u64) -> Result<(), RequestErro
         }
     }
     Ok(())
-}
-
-/// Checks the keys that a transaction may put.
-fn check_puts(
-    txn: &TxnRequest,
-    check: &dyn Fn(&[u8]) -> Result<(), RequestError>,
-) -> Result<(), RequestError> {
-    txn.success.iter().chain(&txn.failure).try_for_each(|op| match &op.request {
-        Some(OpRequest::Put(put)) => check(&put.key),
-        Some(OpRequest::Txn(nested)) => check_puts(nested, check),
-        _ => Ok(()),
-    })
 }
 
 #[cfg(test)]
