@@ -146,7 +146,7 @@ pub(crate) const SECTIONS: &[Section] = &[
         ],
     },
     Section {
-        title: "Clustering (only used when the data folder is new)",
+        title: "Clustering",
         flags: &[
             flag(
                 "initial-advertise-peer-urls",
@@ -203,6 +203,11 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag("discovery-proxy", "", "HTTP proxy between this member and the service."),
             without("strict-reconfig-check", "true", ALWAYS),
             without("pre-vote", "true", ALWAYS),
+        ],
+    },
+    Section {
+        title: "Maintenance and APIs",
+        flags: &[
             flag(
                 "auto-compaction-mode",
                 "periodic",
