@@ -15,7 +15,7 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use quorate::api::{AlarmMember, AlarmType};
 use quorate::members::Member;
-use quorate::monitoring::Page;
+use quorate::monitoring::{Page, Problem};
 use quorate::{Operator, Range};
 use quorate_kv_api::Api;
 use serde_json::json;
@@ -154,6 +154,9 @@ async fn unhealthy(operator: &Operator, query: &str, is_local: bool) -> Result<(
             return Err(format!("ALARM {name}"));
         }
     }
+    if let Some(reason) = awaited_snapshot(operator) {
+        return Err(format!("RANGE ERROR:{reason}"));
+    }
     let has_leader = operator.status().await.is_ok_and(|status| status.leader().is_some());
     if !is_local && !has_leader {
         return Err("RAFT NO LEADER".to_owned());
@@ -165,6 +168,10 @@ async fn unhealthy(operator: &Operator, query: &str, is_local: bool) -> Result<(
 }
 
 async fn livez(State(operator): State<Operator>, RawQuery(query): RawQuery) -> Response {
+    // A restart would only begin the repair again.
+    if awaited_snapshot(&operator).is_some() {
+        return "ok\n".into_response();
+    }
     report(&operator, &LIVEZ, &query.unwrap_or_default()).await
 }
 
@@ -246,8 +253,20 @@ async fn check(operator: &Operator, name: &str) -> Result<(), String> {
     }
 }
 
+/// Returns why the member serves nothing until it has a snapshot, if that is so.
+fn awaited_snapshot(operator: &Operator) -> Option<String> {
+    let problems = operator.problems();
+    let is_repair = |it: &&Problem| matches!(it, Problem::Damage(cause) if cause.is_retryable());
+    let damage = problems.iter().find(is_repair)?;
+    let room = problems.iter().find(|it| matches!(it, Problem::NoRoomForSnapshot));
+    Some(room.unwrap_or(damage).to_string())
+}
+
 /// Reads any key, from the member's own state or with a quorum.
 async fn read(operator: &Operator, is_local: bool) -> Result<(), String> {
+    if let Some(reason) = awaited_snapshot(operator) {
+        return Err(reason);
+    }
     if is_local {
         let any = Range::key(&b"\0"[..]).count_only().local();
         return operator.range(any).await.map(|_| ()).map_err(|error| error.to_string());

@@ -98,6 +98,7 @@ fn problem(problem: &Problem) -> Value {
         Problem::Damage(_) => "Check the disk. Restore the newest backup into an empty folder.",
         Problem::Repaired(_) => "Check the disk. Replace it if this happens again.",
         Problem::DiskFull => "Free disk space, or delete keys and compact the history.",
+        Problem::NoRoomForSnapshot => "The member takes the snapshot as soon as it fits.",
         Problem::HistoryGrows { .. } => "Writes are refused when the space is used up.",
         Problem::Behind { .. } => "Wait until it has caught up. If it does not, check its disk.",
         Problem::MemberDown { .. } => "Once it is replaced, it cannot return with its data.",

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate::hub::Hub;
-use quorate::{Cluster, Config, MemoryData, Node};
+use quorate::{ByteSize, Cluster, Config, MemoryData, Node};
 use quorate_gateway::Gateway;
 
 use crate::etcdctl::{Etcdctl, programs};
@@ -92,6 +92,32 @@ fn requests_about_the_cluster_work_without_a_quorum() {
         etcdctl.check(&["alarm", "list", long_timeout], "");
     }
     drop(node);
+}
+
+#[test]
+fn a_member_that_waits_for_its_state_is_alive_and_says_why_it_is_not_ready() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = Hub::new();
+    let open = |name: &str| {
+        let config = Config::new(folder.path().join(name)).named(name).in_process(&hub);
+        let config = config.cluster(Cluster::of_names("repair", ["a", "b"])).request_timeout(NEVER);
+        Node::open(config.flush_after_size(ByteSize::kib(64)).log_keep_entries(5)).unwrap()
+    };
+    let nodes = ["a", "b"].map(open);
+    while nodes[0].status().wait().unwrap().consensus.unwrap().log_start.index.get() == 0 {
+        nodes[0].put("key", vec![1; 10_000]).wait().unwrap();
+    }
+    drop(nodes);
+    std::fs::remove_dir_all(folder.path().join("a/state")).unwrap();
+    let node = open("a");
+    let gateway = serve(&node);
+    let why = "the state is being replaced";
+    for (path, status, expected) in
+        [("/livez", 200, "ok"), ("/readyz", 503, why), ("/health", 503, why)]
+    {
+        let response = ask_at(&gateway.urls()[0], "GET", path, "");
+        assert!(response.0 == status && response.1.contains(expected), "{path}: {response:?}");
+    }
 }
 
 #[test]

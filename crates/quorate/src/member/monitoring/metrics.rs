@@ -55,6 +55,8 @@ pub struct Metrics {
     pub repairs_count: u64,
     /// The last 16 of them, oldest first.
     pub repairs: Vec<Repair>,
+    /// Whether the member needs a snapshot that does not fit on its disk.
+    pub lacks_room_for_snapshot: bool,
     /// How often the [scrubber](crate::Config::scrub_interval) has read all files.
     pub scrubs_count: u64,
     /// The bytes that it has verified.
@@ -96,6 +98,7 @@ impl Member {
             prefixes: self.usage().unwrap_or_default(),
             repairs_count: self.repairs.count(),
             repairs: self.repairs.newest(),
+            lacks_room_for_snapshot: self.room.lacks_for_snapshot.load(Ordering::Relaxed),
             scrubs_count: scrubbing.count,
             scrubbed_size: scrubbing.size,
             scrub_age: scrubbing.age(),
