@@ -90,8 +90,13 @@ impl SnapshotReader {
     ///
     /// # Errors
     ///
-    /// [`StoreError::Storage`].
+    /// [`StoreError::Storage`]. The next call tries the same block again.
     pub fn next_block(&mut self) -> Result<Option<Bytes>, StoreError> {
+        let before = self.mark.clone();
+        self.read_block().inspect_err(|_| self.mark = before)
+    }
+
+    fn read_block(&mut self) -> Result<Option<Bytes>, StoreError> {
         let number = self.mark.part.blocks;
         let block = match std::mem::replace(&mut self.mark.next, NextBlock::Nothing) {
             NextBlock::Nothing => return Ok(None),

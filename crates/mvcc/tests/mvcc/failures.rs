@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_kv_api::{
     KvError, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, TxnRequest,
 };
-use quorate_mvcc::{RequestError, Store, StoreError};
+use quorate_mvcc::{RequestError, StagedSnapshot, Store, StoreError};
 use quorate_storage::{Engine, Table, WriteBatch};
 
 use crate::harness::{TestStore, engine, entry, numbered, open};
@@ -43,6 +43,21 @@ fn a_failed_read_is_reported() {
     let error = single.store.reader().range(&RangeRequest::key("k")).unwrap_err();
     assert!(matches!(error, RequestError::Failed(StoreError::Storage(_))), "{error}");
     assert!(!error.is_outcome_unknown() && !error.is_retryable());
+}
+
+#[test]
+fn a_failed_read_does_not_end_a_snapshot() {
+    let mut single = TestStore::new();
+    single.apply(PutRequest::new("k", "1")).unwrap();
+    let mut source = single.store.snapshot().unwrap();
+    let mut staged = StagedSnapshot::only_checking();
+    staged.push_block(&source.next_block().unwrap().unwrap()).unwrap();
+    single.engine.corrupt_next_read();
+    source.next_block().unwrap_err();
+    while let Some(block) = source.next_block().unwrap() {
+        staged.push_block(&block).unwrap();
+    }
+    staged.finish().unwrap();
 }
 
 fn open_with(table: Table, key: &'static str, value: &'static [u8]) -> Result<Store, StoreError> {
