@@ -23,7 +23,7 @@ use crate::world::actors::call_of;
 ///
 /// ```
 /// use quorate_testkit::{Faults, Options, Plan, manual, millis, secs};
-/// use quorate::{api::PutRequest, backend::Request};
+/// use quorate::{api::PutRequest, seam::Request};
 ///
 /// let options = Options { members: Some(3), faults: Faults::none(), ..Options::default() };
 /// let plan = Plan { operations: Vec::new(), ..Plan::from_seed(1, &options) };
