@@ -165,7 +165,7 @@ pub(crate) fn render(metrics: &Metrics, text: &mut Page) {
         text.sample(name, &file_label(damaged_file(damage).unwrap_or(Path::new("state"))), 1);
     }
     let lacks_room = u64::from(metrics.lacks_room_for_snapshot);
-    text.gauge("quorate_snapshot_lacks_room", "1 if a needed snapshot does not fit", lacks_room);
+    text.gauge("quorate_no_room_for_snapshot", "1 if a needed snapshot does not fit", lacks_room);
     text.count("quorate_repairs_total", "repairs of damaged files", metrics.repairs_count);
     let name = "quorate_repaired_file";
     text.head(name, "gauge", "files of the latest repairs, with the number of their repairs");
