@@ -29,6 +29,7 @@ pub struct Connection {
 
 /// Why a [`Connection`] cannot be created.
 #[derive(Debug)]
+#[doc(hidden)]
 pub enum SetupError {
     /// The URL has no valid host.
     InvalidUrl,

@@ -8,6 +8,7 @@ use crate::{DeleteRangeRequest, OpRequest, TxnRequest};
 
 /// A change of keys that a command may make.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub enum KeyWrite<'a> {
     /// A new version of this key.
     Put(&'a Bytes),

@@ -13,6 +13,7 @@ use crate::{
 
 /// A request that changes nothing in the cluster.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(hidden)]
 pub enum Query {
     /// A read of a range of keys.
     Range(Read),
@@ -52,6 +53,7 @@ pub enum Query {
 
 /// A read of a bounded page from one view of the member's own state.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub enum ViewQuery {
     /// A page of changes.
     History(HistoryQuery),
@@ -98,6 +100,7 @@ impl ViewQuery {
 
 /// The response to a command or a [`Query`], of the corresponding kind.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(hidden)]
 pub enum Response {
     /// The response to a command, or to a read-only transaction or a list of alarms.
     Command(CommandResponse),

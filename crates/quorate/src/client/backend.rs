@@ -94,6 +94,7 @@ pub trait Runtime: Send + Sync {
 
 /// Whose code a task runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub enum TaskKind {
     /// Only that of this crate, which never blocks.
     Own,
