@@ -1,5 +1,6 @@
 //! A member's data folder, or its equivalent in memory.
 
+pub(crate) mod contact;
 pub mod descriptors;
 #[cfg(feature = "discovery")]
 mod discover;

@@ -145,6 +145,9 @@ pub enum TransportError {
     /// The transport was stopped.
     #[error("the transport is stopped")]
     Stopped,
+    /// The transport does not implement [`Transport::contact`](crate::Transport::contact).
+    #[error("the transport does not implement `Transport::contact`")]
+    ContactUnsupported,
 }
 
 /// Returns the cause as the end of a message, if there is one.

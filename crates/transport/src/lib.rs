@@ -6,8 +6,8 @@
 //! known peers only, and the memory that one peer can make it hold is bounded.
 //!
 //! A member that wants to join has no ids yet. It may send one request to a member at a known
-//! address, and gets one response: [`tcp::contact`], [`hub::Hub::contact`],
-//! [`Inbox::introduced`]. Members that do not know each other yet find each other in the same way,
+//! address, and gets one response: [`Transport::contact`] and [`Inbox::introduced`].
+//! Members that do not know each other yet find each other in the same way,
 //! see [`Transport::introduce`].
 //!
 //! - [`hub`]: connects members of one process, with fault injection.

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::MemberId;
@@ -67,6 +68,12 @@ pub struct PeerAddress {
 }
 
 /// Carries messages from one member to its peers.
+///
+/// A member calls [`set_peers`](Self::set_peers), then [`start`](Self::start), and finally
+/// [`stop`](Self::stop). A transport needs no other source of peers. It must carry messages of up
+/// to [`MESSAGE_SIZE_MAX`](crate::MESSAGE_SIZE_MAX). The defaults of [`introduce`](Self::introduce)
+/// and [`contact`](Self::contact) suffice only for a cluster whose members never change. Check an
+/// implementation with [`conformance`](crate::conformance).
 pub trait Transport: Send + Sync {
     /// Starts delivery into `inbox`. Called once.
     ///
@@ -101,6 +108,7 @@ pub trait Transport: Send + Sync {
     ) -> Result<Box<dyn BulkSink>, TransportError>;
 
     /// Replaces the set of peers that this member communicates with. May be called at any time.
+    /// The first call comes before `start`.
     ///
     /// New peers are connected and accepted from now on. Connections to removed peers are closed,
     /// and their queued messages dropped. If an address has changed, the connections to the old one
@@ -124,6 +132,33 @@ pub trait Transport: Send + Sync {
     /// [`CONTACT_TIMEOUT`]: crate::CONTACT_TIMEOUT
     /// [`CONTACT_COUNT_MAX`]: crate::CONTACT_COUNT_MAX
     fn introduce(&self, _to: Option<MemberId>, _address: &str, _request: Bytes) {}
+
+    /// Sends `request` to [`Inbox::introduced`] of the member at `address`, whatever its cluster,
+    /// and blocks for at most `timeout` until the response. A member joins its cluster with this
+    /// call, and a repair finds running members with it.
+    ///
+    /// It must work before `start`, without peers, and without the ids of this transport: those of
+    /// a joining member are placeholders. A member finds out whether the transport implements the
+    /// method by a call with an empty address, which must fail at once.
+    ///
+    /// # Errors
+    ///
+    /// [`TransportError::AddressUnreachable`] if no member runs at `address`;
+    /// [`TransportError::Refused`] with the reason of the inbox, or if the response is too long;
+    /// [`TransportError::Busy`] if the member already handles
+    /// [`CONTACT_COUNT_MAX`](crate::CONTACT_COUNT_MAX) requests; [`TransportError::AnswerLost`] if
+    /// it stops before it responds; [`TransportError::TimedOut`];
+    /// [`TransportError::InvalidConfig`] with the field `request` if that is longer than
+    /// [`CONTACT_SIZE_MAX`](crate::CONTACT_SIZE_MAX). Only the default returns
+    /// [`TransportError::ContactUnsupported`].
+    fn contact(
+        &self,
+        _address: &str,
+        _request: Bytes,
+        _timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        Err(TransportError::ContactUnsupported)
+    }
 
     /// Stops delivery and joins the transport's threads. After this returned, no `Inbox` call runs
     /// or starts, except [`Inbox::introduced`] and [`Inbox::answered`]; when called from within one

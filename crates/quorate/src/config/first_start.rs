@@ -96,7 +96,7 @@ impl Config {
         if is_tcp && self.address.is_none() {
             return Err(wrong("address", "missing".to_owned(), HOST_AND_PORT.to_owned()));
         }
-        if matches!(self.network, Network::None | Network::Custom(_)) {
+        if matches!(self.network, Network::None) {
             let expected = "a hub or TCP to join a cluster".to_owned();
             return Err(wrong("network", format!("{:?}", self.network), expected));
         }

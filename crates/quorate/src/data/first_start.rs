@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use quorate_transport::tcp::runs_other_cluster;
+use quorate_transport::tcp::{Presence, runs_other_cluster};
 
 use crate::address::{self, are_same_addresses};
 use crate::config::identity::Identity;
 use crate::config::{Config, Network, wrong};
+use crate::data::contact::Contactor;
 use crate::data::{HeldData, join};
 use crate::error::{ConfigError, OpenError};
 
 impl Config {
     /// Checks that the described cluster can reach a quorum, as far as its other members run. Call
     /// it before the first opening, to find a member that should join instead. It contacts the
-    /// other members over TCP, blocks for up to five seconds, and writes nothing.
+    /// other members, except on a hub, blocks for up to five seconds, and writes nothing.
     ///
     /// ```
     /// quorate::Config::new("data").check_bootstrap()?;
@@ -26,18 +27,28 @@ impl Config {
     /// to another cluster.
     pub fn check_bootstrap(&self) -> Result<(), ConfigError> {
         self.validate()?;
-        let (Some(cluster), Network::Tcp(security)) = (&self.cluster, &self.network) else {
-            return Ok(());
-        };
+        let Some(cluster) = &self.cluster else { return Ok(()) };
         let identity = self.bootstrap_identity();
         let ids = (identity.cluster_id, identity.member_id);
+        let is_foreign: Box<dyn Fn(&str) -> bool + Sync> = match &self.network {
+            Network::Tcp(security) => {
+                Box::new(move |address| runs_other_cluster(address, ids, security, PROBE_TIMEOUT))
+            }
+            Network::Custom(make) => {
+                let contactor = Contactor::new(make, ids);
+                Box::new(move |address| {
+                    let found = contactor.probe(address, ids.0, PROBE_TIMEOUT);
+                    matches!(found, Ok(Some(Presence::Absent)))
+                })
+            }
+            Network::None | Network::Hub(_) => return Ok(()),
+        };
+        let is_foreign = &is_foreign;
         let foreign: Vec<&str> = std::thread::scope(|scope| {
             let mut probes = Vec::new();
             for (name, address) in cluster.members.iter().filter(|(name, _)| **name != self.name) {
-                let address = address::for_tcp(address);
-                let probe = move || {
-                    runs_other_cluster(&address, ids, security, PROBE_TIMEOUT).then_some(&name[..])
-                };
+                let address = address::for_tcp(if address.is_empty() { name } else { address });
+                let probe = move || is_foreign(&address).then_some(&name[..]);
                 probes.extend(std::thread::Builder::new().spawn_scoped(scope, probe));
             }
             probes.into_iter().filter_map(|probe| probe.join().ok()?).collect()

@@ -24,15 +24,15 @@ use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::OwnAddress;
-use quorate_transport::PeerAddress;
 use quorate_transport::events::defer;
+use quorate_transport::{PeerAddress, Transport};
 use quorate_types::MemberId;
 use tracing::{Level, info, warn};
 
 use crate::address::{self, are_same_addresses};
 use crate::config::identity::{Identity, MemberOrigin};
 use crate::config::{Config, Network};
-use crate::data::HeldData;
+use crate::data::{HeldData, contact};
 
 /// The configured addresses of members, in addition to those in the state.
 #[derive(Debug)]
@@ -86,9 +86,10 @@ impl GivenAddresses {
         config: &Config,
         identity: &Identity,
         folder: &HeldData,
+        transport: &dyn Transport,
     ) -> OwnAddress {
-        if !matches!(config.network, Network::Tcp(_) | Network::Hub(_)) {
-            // The transport may carry no contact requests.
+        let is_built_in = matches!(config.network, Network::Tcp(_) | Network::Hub(_));
+        if !is_built_in && !contact::is_supported(transport) {
             return OwnAddress::default();
         }
         let former = matches!(*self.own.lock(), AddressState::New(_)).then(|| {

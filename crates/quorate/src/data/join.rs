@@ -12,6 +12,7 @@ use crate::address;
 use crate::config::first_start::JoinSettings;
 use crate::config::identity::{Identity, MemberOrigin};
 use crate::config::{Config, Network};
+use crate::data::contact::Contactor;
 use crate::error::OpenError;
 
 /// A join request.
@@ -74,7 +75,10 @@ pub(crate) fn ask(config: &Config, join: &JoinSettings) -> Result<Identity, Open
         Network::Tcp(security) => {
             tcp::contact(&address::for_tcp(&join.via), request, security, TIMEOUT)
         }
-        Network::None | Network::Custom(_) => Err(TransportError::Stopped),
+        Network::Custom(make) => {
+            Contactor::without_ids(make).contact(&address::for_tcp(&join.via), request, TIMEOUT)
+        }
+        Network::None => Err(TransportError::ContactUnsupported),
     };
     let response = response.map_err(refused)?;
     let malformed = || {

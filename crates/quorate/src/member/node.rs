@@ -123,7 +123,7 @@ impl Node {
             seed: boot_id,
             tuning: config.tuning_on(room.disk.as_deref()),
         };
-        let address = given.own(&config, &identity, &folder);
+        let address = given.own(&config, &identity, &folder, &*transport);
         let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
@@ -358,7 +358,11 @@ fn open_transport(
         Network::Hub(hub) => {
             hub.join_as(own, cluster, member, peers.iter().map(|peer| peer.member))
         }
-        Network::Custom(make) => make(cluster, member),
+        Network::Custom(make) => {
+            let transport = make(cluster, member);
+            transport.set_peers(peers);
+            transport
+        }
         Network::Tcp(security) => {
             let listen = config.listen.clone().unwrap_or_else(|| address::for_tcp(own));
             let mut tcp = TcpConfig::new(cluster, member, listen, security.clone());

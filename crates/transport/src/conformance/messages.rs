@@ -78,7 +78,9 @@ pub fn have_a_size_limit(network: &dyn Network) {
     members[0].send_until_arrived(&members[1], &longest);
     let refused = network.refused_too_large();
     members[0].transport.send(members[1].id, Bytes::from(pattern(limit + 1, 2)));
-    assert_eq!(network.refused_too_large(), refused + 1);
+    if network.counts_refused() {
+        assert_eq!(network.refused_too_large(), refused + 1);
+    }
     members[0].send_until_arrived(&members[1], &Bytes::from_static(b"after"));
     let seen = members[1].recorder.seen();
     assert!(seen.messages.iter().all(|(_, message)| message.len() <= limit));

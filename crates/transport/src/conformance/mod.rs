@@ -1,13 +1,16 @@
 //! A test suite that every implementation of [`Transport`] must pass.
 //!
-//! Implement [`Network`], and call every function of [`messages`], [`bulk`], [`peers`],
-//! [`contact_requests`] and [`lifecycle`] with a fresh one, or call [`run_all`]. The functions
+//! Call [`run_all`] with a [`FactoryNetwork`], which uses a transport only as a member does. For
+//! more control, implement [`Network`], or call the functions of [`cluster`], [`messages`],
+//! [`bulk`], [`peers`], [`contact_requests`] and [`lifecycle`], each with a fresh network. They
 //! panic with the reason if the transport fails. They assume a network without faults that loses
 //! messages only where [`Transport`] allows it. So they repeat a message until it arrives, and
 //! accept duplicates and any order.
 
 pub mod bulk;
+pub mod cluster;
 pub mod contact_requests;
+mod factory;
 pub mod lifecycle;
 pub mod messages;
 pub mod peers;
@@ -22,7 +25,10 @@ use quorate_types::{ByteSize, ClusterId, MemberId};
 
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::introductions;
+pub use factory::FactoryNetwork;
 pub use recorder::Recorder;
+#[doc(hidden)]
+pub use recorder::shorten_waits;
 
 use crate::{Transport, TransportError};
 
@@ -41,6 +47,13 @@ pub trait Network: Sync {
     /// Creates a transport in this network's cluster for a member that knows all members created so
     /// far, but is unknown to them.
     fn join_unknown(&self, member: MemberId) -> Arc<dyn Transport>;
+
+    /// Creates a transport in this network's cluster as the application does for a member: not
+    /// started, without peers, and with the limits of production. The default calls
+    /// [`Self::join`], which suffices if that does not lower the limits.
+    fn create(&self, member: MemberId) -> Arc<dyn Transport> {
+        self.join(self.cluster(), member)
+    }
 
     /// Returns the address of `member`, for which a transport was created before.
     fn address(&self, member: MemberId) -> String;
@@ -66,6 +79,11 @@ pub trait Network: Sync {
 
     /// Returns the number of messages that all members together have refused as too long.
     fn refused_too_large(&self) -> u64;
+
+    /// Returns whether the transports count for [`Self::refused_too_large`].
+    fn counts_refused(&self) -> bool {
+        true
+    }
 }
 
 /// One check.
@@ -73,6 +91,12 @@ pub type Check = fn(&dyn Network);
 
 /// All checks with their names.
 pub const CHECKS: &[(&str, Check)] = &[
+    ("cluster::starts_with_set_peers_alone", cluster::starts_with_set_peers_alone),
+    ("cluster::follows_a_changed_address", cluster::follows_a_changed_address),
+    ("cluster::carries_the_largest_command", cluster::carries_the_largest_command),
+    ("cluster::never_blocks_a_sender", cluster::never_blocks_a_sender),
+    ("cluster::lets_a_member_join", cluster::lets_a_member_join),
+    ("cluster::finds_no_member_that_has_stopped", cluster::finds_no_member_that_has_stopped),
     ("messages::arrive_unaltered", messages::arrive_unaltered),
     ("messages::to_unknown_peers_are_dropped", messages::to_unknown_peers_are_dropped),
     ("messages::stay_in_their_cluster", messages::stay_in_their_cluster),
@@ -171,6 +195,12 @@ fn members(network: &dyn Network, count: u64) -> Vec<TestMember> {
 
 /// Returns `size` bytes that encode their position, so that reordered content is detected.
 fn pattern(size: usize, seed: u8) -> Vec<u8> {
-    let bytes = (0u32..).flat_map(|n| (n ^ (u32::from(seed) << 24)).to_be_bytes());
-    bytes.take(size).collect()
+    let mut bytes = Vec::with_capacity(size + 4);
+    let mut number = 0_u32;
+    while bytes.len() < size {
+        bytes.extend_from_slice(&(number ^ (u32::from(seed) << 24)).to_be_bytes());
+        number += 1;
+    }
+    bytes.truncate(size);
+    bytes
 }

@@ -115,12 +115,12 @@ pub fn are_named_at_any_time(network: &dyn Network) {
 }
 
 /// Returns the members with these ids, and their addresses.
-fn named(network: &dyn Network, ids: &[u64]) -> Vec<PeerAddress> {
+pub(super) fn named(network: &dyn Network, ids: &[u64]) -> Vec<PeerAddress> {
     let ids = ids.iter().map(|id| MemberId::new(*id));
     ids.map(|member| PeerAddress { member, address: network.address(member) }).collect()
 }
 
-fn assert_unreachable(from: &TestMember, to: MemberId) {
+pub(super) fn assert_unreachable(from: &TestMember, to: MemberId) {
     let error = from.transport.open_bulk(to, Bytes::new(), 0).err().expect("there is no way");
     assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");
 }

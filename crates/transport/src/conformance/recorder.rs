@@ -1,5 +1,6 @@
 //! An inbox that records what it receives.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -114,7 +115,7 @@ impl Recorder {
         mut act: impl FnMut(),
         done: impl Fn(&Seen) -> bool,
     ) {
-        let deadline = Instant::now() + WAIT_MAX;
+        let deadline = Instant::now() + WAIT_MAX.get();
         while Instant::now() < deadline {
             act();
             let mut seen = self.seen.lock();
@@ -215,8 +216,15 @@ impl Inbox for Recorder {
     }
 }
 
-/// How long a check waits before it fails: far longer than a busy machine needs.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Makes checks on this thread fail sooner, for tests of the suite. Applications must not use it.
+pub fn shorten_waits(wait_max: Duration) {
+    WAIT_MAX.set(wait_max);
+}
+
+thread_local! {
+    /// How long a check waits before it fails: far longer than a busy machine needs.
+    static WAIT_MAX: Cell<Duration> = const { Cell::new(Duration::from_secs(30)) };
+}
 
 /// How often a check repeats its action while it waits.
 const ACT_INTERVAL: Duration = Duration::from_millis(20);

@@ -452,6 +452,15 @@ impl Transport for HubTransport {
         hub.contact_member(&self.slot, to, address, request);
     }
 
+    fn contact(
+        &self,
+        address: &str,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        Hub { shared: Arc::clone(&self.shared) }.contact(address, request, timeout)
+    }
+
     /// See [`Transport::stop`]; when called from within an [`Inbox`] call, it does not wait for
     /// that call.
     fn stop(&self) {

@@ -249,6 +249,15 @@ impl Transport for TcpTransport {
         }
     }
 
+    fn contact(
+        &self,
+        address: &str,
+        request: Bytes,
+        timeout: std::time::Duration,
+    ) -> Result<Bytes, TransportError> {
+        contact::contact(address, request, &self.shared.config.security, timeout)
+    }
+
     /// See [`Transport::stop`]; when called from within an [`Inbox`] call, it does not wait for
     /// that call.
     fn stop(&self) {

@@ -14,7 +14,8 @@ crate::suite::run_conformance!(crate::hub::HubNetwork::new());
 const CLUSTER: ClusterId = ClusterId::new(5);
 
 /// A hub with limits that are low enough for the checks.
-struct HubNetwork(Hub);
+/// The second one has the default limits.
+struct HubNetwork(Hub, Hub);
 
 impl HubNetwork {
     fn new() -> Self {
@@ -25,7 +26,7 @@ impl HubNetwork {
             bulk_size_max: ByteSize::mib(16),
             ..HubConfig::default()
         };
-        Self(Hub::with_config(config).expect("the limits are valid"))
+        Self(Hub::with_config(config).expect("the limits are valid"), Hub::new())
     }
 }
 
@@ -40,6 +41,10 @@ impl Network for HubNetwork {
 
     fn join_unknown(&self, member: MemberId) -> Arc<dyn Transport> {
         self.0.join(CLUSTER, member, known())
+    }
+
+    fn create(&self, member: MemberId) -> Arc<dyn Transport> {
+        self.1.join_as(&self.address(member), CLUSTER, member, [])
     }
 
     fn address(&self, member: MemberId) -> String {

@@ -23,6 +23,9 @@ macro_rules! run_conformance {
     ($network:expr) => {
         crate::suite::conformance! {
             $network;
+            cluster:
+                starts_with_set_peers_alone follows_a_changed_address carries_the_largest_command
+                never_blocks_a_sender lets_a_member_join finds_no_member_that_has_stopped;
             messages:
                 arrive_unaltered to_unknown_peers_are_dropped stay_in_their_cluster
                 of_strangers_are_refused have_a_size_limit to_a_stalled_peer_are_bounded;

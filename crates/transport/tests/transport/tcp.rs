@@ -80,6 +80,15 @@ impl Network for TcpNetwork {
         transport
     }
 
+    fn create(&self, member: MemberId) -> Arc<dyn Transport> {
+        let config =
+            TcpConfig::new(cluster(), member, config(member).listen, self.security.clone());
+        let transport = Arc::new(bind(config));
+        let known = MemberAddress { address: transport.local_addr(), runs: Vec::new() };
+        self.members.lock().expect("no check panicked").insert(member, known);
+        transport
+    }
+
     fn address(&self, member: MemberId) -> String {
         self.members.lock().expect("no check panicked")[&member].address.to_string()
     }

@@ -105,8 +105,8 @@ pub fn detach_copy(data: impl Into<Data>) -> Result<ForcedCluster, RepairError> 
 /// case.
 ///
 /// The data are those of `config`, which is also used to check whether other members are running.
-/// That takes 10 s if an address does not respond. Members with a transport that the application
-/// provides cannot be checked.
+/// That takes 10 s if an address does not respond. A transport of the application must implement
+/// [`contact`](crate::transport::Transport::contact), or the check is skipped with a warning.
 ///
 /// ```
 /// use quorate::repair::{Forcing, force_new_cluster_once};
@@ -235,7 +235,7 @@ impl ForcedCluster {
 
     /// Returns the running members of the old cluster: a new cluster would exist beside theirs.
     /// `config` says how members are reached. The call takes 10 s if an address does not respond.
-    /// Members with a transport that the application provides cannot be checked.
+    /// A transport without [`contact`](crate::transport::Transport::contact) finds none.
     ///
     /// ```
     /// # use quorate::{Config, MemoryData, Node, repair};

@@ -11,13 +11,16 @@ use std::time::Duration;
 use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{Member, MemberChangeKind};
 use quorate_raft_node::committed_entry;
-use quorate_transport::tcp::{Presence, Security, find_presence};
+use quorate_transport::TransportError;
+use quorate_transport::tcp::{Presence, find_presence};
 use quorate_types::MemberId;
+use tracing::warn;
 
 use super::RepairError;
 use super::survivor::{Survivor, for_each_run};
 use crate::address;
 use crate::config::{Config, Network};
+use crate::data::contact::Contactor;
 use crate::error::{OpenError, StartError};
 
 /// A running member of a cluster that is to be replaced by a new one.
@@ -64,8 +67,28 @@ impl Survivor {
         &self,
         config: &Config,
     ) -> Result<Vec<RunningMember>, RepairError> {
+        let ids = (self.data.identity.cluster_id, self.data.identity.member_id);
         match &config.network {
-            Network::Tcp(security) => self.ask(&self.candidates(config)?, security),
+            Network::Tcp(security) => self.ask(&self.candidates(config)?, &|address| {
+                find_presence(address, ids, security, ASKED_WITHIN)
+            }),
+            Network::Custom(make) => {
+                let candidates = self.candidates(config)?;
+                if candidates.is_empty() {
+                    return Ok(Vec::new());
+                }
+                let contactor = Contactor::new(make, ids);
+                if !contactor.is_supported() {
+                    warn!(
+                        "cannot look for running members: {}",
+                        TransportError::ContactUnsupported
+                    );
+                    return Ok(Vec::new());
+                }
+                self.ask(&candidates, &|address| {
+                    Ok(contactor.probe(address, ids.0, ASKED_WITHIN)?.unwrap_or(Presence::Absent))
+                })
+            }
             Network::Hub(hub) => {
                 let identity = &self.data.identity;
                 let members = self.store.reader().members();
@@ -82,7 +105,7 @@ impl Survivor {
                 });
                 Ok(running.collect())
             }
-            Network::None | Network::Custom(_) => Ok(Vec::new()),
+            Network::None => Ok(Vec::new()),
         }
     }
 
@@ -93,6 +116,9 @@ impl Survivor {
         let identity = &self.data.identity;
         let mut found = PeerCandidates::new();
         let mut add = |id: Option<MemberId>, name: &str, addresses: &str| {
+            // A transport of the application reaches a member without an address by its name.
+            let is_named = addresses.is_empty() && matches!(config.network, Network::Custom(_));
+            let addresses = if is_named { name } else { addresses };
             for address in address::each(&address::for_tcp(addresses)) {
                 found.insert(address.to_owned(), (id, name.to_owned()));
             }
@@ -141,13 +167,11 @@ impl Survivor {
     fn ask(
         &self,
         candidates: &PeerCandidates,
-        security: &Security,
+        find: &(dyn Fn(&str) -> Result<Presence, TransportError> + Sync),
     ) -> Result<Vec<RunningMember>, RepairError> {
-        let identity = &self.data.identity;
-        let ids = (identity.cluster_id, identity.member_id);
         let presences = thread::scope(|scope| {
             let ask = |address| {
-                let ask = move || find_presence(address, ids, security, ASKED_WITHIN);
+                let ask = move || find(address);
                 thread::Builder::new().spawn_scoped(scope, ask)
             };
             let asking = candidates
