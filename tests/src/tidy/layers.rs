@@ -164,15 +164,16 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 16] = [
+const LAYERS: [Layer; 17] = [
     Layer { folder: "pki", package: "quorate-pki", may_import: &[] },
+    Layer { folder: "streams", package: "quorate-streams", may_import: &[] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
     Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
     Layer { folder: "storage", package: "quorate-storage", may_import: &["quorate-types"] },
     Layer {
         folder: "transport",
         package: "quorate-transport",
-        may_import: &["quorate-types", "quorate-pki"],
+        may_import: &["quorate-types", "quorate-pki", "quorate-streams"],
     },
     Layer { folder: "discovery", package: "quorate-discovery", may_import: &["quorate-pki"] },
     Layer { folder: "linear", package: "quorate-linear", may_import: &["quorate-types"] },

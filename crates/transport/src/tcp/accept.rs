@@ -1,13 +1,15 @@
 //! Incoming connections.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_streams::{CLIENT_PREFACE, CLIENTS_NOT_SERVED, Socket};
 use quorate_types::MemberId;
 use tracing::{Level, info};
 
+use super::clients::SilentCallers;
 use super::config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX};
 use super::connection::Connection;
 use super::endpoint::{Endpoint, malformed_from, unreachable};
@@ -27,7 +29,7 @@ use crate::{Inbox, TlsFault, TransportError};
 pub(super) fn run(shared: &Arc<Endpoint>, listener: &TcpListener, inbox: &Arc<dyn Inbox>) {
     while !shared.stop.is_set() {
         match listener.accept() {
-            Ok((stream, _)) => take(shared, stream, inbox),
+            Ok((stream, _)) => take(shared, stream.into(), inbox),
             // Out of file descriptors, or the caller closed the connection already: an immediate
             // retry would not help.
             Err(error) => {
@@ -43,18 +45,49 @@ pub(super) fn listen_error(address: &str, error: io::Error) -> TransportError {
     TransportError::Listen { address: address.to_owned(), cause: Arc::new(error) }
 }
 
+/// Takes a new connection, without blocking.
+pub(super) fn take(shared: &Arc<Endpoint>, socket: Socket, inbox: &Arc<dyn Inbox>) {
+    if shared.clients.get().is_none() {
+        return begin_handshake(shared, socket, inbox);
+    }
+    let added = silent_callers(shared, inbox).and_then(|silent| silent.add(shared, socket));
+    if added.is_err() && !shared.stop.is_set() {
+        shared.counters.refused_busy.add(1);
+    }
+}
+
+/// Returns the connections that wait for their first bytes. The first call starts their thread.
+fn silent_callers(
+    shared: &Arc<Endpoint>,
+    inbox: &Arc<dyn Inbox>,
+) -> io::Result<Arc<SilentCallers>> {
+    let mut slot = shared.silent.lock();
+    if let Some(silent) = &*slot {
+        return Ok(Arc::clone(silent));
+    }
+    let (silent, poll) = SilentCallers::new()?;
+    let silent = Arc::new(silent);
+    let silent_too = Arc::clone(&silent);
+    let shared_too = Arc::clone(shared);
+    let inbox = Arc::clone(inbox);
+    let name = format!("quorate-tcp-{}-callers", shared.config.member);
+    shared
+        .readers
+        .spawn(name, READER_COUNT_MAX, move || silent_too.run(poll, &shared_too, &inbox))?;
+    Ok(Arc::clone(slot.insert(silent)))
+}
+
 /// Gives the connection a handshake slot and a thread. If there is none, the connection is dropped,
 /// which the caller notices.
-fn take(shared: &Arc<Endpoint>, stream: TcpStream, inbox: &Arc<dyn Inbox>) {
-    // A caller that has disconnected already is not an error.
+pub(super) fn begin_handshake(shared: &Arc<Endpoint>, stream: Socket, inbox: &Arc<dyn Inbox>) {
+    // This fails only after `stop`.
     let Ok(connection) = shared.registry.add(stream) else { return };
     let (slot, displaced) = shared.handshakes.enter(&connection);
     let shared_too = Arc::clone(shared);
     let inbox = Arc::clone(inbox);
     let name = format!("quorate-tcp-{}-reader", shared.config.member);
     let spawned = shared.readers.spawn(name, READER_COUNT_MAX, move || {
-        let mut connection = connection;
-        if let Err(error) = serve(&shared_too, &mut connection, slot, inbox.as_ref())
+        if let Err(error) = serve(&shared_too, connection, slot, inbox.as_ref())
             && !shared_too.stop.is_set()
         {
             shared_too.counters.note(error);
@@ -67,18 +100,27 @@ fn take(shared: &Arc<Endpoint>, stream: TcpStream, inbox: &Arc<dyn Inbox>) {
 
 fn serve(
     shared: &Endpoint,
-    connection: &mut Connection,
+    mut connection: Connection,
     slot: HandshakeSlot,
     inbox: &dyn Inbox,
 ) -> Result<(), TransportError> {
     let mut bytes = [0; HELLO_SIZE];
     let deadline = Instant::now() + shared.config.tuning.handshake_timeout;
-    let pace = shared.config.pace();
-    if let Err(error) = connection.secure(shared.tls.as_ref(), Side::Listener, pace, deadline) {
-        return not_secured(shared, connection, error);
-    }
     let (first, rest) = bytes.split_at_mut(pages::GET.len());
+    // A client and a member without TLS begin with the same letter, and TLS with another byte.
+    let is_plain = connection.peek_by(deadline).is_ok_and(|byte| byte == CLIENT_PREFACE[0]);
+    let tls = shared.tls.as_ref().filter(|_| !is_plain);
+    if let Err(error) = connection.secure(tls, Side::Listener, shared.config.pace(), deadline) {
+        return not_secured(shared, &connection, error);
+    }
     let begun = connection.read_exact_by(first, deadline);
+    if is_plain && CLIENT_PREFACE.starts_with(first) {
+        return serve_client(shared, connection, first.len(), deadline);
+    }
+    let connection = &connection;
+    if is_plain && shared.tls.is_some() {
+        return Err(untrusted(shared, connection, TlsFault::PlaintextCaller));
+    }
     if let Some(pages) = shared.pages.get().filter(|_| first == pages::GET) {
         if let Err(error) = pages::respond(connection, pages, deadline) {
             shared.counters.note_handshake(&error);
@@ -112,6 +154,34 @@ fn serve(
         StreamKind::Bulk => bulk::receive(shared, connection, from, inbox),
         StreamKind::Message => read_messages(shared, connection, from, inbox),
     }
+}
+
+/// Reads the rest of a client's preface after `size_read` bytes, and passes the connection on.
+fn serve_client(
+    shared: &Endpoint,
+    connection: Connection,
+    size_read: usize,
+    deadline: Instant,
+) -> Result<(), TransportError> {
+    let mut preface = CLIENT_PREFACE;
+    if let Err(error) = connection.read_exact_by(&mut preface[size_read..], deadline) {
+        shared.counters.note_handshake(&error);
+        return Ok(());
+    }
+    if preface != CLIENT_PREFACE {
+        return Err(from_address(&connection, "unknown preface".to_owned()));
+    }
+    let Some(serve) = shared.clients.get() else {
+        // A client that has disconnected needs no refusal.
+        let _ = connection.write_all_by(&[CLIENTS_NOT_SERVED], deadline);
+        part(&connection);
+        return Ok(());
+    };
+    match connection.into_socket() {
+        Ok(socket) => serve(socket),
+        Err(_) => shared.counters.refused_busy.add(1),
+    }
+    Ok(())
 }
 
 /// Does the listener's part of the handshake with a peer, except for the welcome. Returns `None` if

@@ -5,13 +5,14 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crossbeam::channel;
 use parking_lot::Mutex;
+use quorate_streams::{Dialer, Socket};
 
 use super::line::{RawSocket, TIMEOUT_MIN};
 use super::pace::WaitBudget;
@@ -22,7 +23,7 @@ use crate::stop::StopFlag;
 
 /// An open socket with Nagle's algorithm disabled. Dropping it closes it in both directions.
 pub(super) struct Connection {
-    stream: Arc<TcpStream>,
+    stream: Arc<Socket>,
     registry: Arc<SocketSet>,
     id: u64,
     session: Option<Session>,
@@ -47,19 +48,15 @@ pub(super) struct SocketSet {
 
 #[derive(Default)]
 struct OpenSockets {
-    streams: HashMap<u64, Arc<TcpStream>>,
+    streams: HashMap<u64, Arc<Socket>>,
     id_last: u64,
     closed: bool,
 }
 
 impl SocketSet {
     /// Registers `stream`; refuses it after [`SocketSet::close_all`].
-    pub(super) fn add(self: &Arc<Self>, stream: TcpStream) -> io::Result<Connection> {
-        stream.set_nodelay(true)?;
-        let mut address = stream.peer_addr()?;
-        // A listener at `[::]` reports callers over IPv4 in the form of IPv6.
-        address.set_ip(address.ip().to_canonical());
-        let address = address.to_string();
+    pub(super) fn add(self: &Arc<Self>, stream: Socket) -> io::Result<Connection> {
+        let address = stream.address().to_owned();
         let stream = Arc::new(stream);
         let mut open = self.open.lock();
         if open.closed {
@@ -99,8 +96,25 @@ impl Connection {
     }
 
     /// Returns the socket if the connection is not encrypted.
-    pub(super) fn plain_stream(&self) -> Option<Arc<TcpStream>> {
+    pub(super) fn plain_stream(&self) -> Option<Arc<Socket>> {
         self.session.is_none().then(|| Arc::clone(&self.stream))
+    }
+
+    /// Returns the socket, which stays open. No byte of it may have passed through TLS.
+    pub(super) fn into_socket(self) -> io::Result<Socket> {
+        let socket = self.stream.try_clone()?;
+        socket.set_read_timeout(None)?;
+        self.registry.open.lock().streams.remove(&self.id);
+        Ok(socket)
+    }
+
+    /// Waits for the first byte until `deadline`, and returns it without consuming it.
+    pub(super) fn peek_by(&self, deadline: Instant) -> io::Result<u8> {
+        let mut byte = [0];
+        match RawSocket::new(&self.stream, Some(deadline)).peek(&mut byte)? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(byte[0]),
+        }
     }
 
     /// Closes both directions; threads that wait for this socket return.
@@ -256,8 +270,10 @@ impl Write for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.close();
-        self.registry.open.lock().streams.remove(&self.id);
+        let is_owned = self.registry.open.lock().streams.remove(&self.id).is_some();
+        if is_owned {
+            self.close();
+        }
     }
 }
 
@@ -266,14 +282,16 @@ impl Drop for Connection {
 /// interrupted. When `stop` is signalled or the time is up, that thread is abandoned and ends by
 /// itself: it holds nothing but the socket.
 pub(super) fn dial(
+    dialer: &Dialer,
     address: String,
     timeout: DialTimeout,
     stop: &StopFlag,
-) -> io::Result<TcpStream> {
+) -> io::Result<Socket> {
+    let dialer = dialer.clone();
     let (sender, receiver) = channel::bounded(1);
     thread::Builder::new().name("quorate-tcp-dial".to_owned()).spawn(move || {
         // This fails if the caller has given up, which is harmless.
-        let _ = sender.send(connect(&address, timeout));
+        let _ = sender.send(connect(&dialer, &address, timeout));
     })?;
     let deadline = match timeout {
         DialTimeout::Each(_) => None,
@@ -282,13 +300,13 @@ pub(super) fn dial(
     stop.receive(&receiver, deadline)?
 }
 
-fn connect(addresses: &str, timeout: DialTimeout) -> io::Result<TcpStream> {
+fn connect(dialer: &Dialer, addresses: &str, timeout: DialTimeout) -> io::Result<Socket> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     let mut names: Vec<&str> = addresses.split(',').take(NAME_COUNT_MAX).collect();
     names.reverse();
     while let Some(name) = names.pop() {
-        let mut found: Vec<_> = match name.to_socket_addrs() {
-            Ok(found) => found.take(ADDRESS_COUNT_MAX).collect(),
+        let mut found: Vec<_> = match dialer.resolve(name) {
+            Ok(found) => found.into_iter().take(ADDRESS_COUNT_MAX).collect(),
             Err(error) => {
                 last = error;
                 continue;
@@ -297,7 +315,7 @@ fn connect(addresses: &str, timeout: DialTimeout) -> io::Result<TcpStream> {
         found.reverse();
         while let Some(address) = found.pop() {
             let others = found.len() + names.len();
-            match TcpStream::connect_timeout(&address, timeout.share(others)) {
+            match dialer.dial(&address, timeout.share(others)) {
                 Ok(stream) => return Ok(stream),
                 Err(error) => last = error,
             }

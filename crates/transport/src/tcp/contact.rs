@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_streams::Dialer;
 use quorate_types::MemberId;
 
 use super::accept::{from_address, send_reply, untrusted};
@@ -52,9 +53,14 @@ pub fn contact(
     check_request(&request)?;
     let source = security.open(None)?;
     let deadline = deadline_after(timeout);
-    let mut connection = dial(address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new())
-        .and_then(|stream| Arc::<SocketSet>::default().add(stream))
-        .map_err(|error| not_asked(address, error))?;
+    let mut connection = dial(
+        &Dialer::default(),
+        address.to_owned(),
+        DialTimeout::Until(deadline),
+        &StopFlag::new(),
+    )
+    .and_then(|stream| Arc::<SocketSet>::default().add(stream))
+    .map_err(|error| not_asked(address, error))?;
     let claim = PeerClaim { ids: None, address: Some(address) };
     let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
     connection

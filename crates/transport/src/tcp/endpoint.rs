@@ -8,8 +8,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use quorate_streams::Dialer;
 use quorate_types::{MemberId, SplitMix64};
 
+use super::clients::{ClientHandler, SilentCallers};
 use super::config::{PEER_COUNT_MAX, TcpConfig};
 use super::connection::{Connection, DialTimeout, SocketSet, dial};
 use super::handshakes::PendingHandshakes;
@@ -47,6 +49,11 @@ pub(super) struct Endpoint {
     pub(super) handshakes: Arc<PendingHandshakes>,
     /// The pages for HTTP requests, if there are any.
     pub(super) pages: OnceLock<PageHandler>,
+    /// Takes the connections of remote clients, if this member serves them.
+    pub(super) clients: OnceLock<ClientHandler>,
+    /// New connections before their first bytes; set by the first one after `clients`.
+    pub(super) silent: Mutex<Option<Arc<SilentCallers>>>,
+    pub(super) dialer: Dialer,
     /// Slots for the requests of unknown peers that this member handles.
     pub(super) strangers: Arc<ContactLimit>,
     /// Slots for this member's own requests to members that may not know it.
@@ -63,7 +70,7 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     /// Fails if a certificate, key or other TLS setting cannot be used.
-    pub(super) fn new(config: TcpConfig) -> Result<Self, TransportError> {
+    pub(super) fn new(config: TcpConfig, dialer: Dialer) -> Result<Self, TransportError> {
         let tls = config.security.open(Some((config.cluster, config.member)))?;
         let seed = config.seed ^ config.member.get().rotate_left(32) ^ config.cluster.get();
         let registry = Arc::default();
@@ -81,6 +88,9 @@ impl Endpoint {
             running: AtomicBool::new(false),
             handshakes: Arc::new(handshakes),
             pages: OnceLock::new(),
+            clients: OnceLock::new(),
+            silent: Mutex::new(None),
+            dialer,
             registry,
             workers: ThreadGroup::default(),
             readers: ThreadGroup::default(),
@@ -146,7 +156,7 @@ impl Endpoint {
         kind: StreamKind,
     ) -> Result<Connection, TransportError> {
         let timeout = DialTimeout::Each(self.config.tuning.connect_timeout);
-        let mut connection = dial(address.to_owned(), timeout, &self.stop)
+        let mut connection = dial(&self.dialer, address.to_owned(), timeout, &self.stop)
             .and_then(|stream| peer.calls.add(stream))
             .map_err(|error| unreachable(peer.member, error))?;
         let deadline = Instant::now() + self.config.tuning.handshake_timeout;

@@ -1,8 +1,9 @@
 //! A socket together with the time limit of one operation.
 
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
+
+use quorate_streams::Socket;
 
 use crate::stop::late;
 
@@ -10,12 +11,12 @@ use crate::stop::late;
 /// limit each read and write.
 #[derive(Clone, Copy)]
 pub(super) struct RawSocket<'a> {
-    stream: &'a TcpStream,
+    stream: &'a Socket,
     deadline: Option<Instant>,
 }
 
 impl<'a> RawSocket<'a> {
-    pub(super) fn new(stream: &'a TcpStream, deadline: Option<Instant>) -> Self {
+    pub(super) fn new(stream: &'a Socket, deadline: Option<Instant>) -> Self {
         Self { stream, deadline }
     }
 
@@ -25,12 +26,17 @@ impl<'a> RawSocket<'a> {
         self.deadline.is_some()
     }
 
+    /// Reads some bytes without consuming them.
+    pub(super) fn peek(&self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.wait(Socket::set_read_timeout, |stream| stream.peek(bytes))
+    }
+
     /// Repeats `one`, which waits for the socket once, until it completes or the deadline has
     /// passed.
     fn wait(
         &self,
-        set_timeout: impl Fn(&TcpStream, Option<Duration>) -> io::Result<()>,
-        mut one: impl FnMut(&TcpStream) -> io::Result<usize>,
+        set_timeout: impl Fn(&Socket, Option<Duration>) -> io::Result<()>,
+        mut one: impl FnMut(&Socket) -> io::Result<usize>,
     ) -> io::Result<usize> {
         let Some(deadline) = self.deadline else { return one(self.stream) };
         loop {
@@ -49,13 +55,13 @@ impl<'a> RawSocket<'a> {
 
 impl Read for RawSocket<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.wait(TcpStream::set_read_timeout, |mut stream| stream.read(bytes))
+        self.wait(Socket::set_read_timeout, |mut stream| stream.read(bytes))
     }
 }
 
 impl Write for RawSocket<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.wait(TcpStream::set_write_timeout, |mut stream| stream.write(bytes))
+        self.wait(Socket::set_write_timeout, |mut stream| stream.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {

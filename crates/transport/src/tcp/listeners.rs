@@ -30,6 +30,8 @@ impl PeerListener {
         let bind = |address: &str| {
             let failed = |error| accept::listen_error(address, error);
             let listener = TcpListener::bind(address).map_err(failed)?;
+            #[cfg(target_os = "linux")]
+            socket2::SockRef::from(&listener).listen(BACKLOG_COUNT).map_err(failed)?;
             let address = listener.local_addr().map_err(failed)?;
             Ok(Self { listener, address })
         };
@@ -80,6 +82,11 @@ impl AcceptThread {
         }
     }
 }
+
+/// The backlog of a listener. With the 128 of `std`, many clients that connect at once would delay
+/// a member's connection by a second.
+#[cfg(target_os = "linux")]
+const BACKLOG_COUNT: i32 = 2_048;
 
 /// How often and how long `stop` tries to wake the accepting thread by connecting to it. If that
 /// never works, because the system is out of sockets or forbids it, the thread stays until the next

@@ -28,6 +28,7 @@
 
 mod accept;
 mod bulk;
+mod clients;
 mod config;
 mod connection;
 mod contact;
@@ -57,6 +58,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_streams::{Dialer, Socket};
 use quorate_types::MemberId;
 
 #[expect(deprecated, reason = "the released paths")]
@@ -108,7 +110,7 @@ impl TcpTransport {
     /// [`TransportError::Listen`] if the address cannot be used.
     pub fn bind(config: TcpConfig) -> Result<Self, TransportError> {
         config.validate()?;
-        let shared = Arc::new(Endpoint::new(config)?);
+        let shared = Arc::new(Endpoint::new(config, Dialer::default())?);
         let listeners = PeerListener::bind_all(&shared.config.listen)?;
         let local_addr = listeners.first().expect("a text has a first part").address;
         Ok(Self { shared, local_addr, lifecycle: Mutex::new(Lifecycle::Bound(listeners)) })
@@ -143,6 +145,13 @@ impl TcpTransport {
     /// TLS, callers need the certificate of a member. Only the first call has an effect.
     pub fn serve_pages(&self, pages: impl Fn(&str) -> Option<String> + Send + Sync + 'static) {
         self.shared.pages.get_or_init(|| Box::new(pages));
+    }
+
+    /// Passes the connections of remote clients to `serve`, in blocking mode and after their
+    /// preface. It must not block. Only the first call has an effect. Applications must not use it.
+    #[doc(hidden)]
+    pub fn serve_clients(&self, serve: impl Fn(Socket) + Send + Sync + 'static) {
+        self.shared.clients.get_or_init(|| Box::new(serve));
     }
 
     /// Returns the counters of this transport.
@@ -268,6 +277,9 @@ impl Transport for TcpTransport {
         shared.workers.close();
         shared.readers.close();
         shared.registry.close_all();
+        if let Some(silent) = shared.silent.lock().take() {
+            silent.close();
+        }
         shared.turns.close();
         shared.notices.close();
         shared.forget_all();

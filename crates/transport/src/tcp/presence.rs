@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_streams::Dialer;
 use quorate_types::{ClusterId, MemberId};
 
 use super::connection::{DialTimeout, SocketSet, dial};
@@ -76,7 +77,13 @@ fn call(
     source: Option<&CertSource>,
     deadline: Instant,
 ) -> Option<ReplyCode> {
-    let stream = dial(address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new()).ok()?;
+    let stream = dial(
+        &Dialer::default(),
+        address.to_owned(),
+        DialTimeout::Until(deadline),
+        &StopFlag::new(),
+    )
+    .ok()?;
     let mut connection = Arc::<SocketSet>::default().add(stream).ok()?;
     let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
     connection.secure(source, Side::Caller, pace, deadline).ok()?;

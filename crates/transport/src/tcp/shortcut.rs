@@ -1,21 +1,22 @@
 //! Lets the sender of a short message write it, instead of waking the writer thread. That wake-up
 //! takes longer than the write.
 
-use std::net::TcpStream;
 use std::sync::Arc;
+
+use quorate_streams::Socket;
 
 use super::wire::{FrameKind, frame_header};
 
 /// Direct access to the socket of a connection; by default to none.
 #[derive(Default)]
 pub(super) struct DirectWriter {
-    stream: Option<Arc<TcpStream>>,
+    stream: Option<Arc<Socket>>,
     /// The end of a frame that did not fit into the socket. It must be written before any other.
     rest: Vec<u8>,
 }
 
 impl DirectWriter {
-    pub(super) fn to(stream: Option<Arc<TcpStream>>) -> Self {
+    pub(super) fn to(stream: Option<Arc<Socket>>) -> Self {
         Self { stream, rest: Vec::new() }
     }
 
@@ -40,13 +41,13 @@ impl DirectWriter {
 
 /// Returns how many bytes the socket took. After an error, the writer thread meets it again.
 #[cfg(target_os = "linux")]
-fn write_now(stream: &TcpStream, bytes: &[u8]) -> Option<usize> {
+fn write_now(stream: &Socket, bytes: &[u8]) -> Option<usize> {
     let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
     socket2::SockRef::from(stream).send_with_flags(bytes, flags).ok()
 }
 
 #[cfg(not(target_os = "linux"))]
-fn write_now(_stream: &TcpStream, _bytes: &[u8]) -> Option<usize> {
+fn write_now(_stream: &Socket, _bytes: &[u8]) -> Option<usize> {
     None
 }
 
@@ -57,14 +58,15 @@ const MESSAGE_SIZE_MAX: usize = 4 << 10;
 #[cfg(target_os = "linux")]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::{Shutdown, TcpListener};
+    use std::net::{Shutdown, TcpListener, TcpStream};
 
     use super::*;
 
     #[test]
     fn a_full_socket_neither_blocks_the_sender_nor_breaks_a_frame() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let stream = Arc::new(TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let stream = Arc::new(Socket::from(stream));
         let (mut peer, _) = listener.accept().unwrap();
         let mut shortcut = DirectWriter::to(Some(Arc::clone(&stream)));
         assert!(!shortcut.send(&[0; MESSAGE_SIZE_MAX + 1]));

@@ -1,6 +1,7 @@
 //! Checks of the names in a certificate.
 
 use quorate_pki::Certificate;
+use quorate_streams::host_of;
 use quorate_types::{ClusterId, MemberId};
 use rustls::pki_types::CertificateDer;
 
@@ -35,7 +36,7 @@ pub(super) fn check(
     let is_named = match claim.ids {
         _ if names.is_empty() && !needs_host => true,
         _ if names.is_empty() => claim.address.is_none_or(|address| {
-            let mut hosts = address.split(',').filter_map(host);
+            let mut hosts = address.split(',').filter_map(host_of);
             hosts.any(|host| certificate.names_host(host))
         }),
         Some((cluster, member)) => {
@@ -71,12 +72,6 @@ pub(super) fn check_allowed(
 
 fn parse<'a>(certificate: &'a CertificateDer<'a>) -> Result<Certificate<'a>, TlsFault> {
     Certificate::parse(certificate).map_err(|_| TlsFault::InvalidCertificate)
-}
-
-/// Returns the host of `host:port`, without the brackets of an IPv6 address.
-fn host(address: &str) -> Option<&str> {
-    let (host, _) = address.trim().rsplit_once(':')?;
-    Some(host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host))
 }
 
 /// The prefix of member names in certificates.

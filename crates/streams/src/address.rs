@@ -1,0 +1,54 @@
+//! Addresses: `host:port`, or the URL of an HTTP server.
+
+/// The parts of `http://host[:port][/path]` or `https://…`. Applications must not use it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct HttpAddress<'a> {
+    /// Whether the scheme is `https`.
+    pub is_https: bool,
+    /// The host and the port, as they were written.
+    pub authority: &'a str,
+    /// The host, without the brackets of an IPv6 address.
+    pub host: &'a str,
+    /// The port, or that of the scheme.
+    pub port: u16,
+    /// The path without a final slash; it may be empty.
+    pub path: &'a str,
+}
+
+impl<'a> HttpAddress<'a> {
+    /// Returns the parts of `address`, or `None` if it is no such URL.
+    pub fn parse(address: &'a str) -> Option<Self> {
+        let (is_https, rest) = match address.split_once("://")? {
+            ("http", rest) => (false, rest),
+            ("https", rest) => (true, rest),
+            _ => return None,
+        };
+        // The parts become lines of a request.
+        if !rest.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#@,".contains(&byte)) {
+            return None;
+        }
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
+            Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
+            None => (authority, if is_https { 443 } else { 80 }),
+        };
+        let is_valid = without_brackets(host) != host || !host.contains([':', '[', ']']);
+        let host = without_brackets(host);
+        let path = path.trim_end_matches('/');
+        (is_valid && !host.is_empty()).then_some(Self { is_https, authority, host, port, path })
+    }
+}
+
+/// Returns the host of an address, without the brackets of an IPv6 address. Applications must not
+/// use it.
+pub fn host_of(address: &str) -> Option<&str> {
+    let address = address.trim();
+    match HttpAddress::parse(address) {
+        Some(url) => Some(url.host),
+        None => address.rsplit_once(':').map(|(host, _)| without_brackets(host)),
+    }
+}
+
+fn without_brackets(host: &str) -> &str {
+    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+}

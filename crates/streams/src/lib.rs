@@ -1,0 +1,28 @@
+//! The byte streams on which members and remote clients of Quorate communicate.
+//!
+//! A [`Socket`] is one connection, and a [`Dialer`] opens it. Applications use both through the
+//! crate `quorate`, to carry its traffic over their own port, listener or TLS.
+
+#![warn(missing_debug_implementations)]
+
+mod address;
+mod dialer;
+mod socket;
+mod upgrade;
+
+#[doc(hidden)]
+pub use address::{HttpAddress, host_of};
+pub use dialer::Dialer;
+pub use socket::Socket;
+#[doc(hidden)]
+pub use upgrade::{UPGRADE_PATH, UPGRADE_PROTOCOL};
+
+/// The first bytes that a remote client sends, in plain text and before TLS. Applications must not
+/// use it.
+#[doc(hidden)]
+pub const CLIENT_PREFACE: [u8; 7] = *b"QRTCLNT";
+
+/// The only response to [`CLIENT_PREFACE`] of a member that serves no remote clients. Applications
+/// must not use it.
+#[doc(hidden)]
+pub const CLIENTS_NOT_SERVED: u8 = 0xFF;
