@@ -56,7 +56,8 @@ fn parts_of_command(bytes: &[u8]) -> Option<usize> {
     Some(parts)
 }
 
-fn parts_of_txn(bytes: &[u8], depth: u32) -> Option<usize> {
+/// Counts the compares and operations of an encoded transaction at a nesting depth.
+pub(crate) fn parts_of_txn(bytes: &[u8], depth: u32) -> Option<usize> {
     if depth == Limits::TXN_DEPTH_MAX {
         return None;
     }

@@ -10,6 +10,7 @@ mod alarm;
 mod auth;
 #[doc(hidden)]
 pub mod bookkeeping;
+mod codec;
 mod command;
 mod compaction;
 mod compat;

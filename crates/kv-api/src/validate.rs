@@ -3,10 +3,65 @@
 use bytes::Bytes;
 
 use crate::overlap::check_branch;
+use crate::protocol::{Query, ViewQuery};
 use crate::{
     CommandRequest, KvError, Limits, OpRequest, RangeRequest, RequestOp, SortOrder, SortTarget,
-    TxnRequest,
+    TxnRequest, WatchPosition, WatchQuery, check_v2_path,
 };
+
+impl Query {
+    /// Checks a query of a remote client, as the methods of a handle check their arguments. The
+    /// member chooses the size of pages, and checks revisions against its state.
+    ///
+    /// # Errors
+    ///
+    /// The error that such a method returns; [`KvError::MalformedCommand`] for a query that no
+    /// method builds.
+    pub fn validate(&self, limits: &Limits) -> Result<(), KvError> {
+        match self {
+            Self::Range(read) => read.range.validate(limits),
+            Self::ReadTxn(txn) if !txn.is_read_only() => Err(KvError::NotReadOnly),
+            Self::ReadTxn(txn) => txn.validate(limits),
+            Self::Watch(query) | Self::WatchNow(query) => check_watch(query),
+            Self::V2(read) => check_v2_path(&read.path),
+            Self::V2Wait(wait) => check_v2_path(&wait.path),
+            Self::View(ViewQuery::History(query)) => match query.from {
+                Some(from) if from.revision < 0 || from.event < 0 => Err(KvError::MalformedCommand),
+                _ => Ok(()),
+            },
+            Self::Known(query) => match **query {
+                // A wait for events must not pass for a short request.
+                Self::Known(_) | Self::Watch(_) | Self::V2Wait(_) => Err(KvError::MalformedCommand),
+                _ => query.validate(limits),
+            },
+            Self::View(
+                ViewQuery::Diff(_)
+                | ViewQuery::RevisionAt(_)
+                | ViewQuery::Usage { .. }
+                | ViewQuery::Delivery(_),
+            )
+            | Self::Hash(_)
+            | Self::LeaseTimeToLive(_)
+            | Self::Leases
+            | Self::Alarms
+            | Self::Members
+            | Self::GarbageCollection(_)
+            | Self::Auth(_)
+            | Self::HealthReport => Ok(()),
+        }
+    }
+}
+
+fn check_watch(query: &WatchQuery) -> Result<(), KvError> {
+    let WatchPosition { revision, event } = query.from;
+    if query.span.is_empty() {
+        return Err(KvError::EmptyWatchRange);
+    }
+    if revision < 0 {
+        return Err(KvError::Compacted { requested: revision, compact_revision: 0 });
+    }
+    if event < 0 { Err(KvError::MalformedCommand) } else { Ok(()) }
+}
 
 impl RangeRequest {
     /// Checks the request's fields. `_limits` is not used: ranges have no limits.

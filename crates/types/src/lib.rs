@@ -4,6 +4,8 @@
 //! No code here does I/O or reads a clock. Time is a number that the caller passes in: see
 //! [`Instant`].
 
+#[doc(hidden)]
+pub mod codec;
 mod command;
 mod compat;
 pub mod errors;
