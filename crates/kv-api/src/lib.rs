@@ -34,6 +34,7 @@ pub mod protocol;
 mod query;
 mod range;
 mod request;
+mod request_error;
 mod response;
 mod span;
 mod stored;
@@ -86,6 +87,7 @@ pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};
 pub use prefix_limits::{LimitKind, PrefixLimits, SetLimitsRequest, Usage};
 pub use range::{RangeRequest, RangeResponse, Read, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};
+pub use request_error::RequestError;
 #[doc(hidden)]
 pub use span::key_after;
 pub use span::{KeySpan, prefix_end};

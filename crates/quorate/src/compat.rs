@@ -2,7 +2,6 @@
 
 #![expect(deprecated, reason = "this module defines the deprecated items")]
 
-mod client;
 pub(crate) mod names;
 pub mod seam;
 pub(crate) mod simulation;

@@ -4,6 +4,8 @@ mod cluster;
 
 use std::path::PathBuf;
 
+#[doc(inline)]
+pub use quorate_client::Error;
 pub use quorate_kv_api::KvError;
 pub use quorate_mvcc::StoreError;
 pub use quorate_raft_node::core::CoreError;
@@ -14,7 +16,6 @@ pub use quorate_transport::TransportError;
 use thiserror::Error;
 
 pub use self::cluster::ParseClusterError;
-pub use crate::client::error::Error;
 
 /// An invalid value of a [`Config`](crate::Config) setting.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

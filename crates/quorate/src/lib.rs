@@ -39,7 +39,7 @@
 //! |---|---|
 //! | write | [`Client::put`], [`Client::delete`]; [`Client::put_with`] and [`put`] for options |
 //! | read | [`Client::get`], [`Client::list`], [`Client::scan`]; [`Range`] selects the keys |
-//! | transactions | [`Client::txn`]; [`client::recipes::transact()`] to read, decide and write |
+//! | transactions | [`Client::txn`]; [`recipes::transact()`] to read, decide and write |
 //! | watch | [`Client::watch`] with a [`Watch`] |
 //! | look back, and undo | [`Client::history`], [`Client::diff`], [`Client::restore`] |
 //! | a prefix in memory | [`Client::cached`]; [`Range::max_staleness`] for other reads |
@@ -72,7 +72,6 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod address;
-mod client;
 mod compat;
 mod config;
 mod data;
@@ -85,19 +84,6 @@ mod mutations;
 pub mod simulation;
 mod tools;
 
-pub use client::cached::{Cached, CachedView};
-pub use client::lazy_request::LazyRequest;
-pub use client::lease::{Lease, LeaseKeeper};
-pub use client::pending::Pending;
-pub use client::request::{
-    Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
-};
-pub use client::streamed::Streamed;
-pub use client::txn::{Txn, nested};
-#[cfg(feature = "serde")]
-pub use client::typed;
-pub use client::watch::{Watch, Watcher};
-pub use client::{Client, members, recipes, v2};
 #[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::names::{Steps, tree};
@@ -111,6 +97,18 @@ pub use data::descriptors;
 pub use error::{Error, OpenError};
 pub use member::node::Node;
 pub use member::operator::Operator;
+#[doc(hidden)]
+pub use quorate_client::backend;
+use quorate_client::client;
+#[cfg(feature = "serde")]
+#[doc(inline)]
+pub use quorate_client::typed;
+#[doc(inline)]
+pub use quorate_client::{
+    Cached, CachedView, Client, LazyRequest, Lease, LeaseKeeper, Pending, Range, Streamed, Txn,
+    Watch, Watcher, api, create_revision, delete, delete_prefix, history, lease, limits, members,
+    mod_revision, nested, put, range, recipes, v2, value, version,
+};
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
@@ -124,62 +122,20 @@ pub use tools::{backup, migration, repair};
 #[doc(hidden)]
 pub use {quorate_kv_api::COMMANDS_VERSION, quorate_mvcc::STATE_FORMAT};
 
-/// Complete requests and responses: etcd's messages with etcd's field numbers, and their builders.
-pub mod api {
-    pub use quorate_kv_api::{
-        AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest,
-        CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse, Event, EventType,
-        KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse,
-        LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveResponse, OpResponse,
-        PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
-        ResponseOp, SortOrder, SortTarget, TxnRequest, TxnResponse, prefix_end,
-    };
-
-    pub use crate::client::range_parts::RangeParts;
-    pub use crate::client::request::{Comparand, TxnOp};
-    pub use crate::client::scan::Scan;
-    pub use crate::client::watch::{Events, WatchResponse};
-}
-
-/// What a [`Client`] stands on. For the crates of this workspace; applications must not use it.
-#[doc(hidden)]
-pub mod backend {
-    pub use crate::client::backend::{
-        Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit, is_local_txn,
-    };
-    pub use crate::client::pending::Wait;
-}
-
 /// Users, roles, permissions and the audit.
 ///
 /// Start with [`Client::restricted_to`], [`Client::as_user`], [`Client::auth`] and [`Node::audit`].
 pub mod auth {
+    #[doc(inline)]
+    pub use quorate_client::auth::{Auth, PasswordError, PasswordHash};
     pub use quorate_kv_api::{Access, AuthError, Caller, Constraint, Permission};
     pub use quorate_mvcc::{AuditOutcome, AuditRecord};
     #[doc(hidden)]
     pub use quorate_mvcc::{AuthState, Realm};
 
-    pub use crate::client::auth::Auth;
-    pub use crate::client::auth::password::{PasswordError, PasswordHash};
     #[doc(hidden)]
     pub use crate::member::logins::Logins;
     pub use crate::member::monitoring::audit::{Audit, Missed};
-}
-
-/// The history of keys.
-///
-/// Start with [`Client::history`], [`Client::diff`] and [`Client::restore`].
-pub mod history {
-    pub use quorate_kv_api::{Change, ChangeKind, Difference, Restored};
-
-    pub use crate::client::history::{At, History, Keys, Paged};
-}
-
-/// Limits and usage by prefix.
-///
-/// Start with [`Client::set_limits`] and [`Client::usage`].
-pub mod limits {
-    pub use quorate_kv_api::{LimitKind, PrefixLimits, Usage};
 }
 
 /// Types of individual [`Config`] settings.
@@ -205,6 +161,8 @@ pub mod security {
 
 /// Status, metrics, leadership and problems of a member and its cluster.
 pub mod monitoring {
+    #[doc(inline)]
+    pub use quorate_client::monitoring::{Consensus, Known, Progress, Status};
     pub use quorate_mvcc::{StoreHash, StoreMetrics, V2Counts};
     pub use quorate_raft_node::core::{
         Counters, HealthReport, MemberReport, MemberResources, Role,
@@ -217,8 +175,6 @@ pub mod monitoring {
     pub use quorate_storage::{Remedy, Repair};
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
-    pub use crate::client::known::Known;
-    pub use crate::client::status::{Consensus, Progress, Status};
     #[expect(deprecated, reason = "the released paths")]
     pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};

@@ -3,7 +3,6 @@
 
 pub(crate) mod admission;
 pub(crate) mod audit_log;
-mod conversions;
 pub(crate) mod damage;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
@@ -226,16 +225,6 @@ impl Member {
         let hashing = *self.hashing.lock();
         let hashing = hashing.map(|(hashed, target)| Progress::Hashing { hashed, target });
         catching_up.into_iter().chain(snapshots).chain(gc).chain(hashing).collect()
-    }
-}
-
-impl From<RequestError> for Error {
-    fn from(error: RequestError) -> Self {
-        match error {
-            RequestError::Refused(cause) => Self::Refused(cause),
-            RequestError::Failed(cause) => Self::Store(cause),
-            other => unreachable!("no other kind of request error exists: {other}"),
-        }
     }
 }
 

@@ -2,85 +2,6 @@
 
 use quorate_types::seed;
 
-// client/background.rs
-seed! { in persist: if !mutant!(M109, is_open, false) }
-
-// client/lease.rs
-seed! { in is_lost_at: mutant!(M90, now >= self.alive_until(), false) }
-seed! { in take:
-    let until = (mutant!(M156, asked, now) + self.ttl).max(self.shared.alive_until());
-}
-seed! { in take:
-    mutant!(M103, { self.shared.set_alive_until(now + self.ttl) });
-    self.next = self.next.min(now + RETRY_INTERVAL);
-}
-
-// client/range_parts.rs
-seed! { in accept: mutant!(M114, response.header.revision, 0) }
-seed! { in accept: mutant!(M106, key_after(&last.key), last.key.clone()) }
-
-// client/staleness.rs
-seed! { in read_within: mutant!(M221, age < staleness_max, age < Duration::MAX) }
-
-// client/recipes/double_barrier.rs
-seed! { in come: mutant!(M111, barrier.no_round_but(seen.round), entry.held()) }
-seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), entry.held()) }
-
-// client/recipes/election.rs
-seed! { in take:
-    mutant!(M100, { self.undelivered.clear() });
-    self.undelivered.push_back((response.header, event.kv));
-}
-
-// client/recipes/items.rs
-seed! { in take: mutant!(M155, watch.from_revision(revision + 1), watch) }
-seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) }
-seed! { in first: mutant!(M158, SortTarget::Create, SortTarget::Key) }
-seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
-
-// client/recipes/ownership.rs
-seed! { in is_lost: mutant!(M261, self.is_gone(found), false) }
-
-// client/recipes/queue_entry.rs
-seed! { in take_only: mutant!(M260, entry.queued.is_tied(prefix.as_bytes()).await?, false) }
-seed! { in served: mutant!(M107, self.give_up().await?, drop(self)) }
-
-// client/recipes/queue_key.rs
-seed! { in wait_turn: mutant!(M35, self.confirm(session).await, Ok(Some(Default::default()))) }
-seed! { in wait_turn:
-    wait_departures(changes, before, allowed).await?;
-    mutant!(M88, { return self.confirm(session).await });
-}
-
-// client/recipes/registry.rs
-seed! { in take_back: if let Some(making) = mutant!(M118, making, None) }
-
-// client/recipes/rw_lock.rs
-seed! { in in_the_way:
-    LockMode::Read => mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name)),
-    LockMode::Write => mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name)),
-}
-
-// client/recipes/semaphore.rs
-seed! { in take: mutant!(M104, semaphore.permits, semaphore.permits + 1) }
-
-// client/recipes/session.rs
-seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
-
-// client/recipes/transact.rs
-seed! { in commit: mutant!(M115, txn.when(is_unchanged), txn) }
-
-// client/backend.rs
-seed! { in is_local_txn:
-    mutant!(M191, {
-        return txn.is_serializable() || txn.success.is_empty() && txn.failure.is_empty();
-    });
-    txn.is_serializable()
-}
-
-// client/txn.rs
-seed! { in commit: let Some(revision) = mutant!(M113, at_least, None) else }
-
 // member/machine.rs
 seed! { in is_over: mutant!(M123, self.store.is_over(id), true) }
 seed! { in flush: mutant!(M59, self.0.flush(), Ok(())) }
@@ -123,9 +44,3 @@ seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
 // member/staging.rs
 seed! { in finish: mutant!(M393, reader.applied().index < position.index, false) }
-
-// client/liveness.rs
-seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
-
-// client/members.rs
-seed! { in settled: mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true) }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::core::{
-    Core, CoreConfig, HealthReport, MemberReport, OutboundContact, Outputs, Probe, ProposeError,
+    Core, CoreConfig, HealthReport, MemberReport, OutboundContact, Outputs, ProposeError,
 };
 use crate::driver::{DriverMetrics, JoinHandler};
 use crate::{TargetMember, TargetMembership};
@@ -51,14 +51,6 @@ impl CoreConfig {
     #[must_use]
     pub fn target_membership(&self) -> Option<&Arc<TargetMembership>> {
         self.roster.as_ref()
-    }
-}
-
-impl Probe {
-    /// Returns [`Self::survey`].
-    #[must_use]
-    pub fn health_report(&self) -> Option<&Arc<HealthReport>> {
-        self.survey.as_ref()
     }
 }
 

@@ -5,7 +5,7 @@ mod stop;
 mod storage;
 mod store;
 
-pub use self::consensus::CoreError;
+pub use self::consensus::{CoreError, ProposeError};
 pub use self::stop::{MachineError, StopCause};
 pub use self::storage::StorageError;
 pub use self::store::StoreError;

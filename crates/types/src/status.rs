@@ -1,10 +1,12 @@
 //! The parts of a member's status that consensus produces. Its crate exports them.
 
 mod membership;
+mod probe;
 
 use std::time::Duration;
 
 pub use self::membership::Membership;
+pub use self::probe::Probe;
 use crate::{ByteSize, Instant, LogIndex, MemberId};
 
 /// The role of a member in its term.

@@ -20,7 +20,7 @@ pub fn errors_sections(project: &Project) -> Vec<Violation> {
     violations
 }
 
-const FOLDERS: [&str; 2] = ["crates/quorate/src/", "crates/gateway/src/"];
+const FOLDERS: [&str; 3] = ["crates/client/src/", "crates/quorate/src/", "crates/gateway/src/"];
 
 /// The types that can hold an error.
 const FALLIBLE: [&str; 3] = ["Result", "Pending", "LazyRequest"];

@@ -164,7 +164,7 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 17] = [
+const LAYERS: [Layer; 18] = [
     Layer { folder: "pki", package: "quorate-pki", may_import: &[] },
     Layer { folder: "streams", package: "quorate-streams", may_import: &[] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
@@ -182,6 +182,12 @@ const LAYERS: [Layer; 17] = [
         folder: "etcd-files",
         package: "quorate-etcd-files",
         may_import: &["quorate-types", "quorate-kv-api"],
+    },
+    Layer {
+        folder: "client",
+        package: "quorate-client",
+        // Only its examples use `quorate`: Cargo refuses a cycle of other dependencies.
+        may_import: &["quorate-types", "quorate-kv-api", "quorate-streams", "quorate"],
     },
     Layer {
         folder: "mvcc",
@@ -203,6 +209,9 @@ const LAYERS: [Layer; 17] = [
             "quorate-kv-api",
             "quorate-mvcc",
             "quorate-raft-node",
+            "quorate-client",
+            "quorate-streams",
+            "quorate-pki",
             "quorate-discovery",
             "quorate-etcd-files",
         ],

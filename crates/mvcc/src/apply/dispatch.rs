@@ -28,6 +28,7 @@ impl Execution<'_, '_> {
             Ok(response) => self.cluster.accounts.check().map(|()| response),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(RequestError::Failed(cause)) => return Err(cause),
+            Err(other) => unreachable!("no other kind of request error exists: {other}"),
         };
         self.end_command(result.is_ok());
         if result.is_ok()

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    Access, Api, AuthError, Caller, Constraint, Credentials, GUEST, KvError, Permission, ROOT,
-    prefix_end,
+    Access, Api, AuthError, Caller, Constraint, Credentials, GUEST, Permission, ROOT, prefix_end,
 };
 use quorate_storage::{KeyRange, StorageError};
 
@@ -185,11 +184,5 @@ impl<'a> Rights<'a> {
             }
             Self::Guest(realm) => of_role(realm, GUEST),
         }
-    }
-}
-
-impl From<AuthError> for RequestError {
-    fn from(cause: AuthError) -> Self {
-        KvError::Auth(cause).into()
     }
 }

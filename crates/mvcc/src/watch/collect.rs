@@ -151,6 +151,7 @@ pub(crate) fn key_before(
             Ok(mut found) => Ok(found.kvs.pop()),
             Err(RequestError::Refused(_)) => Ok(None),
             Err(RequestError::Failed(failure)) => Err(failure),
+            Err(other) => unreachable!("no other kind of request error exists: {other}"),
         };
     }
     let (attributes, value) = put_at(source, at)?;

@@ -6,14 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_storage::{LogBatch, LogEntry};
 use quorate_transport::PeerAddress;
-pub use quorate_types::status::{Counters, Role};
-use quorate_types::{
-    ByteSize, CommandId, Instant, LogIndex, LogPosition, MemberId, SnapshotPart, Term,
-};
-use thiserror::Error;
+pub use quorate_types::errors::ProposeError;
+pub use quorate_types::status::{Counters, Probe, Role};
+use quorate_types::{CommandId, Instant, LogIndex, LogPosition, MemberId, SnapshotPart};
 
 use crate::core::elections::role_change::RoleChange;
-use crate::core::health::report::HealthReport;
 use crate::membership::Membership;
 use crate::membership::target::TargetMembership;
 
@@ -331,60 +328,4 @@ pub enum SnapshotOrder {
         /// The peer.
         to: MemberId,
     },
-}
-
-/// Why a command or a read got no response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum ProposeError {
-    /// Too many commands of this member's callers are pending. The command was not proposed.
-    #[error("too many pending requests on this member; retry later")]
-    Overloaded,
-    /// The deadline passed before the command was proposed or the read was confirmed. The request
-    /// had no effect.
-    #[error("request timed out")]
-    TimedOut,
-    /// The deadline passed after the command was proposed. It may have been applied, or may still
-    /// be.
-    #[error("request timed out, its outcome is unknown")]
-    OutcomeUnknown,
-    /// The command was applied, but this member received its effect in a snapshot, which does not
-    /// contain the response.
-    #[error("the request was applied, but its response is lost")]
-    AnswerLost,
-}
-
-/// The status of a member's consensus, for monitoring and checkers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Probe {
-    /// The latest term seen.
-    pub term: Term,
-    /// Follower, candidate or leader.
-    pub role: Role,
-    /// The current leader, if known.
-    pub leader: Option<MemberId>,
-    /// The member that this one voted for in `term`.
-    pub vote: Option<MemberId>,
-    /// The highest index known to be committed.
-    pub commit: LogIndex,
-    /// The last entry applied.
-    pub applied: LogPosition,
-    /// The position before the first entry of the log.
-    pub log_start: LogPosition,
-    /// The last entry of the log, durable or not.
-    pub log_last: LogIndex,
-    /// Payload bytes of the entries in the log, overstated by a few kilobytes at most.
-    pub log_size: ByteSize,
-    /// All members in any role.
-    pub members: Vec<MemberId>,
-    /// Voters and learners.
-    pub membership: Arc<Membership>,
-    /// The leader's latest health report.
-    pub survey: Option<Arc<HealthReport>>,
-    /// The number of callers' commands without a response.
-    pub commands_pending: usize,
-    /// The start of the oldest log write that is not finished.
-    pub writing_since: Option<Instant>,
-    /// Events counted since the member was opened.
-    pub counters: Counters,
 }

@@ -99,7 +99,7 @@ fn functions(file: &str, code: &str) -> Vec<Function> {
 /// that the recipes share with the gateway, are below it.
 fn api() -> Vec<Function> {
     let mut api = Vec::new();
-    for (file, code) in sources("quorate/src") {
+    for (file, code) in sources("quorate/src").into_iter().chain(sources("client/src")) {
         let found = functions(&file, &code);
         let is_below = ["client/backend.rs", "client/recipes/queue_key.rs"].contains(&&*file);
         let is_whole = (file.starts_with("client") && !is_below)
@@ -163,7 +163,7 @@ fn a_new_call_is_missed_wherever_it_is() {
 #[test]
 fn every_row_of_the_table_refers_to_existing_code() {
     let api = api();
-    let all = source("quorate/src");
+    let all = source("quorate/src") + &source("client/src");
     let exempt = || EXEMPT.iter().chain(PLAYED_EXEMPT);
     for call in SURFACE.iter().map(|covered| covered.call).chain(exempt().map(|it| it.call)) {
         let (_, name) = call.split_once("::").expect("a file and a name");

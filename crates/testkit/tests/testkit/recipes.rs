@@ -65,9 +65,9 @@ fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     recipes::deliveries().check(HalfWay(calls.clone())).seeds(0..60).run();
     recipes::half_way().check(heard).seeds(0..150).run();
     // Applications reach the requests of the shared queue only through locks and elections.
-    let recipes = files("quorate/src/client/recipes").into_iter().filter(|it| it != "queue_key");
+    let recipes = files("client/src/client/recipes").into_iter().filter(|it| it != "queue_key");
     let waits = recipes.flat_map(|file| {
-        let waits = waits(&source(&format!("quorate/src/client/recipes/{file}.rs")));
+        let waits = waits(&source(&format!("client/src/client/recipes/{file}.rs")));
         waits.into_iter().map(move |wait| format!("{file}::{wait}"))
     });
     assert_eq!(*calls.lock().expect("all threads ended"), waits.collect::<BTreeSet<_>>());

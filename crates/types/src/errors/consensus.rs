@@ -104,3 +104,24 @@ pub enum CoreError {
         detail: String,
     },
 }
+
+/// Why a command or a read got no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ProposeError {
+    /// Too many commands of this member's callers are pending. The command was not proposed.
+    #[error("too many pending requests on this member; retry later")]
+    Overloaded,
+    /// The deadline passed before the command was proposed or the read was confirmed. The request
+    /// had no effect.
+    #[error("request timed out")]
+    TimedOut,
+    /// The deadline passed after the command was proposed. It may have been applied, or may still
+    /// be.
+    #[error("request timed out, its outcome is unknown")]
+    OutcomeUnknown,
+    /// The command was applied, but this member received its effect in a snapshot, which does not
+    /// contain the response.
+    #[error("the request was applied, but its response is lost")]
+    AnswerLost,
+}

@@ -1,5 +1,6 @@
 //! A seam as the backend and the runtime of a client, and a client as a seam.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -7,9 +8,8 @@ use std::time::Duration;
 use quorate_kv_api::protocol::{self, Command, Query, RestoreResponse};
 use quorate_kv_api::{
     AuthChange, AuthInfo, AuthQuery, Caller, Constraint, KeySpan, KvError, Limits, NativeCommand,
-    Restored, TxnResponse,
+    NativeQuery, NativeResponse, Restored, TxnResponse,
 };
-use quorate_mvcc::{NativeQuery, NativeResponse};
 use quorate_types::{Instant, Task};
 
 use super::seam::{Promise, Request, Response, Seam};
@@ -153,7 +153,7 @@ impl Runtime for SeamBackend {
     }
 
     fn wake(&self, waker: Waker) {
-        quorate_raft_node::driver::wake(waker);
+        let _panicked = catch_unwind(AssertUnwindSafe(|| waker.wake()));
     }
 
     fn promise(&self) -> (ResponsePromise, Pending<protocol::Response>) {

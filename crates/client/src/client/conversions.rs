@@ -1,7 +1,9 @@
 //! Converts the status and the errors of consensus into those of a client.
 
-use quorate_raft_node::core::{Probe, ProposeError};
+use quorate_kv_api::RequestError;
 use quorate_types::Instant;
+use quorate_types::errors::ProposeError;
+use quorate_types::status::Probe;
 
 use crate::client::error::Error;
 use crate::client::status::Consensus;
@@ -35,6 +37,16 @@ impl From<ProposeError> for Error {
             ProposeError::TimedOut => Self::TimedOut,
             ProposeError::AnswerLost => Self::AnswerLost,
             _ => Self::OutcomeUnknown,
+        }
+    }
+}
+
+impl From<RequestError> for Error {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Refused(cause) => Self::Refused(cause),
+            RequestError::Failed(cause) => Self::Store(cause),
+            other => unreachable!("no other kind of request error exists: {other}"),
         }
     }
 }

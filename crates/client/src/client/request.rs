@@ -59,7 +59,8 @@ pub struct Range {
 
 impl Range {
     /// Selects no key, for the revision in the header. It needs no permission.
-    pub(crate) fn header_only() -> Self {
+    #[doc(hidden)]
+    pub fn header_only() -> Self {
         RangeRequest::header_only().into()
     }
 
@@ -273,7 +274,7 @@ impl Range {
     /// The read is linearizable, as it is without this option, **provided that clocks keep their
     /// rates**: no member's clock may run at twice the speed of another member's or faster, or stop
     /// while others run, and all members must have the same
-    /// [`election_timeout`](crate::Config::election_timeout). Jumps of the time of day do no harm.
+    /// `election_timeout`. Jumps of the time of day do no harm.
     /// Suspending a machine or migrating a virtual machine may stop its clock; a read may then be
     /// stale. Reads without this option do not depend on clocks, so leave it out unless the round
     /// trip is the bottleneck.

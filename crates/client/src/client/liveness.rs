@@ -9,7 +9,8 @@ use quorate_types::{Instant, MemberId};
 use crate::client::error::Error;
 
 /// The health of the members, from the latest report of the leader.
-pub(crate) struct Liveness<'a> {
+#[derive(Debug)]
+pub struct Liveness<'a> {
     health_report: &'a HealthReport,
     /// The age of the report.
     age: Duration,
@@ -18,7 +19,8 @@ pub(crate) struct Liveness<'a> {
 }
 
 impl<'a> Liveness<'a> {
-    pub(crate) fn of(report: &'a HealthReport, now: Instant) -> Self {
+    /// Returns the health at `now` according to `report`.
+    pub fn of(report: &'a HealthReport, now: Instant) -> Self {
         Self {
             health_report: report,
             age: now.saturating_since(report.taken),
@@ -28,39 +30,36 @@ impl<'a> Liveness<'a> {
 
     /// Returns the same health, in which only members that responded within `time` count as alive.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M128))]
-    pub(crate) fn heard_within(self, time: Duration) -> Self {
+    pub fn heard_within(self, time: Duration) -> Self {
         Self { alive_within: time, ..self }
     }
 
     /// Returns whether the report is recent enough to rely on. The last report of a leader that has
     /// crashed is not, although it remains plausible for a while: according to it, all other
     /// members seem to fail at the same time.
-    pub(crate) fn is_fresh(&self) -> bool {
+    pub fn is_fresh(&self) -> bool {
         self.age < FRESH_WITHIN
     }
 
     /// Returns the time since the leader last heard from a member; `None` if it never has.
-    pub(crate) fn silent(&self, member: MemberId) -> Option<Duration> {
+    pub fn silent(&self, member: MemberId) -> Option<Duration> {
         Some(self.health_report.get(member)?.silent + self.age)
     }
 
-    pub(crate) fn is_alive(&self, member: MemberId) -> bool {
+    /// Returns whether the leader has heard from a member recently.
+    pub fn is_alive(&self, member: MemberId) -> bool {
         self.silent(member).is_some_and(|silent| silent < self.alive_within)
     }
 
     /// Returns how many log entries a member lacks; `None` if the leader has never heard from it.
-    pub(crate) fn behind(&self, member: MemberId) -> Option<u64> {
+    pub fn behind(&self, member: MemberId) -> Option<u64> {
         let matched = self.health_report.get(member)?.matched.get();
         Some(self.health_report.last.get().saturating_sub(matched))
     }
 
     /// Rejects a change after which no quorum of the voters is alive, and the promotion of a
     /// learner that has not caught up.
-    pub(crate) fn check(
-        &self,
-        members: &[Member],
-        changes: &[MemberChangeKind],
-    ) -> Result<(), Error> {
+    pub fn check(&self, members: &[Member], changes: &[MemberChangeKind]) -> Result<(), Error> {
         let mut voters: Vec<u64> =
             members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
         let before = voters.clone();
@@ -103,7 +102,7 @@ impl<'a> Liveness<'a> {
 }
 
 /// A member that was silent for longer may have failed.
-pub(crate) const ALIVE_WITHIN: Duration = Duration::from_secs(3);
+pub const ALIVE_WITHIN: Duration = Duration::from_secs(3);
 
 /// Leaders send a report every half second.
 const FRESH_WITHIN: Duration = Duration::from_millis(1_500);

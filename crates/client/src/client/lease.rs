@@ -451,24 +451,3 @@ const RENEWALS_MAX: usize = 4;
 
 /// The delay before the next renewal after a failed one.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use crate::{Config, MemoryData, Node};
-
-    #[test]
-    fn dropped_waits_leave_no_wakers() {
-        let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
-        let keeper = node.lease_keeper(node.lease_grant(10).wait().unwrap().id, 10);
-        for _ in 0..10 {
-            assert!(keeper.lost().wait_timeout(Duration::from_millis(1)).is_none());
-        }
-        assert_eq!(keeper.shared.waiting.lock().len(), 0);
-        let lost = keeper.lost();
-        node.lease_revoke(keeper.lease()).wait().unwrap();
-        lost.wait().unwrap();
-        assert_eq!(keeper.lost().wait_timeout(Duration::ZERO).map(|lost| lost.is_ok()), Some(true));
-    }
-}

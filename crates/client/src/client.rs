@@ -3,10 +3,10 @@
 //! This part reaches a member only through [`backend`], so it runs unchanged in the simulator.
 
 // The page of `Client` lists its methods in the order of these modules.
-pub(crate) mod error;
+pub mod error;
 pub(crate) mod keys;
 pub(crate) mod recipe_error;
-pub(crate) mod status;
+pub mod status;
 
 pub(crate) mod scan;
 
@@ -29,11 +29,11 @@ pub mod v2;
 
 pub mod recipes;
 
-pub(crate) mod auth;
+pub mod auth;
 
 pub(crate) mod prefix_limits;
 
-pub(crate) mod known;
+pub mod known;
 
 pub(crate) mod compaction;
 
@@ -43,14 +43,15 @@ mod health;
 
 pub mod members;
 
-pub(crate) mod backend;
+pub mod backend;
 pub(crate) mod background;
-pub(crate) mod lazy_request;
-pub(crate) mod liveness;
-pub(crate) mod pending;
-pub(crate) mod request;
+mod conversions;
+pub mod lazy_request;
+pub mod liveness;
+pub mod pending;
+pub mod request;
 mod staleness;
-pub(crate) mod streamed;
+pub mod streamed;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,7 @@ use crate::client::status::Status;
 /// A handle to one member. It is cheap to clone and can be used from any thread. Every member
 /// accepts every call: a follower forwards requests to the leader.
 ///
-/// [`Node`](crate::Node) dereferences to `Client`, so it has all of these methods. Most of them
+/// `Node` dereferences to `Client`, so it has all of these methods. Most of them
 /// send a request and immediately return a [`Pending`]. A write is durable on a quorum before it is
 /// acknowledged. A read sees every write that was acknowledged before it, on any member, unless
 /// [`Range::local`](crate::Range::local) or [`Range::at_least`](crate::Range::at_least) relaxes
@@ -119,7 +120,7 @@ impl std::fmt::Debug for Client {
 
 impl Client {
     /// Creates a handle with a request timeout. Applications call
-    /// [`Node::client`](crate::Node::client) instead.
+    /// `Node::client` instead.
     #[doc(hidden)]
     pub fn over(backend: Arc<dyn Backend>, runtime: Arc<dyn Runtime>, timeout: Duration) -> Self {
         Self { backend, runtime, timeout, confirmed: Arc::default() }
@@ -241,7 +242,8 @@ impl Client {
     }
 
     /// Validates and proposes a command.
-    pub(crate) fn write<R: CommandRow>(&self, request: R) -> Pending<R::Response> {
+    #[doc(hidden)]
+    pub fn write<R: CommandRow>(&self, request: R) -> Pending<R::Response> {
         let command = request.into();
         if let Err(refused) = command.validate(self.backend.limits()) {
             return Pending::ready(Err(refused.into()));
@@ -283,7 +285,8 @@ impl Client {
     }
 
     /// Starts a query, and picks the result from its response.
-    pub(crate) fn query<T: 'static>(
+    #[doc(hidden)]
+    pub fn query<T: 'static>(
         &self,
         query: Query,
         pick: impl FnOnce(Response) -> Option<T> + Send + 'static,

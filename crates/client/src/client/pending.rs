@@ -25,7 +25,7 @@ use crate::client::error::Error;
 /// that is sending a request at that moment. So never send a request while you hold a lock that a
 /// waker takes. A waker should only schedule its task, as the wakers of runtimes do; slow wakers
 /// delay every other request. A waker may send requests and drop anything, including a
-/// [`Node`](crate::Node). It panics if it waits for a request, because the response might never
+/// `Node`. It panics if it waits for a request, because the response might never
 /// arrive. Panics in wakers are caught and affect only the task that was not woken.
 ///
 /// # Examples
@@ -140,7 +140,8 @@ impl<T> Pending<T> {
     }
 
     /// Polls the request as a future.
-    pub(crate) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
+    #[doc(hidden)]
+    pub fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
         if let Some(result) = self.take_ready() {
             return Poll::Ready(result);
         }
@@ -157,7 +158,8 @@ impl<T> Pending<T> {
 
 impl<A: 'static> Pending<A> {
     /// Returns the same request with `finish` applied to its response.
-    pub(crate) fn then<T: 'static>(
+    #[doc(hidden)]
+    pub fn then<T: 'static>(
         self,
         finish: impl FnOnce(A) -> Result<T, Error> + Send + 'static,
     ) -> Pending<T> {

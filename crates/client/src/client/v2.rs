@@ -383,7 +383,7 @@ fn request(action: V2Action, path: &str) -> V2Request {
 /// Every event is delivered exactly once and in order. The deletion of a directory is one event,
 /// which is also delivered to watchers of its descendants. Undelivered events stay in the history
 /// of the v2 store. If they are dropped from there (see
-/// [`Config::v2_history`](crate::Config::v2_history)), the watch ends with
+/// `Config::v2_history`), the watch ends with
 /// [`V2ErrorKind::HistoryCleared`]. It also ends with any other error.
 ///
 /// ```

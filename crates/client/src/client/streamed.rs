@@ -36,7 +36,8 @@ pub struct Streamed<I: Iterator> {
 }
 
 impl<I: Iterator> Streamed<I> {
-    pub(crate) fn new(iterator: I, poll_next: PollNext<I>) -> Self {
+    #[doc(hidden)]
+    pub fn new(iterator: I, poll_next: PollNext<I>) -> Self {
         Self { iterator, poll_next }
     }
 

@@ -11,7 +11,6 @@ pub use quorate_types::status::Membership;
 use quorate_types::{Instant, MemberId};
 use sha1::{Digest as _, Sha1};
 
-use crate::address;
 use crate::client::Client;
 use crate::client::backend::Unique;
 use crate::client::error::Error;
@@ -19,7 +18,6 @@ use crate::client::lazy_request::LazyRequest;
 use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
 pub use crate::client::status::MemberHealth;
-use crate::ids::first_eight;
 
 /// A member to be added.
 ///
@@ -69,7 +67,8 @@ impl NewMember {
     /// let in_two_networks = NewMember::at("10.0.0.4:2380,10.1.0.4:2380");
     /// ```
     pub fn at(address: impl Into<String>) -> Self {
-        let addresses = address::each(&address.into()).map(str::to_owned).collect();
+        let address = address.into();
+        let addresses = address.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect();
         Self { addresses, name: String::new(), votes: true }
     }
 
@@ -100,12 +99,13 @@ impl NewMember {
 
     /// Creates the record of the member. Its id is derived, as in etcd, from its addresses and a
     /// unique value.
-    pub(crate) fn into_member(self, unique: Unique) -> Member {
+    #[doc(hidden)]
+    pub fn into_member(self, unique: Unique) -> Member {
         let mut hasher = Sha1::new();
         self.addresses.iter().for_each(|address| hasher.update(address));
         let digest = hasher.chain_update(unique.to_string()).finalize();
         Member {
-            id: first_eight(&digest).max(1),
+            id: u64::from_be_bytes(*digest.first_chunk().expect("a digest has 20 bytes")).max(1),
             name: self.name,
             peer_urls: self.addresses,
             is_joining: self.votes,
@@ -137,7 +137,7 @@ impl Client {
     }
 
     /// Adds a member and returns its record, with its id. Then start the new member at the same
-    /// address with [`Config::join`]. Adding it first is optional: a joining member is added
+    /// address with `Config::join`. Adding it first is optional: a joining member is added
     /// automatically.
     ///
     /// ```
@@ -151,8 +151,6 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::change_members`].
-    ///
-    /// [`Config::join`]: crate::Config::join
     pub fn add_member(&self, member: NewMember) -> LazyRequest<Member> {
         let added = member.into_member(self.runtime().unique());
         let id = added.id;
@@ -243,7 +241,8 @@ impl Client {
 
     /// Returns the members as confirmed by a quorum, because a change must not be based on stale
     /// ones. Waits a moment for a leader, in case an election is in progress.
-    pub(crate) fn members_to_change(&self) -> Pending<MembersResponse> {
+    #[doc(hidden)]
+    pub fn members_to_change(&self) -> Pending<MembersResponse> {
         let client = self.clone();
         Pending::steps(self.runtime(), async move {
             let until = client.now() + client.timeout().min(LEADER_WITHIN);
@@ -260,7 +259,8 @@ impl Client {
         })
     }
 
-    pub(crate) fn change(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
+    #[doc(hidden)]
+    pub fn change(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
         let client = self.clone();
         LazyRequest::new(self.runtime(), async move {
             let asked = client.now();

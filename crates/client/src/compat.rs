@@ -1,0 +1,7 @@
+//! Released names and signatures, as adapters to the present ones.
+
+#![expect(deprecated, reason = "this module defines the deprecated items")]
+
+mod client;
+mod names;
+pub mod seam;

@@ -1,0 +1,124 @@
+//! The client of Quorate, for workers that use a cluster without being a member of it.
+//!
+//! The crate `quorate` re-exports everything here under the same paths, and adds the members. The
+//! examples use its paths.
+//!
+//! # Features
+//!
+//! - `tls` (on by default): encryption between a client and the members.
+//! - `serde`: values of your own types.
+
+#![warn(missing_debug_implementations)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+// For the crates of this workspace; applications must not use it.
+#[doc(hidden)]
+pub mod client;
+mod compat;
+#[cfg(feature = "mutants")]
+mod mutations;
+
+#[doc(inline)]
+pub use client::cached::{Cached, CachedView};
+#[doc(inline)]
+pub use client::error::Error;
+#[doc(inline)]
+pub use client::lazy_request::LazyRequest;
+#[doc(inline)]
+pub use client::lease::{Lease, LeaseKeeper};
+#[doc(inline)]
+pub use client::pending::Pending;
+#[doc(inline)]
+pub use client::request::{
+    Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
+};
+#[doc(inline)]
+pub use client::streamed::Streamed;
+#[doc(inline)]
+pub use client::txn::{Txn, nested};
+#[cfg(feature = "serde")]
+#[doc(inline)]
+pub use client::typed;
+#[doc(inline)]
+pub use client::watch::{Watch, Watcher};
+#[doc(inline)]
+pub use client::{Client, members, recipes, v2};
+#[doc(hidden)]
+pub use compat::seam;
+pub use quorate_kv_api::{Event, KeyValue};
+pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
+
+/// Complete requests and responses: etcd's messages with etcd's field numbers, and their builders.
+pub mod api {
+    pub use quorate_kv_api::{
+        AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, CompactionRequest,
+        CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse, Event, EventType,
+        KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse,
+        LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveResponse, OpResponse,
+        PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
+        ResponseOp, SortOrder, SortTarget, TxnRequest, TxnResponse, prefix_end,
+    };
+
+    pub use crate::client::range_parts::RangeParts;
+    pub use crate::client::request::{Comparand, TxnOp};
+    pub use crate::client::scan::Scan;
+    pub use crate::client::watch::{Events, WatchResponse};
+}
+
+/// What a [`Client`] stands on. For the crates of this workspace; applications must not use it.
+#[doc(hidden)]
+pub mod backend {
+    pub use crate::client::backend::{
+        Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit, is_local_txn,
+    };
+    pub use crate::client::pending::Wait;
+}
+
+/// Users, roles and permissions.
+///
+/// Start with [`Client::restricted_to`], [`Client::as_user`] and [`Client::auth`].
+pub mod auth {
+    pub use quorate_kv_api::{Access, AuthError, Caller, Constraint, Permission};
+
+    pub use crate::client::auth::Auth;
+    pub use crate::client::auth::password::{PasswordError, PasswordHash};
+}
+
+/// Errors of requests.
+pub mod error {
+    pub use quorate_kv_api::KvError;
+    pub use quorate_types::errors::{StopCause, StoreError};
+
+    pub use crate::client::error::Error;
+}
+
+/// The history of keys.
+///
+/// Start with [`Client::history`], [`Client::diff`] and [`Client::restore`].
+pub mod history {
+    pub use quorate_kv_api::{Change, ChangeKind, Difference, Restored};
+
+    pub use crate::client::history::{At, History, Keys, Paged};
+}
+
+/// Limits and usage by prefix.
+///
+/// Start with [`Client::set_limits`] and [`Client::usage`].
+pub mod limits {
+    pub use quorate_kv_api::{LimitKind, PrefixLimits, Usage};
+}
+
+/// The settings of a member that its clients see.
+pub mod settings {
+    pub use quorate_kv_api::Limits;
+}
+
+/// The status of a member and its cluster.
+pub mod monitoring {
+    pub use quorate_kv_api::StoreHash;
+    pub use quorate_types::status::{Counters, HealthReport, MemberReport, Role, SnapshotProgress};
+    pub use quorate_types::{LogIndex, LogPosition, Term};
+
+    pub use crate::client::known::Known;
+    pub use crate::client::status::{Consensus, Progress, Status};
+}
