@@ -17,6 +17,7 @@ pub mod client;
 mod compat;
 #[cfg(feature = "mutants")]
 mod mutations;
+mod protocol;
 
 #[doc(inline)]
 pub use client::cached::{Cached, CachedView};

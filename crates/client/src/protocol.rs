@@ -1,0 +1,3 @@
+//! The protocol between a remote client and a member.
+
+mod codec;
