@@ -5,6 +5,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, messag
 
 use crate::delivery::{DeliveryRequest, ReleaseRequest};
 use crate::protocol::{CommandResponse, Proposal, RestoreResponse};
+use crate::receipts::{ForgetClientsRequest, WithdrawRequest};
 use crate::{
     AlarmRequest, AlarmResponse, AuthChange, Caller, CommandRequest, CompactionRequest,
     CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest,
@@ -80,6 +81,10 @@ macro_rules! with_commands {
             Delivery(DeliveryRequest) -> CommandResponse: Nested(6), 6, Ordinary;
             /// Bounds the history that holds keep.
             ReleaseHistory(ReleaseRequest) -> ResponseHeader: Nested(7), 6, Ordinary;
+            /// Settles a tagged write.
+            Withdraw(WithdrawRequest) -> ResponseHeader: Nested(8), 6, Urgent;
+            /// Removes the receipts of idle clients.
+            ForgetClients(ForgetClientsRequest) -> ResponseHeader: Nested(9), 6, Ordinary;
         }
     };
 }
@@ -309,7 +314,7 @@ mod tests {
         urgent.retain(|command| Command::is_urgent(&command.to_payload()));
         let names: Vec<_> = urgent.iter().map(Command::name).collect();
         let expected = "LeaseGrant LeaseRevoke Alarm LeaseCheckpoint LeaseKeepAlive LeaseExpire \
-                        MembersFound MembersChange MemberPublish Version Auth";
+                        MembersFound MembersChange MemberPublish Version Auth Withdraw";
         assert_eq!(names.join(" "), expected);
         assert!(!Command::is_urgent(b"") && !Command::is_urgent(b"\xff"));
     }

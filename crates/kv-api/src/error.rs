@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use thiserror::Error;
 
+use crate::receipts::ReceiptFault;
 use crate::{AuthError, LimitKind, V2Error};
 
 /// A definite refusal by the key-value store: nothing was changed.
@@ -201,6 +202,10 @@ pub enum KvError {
     /// since the bootstrap.
     #[error("not all members support this request: update old members and start stopped ones")]
     NotKnownToAll,
+    /// A copy of a remote client's write has no response. Callers never see this.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Receipt(ReceiptFault),
     /// The v2 store refused the request.
     #[error(transparent)]
     Tree(#[from] V2Error),
@@ -325,7 +330,7 @@ impl KvError {
             Self::MembersNotKept => "not all members support membership changes",
             Self::MalformedCommand => "malformed command",
             Self::NotReadOnly => "transaction is not read-only",
-            Self::NotKnownToAll => "etcdserver: not capable",
+            Self::NotKnownToAll | Self::Receipt(_) => "etcdserver: not capable",
             Self::Auth(cause) => cause.etcd_status().1,
             Self::Tree(cause) => cause.kind.message(),
             Self::NoTreeInNamespace => "v2 store is not available within a namespace",
@@ -360,7 +365,7 @@ impl KvError {
             | Self::ValueTooLarge { .. }
             | Self::RequestTooLarge { .. } => INVALID_ARGUMENT,
             Self::LeaseNotFound { .. } | Self::MemberNotFound { .. } => NOT_FOUND,
-            Self::NotKnownToAll | Self::Tree(_) | Self::NoTreeInNamespace => FAILED_PRECONDITION,
+            Self::NotKnownToAll | Self::Receipt(_) | Self::Tree(_) | Self::NoTreeInNamespace => FAILED_PRECONDITION,
             Self::NoSpace
             | Self::LimitExceeded { .. }
             | Self::TooManyWatches { .. }

@@ -47,6 +47,8 @@ impl Command {
             | Self::Auth(_)
             | Self::MarkTime(_)
             | Self::SetLimits(_)
+            | Self::Withdraw(_)
+            | Self::ForgetClients(_)
             | Self::ReleaseHistory(_) => {}
         }
     }

@@ -33,6 +33,8 @@ mod proposal;
 pub mod protocol;
 mod query;
 mod range;
+#[doc(hidden)]
+pub mod receipts;
 mod request;
 mod request_error;
 mod response;

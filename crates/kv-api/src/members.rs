@@ -17,7 +17,7 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 3 | users, roles and callers |
 /// | 4 | the first value of a key is stored once |
 /// | 5 | restores, time marks, limits by prefix and holds; the time and the user of each revision |
-/// | 6 | guarded restores; deliveries keep their state in their holds; old versions are counted |
+/// | 6 | guarded restores; deliveries keep their state in their holds; old versions; receipts |
 pub const COMMANDS_VERSION: u32 = 6;
 
 /// A member of a cluster: etcd's `Member` with additional fields.

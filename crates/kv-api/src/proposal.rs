@@ -9,6 +9,7 @@ use prost::encoding::{
 
 use crate::command::{Command, CommandField, NESTING};
 use crate::decode::{check_parts, for_each_message};
+use crate::receipts::WriteTag;
 use crate::{AUTH_VERSION, AuthChange, Caller, KvError, Limits};
 
 /// A command with its caller, as it was read from the log.
@@ -21,14 +22,22 @@ pub struct Proposal {
     pub since: u32,
     /// The caller.
     pub caller: Caller,
+    /// The name of a write that a remote client may send more than once.
+    pub tag: Option<WriteTag>,
 }
 
 impl Command {
     /// Encodes the command of a caller as the payload of a log entry.
     pub fn to_payload_of(&self, caller: &Caller) -> Bytes {
+        self.to_tagged_payload(caller, None)
+    }
+
+    /// Does the same for a command that may have a tag.
+    pub fn to_tagged_payload(&self, caller: &Caller, tag: Option<&WriteTag>) -> Bytes {
+        let tag_size = tag.map_or(0, |tag| message::encoded_len(TAG, tag));
         let caller = Some(caller).filter(|caller| !caller.is_application());
         let caller_size = caller.map_or(0, |caller| message::encoded_len(CALLER, caller));
-        let mut payload = Vec::with_capacity(self.encoded_len() + caller_size);
+        let mut payload = Vec::with_capacity(self.encoded_len() + caller_size + tag_size);
         if let (CommandField::Nested(_), size) = self.field() {
             encode_key(NESTING, WireType::LengthDelimited, &mut payload);
             encode_varint(size as u64, &mut payload);
@@ -39,6 +48,9 @@ impl Command {
         }
         if let Some(caller) = caller {
             message::encode(CALLER, caller, &mut payload);
+        }
+        if let Some(tag) = tag {
+            message::encode(TAG, tag, &mut payload);
         }
         payload.into()
     }
@@ -72,6 +84,7 @@ impl Proposal {
         let (first, since) = read_fields(payload.clone(), CommandField::Top)?;
         let mut caller = Caller::default();
         let mut later = None;
+        let mut tag = None;
         // These fields are copied, because the state keeps parts of them in memory.
         for_each_message(payload, |number, field| {
             match number {
@@ -84,13 +97,14 @@ impl Proposal {
                     later = read_fields(field, CommandField::Nested).and_then(|it| it.0);
                 }
                 CALLER => caller = Caller::decode(field).ok().filter(Caller::is_known)?,
+                TAG => tag = WriteTag::decode(field).ok(),
                 _ => {}
             }
             Some(())
         })?;
         // Earlier versions skip these fields, so one counts only in a payload that they refuse.
         let command = first.or(later.filter(|command| since >= command.since()));
-        Some(Self { command, since, caller })
+        Some(Self { command, since, caller, tag })
     }
 }
 
@@ -124,6 +138,9 @@ const SINCE: u32 = 3000;
 /// The field number of the caller.
 pub(crate) const CALLER: u32 = 3001;
 
+/// The field number of the tag.
+const TAG: u32 = 3002;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,7 +159,8 @@ mod tests {
         assert!(Command::is_urgent(&payload));
         let read = Proposal::from_payload(&payload).unwrap();
         assert!(!format!("{read:?}").contains("201"));
-        assert_eq!(read, Proposal { command: Some(command), since: AUTH_VERSION, caller: user() });
+        let command = Some(command);
+        assert_eq!(read, Proposal { command, since: AUTH_VERSION, caller: user(), tag: None });
     }
 
     #[test]

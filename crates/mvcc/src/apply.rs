@@ -17,5 +17,6 @@ pub(crate) mod large_run;
 mod leases;
 mod membership;
 mod restore;
+mod receipts;
 mod users;
 mod v2;

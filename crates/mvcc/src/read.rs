@@ -65,6 +65,13 @@ impl Reader {
         *self.shared.applied.lock()
     }
 
+    /// Returns the log index of the last write of the remote client that has been idle for longest,
+    /// among those with receipts.
+    #[doc(hidden)]
+    pub fn oldest_receipt(&self) -> Option<u64> {
+        Some(self.shared.oldest_receipt.load(Ordering::Relaxed)).filter(|index| *index > 0)
+    }
+
     /// Returns the oldest readable revision; -1 if the store was never compacted.
     pub fn compact_revision(&self) -> i64 {
         self.shared.compact_revision()

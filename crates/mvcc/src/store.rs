@@ -323,6 +323,7 @@ impl Store {
         batch.put(META, HEAD_KEY, head.encode());
         self.write_run(&head, batch)?;
         self.shared.lessor().notify(&leases, self.leases.count());
+        self.cluster.publish_receipts(&self.shared);
         if has_cluster_changed {
             self.cluster.publish(&self.shared);
         }

@@ -12,6 +12,7 @@ use crate::history::timeline::Timeline;
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
+use crate::members::receipts::ReceiptTable;
 use crate::read::shared::SharedState;
 use crate::tables::meta::{self, FORMAT_KEY};
 use crate::usage::accounts::PrefixAccounts;
@@ -26,6 +27,7 @@ pub(crate) struct ClusterState {
     pub(crate) timeline: Timeline,
     pub(crate) holds: HoldSet,
     pub(crate) accounts: PrefixAccounts,
+    pub(crate) receipts: ReceiptTable,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -43,6 +45,7 @@ impl ClusterState {
             timeline: Timeline::load(view)?,
             holds: HoldSet::load(view)?,
             accounts: PrefixAccounts::load(view)?,
+            receipts: ReceiptTable::load(view)?,
         })
     }
 
@@ -58,6 +61,7 @@ impl ClusterState {
 
     /// Publishes the members, the alarms, the comparison and the limits to readers.
     pub(crate) fn publish(&self, shared: &SharedState) {
+        self.publish_receipts(shared);
         *shared.comparison.lock() = self.comparison.clone();
         *shared.limited_prefixes.write() = self.accounts.prefixes.clone();
         shared.has_limits.store(self.accounts.prefixes.count() > 0, Ordering::Release);
@@ -68,6 +72,11 @@ impl ClusterState {
         if alarms_before != alarms || !Arc::ptr_eq(&members_before, &members) {
             shared.announcer().cluster_changed();
         }
+    }
+
+    /// Publishes the age of the oldest receipts.
+    pub(crate) fn publish_receipts(&self, shared: &SharedState) {
+        shared.oldest_receipt.store(self.receipts.oldest_index().unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Appends the changed records to `batch`, except users; returns whether any of them must be
@@ -83,6 +92,7 @@ impl ClusterState {
         }
         self.timeline.write_changed(batch);
         self.holds.write_changed(batch);
+        self.receipts.write_changed(batch);
         let limits = self.accounts.write_changed(batch);
         alarms || comparison || members || limits
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
+use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{
     AUTH_VERSION, Caller, GUARDED_VERSION, KvError, Limits, NATIVE_VERSION, V2_VERSION,
     with_commands,
@@ -9,6 +10,7 @@ use quorate_kv_api::{
 use quorate_storage::KeyRange;
 
 use super::execute::{Execute as _, Execution};
+use crate::keys::response::ResponseRoom;
 use crate::{Journal, Operation, RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -18,10 +20,19 @@ impl Execution<'_, '_> {
         payload: &Bytes,
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
-        let Proposal { command, since, caller } = match Proposal::from_payload(payload) {
+        let Proposal { command, since, caller, tag } = match Proposal::from_payload(payload) {
             Ok(proposal) => proposal,
             Err(refused) => return Ok(Err(refused)),
         };
+        // Earlier versions ignore the tag, and all members must decide alike.
+        let tag = tag.filter(|_| self.cluster.members().version() >= RECEIPTS_VERSION);
+        if let Some(tag) = &tag {
+            if let Some(settled) = self.cluster.receipts.settled(tag) {
+                return Ok(settled);
+            }
+            // Every member keeps the response.
+            self.room = ResponseRoom::new(true);
+        }
         self.caller = caller;
         let before = *self.head;
         let result = match self.dispatch(command.as_ref(), since) {
@@ -47,6 +58,9 @@ impl Execution<'_, '_> {
             Err(_) => self.changeset.take_back(before.revision)?,
         }
         self.head.check_after(&before);
+        if let Some(tag) = &tag {
+            self.cluster.receipts.record(tag, self.head.applied.index.get(), &result);
+        }
         Ok(result)
     }
 

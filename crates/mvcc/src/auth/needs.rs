@@ -204,7 +204,10 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
             let first = if prefix.is_empty() { &[0] } else { &prefix[..] };
             check(keys(Read, first, &prefix_end(prefix)))
         }
+        // Only its client knows the tag.
+        Command::Withdraw(_) => Ok(()),
         Command::Alarm(_)
+        | Command::ForgetClients(_)
         | Command::MarkTime(_)
         | Command::SetLimits(_)
         | Command::ReleaseHistory(_)

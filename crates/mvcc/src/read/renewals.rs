@@ -176,6 +176,8 @@ impl RenewalLookahead {
             | Command::SetLimits(_)
             | Command::HoldHistory(_)
             | Command::Delivery(_)
+            | Command::Withdraw(_)
+            | Command::ForgetClients(_)
             | Command::ReleaseHistory(_) => {}
         }
     }

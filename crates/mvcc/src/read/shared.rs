@@ -34,6 +34,8 @@ pub(crate) struct SharedState {
     pub(crate) applied: Mutex<LogPosition>,
     /// The latest incarnation of this member from which a command was applied.
     pub(crate) incarnation: AtomicU64,
+    /// The last index of the client that has been idle for longest; 0 without receipts.
+    pub(crate) oldest_receipt: AtomicU64,
     lessor: Lessor,
     /// The oldest readable revision; that of the engine may be newer.
     compact_revision: AtomicI64,
@@ -72,6 +74,7 @@ impl SharedState {
             begun: AtomicI64::new(head.revision),
             applied: Mutex::new(head.applied),
             incarnation: AtomicU64::new(0),
+            oldest_receipt: AtomicU64::new(0),
             lessor,
             compact_revision: AtomicI64::new(head.compact_revision),
             alarms: Mutex::default(),

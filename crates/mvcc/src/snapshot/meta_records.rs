@@ -9,6 +9,7 @@ use crate::keys::bump::{self, BUMP_KEY};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
+use crate::members::receipts::{RECEIPTS_PREFIX, ReceiptTable};
 use crate::tables::meta::{
     COLLECTED_KEY, FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format, read_collected,
 };
@@ -35,6 +36,7 @@ pub(crate) fn check_record(
         _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),
         _ if key.starts_with(HOLD_PREFIX) => Hold::decode(key, &record).map(|_| ()),
         _ if key.starts_with(LIMIT_PREFIX) => without_usage(key, &record).map(|_| ()),
+        _ if key.starts_with(RECEIPTS_PREFIX) => ReceiptTable::default().add_row(key, &record),
         _ if key.starts_with(AUTH_PREFIX) => AuthRows::default().add(key, &record),
         _ => Err(StoreError::corrupt(META, key, "unexpected record")),
     }

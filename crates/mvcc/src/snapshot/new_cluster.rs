@@ -15,6 +15,7 @@ use crate::keys::bump::BUMP_KEY;
 use crate::lease::{Lease, decode_lease};
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::snapshot::meta_records::is_native_record;
+use crate::members::receipts::RECEIPTS_PREFIX;
 use crate::tables::meta::{self, COLLECTED_KEY, FORMAT_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY};
 use crate::v2::{NodeTimer, V2_KEY, V2Head};
 use crate::{LEASES, META, NODE_EVENTS, NODE_TTLS, SESSIONS, StoreError};
@@ -80,6 +81,7 @@ impl NewCluster {
             key == COLLECTED_KEY
                 || key == BUMP_KEY
                 || key.starts_with(AUTH_PREFIX)
+                || key.starts_with(RECEIPTS_PREFIX)
                 || is_native_record(key)
         });
         let mut put = |key, row| rows.insert(Bytes::from_static(key), row);

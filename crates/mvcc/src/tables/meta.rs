@@ -20,7 +20,7 @@ use crate::{META, StoreError};
 /// | 6 | users and roles, once all members support them |
 /// | 7 | values that are stored once, as soon as all members support that |
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
-/// | 9 | the state of deliveries in their holds; the old versions of a prefix |
+/// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
 pub(crate) const FORMAT: u32 = 9;
 
 /// The format while some members keep the positions of deliveries in keys.

@@ -7,6 +7,7 @@ pub(crate) mod damage_alarm;
 pub(crate) mod growth;
 pub(crate) mod hash_check;
 pub(crate) mod history;
+mod idle_clients;
 pub(crate) mod membership;
 mod replacement;
 pub(crate) mod scrubber;
@@ -55,6 +56,7 @@ pub struct Maintenance {
     next_lease_tick: Instant,
     comparer: HashChecker,
     damage_alarm: DamageAlarm,
+    idle_clients: idle_clients::IdleClients,
     membership: Option<MembershipMaintenance>,
     replacement: Option<VoterReplacer>,
     /// It needs the time of day, so only the thread of a member calls it.
@@ -130,6 +132,7 @@ impl Maintenance {
             next_lease_tick: Instant::ZERO,
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
             comparer: HashChecker::new(store.reader(), config.member, config.hash_check_interval),
+            idle_clients: idle_clients::IdleClients::default(),
             membership: None,
             replacement: None,
             history: None,
@@ -224,6 +227,7 @@ impl Maintenance {
             commands.extend(replacement.step(now, leadership.leads, &members, report));
         }
         commands.extend(self.damage_alarm.step(now));
+        commands.extend(self.idle_clients.step(now, leadership.leads, &self.reader));
         if leadership.leads {
             self.comparer.await_deciders(now, report);
             commands.extend(self.damage_alarm.clear_for_removed(now));

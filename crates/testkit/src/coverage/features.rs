@@ -96,6 +96,8 @@ impl FeatureNames {
             | Command::MemberPublish(_)
             | Command::Version(_)
             | Command::MarkTime(_)
+            | Command::Withdraw(_)
+            | Command::ForgetClients(_)
             | Command::ReleaseHistory(_) => {}
             // Only actors make these calls.
             Command::Auth(_)

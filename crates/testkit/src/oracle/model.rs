@@ -271,6 +271,10 @@ impl Model {
             Command::GuardedRestore(request) => {
                 CommandResponse::Restore(self.restore(caller, request)?.into())
             }
+            Command::Withdraw(_) => {
+                return Err(KvError::Receipt(quorate_kv_api::receipts::ReceiptFault::Withdrawn));
+            }
+            Command::ForgetClients(_) => CommandResponse::Header(ResponseHeader::at(self.revision)),
             Command::MarkTime(mark) => self.with_header(|model| model.mark_time(mark)),
             Command::SetLimits(request) => self.with_header(|model| model.set_limits(request)),
             Command::HoldHistory(request) => self.hold_history(request)?,

@@ -56,6 +56,8 @@ impl Model {
             | Command::Auth(_)
             | Command::MarkTime(_)
             | Command::SetLimits(_)
+            | Command::Withdraw(_)
+            | Command::ForgetClients(_)
             | Command::ReleaseHistory(_) => false,
             // These check the alarms when they know what they change.
             Command::Restore(_)
