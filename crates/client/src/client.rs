@@ -6,6 +6,7 @@
 pub mod error;
 pub(crate) mod keys;
 pub(crate) mod recipe_error;
+pub(crate) mod remote_error;
 pub mod status;
 
 pub(crate) mod scan;

@@ -15,9 +15,12 @@
 #[doc(hidden)]
 pub mod client;
 mod compat;
+#[doc(hidden)]
+pub mod dispatch;
 #[cfg(feature = "mutants")]
 mod mutations;
-mod protocol;
+#[doc(hidden)]
+pub mod protocol;
 
 #[doc(inline)]
 pub use client::cached::{Cached, CachedView};
@@ -73,6 +76,7 @@ pub mod backend {
         Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit, is_local_txn,
     };
     pub use crate::client::pending::Wait;
+    pub use crate::dispatch;
 }
 
 /// Users, roles and permissions.
@@ -91,6 +95,7 @@ pub mod error {
     pub use quorate_types::errors::{StopCause, StoreError};
 
     pub use crate::client::error::Error;
+    pub use crate::client::remote_error::RemoteError;
 }
 
 /// The history of keys.

@@ -1,3 +1,18 @@
-//! The protocol between a remote client and a member.
+//! The bytes between a remote client and a member; `docs/client_protocol.md` specifies them.
+//! Applications must not use this module.
 
 mod codec;
+mod frames;
+mod messages;
+
+pub use self::frames::{FrameError, FrameQueue, Lane, MessageReader};
+pub use self::messages::{
+    ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, PROTOCOL_VERSION, Refusal,
+    RequestHead, Welcome, WriteBody,
+};
+
+/// The default number of requests that a client may have in flight.
+pub const REQUESTS_MAX: u32 = 16_384;
+
+/// The default total size of those requests.
+pub const REQUESTS_SIZE_MAX: u64 = 64 << 20;

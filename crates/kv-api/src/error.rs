@@ -365,7 +365,9 @@ impl KvError {
             | Self::ValueTooLarge { .. }
             | Self::RequestTooLarge { .. } => INVALID_ARGUMENT,
             Self::LeaseNotFound { .. } | Self::MemberNotFound { .. } => NOT_FOUND,
-            Self::NotKnownToAll | Self::Receipt(_) | Self::Tree(_) | Self::NoTreeInNamespace => FAILED_PRECONDITION,
+            Self::NotKnownToAll | Self::Receipt(_) | Self::Tree(_) | Self::NoTreeInNamespace => {
+                FAILED_PRECONDITION
+            }
             Self::NoSpace
             | Self::LimitExceeded { .. }
             | Self::TooManyWatches { .. }

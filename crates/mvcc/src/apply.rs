@@ -16,7 +16,7 @@ mod keys;
 pub(crate) mod large_run;
 mod leases;
 mod membership;
-mod restore;
 mod receipts;
+mod restore;
 mod users;
 mod v2;

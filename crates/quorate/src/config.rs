@@ -1,5 +1,6 @@
 //! The configuration of a member.
 
+pub(crate) mod client_limits;
 pub(crate) mod cluster;
 pub(crate) mod engine;
 #[cfg(feature = "serde")]

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 #[doc(inline)]
 pub use quorate_client::Error;
+pub use quorate_client::error::RemoteError;
 pub use quorate_kv_api::KvError;
 pub use quorate_mvcc::StoreError;
 pub use quorate_raft_node::core::CoreError;

@@ -147,6 +147,7 @@ pub mod settings {
     #[expect(deprecated, reason = "the released paths")]
     pub use crate::compat::names::TreeHistory;
     pub use crate::config::Data;
+    pub use crate::config::client_limits::ClientLimits;
     pub use crate::config::engine::Engine;
     pub use crate::config::maintenance::AutoCompaction;
 }

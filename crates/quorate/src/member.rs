@@ -18,6 +18,7 @@ pub(crate) mod node;
 pub(crate) mod open_store;
 pub(crate) mod operator;
 pub(crate) mod parked;
+pub mod remote;
 pub(crate) mod renewals;
 pub(crate) mod repairs;
 pub(crate) mod requests;

@@ -17,6 +17,8 @@ pub use crate::member::maintenance::membership::MemberFacts;
 pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 #[doc(hidden)]
+pub use crate::member::remote;
+#[doc(hidden)]
 pub use crate::member::renewals::RENEWAL_CODEC;
 #[doc(hidden)]
 pub use crate::member::room::{DiskSpace, RoomReports};

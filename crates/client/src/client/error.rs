@@ -9,6 +9,7 @@ use quorate_types::errors::{StopCause, StoreError};
 use thiserror::Error;
 
 use crate::client::recipe_error::RecipeError;
+use crate::client::remote_error::RemoteError;
 
 /// The reason why a request failed.
 ///
@@ -93,6 +94,9 @@ pub enum Error {
     /// A recipe cannot continue, although its requests succeeded.
     #[error(transparent)]
     Recipe(RecipeError),
+    /// A remote client cannot use the cluster. Nothing was changed.
+    #[error(transparent)]
+    Remote(RemoteError),
 }
 
 impl Error {
@@ -133,6 +137,7 @@ impl Error {
             | Self::NoSuchMember { .. }
             | Self::Malformed { .. } => false,
             Self::Store(cause) => cause.is_retryable(),
+            Self::Remote(cause) => cause.is_retryable(),
         }
     }
 
@@ -171,6 +176,7 @@ impl Error {
             | Self::UnsafeChange { .. }
             | Self::NotCaughtUp { .. }
             | Self::Malformed { .. }
+            | Self::Remote(_)
             | Self::Recipe(_) => false,
             Self::Store(cause) => cause.is_outcome_unknown(),
         }
@@ -198,5 +204,11 @@ impl From<KvError> for Error {
 impl From<RecipeError> for Error {
     fn from(cause: RecipeError) -> Self {
         Self::Recipe(cause)
+    }
+}
+
+impl From<RemoteError> for Error {
+    fn from(cause: RemoteError) -> Self {
+        Self::Remote(cause)
     }
 }

@@ -23,6 +23,7 @@ use crate::client::Client;
 use crate::client::backend::{Runtime, TaskHandle, TaskKind};
 use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
+use crate::client::remote_error::RemoteError;
 
 impl Client {
     /// Grants a lease that expires `ttl_seconds` after it was granted or last renewed: never
@@ -390,6 +391,7 @@ impl KeeperTask {
                 self.shared.set_alive_until(until);
             }
             Err(Error::Stopped(_) | Error::Refused(_)) => return true,
+            Err(Error::Remote(RemoteError::HistoryLost)) => return true,
             Err(_) => {
                 self.next = self.next.min(now + RETRY_INTERVAL);
             }

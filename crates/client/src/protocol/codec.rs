@@ -4,6 +4,7 @@ use quorate_types::codec::{wire_enum, wire_struct};
 
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
+use crate::client::remote_error::RemoteError;
 use crate::client::status::{Consensus, Progress, Status};
 
 wire_enum! {
@@ -22,7 +23,9 @@ wire_enum! {
         11 => NotCaughtUp { member, behind },
         12 => Malformed { key, revision, cause },
         13 => Recipe(cause),
+        14 => Remote(cause),
     }
+    RemoteError { 0 => Unreachable { causes }, 1 => Refused { address, reason }, 2 => HistoryLost }
     RecipeError {
         0 => SessionLost { lease },
         1 => AlreadyHeld { name, lease },

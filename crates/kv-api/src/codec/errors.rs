@@ -2,6 +2,7 @@
 
 use quorate_types::codec::{wire_enum, wire_struct};
 
+use crate::receipts::ReceiptFault;
 use crate::{AuthError, KvError, LimitKind, V2Error, V2ErrorKind};
 
 wire_enum! {
@@ -52,7 +53,9 @@ wire_enum! {
         43 => HistoryHeld { key, revision },
         44 => TooManyHolds { limit },
         45 => HoldTooLong { limit },
+        46 => Receipt(fault),
     }
+    ReceiptFault { 0 => Withdrawn, 1 => Forgotten, 2 => NotKept }
     AuthError {
         0 => NoUser,
         1 => InvalidToken,

@@ -47,7 +47,8 @@ struct ClientReceipts {
 
 impl ReceiptTable {
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
-        let rows = KeyRange { start: RECEIPTS_PREFIX.into(), end: Some(prefix_end(RECEIPTS_PREFIX)) };
+        let rows =
+            KeyRange { start: RECEIPTS_PREFIX.into(), end: Some(prefix_end(RECEIPTS_PREFIX)) };
         let mut table = Self::default();
         for row in view.scan(META, &rows, Direction::Forward) {
             let (key, value) = row?;
@@ -235,7 +236,10 @@ mod tests {
         assert_eq!(table.settled(&tag(1, 2, 1, 0)), None);
         table.record(&tag(1, 2, 1, 0), 5, &put(3));
         assert_eq!(table.settled(&tag(1, 2, 2, 0)), Some(put(3)));
-        assert_eq!((table.settled(&tag(1, 1, 1, 0)), table.settled(&tag(2, 2, 1, 0))), (None, None));
+        assert_eq!(
+            (table.settled(&tag(1, 1, 1, 0)), table.settled(&tag(2, 2, 1, 0))),
+            (None, None)
+        );
         table.record(&tag(1, 3, 3, 0), 6, &Err(KvError::NoSpace));
         assert_eq!(table.settled(&tag(1, 3, 3, 0)), Some(Err(KvError::NoSpace)));
         for abandoned in [1, 2, 3 + RECEIPTS_PER_CLIENT_MAX] {

@@ -8,6 +8,7 @@ use quorate_mvcc::{AuditOutcome, AuditRecord, AuthState, Operation};
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::member::Member;
 use crate::member::gate::AuthGate;
 use crate::member::operator::Operator;
 
@@ -58,8 +59,14 @@ impl Logins<'_> {
 
     /// Adds an attempt to log in to the audit.
     pub fn record(self, client: Credentials, outcome: AuditOutcome) {
+        self.0.member.record_login(client, outcome);
+    }
+}
+
+impl Member {
+    pub(crate) fn record_login(&self, client: Credentials, outcome: AuditOutcome) {
         let caller = Caller::application().narrowed(Constraint::Client(client));
-        let revision = self.0.member.reader().map_or(0, |reader| reader.revision());
-        self.0.member.audit.publish(&[AuditRecord::new(caller, "Login", revision, outcome)]);
+        let revision = self.reader().map_or(0, |reader| reader.revision());
+        self.audit.publish(&[AuditRecord::new(caller, "Login", revision, outcome)]);
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct MemberBackend {
 
 impl Backend for MemberBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
-        self.write(command, timeout).unwrap_or_else(|refused| Pending::ready(Err(refused)))
+        self.write(command, None, timeout).unwrap_or_else(|refused| Pending::ready(Err(refused)))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
@@ -94,6 +94,15 @@ impl MemberBackend {
     pub(crate) fn client(member: &Arc<Member>, timeout: Duration) -> Client {
         let backend = Arc::new(Self { member: member.clone(), gate: AuthGate::default() });
         Client::over(backend.clone(), backend, timeout)
+    }
+
+    /// Returns the backend of a caller.
+    pub(crate) fn of(member: &Arc<Member>, caller: &Caller) -> Self {
+        let gate = match caller.is_application() {
+            true => AuthGate::default(),
+            false => AuthGate::new(caller.clone(), member.audit.clone()),
+        };
+        Self { member: member.clone(), gate }
     }
 
     /// Serves a query from the member's own state, once that is confirmed or cannot be.

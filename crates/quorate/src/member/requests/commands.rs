@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_kv_api::protocol::{Command, Response};
+use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{AUTH_VERSION, KvError};
 use quorate_mvcc::Operation;
 
@@ -16,14 +17,18 @@ use crate::member::space_quota::SpaceQuota;
 
 impl MemberBackend {
     /// Proposes a command, unless this member refuses it.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         mut command: Command,
+        tag: Option<WriteTag>,
         timeout: Duration,
     ) -> Result<Pending<Response>, Error> {
-        let counted = self.counted_write(&mut command)?;
-        self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
-        let payload = command.to_payload_of(self.caller());
+        // A client takes the refusal of a withdrawal for the result of its write.
+        if !matches!(command, Command::Withdraw(_)) {
+            let counted = self.counted_write(&mut command)?;
+            self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
+        }
+        let payload = command.to_tagged_payload(self.caller(), tag.as_ref());
         let proposed = self.member.driver.propose(command.name(), payload, timeout);
         Ok(self.pending(proposed, |member, response: CommandResult| {
             Ok(member.signed(response?.into()))

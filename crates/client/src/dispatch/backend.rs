@@ -1,0 +1,146 @@
+//! The backend of a remote client's handles.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+
+use super::Dispatcher;
+use super::requests::{Body, Request, StatusSlot};
+use crate::client::backend::{Backend, WatchPermit};
+use crate::client::pending::Pending;
+use crate::client::status::{Consensus, Status};
+
+/// Keeps a dispatcher running.
+pub(super) struct Handle(Arc<Dispatcher>);
+
+impl Handle {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>) -> Self {
+        *dispatcher.session.lock().handles.get_or_insert(0) += 1;
+        Self(dispatcher)
+    }
+
+    pub(super) fn dispatcher(&self) -> &Arc<Dispatcher> {
+        &self.0
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        *self.0.session.lock().handles.get_or_insert(1) -= 1;
+        self.0.notify.wake_by_ref();
+    }
+}
+
+pub(super) struct RemoteBackend {
+    handle: Arc<Handle>,
+    /// `None` for the application.
+    caller: Option<Caller>,
+}
+
+impl RemoteBackend {
+    pub(super) fn new(handle: Arc<Handle>, caller: Option<Caller>) -> Self {
+        Self { handle, caller }
+    }
+
+    /// Adds a request, which is sent after `delay`.
+    fn start(&self, body: Body, delay: Duration, timeout: Duration) -> Pending<Response> {
+        let dispatcher = self.handle.dispatcher();
+        let is_cancellable = body.is_long_poll();
+        let (promise, pending) = dispatcher.runtime.promise();
+        let start = dispatcher.runtime.now() + delay;
+        let request = Request::new(body, self.caller.clone(), start + timeout, promise);
+        let (id, must_notify) = dispatcher.with_session(|session, _| {
+            let id = session.requests.add(request, Some(start).filter(|_| !delay.is_zero()));
+            (id, !std::mem::replace(&mut session.is_notified, true))
+        });
+        if must_notify {
+            dispatcher.notify.wake_by_ref();
+        }
+        if !is_cancellable {
+            return pending;
+        }
+        let guard = CancelGuard { dispatcher: dispatcher.clone(), id };
+        pending.then(move |response| {
+            drop(guard);
+            Ok(response)
+        })
+    }
+}
+
+impl Backend for RemoteBackend {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        let body = match command {
+            Command::LeaseKeepAlive(_) => Body::Renewal(command.to_payload()),
+            _ => Body::write(command.to_payload()),
+        };
+        self.start(body, Duration::ZERO, timeout)
+    }
+
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        self.start(Body::Query(query), Duration::ZERO, timeout)
+    }
+
+    fn watch(&self, _: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        let limit = self.limits().watches_max;
+        let slot = WatchSlot(self.handle.dispatcher().clone());
+        if slot.0.watches.fetch_add(1, Ordering::Relaxed) >= limit {
+            return Err(KvError::TooManyWatches { limit });
+        }
+        Ok(WatchPermit::new(slot))
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        let delay = seen.map_or(Duration::ZERO, |(_, wait)| wait.min(STATUS_INTERVAL));
+        let slot: StatusSlot = Arc::new(Mutex::new(None));
+        let timeout = self.handle.dispatcher().timeout;
+        let pending = self.start(Body::Status(slot.clone()), delay, timeout);
+        pending.then(move |_| Ok(slot.lock().take().expect("it is filled before the reply")))
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        Arc::new(Self::new(self.handle.clone(), Some(self.caller().narrowed(constraint))))
+    }
+
+    fn caller(&self) -> &Caller {
+        self.caller.as_ref().unwrap_or(Caller::application())
+    }
+
+    fn limits(&self) -> &Limits {
+        static DEFAULT: LazyLock<Limits> = LazyLock::new(Limits::default);
+        self.handle.dispatcher().limits.get().unwrap_or(&DEFAULT)
+    }
+
+    fn cluster_version(&self) -> u32 {
+        self.handle.dispatcher().session.lock().cluster_version
+    }
+}
+
+/// Ends a long poll whose caller no longer waits.
+struct CancelGuard {
+    dispatcher: Arc<Dispatcher>,
+    id: u64,
+}
+
+impl Drop for CancelGuard {
+    fn drop(&mut self) {
+        if self.dispatcher.with_session(|session, _| session.cancel(self.id)) {
+            self.dispatcher.notify.wake_by_ref();
+        }
+    }
+}
+
+/// One of the watches that a client may have.
+struct WatchSlot(Arc<Dispatcher>);
+
+impl Drop for WatchSlot {
+    fn drop(&mut self) {
+        self.0.watches.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// How often a caller that waits for a change of the status asks for it.
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);

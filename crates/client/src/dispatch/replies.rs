@@ -1,0 +1,116 @@
+//! What a reply means for its request.
+//!
+//! A member's error concerns only the copy that it got. While an earlier copy of a write is in
+//! doubt, the client therefore repeats the write, or withdraws it, until the log has decided.
+
+use std::time::Duration;
+
+use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::receipts::ReceiptFault;
+use quorate_kv_api::{AuthError, KvError};
+use quorate_types::Instant;
+
+use super::LinkId;
+use super::requests::{Body, RequestTable, TaggedWrite};
+use crate::client::error::Error;
+use crate::client::status::Status;
+
+enum ReplyVerdict {
+    End(Result<Response, Error>),
+    /// Send another copy after this pause.
+    Repeat(Duration),
+}
+
+impl RequestTable {
+    /// Accepts a reply, unless it belongs to a copy that was given up.
+    pub(super) fn reply(
+        &mut self,
+        (link, wire_id): (LinkId, u64),
+        result: Result<Response, Error>,
+        status: Option<Status>,
+        now: Instant,
+    ) {
+        if let Some(header) = result.as_ref().ok().and_then(Response::header) {
+            self.revision_seen = self.revision_seen.max(header.revision);
+        }
+        let id = wire_id >> 8;
+        let Some(request) = self.open.get_mut(&id) else { return };
+        if request.link != Some(link) || request.wire_id(id) != wire_id {
+            return;
+        }
+        let has_time = now < request.deadline;
+        let verdict = match (&mut request.body, result) {
+            (Body::Write(write), result) => of_write(write, result),
+            (_, Err(error)) if ends_link(&error) => ReplyVerdict::Repeat(PAUSE),
+            (Body::Query(Query::Watch(_) | Query::V2Wait(_)), Err(Error::TimedOut)) => {
+                ReplyVerdict::Repeat(PAUSE)
+            }
+            (Body::Query(query), Ok(response)) if has_time => of_query(query, response),
+            (Body::Status(slot), Ok(_)) => match status {
+                Some(status) => {
+                    *slot.lock() = Some(status);
+                    ReplyVerdict::End(Ok(Response::Done))
+                }
+                None => ReplyVerdict::Repeat(PAUSE),
+            },
+            (_, result) => ReplyVerdict::End(result),
+        };
+        match verdict {
+            ReplyVerdict::End(result) => self.end(id, result),
+            ReplyVerdict::Repeat(Duration::ZERO) => self.queue(id, None),
+            ReplyVerdict::Repeat(pause) => self.queue(id, Some(now + pause)),
+        }
+    }
+}
+
+fn of_write(write: &mut TaggedWrite, result: Result<Response, Error>) -> ReplyVerdict {
+    let end = |error| ReplyVerdict::End(Err(error));
+    match result {
+        Ok(response) => ReplyVerdict::End(Ok(response)),
+        Err(Error::Refused(KvError::Receipt(fault))) => match fault {
+            ReceiptFault::Withdrawn => end(write.refusal.take().map_or(Error::TimedOut, |it| *it)),
+            ReceiptFault::NotKept => end(Error::AnswerLost),
+            ReceiptFault::Forgotten if write.is_in_doubt => end(Error::OutcomeUnknown),
+            // The index was too old. The next heartbeat brings a later one.
+            ReceiptFault::Forgotten => {
+                write.after_index = None;
+                ReplyVerdict::Repeat(PAUSE)
+            }
+        },
+        Err(error) if error.is_outcome_unknown() => {
+            write.is_in_doubt = true;
+            ReplyVerdict::Repeat(PAUSE)
+        }
+        Err(error) if !write.is_in_doubt => end(error),
+        // Only the log refuses a withdrawal, and then with the result of the write.
+        Err(error @ Error::Refused(_)) if write.refusal.is_some() => end(error),
+        Err(error @ Error::Refused(_)) => {
+            write.refusal = Some(Box::new(error));
+            ReplyVerdict::Repeat(Duration::ZERO)
+        }
+        Err(_) => ReplyVerdict::Repeat(PAUSE),
+    }
+}
+
+/// Continues a long poll that has ended before its caller's deadline without events.
+fn of_query(query: &mut Query, response: Response) -> ReplyVerdict {
+    match (query, &response) {
+        (Query::Watch(watch), Response::Watch(update)) if update.batch.events.is_empty() => {
+            watch.from = watch.from.max(update.batch.next);
+        }
+        (Query::V2Wait(wait), Response::V2Update(update)) if update.event.is_none() => {
+            wait.index = update.next;
+        }
+        _ => return ReplyVerdict::End(Ok(response)),
+    }
+    ReplyVerdict::Repeat(Duration::ZERO)
+}
+
+/// Returns whether an error shows that the connection is of no more use. After a change of its
+/// user's password, the client has to log in again.
+pub(super) fn ends_link(error: &Error) -> bool {
+    matches!(error, Error::Stopped(_) | Error::Refused(KvError::Auth(AuthError::InvalidToken)))
+}
+
+/// The time between a failed copy and the next one.
+const PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,331 @@
+//! The requests in flight, and their way to a link.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_kv_api::Caller;
+use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, WithdrawRequest};
+use quorate_types::Instant;
+
+use super::LinkId;
+use super::router::Router;
+use crate::client::backend::{ResponsePromise, is_local_txn};
+use crate::client::error::Error;
+use crate::client::status::Status;
+use crate::protocol::{
+    ClientMessage, Lane, REQUESTS_MAX, REQUESTS_SIZE_MAX, RequestHead, WriteBody,
+};
+
+/// Takes the status, for which a response has no room.
+pub(super) type StatusSlot = Arc<Mutex<Option<Status>>>;
+
+pub(super) struct Request {
+    pub(super) body: Body,
+    caller: Option<Caller>,
+    pub(super) deadline: Instant,
+    promise: ResponsePromise,
+    /// The link that owes a reply.
+    pub(super) link: Option<LinkId>,
+    /// Distinguishes the replies to different copies.
+    copies: u8,
+    /// When the request is queued again, if it pauses.
+    pub(super) paused_until: Option<Instant>,
+}
+
+pub(super) enum Body {
+    Write(TaggedWrite),
+    /// A renewal needs no tag, because it may be applied twice.
+    Renewal(Bytes),
+    Query(Query),
+    Status(StatusSlot),
+}
+
+pub(super) struct TaggedWrite {
+    payload: Bytes,
+    sequence: u64,
+    /// Set when the first copy that may be applied is sent.
+    pub(super) after_index: Option<u64>,
+    /// Whether an earlier copy may have been applied, or may still be.
+    pub(super) is_in_doubt: bool,
+    /// The error with which a member refused a later copy. It holds once the write is withdrawn.
+    pub(super) refusal: Option<Box<Error>>,
+}
+
+impl Body {
+    pub(super) fn write(payload: Bytes) -> Self {
+        let write = TaggedWrite {
+            payload,
+            sequence: 0,
+            after_index: None,
+            is_in_doubt: false,
+            refusal: None,
+        };
+        Self::Write(write)
+    }
+
+    /// Returns whether the request waits for events, and succeeds without any at its deadline.
+    pub(super) fn is_long_poll(&self) -> bool {
+        matches!(self, Self::Query(Query::Watch(_) | Query::V2Wait(_)))
+    }
+
+    /// Returns whether any member serves the request as well as the leader.
+    fn is_local(&self) -> bool {
+        match self {
+            Self::Query(Query::Range(read)) => read.range.serializable,
+            Self::Query(Query::ReadTxn(txn)) => is_local_txn(txn),
+            Self::Query(Query::Watch(_) | Query::WatchNow(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the request counts for the limits. Watches have their own.
+    fn is_limited(&self) -> bool {
+        !self.is_long_poll() && !matches!(self, Self::Renewal(_))
+    }
+}
+
+impl Request {
+    pub(super) fn new(
+        body: Body,
+        caller: Option<Caller>,
+        deadline: Instant,
+        promise: ResponsePromise,
+    ) -> Self {
+        Self { body, caller, deadline, promise, link: None, copies: 0, paused_until: None }
+    }
+
+    /// Returns the number of its latest copy on the wire.
+    pub(super) fn wire_id(&self, id: u64) -> u64 {
+        id << 8 | u64::from(self.copies)
+    }
+
+    /// Returns when the request fails. A member's verdict at the deadline still has to arrive.
+    fn expiry(&self) -> Instant {
+        match self.link {
+            _ if self.body.is_long_poll() => Instant::MAX,
+            Some(_) => self.deadline + REPLY_WITHIN,
+            None => self.deadline,
+        }
+    }
+
+    /// Returns whether this is a write that may have been applied.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        match &self.body {
+            Body::Write(write) => write.is_in_doubt || self.link.is_some(),
+            Body::Renewal(_) => self.copies > 0,
+            Body::Query(_) | Body::Status(_) => false,
+        }
+    }
+}
+
+pub(super) struct RequestTable {
+    pub(super) open: BTreeMap<u64, Request>,
+    /// Results that are delivered once the lock is released.
+    pub(super) ended: Vec<(ResponsePromise, Result<Response, Error>)>,
+    /// The error of all further requests.
+    pub(super) failure: Option<Error>,
+    pub(super) count_max: usize,
+    pub(super) size_max: usize,
+    /// The highest revision in any response. No query is served from an earlier one.
+    pub(super) revision_seen: i64,
+    /// The highest log index that a member has applied.
+    pub(super) index_seen: u64,
+    unsent_writes: BTreeSet<u64>,
+    unsent_others: VecDeque<u64>,
+    /// The sequences of the open writes.
+    sequences: BTreeSet<u64>,
+    sequence_last: u64,
+    id_last: u64,
+    count: usize,
+    size: usize,
+    /// No request expires or resumes before this.
+    next_look: Instant,
+}
+
+impl RequestTable {
+    pub(super) fn new() -> Self {
+        Self {
+            open: BTreeMap::new(),
+            ended: Vec::new(),
+            failure: None,
+            count_max: REQUESTS_MAX as usize,
+            size_max: REQUESTS_SIZE_MAX as usize,
+            revision_seen: 0,
+            index_seen: 0,
+            unsent_writes: BTreeSet::new(),
+            unsent_others: VecDeque::new(),
+            sequences: BTreeSet::new(),
+            sequence_last: 0,
+            id_last: 0,
+            count: 0,
+            size: 0,
+            next_look: Instant::MAX,
+        }
+    }
+
+    /// Adds a request, or ends it at once. Returns its id.
+    pub(super) fn add(&mut self, mut request: Request, paused_until: Option<Instant>) -> u64 {
+        self.id_last += 1;
+        let id = self.id_last;
+        let is_overloaded = !self.has_room_for(&request.body);
+        if let Some(error) = self.failure.clone().or(is_overloaded.then_some(Error::Overloaded)) {
+            self.ended.push((request.promise, Err(error)));
+            return id;
+        }
+        self.count += usize::from(request.body.is_limited());
+        if let Body::Write(write) = &mut request.body {
+            self.sequence_last += 1;
+            write.sequence = self.sequence_last;
+            self.sequences.insert(write.sequence);
+            self.size += write.payload.len();
+        }
+        self.open.insert(id, request);
+        self.queue(id, paused_until);
+        id
+    }
+
+    fn has_room_for(&self, body: &Body) -> bool {
+        let Body::Write(write) = body else {
+            return !body.is_limited() || self.count < self.count_max;
+        };
+        let Some(floor) = self.sequences.first() else { return self.count < self.count_max };
+        self.count < self.count_max
+            && self.size + write.payload.len() <= self.size_max
+            && self.sequence_last + 1 - floor < RECEIPTS_PER_CLIENT_MAX
+    }
+
+    /// Ends a request, if it is open.
+    pub(super) fn end(&mut self, id: u64, result: Result<Response, Error>) {
+        let Some(request) = self.open.remove(&id) else { return };
+        self.count -= usize::from(request.body.is_limited());
+        if let Body::Write(write) = &request.body {
+            self.sequences.remove(&write.sequence);
+            self.unsent_writes.remove(&id);
+            self.size -= write.payload.len();
+        }
+        self.ended.push((request.promise, result));
+    }
+
+    /// Lets an open request wait for a link, now or after a pause.
+    pub(super) fn queue(&mut self, id: u64, paused_until: Option<Instant>) {
+        let request = self.open.get_mut(&id).expect("the request is open");
+        request.link = None;
+        request.paused_until = paused_until;
+        self.next_look = self.next_look.min(request.expiry());
+        match (paused_until, &request.body) {
+            (Some(end), _) => self.next_look = self.next_look.min(end),
+            (None, Body::Write(_)) => drop(self.unsent_writes.insert(id)),
+            (None, _) => self.unsent_others.push_back(id),
+        }
+    }
+
+    /// Queues the requests again whose link has failed or was replaced.
+    pub(super) fn reroute(&mut self, router: &mut Router) {
+        let mut moved = Vec::new();
+        for (id, request) in &mut self.open {
+            let target = router.target(request.body.is_local());
+            let Some(link) = request.link.filter(|link| Some(*link) != target) else { continue };
+            if let Some(link) = router.links.get_mut(&link) {
+                link.queue.push(Lane::Quick, &ClientMessage::Cancel(request.wire_id(*id)));
+            }
+            if let Body::Write(write) = &mut request.body {
+                write.is_in_doubt = true;
+            }
+            moved.push(*id);
+        }
+        moved.into_iter().for_each(|id| self.queue(id, None));
+    }
+
+    /// Resumes and expires requests. `error` is that of a request that certainly had no effect.
+    pub(super) fn look(&mut self, now: Instant, error: impl Fn() -> Error) {
+        if now < self.next_look {
+            return;
+        }
+        let due = |it: &Request| it.paused_until.unwrap_or(Instant::MAX).min(it.expiry());
+        let ids: Vec<u64> =
+            self.open.iter().filter(|it| due(it.1) <= now).map(|it| *it.0).collect();
+        for id in ids {
+            let request = &self.open[&id];
+            match request.expiry() <= now {
+                true if request.is_in_doubt() => self.end(id, Err(Error::OutcomeUnknown)),
+                true => self.end(id, Err(error())),
+                false => self.queue(id, None),
+            }
+        }
+        self.unsent_others.retain(|id| self.open.contains_key(id));
+        let next = self.open.values().map(due).min().unwrap_or(Instant::MAX);
+        self.next_look = next.max(now + LOOK_INTERVAL_MIN);
+    }
+
+    pub(super) fn next_look(&self) -> Instant {
+        self.next_look
+    }
+
+    /// Passes waiting requests to their links. Writes keep their order, and stay here while the
+    /// link is behind, where they can still fail for certain.
+    pub(super) fn send(&mut self, router: &mut Router, now: Instant) {
+        if router.route(false).is_none() {
+            return;
+        }
+        while let Some(id) = self.unsent_others.pop_front() {
+            self.send_one(id, router, now);
+        }
+        while router.route(false).is_some_and(|(_, link)| link.queue.size() < QUEUED_SIZE_MAX)
+            && let Some(id) = self.unsent_writes.pop_first()
+        {
+            router.wrote = Some(now);
+            self.send_one(id, router, now);
+        }
+    }
+
+    fn send_one(&mut self, id: u64, router: &mut Router, now: Instant) {
+        let Some(request) = self.open.get_mut(&id) else { return };
+        let (link_id, link) = router.route(request.body.is_local()).expect("a link serves");
+        request.link = Some(link_id);
+        request.copies = request.copies.checked_add(1).unwrap_or(1);
+        let mut head = RequestHead {
+            id: request.wire_id(id),
+            timeout: request.deadline.saturating_since(now),
+            caller: request.caller.clone(),
+        };
+        if request.body.is_long_poll() {
+            head.timeout = head.timeout.min(LONG_POLL_MAX);
+        }
+        let lane = if matches!(request.body, Body::Write(_)) { Lane::Ordered } else { Lane::Quick };
+        let message = match &mut request.body {
+            Body::Write(write) => {
+                let floor = *self.sequences.first().expect("this write is open");
+                let after_index = *write.after_index.get_or_insert(self.index_seen);
+                let payload = match write.refusal {
+                    Some(_) => Command::from(WithdrawRequest {}).to_payload(),
+                    None => write.payload.clone(),
+                };
+                let tag = Some((write.sequence, floor, after_index));
+                ClientMessage::Write(head, WriteBody { tag, payload })
+            }
+            Body::Renewal(payload) => {
+                ClientMessage::Write(head, WriteBody { tag: None, payload: payload.clone() })
+            }
+            Body::Query(query) => ClientMessage::Query(head, self.revision_seen, query.clone()),
+            Body::Status(_) => ClientMessage::Status(head.id),
+        };
+        link.queue.push(lane, &message);
+    }
+}
+
+/// How long after its deadline the reply to a request is awaited.
+const REPLY_WITHIN: Duration = Duration::from_secs(1);
+
+/// A watch without events learns its position this often, so that it can resume at another member
+/// after a compaction.
+const LONG_POLL_MAX: Duration = Duration::from_secs(5);
+
+/// Enough to keep a link busy.
+const QUEUED_SIZE_MAX: usize = 256 * 1024;
+
+/// Each look examines all requests.
+const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(20);

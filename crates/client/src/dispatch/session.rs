@@ -1,0 +1,243 @@
+//! A client's links and requests together, and what it knows of the cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_kv_api::Limits;
+use quorate_kv_api::protocol::Response;
+use quorate_kv_api::receipts::RECEIPTS_VERSION;
+use quorate_types::Instant;
+use tracing::warn;
+
+use super::addresses::AddressBook;
+use super::replies::ends_link;
+use super::requests::RequestTable;
+use super::router::Router;
+use super::{DispatchOptions, LinkAction, LinkFailure, LinkId};
+use crate::client::backend::ResponsePromise;
+use crate::client::error::Error;
+use crate::client::remote_error::RemoteError;
+use crate::client::status::Status;
+use crate::protocol::{
+    ClientMessage, FrameError, Heartbeat, Hello, Lane, MemberMessage, PROTOCOL_VERSION, Welcome,
+};
+
+pub(super) struct Session {
+    pub(super) router: Router,
+    pub(super) requests: RequestTable,
+    /// The callers that wait for the first welcome, with their deadlines.
+    pub(super) connecting: Vec<(Instant, ResponsePromise)>,
+    /// The number of handles; `None` before the first one.
+    pub(super) handles: Option<u32>,
+    /// Whether the driver was woken since it last advanced.
+    pub(super) is_notified: bool,
+    pub(super) limits: Option<Limits>,
+    pub(super) user: Option<String>,
+    pub(super) cluster_version: u32,
+    hello: Hello,
+    cluster: Option<u64>,
+    /// The data folder of each member.
+    data_ids: BTreeMap<u64, u64>,
+    /// The highest revision that was seen when each link was greeted.
+    revisions_at_hello: BTreeMap<LinkId, i64>,
+}
+
+impl Session {
+    pub(super) fn new(options: DispatchOptions) -> Self {
+        let client = ((options.seed >> 64) as u64, options.seed as u64);
+        let addresses = AddressBook::new(options.addresses, client.0 ^ client.1);
+        Self {
+            router: Router::new(addresses, options.zone),
+            requests: RequestTable::new(),
+            connecting: Vec::new(),
+            handles: None,
+            is_notified: false,
+            limits: None,
+            user: None,
+            cluster_version: RECEIPTS_VERSION,
+            hello: Hello { version: PROTOCOL_VERSION, client, login: options.login },
+            cluster: None,
+            data_ids: BTreeMap::new(),
+            revisions_at_hello: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        actions: &mut Vec<LinkAction>,
+    ) -> Option<Instant> {
+        self.is_notified = false;
+        let is_unused = self.handles == Some(0) && self.requests.open.is_empty();
+        if is_unused || self.requests.failure.is_some() {
+            self.router.close_all(actions);
+            return (!is_unused).then_some(Instant::MAX);
+        }
+        self.router.step(now);
+        if std::mem::take(&mut self.router.has_changed) {
+            self.requests.reroute(&mut self.router);
+        }
+        // Sent first, so that a member decides about a request with a very short timeout.
+        self.requests.send(&mut self.router, now);
+        let router = &self.router;
+        let refusal = || router.addresses.refusal().filter(|_| router.primary.is_none());
+        self.requests.look(now, || refusal().map_or(Error::TimedOut, refused));
+        self.requests.send(&mut self.router, now);
+        let next = self.end_connecting(now).min(self.requests.next_look());
+        Some(self.router.flush(now, actions).min(next))
+    }
+
+    /// Completes the waits for the first welcome, and returns the next deadline.
+    fn end_connecting(&mut self, now: Instant) -> Instant {
+        let addresses = &self.router.addresses;
+        let is_decided = || self.cluster.is_some() || addresses.have_all_refused();
+        for (_, promise) in self.connecting.extract_if(.., |(at, _)| *at <= now || is_decided()) {
+            let unreachable = || RemoteError::Unreachable { causes: addresses.failures() }.into();
+            let error = || addresses.refusal().map_or_else(unreachable, refused);
+            let result = self.cluster.map(|_| Response::Done).ok_or_else(error);
+            self.requests.ended.push((promise, result));
+        }
+        self.connecting.iter().map(|(deadline, _)| *deadline).min().unwrap_or(Instant::MAX)
+    }
+
+    /// Ends a query. Returns whether it was still open.
+    pub(super) fn cancel(&mut self, id: u64) -> bool {
+        let Some(request) = self.requests.open.get(&id) else { return false };
+        if let Some(link) = request.link.and_then(|link| self.router.links.get_mut(&link)) {
+            link.queue.push(Lane::Quick, &ClientMessage::Cancel(request.wire_id(id)));
+        }
+        self.requests.end(id, Err(Error::TimedOut));
+        true
+    }
+
+    pub(super) fn opened(&mut self, id: LinkId, now: Instant) {
+        let Some(link) = self.router.links.get_mut(&id) else { return };
+        link.awaited_since = Some(now);
+        link.queue.push(Lane::Quick, &ClientMessage::Hello(self.hello.clone()));
+        self.revisions_at_hello.retain(|id, _| self.router.links.contains_key(id));
+        self.revisions_at_hello.insert(id, self.requests.revision_seen);
+    }
+
+    pub(super) fn received(&mut self, id: LinkId, bytes: &[u8], now: Instant) {
+        let Some(link) = self.router.links.get_mut(&id) else { return };
+        link.reader.receive(bytes);
+        link.awaited_since = link.member.is_none().then_some(now);
+        while let Some(link) = self.router.links.get_mut(&id) {
+            let is_welcomed = link.member.is_some();
+            let accepted = match link.reader.read(REPLY_SIZE_MAX) {
+                Ok(None) => return,
+                Ok(Some(message)) => self.accept(id, is_welcomed, message, now),
+                Err(error) => Err(LinkFailure::Broken(error.to_string())),
+            };
+            if let Err(failure) = accepted {
+                self.router.fail(id, failure, now);
+            }
+        }
+    }
+
+    fn accept(
+        &mut self,
+        link: LinkId,
+        is_welcomed: bool,
+        message: MemberMessage,
+        now: Instant,
+    ) -> Result<(), LinkFailure> {
+        match (message, is_welcomed) {
+            (MemberMessage::Refusal(refusal), _) if refusal.is_final => {
+                return Err(LinkFailure::Refused(refusal.reason));
+            }
+            (MemberMessage::Refusal(refusal), _) => {
+                return Err(LinkFailure::Broken(refusal.reason));
+            }
+            (MemberMessage::Welcome(welcome), false) => self.welcomed(link, *welcome)?,
+            (MemberMessage::Heartbeat(heartbeat), true) => self.note(link, heartbeat),
+            (MemberMessage::Reply(id, result), true) => {
+                let end = result.as_ref().err().filter(|it| ends_link(it)).map(Error::to_string);
+                self.requests.reply((link, id), result, None, now);
+                return end.map_or(Ok(()), |cause| Err(LinkFailure::Broken(cause)));
+            }
+            (MemberMessage::Status(id, clock, status), true) => {
+                let status = in_own_time(*status, Instant::from_nanos(clock), now);
+                self.requests.reply((link, id), Ok(Response::Done), Some(status), now);
+            }
+            _ => return Err(LinkFailure::Broken(FrameError::Malformed.to_string())),
+        }
+        Ok(())
+    }
+
+    fn welcomed(&mut self, id: LinkId, welcome: Welcome) -> Result<(), LinkFailure> {
+        self.check_history(id, &welcome)?;
+        self.limits.get_or_insert(welcome.limits);
+        self.user = welcome.user;
+        self.requests.count_max = welcome.requests_max as usize;
+        self.requests.size_max = usize::try_from(welcome.requests_size_max).unwrap_or(usize::MAX);
+        self.note(id, welcome.heartbeat);
+        let link = self.router.links.get_mut(&id).expect("it has delivered the welcome");
+        self.router.addresses.welcomed(&link.address, welcome.member, welcome.zone.as_ref());
+        link.member = Some(welcome.member);
+        link.zone = welcome.zone;
+        link.awaited_since = None;
+        Ok(())
+    }
+
+    /// Refuses a member whose data is not what the client has seen. If a quorum stands behind that
+    /// member, locks and watches have lost their meaning, and the client ends.
+    fn check_history(&mut self, id: LinkId, welcome: &Welcome) -> Result<(), LinkFailure> {
+        if welcome.version != PROTOCOL_VERSION {
+            let found = welcome.version;
+            return Err(LinkFailure::Refused(format!("unknown protocol version {found}")));
+        }
+        if *self.cluster.get_or_insert(welcome.cluster) != welcome.cluster {
+            return Err(LinkFailure::Refused("the member belongs to another cluster".to_owned()));
+        }
+        let has_other_folders = welcome.heartbeat.members.iter().flatten().any(|member| {
+            member.data_id != 0
+                && self.data_ids.get(&member.id).is_some_and(|it| *it != member.data_id)
+        });
+        let seen = self.revisions_at_hello.remove(&id).unwrap_or(0);
+        if !has_other_folders && welcome.confirmed_revision.is_none_or(|revision| revision >= seen)
+        {
+            return Ok(());
+        }
+        if welcome.confirmed_revision.is_some() {
+            warn!("{}", RemoteError::HistoryLost);
+            let error = Error::from(RemoteError::HistoryLost);
+            while let Some((id, request)) = self.requests.open.first_key_value() {
+                let error =
+                    if request.is_in_doubt() { Error::OutcomeUnknown } else { error.clone() };
+                self.requests.end(*id, Err(error));
+            }
+            self.requests.failure = Some(error);
+        }
+        Err(LinkFailure::Broken(RemoteError::HistoryLost.to_string()))
+    }
+
+    fn note(&mut self, id: LinkId, mut heartbeat: Heartbeat) {
+        self.requests.index_seen = self.requests.index_seen.max(heartbeat.applied);
+        self.cluster_version = self.cluster_version.max(heartbeat.cluster_version);
+        // A member without a leader may have an old list.
+        let is_wanted = heartbeat.leader.is_some() || self.data_ids.is_empty();
+        if let Some(members) = heartbeat.members.take().filter(|_| is_wanted) {
+            self.router.addresses.set_members(&members);
+            let started = members.iter().filter(|member| member.data_id != 0);
+            self.data_ids = started.map(|member| (member.id, member.data_id)).collect();
+        }
+        self.router.links.get_mut(&id).expect("it has delivered the heartbeat").state = heartbeat;
+    }
+}
+
+fn refused((address, reason): (String, String)) -> Error {
+    RemoteError::Refused { address, reason }.into()
+}
+
+/// Converts the time in a status from the member's clock to the client's.
+fn in_own_time(mut status: Status, member_now: Instant, now: Instant) -> Status {
+    if let Some(report) = status.consensus.as_mut().ok().and_then(|it| it.survey.as_mut()) {
+        let age = member_now.as_nanos().saturating_sub(report.taken.as_nanos());
+        Arc::make_mut(report).taken = Instant::from_nanos(now.as_nanos().saturating_sub(age));
+    }
+    status
+}
+
+/// The largest response, with room for its encoding.
+const REPLY_SIZE_MAX: usize = Limits::RESPONSE_BYTES_MAX as usize + (64 << 20);

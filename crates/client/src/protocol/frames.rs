@@ -1,0 +1,297 @@
+//! Frames: checked pieces of the byte stream, which carry many short messages or a part of a long
+//! one.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, Bytes};
+use prost::encoding::{decode_varint, encode_varint};
+use quorate_types::codec::Wire;
+use thiserror::Error;
+
+/// Why bytes from the other side cannot be read. The connection must be closed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+#[doc(hidden)]
+pub enum FrameError {
+    /// A checksum or a length is wrong.
+    #[error("a frame is damaged")]
+    Damaged,
+    /// A message is longer than this side accepts.
+    #[error("a message is longer than {limit} bytes")]
+    TooLong {
+        /// The limit.
+        limit: usize,
+    },
+    /// A message cannot be decoded, or is not allowed at this point.
+    #[error("a message is malformed")]
+    Malformed,
+}
+
+/// Whether a message keeps its order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub enum Lane {
+    /// It follows all earlier messages of this lane.
+    Ordered,
+    /// If it fits into a frame, it does not wait for the other lane or for long messages.
+    Quick,
+}
+
+/// The messages that wait to be sent.
+#[derive(Debug, Default)]
+pub struct FrameQueue {
+    quick: VecDeque<Vec<u8>>,
+    ordered: VecDeque<Queued>,
+    size: usize,
+    is_ordered_next: bool,
+    scratch: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Queued {
+    /// Messages with their lengths.
+    Short(Vec<u8>),
+    /// The rest of one message.
+    Long(Bytes),
+}
+
+impl FrameQueue {
+    /// Adds a message.
+    pub fn push(&mut self, lane: Lane, message: &impl Wire) {
+        self.scratch.clear();
+        message.put(&mut self.scratch);
+        let size = self.scratch.len() + LENGTH_SIZE_MAX;
+        if size > FRAME_SIZE_MAX {
+            self.size += self.scratch.len();
+            self.ordered.push_back(Queued::Long(std::mem::take(&mut self.scratch).into()));
+            return;
+        }
+        let open = match (lane, self.ordered.back_mut()) {
+            (Lane::Quick, _) => self.quick.back_mut(),
+            (Lane::Ordered, Some(Queued::Short(frame))) => Some(frame),
+            (Lane::Ordered, _) => None,
+        };
+        let mut new = Vec::new();
+        let frame = open.filter(|frame| frame.len() + size <= FRAME_SIZE_MAX).unwrap_or(&mut new);
+        let before = frame.len();
+        encode_varint(self.scratch.len() as u64, frame);
+        frame.extend_from_slice(&self.scratch);
+        self.size += frame.len() - before;
+        match lane {
+            _ if new.is_empty() => {}
+            Lane::Quick => self.quick.push_back(new),
+            Lane::Ordered => self.ordered.push_back(Queued::Short(new)),
+        }
+        if self.scratch.capacity() > SCRATCH_SIZE_MAX {
+            self.scratch = Vec::new();
+        }
+    }
+
+    /// Returns the number of bytes that wait.
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Returns that number without the long message that is next.
+    pub fn backlog(&self) -> usize {
+        match self.ordered.front() {
+            Some(Queued::Long(rest)) => self.size - rest.len(),
+            _ => self.size,
+        }
+    }
+
+    /// Appends frames to `output` while it is shorter than `size_max`. The lanes take turns.
+    pub fn drain(&mut self, output: &mut Vec<u8>, size_max: usize) {
+        while self.size > 0 && output.len() < size_max {
+            self.is_ordered_next = !self.is_ordered_next;
+            let next = match self.is_ordered_next {
+                true => self.ordered.pop_front(),
+                false => self.quick.pop_front().map(Queued::Short),
+            };
+            let (kind, payload) = match next {
+                None => continue,
+                Some(Queued::Short(messages)) => (MESSAGES, messages.into()),
+                Some(Queued::Long(rest)) if rest.len() <= FRAME_SIZE_MAX => (LAST_PART, rest),
+                Some(Queued::Long(mut rest)) => {
+                    let part = rest.split_to(FRAME_SIZE_MAX);
+                    self.ordered.push_front(Queued::Long(rest));
+                    (PART, part)
+                }
+            };
+            self.size -= payload.len();
+            let start = output.len();
+            output.extend_from_slice(&(u32::from(kind) << 24 | payload.len() as u32).to_be_bytes());
+            output.extend_from_slice(&crc32c::crc32c(&payload).to_be_bytes());
+            let check = crc32c::crc32c(&output[start..]);
+            output.extend_from_slice(&check.to_be_bytes());
+            output.extend_from_slice(&payload);
+        }
+    }
+}
+
+/// Splits the bytes that arrive into messages.
+#[derive(Debug, Default)]
+pub struct MessageReader {
+    input: Vec<u8>,
+    /// The start of the unread bytes.
+    position: usize,
+    /// The end of the checked frame whose messages are being read.
+    frame_end: usize,
+    /// The parts so far of a long message.
+    long: Vec<u8>,
+    last_size: usize,
+}
+
+impl MessageReader {
+    /// Adds bytes of the stream.
+    pub fn receive(&mut self, bytes: &[u8]) {
+        self.input.drain(..self.position);
+        self.frame_end = self.frame_end.saturating_sub(self.position);
+        self.position = 0;
+        self.input.extend_from_slice(bytes);
+    }
+
+    /// Returns whether more than a whole frame waits, so that further bytes are not needed yet.
+    pub fn is_full(&self) -> bool {
+        self.input.len() - self.position > 2 * FRAME_SIZE_MAX
+    }
+
+    /// Returns the next message, if it is complete. It shares no memory with other messages.
+    ///
+    /// # Errors
+    ///
+    /// [`FrameError`], also for a message of more than `size_max` bytes that has several parts.
+    pub fn read<M: Wire>(&mut self, size_max: usize) -> Result<Option<M>, FrameError> {
+        let Some(mut bytes) = self.next_bytes(size_max)? else {
+            if self.position == self.input.len() {
+                // An idle connection keeps no buffer.
+                (self.input, self.position, self.frame_end) = (Vec::new(), 0, 0);
+            }
+            return Ok(None);
+        };
+        self.last_size = bytes.len();
+        let message = M::take(&mut bytes).filter(|_| bytes.is_empty());
+        message.map(Some).ok_or(FrameError::Malformed)
+    }
+
+    /// Returns the size of the last message.
+    pub fn last_size(&self) -> usize {
+        self.last_size
+    }
+
+    fn next_bytes(&mut self, size_max: usize) -> Result<Option<Bytes>, FrameError> {
+        while self.position >= self.frame_end {
+            let Some((kind, payload)) = first_frame(&self.input[self.position..])? else {
+                return Ok(None);
+            };
+            self.position += HEADER_SIZE;
+            if kind == MESSAGES {
+                self.frame_end = self.position + payload.len();
+                continue;
+            }
+            if self.long.len() + payload.len() > size_max {
+                return Err(FrameError::TooLong { limit: size_max });
+            }
+            self.position += payload.len();
+            self.long.extend_from_slice(payload);
+            if kind == LAST_PART {
+                return Ok(Some(std::mem::take(&mut self.long).into()));
+            }
+        }
+        let mut rest = &self.input[self.position..self.frame_end];
+        let size = decode_varint(&mut rest).ok().and_then(|size| usize::try_from(size).ok());
+        let split = size.and_then(|size| rest.split_at_checked(size));
+        let (message, rest) = split.ok_or(FrameError::Malformed)?;
+        self.position = self.frame_end - rest.len();
+        Ok(Some(Bytes::copy_from_slice(message)))
+    }
+}
+
+/// Returns the kind and the payload of the first frame, if it is complete. The header has its own
+/// checksum, because a damaged length would make the reader wait for bytes that never come.
+fn first_frame(input: &[u8]) -> Result<Option<(u8, &[u8])>, FrameError> {
+    let Some((mut header, rest)) = input.split_at_checked(HEADER_SIZE) else { return Ok(None) };
+    let expected = crc32c::crc32c(&header[..HEADER_SIZE - 4]);
+    let kind = header.get_u8();
+    let size = header.get_uint(3) as usize;
+    let checksum = header.get_u32();
+    if header.get_u32() != expected || size > FRAME_SIZE_MAX || kind > LAST_PART {
+        return Err(FrameError::Damaged);
+    }
+    match rest.get(..size) {
+        Some(payload) if crc32c::crc32c(payload) != checksum => Err(FrameError::Damaged),
+        payload => Ok(payload.map(|payload| (kind, payload))),
+    }
+}
+
+const MESSAGES: u8 = 0;
+const PART: u8 = 1;
+const LAST_PART: u8 = 2;
+
+const HEADER_SIZE: usize = 12;
+
+/// A short message waits for at most one frame of a long one.
+const FRAME_SIZE_MAX: usize = 32 * 1024;
+
+/// The length of a message within a frame.
+const LENGTH_SIZE_MAX: usize = 3;
+
+/// What an idle connection keeps for encoding.
+const SCRATCH_SIZE_MAX: usize = 4 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stream(messages: &[(Lane, usize)]) -> Vec<u8> {
+        let mut queue = FrameQueue::default();
+        for (lane, size) in messages {
+            queue.push(*lane, &Bytes::from(vec![7; *size]));
+        }
+        let mut output = Vec::new();
+        queue.drain(&mut output, usize::MAX);
+        assert_eq!(queue.size(), 0);
+        output
+    }
+
+    fn sizes(stream: &[u8], chunk_size: usize) -> Result<Vec<usize>, FrameError> {
+        let mut reader = MessageReader::default();
+        let mut sizes = Vec::new();
+        for chunk in stream.chunks(chunk_size) {
+            reader.receive(chunk);
+            while let Some(message) = reader.read::<Bytes>(200_000)? {
+                sizes.push(message.len());
+            }
+        }
+        Ok(sizes)
+    }
+
+    #[test]
+    fn short_messages_share_a_frame() {
+        let stream = stream(&[(Lane::Quick, 1), (Lane::Quick, 0)]);
+        assert_eq!((&stream[..4], &stream[12..]), (&[0, 0, 0, 5][..], &[2, 1, 7, 1, 0][..]));
+    }
+
+    #[test]
+    fn only_quick_messages_overtake_a_long_one() {
+        let stream = stream(&[(Lane::Ordered, 100_000), (Lane::Ordered, 2), (Lane::Quick, 3)]);
+        for chunk_size in [1, 13, 40_000, 1_000_000] {
+            assert_eq!(sizes(&stream, chunk_size), Ok(vec![3, 100_000, 2]));
+        }
+    }
+
+    #[test]
+    fn every_flipped_bit_is_noticed_at_once() {
+        let stream = stream(&[(Lane::Quick, 9)]);
+        for bit in 0..stream.len() * 8 {
+            let mut damaged = stream.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(sizes(&damaged, 5), Err(FrameError::Damaged), "{bit}");
+        }
+    }
+
+    #[test]
+    fn a_message_beyond_the_limit_is_refused() {
+        let stream = stream(&[(Lane::Quick, 200_000)]);
+        assert_eq!(sizes(&stream, 1_000), Err(FrameError::TooLong { limit: 200_000 }));
+    }
+}

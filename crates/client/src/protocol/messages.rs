@@ -1,0 +1,175 @@
+//! The messages between a remote client and a member.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::{Caller, Limits};
+use quorate_types::codec::{wire_enum, wire_struct};
+
+use crate::client::error::Error;
+use crate::client::status::Status;
+
+/// The version of the protocol.
+pub const PROTOCOL_VERSION: u32 = 1;
+
+/// What a client sends.
+#[derive(Clone, PartialEq, Debug)]
+#[doc(hidden)]
+pub enum ClientMessage {
+    /// The first message. Its form is the same in all versions.
+    Hello(Hello),
+    /// Asks for a [`Heartbeat`].
+    Ping,
+    /// Proposes a command.
+    Write(RequestHead, WriteBody),
+    /// Starts a query, once the member has reached a revision.
+    Query(RequestHead, i64, Query),
+    /// Asks for the status of the member.
+    Status(u64),
+    /// Ends a query without a reply.
+    Cancel(u64),
+}
+
+/// What a member sends.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub enum MemberMessage {
+    /// The last message of a connection. Its form is the same in all versions.
+    Refusal(Refusal),
+    /// The first message of a connection that is served.
+    Welcome(Box<Welcome>),
+    /// Shows that the member is alive.
+    Heartbeat(Heartbeat),
+    /// Ends a request.
+    Reply(u64, Result<Response, Error>),
+    /// Ends a request for the status, which has times of a clock that now shows these nanoseconds.
+    Status(u64, u64, Box<Status>),
+}
+
+/// How a client introduces itself.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Hello {
+    /// The newest version that it speaks.
+    pub version: u32,
+    /// The halves of its random id.
+    pub client: (u64, u64),
+    /// A user and its password.
+    pub login: Option<(String, String)>,
+}
+
+impl std::fmt::Debug for Hello {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hello").field("version", &self.version).finish_non_exhaustive()
+    }
+}
+
+/// What writes and queries have in common.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RequestHead {
+    /// The number that the reply repeats.
+    pub id: u64,
+    /// The time that is left.
+    pub timeout: Duration,
+    /// Constraints in addition to those of the connection.
+    pub caller: Option<Caller>,
+}
+
+/// A command and its tag.
+#[derive(Clone, PartialEq, Debug)]
+pub struct WriteBody {
+    /// The sequence, the floor and the index of the tag. A renewal has none.
+    pub tag: Option<(u64, u64, u64)>,
+    /// The command, encoded as in the log.
+    pub payload: Bytes,
+}
+
+/// Why a member closes a connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Refusal {
+    /// Whether the same attempt would fail again.
+    pub is_final: bool,
+    /// The cause, for people.
+    pub reason: String,
+}
+
+/// What a client learns about a member that serves it.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Welcome {
+    /// The version of this connection.
+    pub version: u32,
+    /// The id of the cluster.
+    pub cluster: u64,
+    /// The id of the member.
+    pub member: u64,
+    /// The zone of the member.
+    pub zone: Option<String>,
+    /// The user as which the client acts.
+    pub user: Option<String>,
+    /// The limits of single requests. The number of watches is that for this client.
+    pub limits: Limits,
+    /// The number of requests that the client may have in flight.
+    pub requests_max: u32,
+    /// Their total size.
+    pub requests_size_max: u64,
+    /// The revision, if a quorum has confirmed it after the hello arrived.
+    pub confirmed_revision: Option<i64>,
+    /// The present state, with the members.
+    pub heartbeat: Heartbeat,
+}
+
+/// The state of a member.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Heartbeat {
+    /// The leader, if the member has one.
+    pub leader: Option<u64>,
+    /// A log index that the member has applied.
+    pub applied: u64,
+    /// The version of the cluster.
+    pub cluster_version: u32,
+    /// Whether the member is shutting down.
+    pub is_leaving: bool,
+    /// All members, if they have changed since the last heartbeat.
+    pub members: Option<Vec<MemberContact>>,
+}
+
+/// A member, as clients know it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MemberContact {
+    /// Its id.
+    pub id: u64,
+    /// The id of its data folder, or 0. It never changes within one history of the cluster.
+    pub data_id: u64,
+    /// Its addresses, separated by commas.
+    pub address: String,
+}
+
+wire_enum!(ClientMessage {
+    0 => Hello(hello),
+    1 => Ping,
+    2 => Write(head, body),
+    3 => Query(head, revision_min, query),
+    4 => Status(id),
+    5 => Cancel(id),
+});
+
+wire_enum!(MemberMessage {
+    0 => Refusal(refusal),
+    1 => Welcome(welcome),
+    2 => Heartbeat(heartbeat),
+    3 => Reply(id, result),
+    4 => Status(id, now, status),
+});
+
+wire_struct! {
+    Hello { version, client, login }
+    RequestHead { id, timeout, caller }
+    WriteBody { tag, payload }
+    Refusal { is_final, reason }
+    Welcome {
+        version, cluster, member, zone, user, limits, requests_max, requests_size_max,
+        confirmed_revision, heartbeat
+    }
+    Heartbeat { leader, applied, cluster_version, is_leaving, members }
+    MemberContact { id, data_id, address }
+}

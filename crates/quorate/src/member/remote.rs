@@ -1,0 +1,11 @@
+//! A member's side of remote clients, without I/O. A thread or the simulator passes the bytes.
+
+mod connection;
+mod greeting;
+mod host;
+mod in_flight;
+mod local_member;
+
+pub use self::connection::ClientConnection;
+pub use self::host::{Authenticator, ClientHost, ClientIdentity, HostOptions, TaggedWrites};
+pub use crate::config::client_limits::ClientLimits;

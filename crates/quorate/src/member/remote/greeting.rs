@@ -1,0 +1,87 @@
+//! The way from a client's hello to its welcome.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::protocol::{Hello, PROTOCOL_VERSION, Refusal, Welcome};
+use quorate_kv_api::receipts::RECEIPTS_VERSION;
+use quorate_kv_api::{Constraint, Limits};
+
+use super::{ClientHost, ClientIdentity};
+use crate::{Client, Error};
+
+/// Decides who the client is, and returns a handle with its rights and its welcome.
+pub(super) async fn greet(
+    host: Arc<ClientHost>,
+    identity: ClientIdentity,
+    hello: Hello,
+) -> Result<(Client, Welcome), Refusal> {
+    if hello.version < PROTOCOL_VERSION {
+        return Err(for_good(format!("it needs protocol version {PROTOCOL_VERSION} or later")));
+    }
+    let own = &host.client;
+    // This also lets the member catch up with what the client has seen elsewhere.
+    let mut members = own.known_members().await.map_err(for_now)?;
+    // The members of a new cluster announce their versions within moments.
+    let until = own.now() + VERSION_WITHIN;
+    while own.backend().cluster_version() < RECEIPTS_VERSION {
+        if own.now() >= until {
+            return Err(for_now("not all members have started with a version for remote clients"));
+        }
+        own.after(VERSION_INTERVAL).await.map_err(for_now)?;
+        members = own.known_members().await.map_err(for_now)?;
+    }
+    let client = identify(&host, identity, hello.login).await?;
+    let status = own.status().await.map_err(for_now)?;
+    let limits = &host.options.limits;
+    let of_member = *own.backend().limits();
+    let welcome = Welcome {
+        version: PROTOCOL_VERSION,
+        cluster: status.cluster_id.get(),
+        member: status.member_id.get(),
+        zone: host.options.zone.clone(),
+        user: client.backend().caller().user().map(str::to_owned),
+        limits: Limits { watches_max: of_member.watches_max.min(limits.watches_max), ..of_member },
+        requests_max: limits.requests_max,
+        requests_size_max: limits.request_bytes_max.bytes(),
+        confirmed_revision: members.is_current.then_some(members.header.revision),
+        heartbeat: host.first_heartbeat(&status, &members),
+    };
+    Ok((client, welcome))
+}
+
+async fn identify(
+    host: &ClientHost,
+    identity: ClientIdentity,
+    login: Option<(String, String)>,
+) -> Result<Client, Refusal> {
+    let own = &host.client;
+    let Some((user, password)) = login else {
+        return match identity {
+            ClientIdentity::Application => Ok(own.clone()),
+            ClientIdentity::User(user) => {
+                let backend = own.backend().narrowed(Constraint::User(user));
+                Ok(Client::over(backend, own.runtime(), own.timeout()))
+            }
+            ClientIdentity::Anonymous => Err(for_good("it needs a user and a password")),
+        };
+    };
+    let authenticator = host.options.authenticator.as_ref();
+    let login = authenticator.ok_or_else(|| for_good("it has no users"))?.log_in(&user, &password);
+    login.await.map_err(|error| match error {
+        Error::Refused(cause) => for_good(cause),
+        other => for_now(other),
+    })
+}
+
+/// Returns a refusal after which the client tries again.
+pub(super) fn for_now(reason: impl ToString) -> Refusal {
+    Refusal { is_final: false, reason: reason.to_string() }
+}
+
+fn for_good(reason: impl ToString) -> Refusal {
+    Refusal { is_final: true, reason: reason.to_string() }
+}
+
+const VERSION_WITHIN: Duration = Duration::from_secs(2);
+const VERSION_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,0 +1,213 @@
+//! What all connections of remote clients to one member share.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_client::protocol::{Heartbeat, MemberContact};
+use quorate_kv_api::protocol::{Command, Response};
+use quorate_kv_api::receipts::WriteTag;
+use quorate_kv_api::{Caller, MembersResponse};
+use quorate_types::{Instant, MemberId};
+
+use super::{ClientConnection, ClientLimits};
+use crate::monitoring::{Known, Status};
+use crate::{Client, Pending, address};
+
+/// What the handshake of a connection has shown about the client.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub enum ClientIdentity {
+    /// It may do everything, unless it logs in.
+    Application,
+    /// Its certificate names this user.
+    User(String),
+    /// It must log in.
+    Anonymous,
+}
+
+/// Verifies passwords.
+pub trait Authenticator: Send + Sync {
+    /// Returns a handle with the rights of the user.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`](crate::Error::Refused) for a wrong user or password. After other errors
+    /// the client tries again.
+    fn log_in(&self, user: &str, password: &str) -> Pending<Client>;
+}
+
+/// Proposes the commands of remote clients.
+pub trait TaggedWrites: Send + Sync {
+    /// Proposes a valid command. Nothing but the log may refuse a withdrawal for good.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    fn submit(
+        &self,
+        caller: &Caller,
+        command: Command,
+        tag: Option<WriteTag>,
+        timeout: Duration,
+    ) -> Pending<Response>;
+}
+
+/// The settings of a [`ClientHost`].
+#[derive(Clone, Default)]
+pub struct HostOptions {
+    /// The limits.
+    pub limits: ClientLimits,
+    /// The zone of the member.
+    pub zone: Option<String>,
+    /// Without one, no client can log in.
+    pub authenticator: Option<Arc<dyn Authenticator>>,
+}
+
+impl std::fmt::Debug for HostOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HostOptions").field("limits", &self.limits).finish_non_exhaustive()
+    }
+}
+
+/// Serves remote clients through a member's own handle.
+pub struct ClientHost {
+    pub(super) client: Client,
+    pub(super) writes: Arc<dyn TaggedWrites>,
+    pub(super) options: HostOptions,
+    /// The member has reached this revision.
+    pub(super) revision: AtomicI64,
+    pub(super) connections: AtomicU32,
+    /// The requests in flight, without long polls.
+    pub(super) requests: AtomicUsize,
+    is_leaving: AtomicBool,
+    view: Mutex<ClusterView>,
+}
+
+impl std::fmt::Debug for ClientHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ClientHost").finish_non_exhaustive()
+    }
+}
+
+/// What heartbeats report. It is renewed only while clients ask for it.
+#[derive(Default)]
+struct ClusterView {
+    state: Heartbeat,
+    members: Arc<Vec<MemberContact>>,
+    status_request: Option<Pending<Status>>,
+    members_request: Option<Pending<Known<MembersResponse>>>,
+    next_status: Option<Instant>,
+    next_members: Option<Instant>,
+}
+
+impl ClientHost {
+    /// Creates the host of a member. `client` must be unrestricted.
+    pub fn new(client: Client, writes: Arc<dyn TaggedWrites>, options: HostOptions) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            writes,
+            options,
+            revision: AtomicI64::new(0),
+            connections: AtomicU32::new(0),
+            requests: AtomicUsize::new(0),
+            is_leaving: AtomicBool::new(false),
+            view: Mutex::default(),
+        })
+    }
+
+    /// Creates a connection, which wakes `waker` when it has work. Beyond the limit, it only sends
+    /// a refusal.
+    pub fn connection(
+        self: &Arc<Self>,
+        identity: ClientIdentity,
+        waker: Waker,
+    ) -> ClientConnection {
+        ClientConnection::new(self.clone(), identity, waker)
+    }
+
+    /// Asks all clients to leave. Advance every connection afterwards.
+    pub fn drain(&self) {
+        self.is_leaving.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns whether no request is in flight, except watches.
+    pub fn is_drained(&self) -> bool {
+        self.requests.load(Ordering::SeqCst) == 0
+    }
+
+    pub(super) fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::SeqCst)
+    }
+
+    /// Returns a heartbeat, with the members unless they are those that the client has `seen`.
+    pub(super) fn heartbeat(&self, seen: &mut Arc<Vec<MemberContact>>, now: Instant) -> Heartbeat {
+        let mut guard = self.view.lock();
+        let view = &mut *guard;
+        if view.status_request.is_none() && view.next_status.is_none_or(|at| at <= now) {
+            view.status_request = Some(self.client.status());
+            view.next_status = Some(now + STATUS_INTERVAL);
+        }
+        if view.members_request.is_none() && view.next_members.is_none_or(|at| at <= now) {
+            view.members_request = Some(self.client.known_members());
+            view.next_members = Some(now + MEMBERS_INTERVAL);
+        }
+        if let Some(status) = take_ready(&mut view.status_request) {
+            view.state = state_of(&status);
+        }
+        if let Some(known) = take_ready(&mut view.members_request) {
+            view.set_members(&known);
+        }
+        // A client ignores the members of a member without a leader.
+        let is_new = view.state.leader.is_some() && !Arc::ptr_eq(seen, &view.members);
+        if is_new {
+            *seen = view.members.clone();
+        }
+        let members = is_new.then(|| view.members.to_vec());
+        Heartbeat { is_leaving: self.is_leaving(), members, ..view.state.clone() }
+    }
+
+    /// Accepts what a greeting has read, and returns the first heartbeat of its connection.
+    pub(super) fn first_heartbeat(&self, status: &Status, members: &MembersResponse) -> Heartbeat {
+        let mut view = self.view.lock();
+        view.state = state_of(status);
+        view.set_members(members);
+        Heartbeat { members: Some(view.members.to_vec()), ..view.state.clone() }
+    }
+}
+
+impl ClusterView {
+    fn set_members(&mut self, response: &MembersResponse) {
+        let contacts = response.members.iter().map(|member| MemberContact {
+            id: member.id,
+            data_id: member.data_id,
+            address: address::for_tcp(&member.peer_urls.join(",")),
+        });
+        let contacts: Vec<MemberContact> = contacts.collect();
+        if *self.members != contacts {
+            self.members = Arc::new(contacts);
+        }
+    }
+}
+
+fn state_of(status: &Status) -> Heartbeat {
+    let applied = status.consensus.as_ref().map_or(0, |it| it.applied.index.get());
+    let leader = status.leader().map(MemberId::get);
+    Heartbeat { leader, applied, cluster_version: status.version, ..Heartbeat::default() }
+}
+
+/// Takes the result of a request that has succeeded. One that has failed is dropped.
+fn take_ready<T: Unpin>(request: &mut Option<Pending<T>>) -> Option<T> {
+    let polled = Pin::new(request.as_mut()?).poll(&mut Context::from_waker(Waker::noop()));
+    let Poll::Ready(result) = polled else { return None };
+    *request = None;
+    result.ok()
+}
+
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Reading the members involves a quorum.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,376 @@
+//! The requests of one remote client.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_client::protocol::{
+    ClientMessage, FrameError, FrameQueue, Lane, MemberMessage, RequestHead, WriteBody,
+};
+use quorate_kv_api::protocol::{Command, Proposal, Query, Response};
+use quorate_kv_api::receipts::WriteTag;
+use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
+
+use super::ClientHost;
+use crate::backend::{Backend, WatchPermit};
+use crate::monitoring::Status;
+use crate::{Client, Error, Pending};
+
+pub(super) struct InFlight {
+    host: Arc<ClientHost>,
+    /// A handle with the rights of the connection.
+    client: Client,
+    client_id: u128,
+    /// The constraints of the last restricted request, and the backend that has them.
+    narrowed: Option<(Caller, Arc<dyn Backend>)>,
+    open: BTreeMap<u64, OpenRequest>,
+    woken: Arc<WokenRequests>,
+    /// Queries that wait until the client has taken earlier replies.
+    postponed: VecDeque<u64>,
+    /// The number of open requests of each [`RequestClass`].
+    counts: [u32; 3],
+    size: usize,
+}
+
+struct OpenRequest {
+    stage: RequestStage,
+    class: RequestClass,
+    size: usize,
+    is_postponed: bool,
+    waker: Waker,
+    _permit: Option<WatchPermit>,
+}
+
+enum RequestStage {
+    Write(Pending<Response>),
+    /// The query has not begun. It may wait for the member to reach a revision.
+    Waiting(Box<WaitingQuery>),
+    Query(Pending<Response>),
+    Status(Pending<Status>),
+}
+
+struct WaitingQuery {
+    barrier: Option<Pending<Response>>,
+    backend: Arc<dyn Backend>,
+    query: Option<Query>,
+    deadline: quorate_types::Instant,
+}
+
+/// Each class has its own limit, so that a client at its limit keeps its sessions and watches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RequestClass {
+    Ordinary,
+    Renewal,
+    LongPoll,
+}
+
+struct WokenRequests {
+    ids: Mutex<Vec<u64>>,
+    connection: Waker,
+}
+
+struct RequestWaker(u64, Arc<WokenRequests>);
+
+impl Wake for RequestWaker {
+    fn wake(self: Arc<Self>) {
+        let mut ids = self.1.ids.lock();
+        ids.push(self.0);
+        if ids.len() == 1 {
+            drop(ids);
+            self.1.connection.wake_by_ref();
+        }
+    }
+}
+
+impl InFlight {
+    pub(super) fn new(
+        host: Arc<ClientHost>,
+        client: Client,
+        client_id: u128,
+        waker: Waker,
+    ) -> Self {
+        Self {
+            host,
+            client,
+            client_id,
+            narrowed: None,
+            open: BTreeMap::new(),
+            woken: Arc::new(WokenRequests { ids: Mutex::default(), connection: waker }),
+            postponed: VecDeque::new(),
+            counts: [0; 3],
+            size: 0,
+        }
+    }
+
+    /// Starts or cancels a request, given its message and the size of that.
+    pub(super) fn accept(
+        &mut self,
+        (message, size): (ClientMessage, usize),
+        queue: &mut FrameQueue,
+    ) -> Result<(), FrameError> {
+        let (id, started) = match message {
+            ClientMessage::Hello(_) => return Err(FrameError::Malformed),
+            ClientMessage::Ping => return Ok(()),
+            ClientMessage::Cancel(id) => {
+                self.remove(id);
+                return Ok(());
+            }
+            ClientMessage::Write(head, body) => (head.id, self.write(head, &body)),
+            ClientMessage::Query(head, revision, query) => {
+                (head.id, self.query(head, (revision, query), size))
+            }
+            ClientMessage::Status(id) => {
+                let admitted = self.admit(RequestClass::Ordinary, 0);
+                let stage = admitted.map(|()| RequestStage::Status(self.client.status()));
+                (id, stage.map(|stage| self.request(id, stage, RequestClass::Ordinary, 0)))
+            }
+        };
+        match started {
+            Ok(request) => {
+                self.remove(id);
+                self.counts[request.class as usize] += 1;
+                self.size += request.size;
+                if request.class != RequestClass::LongPoll {
+                    self.host.requests.fetch_add(1, Ordering::SeqCst);
+                }
+                self.open.insert(id, request);
+                self.poll_one(id, queue);
+            }
+            Err(error) => queue.push(Lane::Quick, &MemberMessage::Reply(id, Err(error))),
+        }
+        Ok(())
+    }
+
+    /// Polls each request once that was woken, or that can go on after a pause.
+    pub(super) fn poll(&mut self, queue: &mut FrameQueue) {
+        while queue.backlog() < QUERY_BACKLOG_MAX
+            && let Some(id) = self.postponed.pop_front()
+        {
+            self.open.entry(id).and_modify(|request| request.is_postponed = false);
+            self.poll_one(id, queue);
+        }
+        let woken = std::mem::take(&mut *self.woken.ids.lock());
+        woken.into_iter().for_each(|id| self.poll_one(id, queue));
+    }
+
+    fn poll_one(&mut self, id: u64, queue: &mut FrameQueue) {
+        let Some(request) = self.open.get_mut(&id) else { return };
+        // A query takes memory only when it is polled. The response to a write exists anyway.
+        if queue.backlog() >= QUERY_BACKLOG_MAX && !matches!(request.stage, RequestStage::Write(_))
+        {
+            if !std::mem::replace(&mut request.is_postponed, true) {
+                self.postponed.push_back(id);
+            }
+            return;
+        }
+        let Poll::Ready(reply) = request.poll(id, &self.host) else { return };
+        self.remove(id);
+        queue.push(Lane::Quick, &reply);
+    }
+
+    fn remove(&mut self, id: u64) {
+        let Some(request) = self.open.remove(&id) else { return };
+        self.counts[request.class as usize] -= 1;
+        self.size -= request.size;
+        if request.class != RequestClass::LongPoll {
+            self.host.requests.fetch_sub(1, Ordering::SeqCst);
+        }
+        if request.is_postponed {
+            self.postponed.retain(|other| *other != id);
+        }
+    }
+
+    fn write(&mut self, head: RequestHead, body: &WriteBody) -> Result<OpenRequest, Error> {
+        let command = Proposal::from_payload(&body.payload)?.command.filter(is_for_clients);
+        let command = command.ok_or(KvError::MalformedCommand)?;
+        let is_renewal = matches!(command, Command::LeaseKeepAlive(_));
+        let class = if is_renewal { RequestClass::Renewal } else { RequestClass::Ordinary };
+        let size = if is_renewal { 0 } else { body.payload.len() };
+        self.admit(class, size)?;
+        let backend = self.backend(head.caller)?;
+        command.validate(backend.limits())?;
+        let tag = body.tag.map(|(sequence, floor, after_index)| {
+            WriteTag { sequence, floor, after_index, ..WriteTag::default() }
+                .of_client(self.client_id)
+        });
+        let timeout = head.timeout.min(TIMEOUT_MAX);
+        let pending = self.host.writes.submit(backend.caller(), command, tag, timeout);
+        Ok(self.request(head.id, RequestStage::Write(pending), class, size))
+    }
+
+    fn query(
+        &mut self,
+        head: RequestHead,
+        (revision, query): (i64, Query),
+        size: usize,
+    ) -> Result<OpenRequest, Error> {
+        let is_long_poll = matches!(query, Query::Watch(_) | Query::V2Wait(_));
+        let class = if is_long_poll { RequestClass::LongPoll } else { RequestClass::Ordinary };
+        self.admit(class, size)?;
+        let backend = self.backend(head.caller)?;
+        query.validate(backend.limits())?;
+        let permit = match &query {
+            Query::Watch(watch) => Some(backend.watch(Some(&watch.span))?),
+            Query::V2Wait(_) => Some(backend.watch(None)?),
+            _ => None,
+        };
+        let timeout = head.timeout.min(TIMEOUT_MAX);
+        let is_behind = self.host.revision.load(Ordering::Relaxed) < revision;
+        let barrier = (is_behind && may_be_stale(&query)).then(|| {
+            let range = RangeRequest { serializable: true, ..RangeRequest::header_only() };
+            let read = Read { at_least: Some(revision), ..range.into() };
+            self.host.client.backend().query(Query::Range(read), timeout)
+        });
+        let deadline = self.client.now() + timeout;
+        let waiting = WaitingQuery { barrier, backend, query: Some(query), deadline };
+        let request = self.request(head.id, RequestStage::Waiting(Box::new(waiting)), class, size);
+        Ok(OpenRequest { _permit: permit, ..request })
+    }
+
+    fn request(
+        &self,
+        id: u64,
+        stage: RequestStage,
+        class: RequestClass,
+        size: usize,
+    ) -> OpenRequest {
+        let waker = Arc::new(RequestWaker(id, self.woken.clone())).into();
+        OpenRequest { stage, class, size, is_postponed: false, waker, _permit: None }
+    }
+
+    fn admit(&self, class: RequestClass, size: usize) -> Result<(), Error> {
+        let limits = &self.host.options.limits;
+        let count = self.counts[class as usize];
+        // A long poll of the client may arrive before the cancellation of its predecessor.
+        if class == RequestClass::LongPoll && count > limits.watches_max.saturating_mul(2) {
+            return Err(KvError::TooManyWatches { limit: limits.watches_max }.into());
+        }
+        let has_room = match class {
+            RequestClass::Ordinary => count < limits.requests_max,
+            RequestClass::Renewal => count < RENEWALS_MAX,
+            RequestClass::LongPoll => true,
+        };
+        let fits = size == 0
+            || self.size == 0
+            || (self.size + size) as u64 <= limits.request_bytes_max.bytes();
+        if has_room && fits { Ok(()) } else { Err(Error::Overloaded) }
+    }
+
+    /// Returns the backend with the rights of the connection and these further constraints.
+    fn backend(&mut self, caller: Option<Caller>) -> Result<Arc<dyn Backend>, Error> {
+        let Some(caller) = caller else { return Ok(self.client.backend().clone()) };
+        if let Some((_, backend)) = self.narrowed.as_ref().filter(|(last, _)| *last == caller) {
+            return Ok(backend.clone());
+        }
+        caller.validate()?;
+        if caller.constraints().count() > CONSTRAINTS_MAX {
+            return Err(KvError::MalformedCommand.into());
+        }
+        let narrow = |backend: Arc<dyn Backend>, constraint| backend.narrowed(constraint);
+        let backend = caller.constraints().cloned().fold(self.client.backend().clone(), narrow);
+        self.narrowed = Some((caller, backend.clone()));
+        Ok(backend)
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let open = self.open.len() - self.counts[RequestClass::LongPoll as usize] as usize;
+        self.host.requests.fetch_sub(open, Ordering::SeqCst);
+    }
+}
+
+impl OpenRequest {
+    fn poll(&mut self, id: u64, host: &ClientHost) -> Poll<MemberMessage> {
+        let context = &mut Context::from_waker(&self.waker);
+        let mut poll = |pending: &mut Pending<Response>| {
+            Pin::new(pending).poll(context).map_ok(|response| {
+                let revision = response.header().map_or(0, |header| header.revision);
+                host.revision.fetch_max(revision, Ordering::Relaxed);
+                response
+            })
+        };
+        if let RequestStage::Waiting(waiting) = &mut self.stage {
+            match waiting.barrier.as_mut().map(&mut poll) {
+                Some(Poll::Pending) => return Poll::Pending,
+                Some(Poll::Ready(Err(error))) => {
+                    return Poll::Ready(MemberMessage::Reply(id, Err(error)));
+                }
+                Some(Poll::Ready(Ok(_))) | None => {}
+            }
+            let query = waiting.query.take().expect("a query begins once");
+            let timeout = waiting.deadline.saturating_since(host.client.now());
+            self.stage = RequestStage::Query(waiting.backend.query(query, timeout));
+        }
+        match &mut self.stage {
+            RequestStage::Write(pending) | RequestStage::Query(pending) => {
+                poll(pending).map(|result| MemberMessage::Reply(id, result))
+            }
+            RequestStage::Status(pending) => Pin::new(pending).poll(context).map(|it| match it {
+                Ok(status) => {
+                    MemberMessage::Status(id, host.client.now().as_nanos(), status.into())
+                }
+                Err(error) => MemberMessage::Reply(id, Err(error)),
+            }),
+            RequestStage::Waiting(_) => unreachable!("the query has begun"),
+        }
+    }
+}
+
+/// Returns whether no quorum confirms the state that serves a query.
+fn may_be_stale(query: &Query) -> bool {
+    match query {
+        Query::Range(read) => read.range.serializable,
+        Query::HealthReport => false,
+        _ => true,
+    }
+}
+
+/// Returns whether a method of `Client` sends this command. The others are for members alone.
+fn is_for_clients(command: &Command) -> bool {
+    match command {
+        Command::Put(_)
+        | Command::DeleteRange(_)
+        | Command::Txn(_)
+        | Command::Compaction(_)
+        | Command::LeaseGrant(_)
+        | Command::LeaseRevoke(_)
+        | Command::LeaseKeepAlive(_)
+        | Command::Alarm(_)
+        | Command::MembersChange(_)
+        | Command::V2(_)
+        | Command::Auth(_)
+        | Command::Restore(_)
+        | Command::GuardedRestore(_)
+        | Command::SetLimits(_)
+        | Command::HoldHistory(_)
+        | Command::Delivery(_)
+        | Command::Withdraw(_) => true,
+        Command::LeaseCheckpoint(_)
+        | Command::LeaseExpire(_)
+        | Command::HashMark(_)
+        | Command::HashReport(_)
+        | Command::MembersFound(_)
+        | Command::MemberPublish(_)
+        | Command::Version(_)
+        | Command::MarkTime(_)
+        | Command::ReleaseHistory(_)
+        | Command::ForgetClients(_) => false,
+    }
+}
+
+/// Beyond these unsent replies, queries wait.
+const QUERY_BACKLOG_MAX: usize = 4 << 20;
+
+/// A client has at most four renewals in flight for each of its leases.
+const RENEWALS_MAX: u32 = 65_536;
+
+/// Each constraint copies the earlier ones.
+const CONSTRAINTS_MAX: usize = 64;
+
+/// Keeps the arithmetic of deadlines far from its limits.
+const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);

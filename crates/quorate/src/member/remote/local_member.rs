@@ -1,0 +1,110 @@
+//! What a host needs of a member in this process: writes with tags, and passwords.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use quorate_kv_api::protocol::{Command, Response};
+use quorate_kv_api::receipts::WriteTag;
+use quorate_kv_api::{Api, AuthError, Caller, Constraint, Credentials, KvError};
+use quorate_mvcc::AuditOutcome;
+
+use super::{Authenticator, ClientHost, ClientLimits, HostOptions, TaggedWrites};
+use crate::auth::PasswordHash;
+use crate::member::Member;
+use crate::member::requests::MemberBackend;
+use crate::{Client, Error, Operator, Pending};
+
+struct LocalMember {
+    member: Arc<Member>,
+    client: Client,
+    /// The passwords that are being compared.
+    logins: Arc<AtomicU32>,
+}
+
+impl Operator {
+    /// Returns a host for remote clients of this member.
+    pub(crate) fn client_host(
+        &self,
+        limits: ClientLimits,
+        zone: Option<String>,
+    ) -> Arc<ClientHost> {
+        let client = Client::clone(self);
+        let member = self.member.clone();
+        let local =
+            Arc::new(LocalMember { member, client: client.clone(), logins: Arc::default() });
+        ClientHost::new(
+            client,
+            local.clone(),
+            HostOptions { limits, zone, authenticator: Some(local) },
+        )
+    }
+}
+
+impl TaggedWrites for LocalMember {
+    fn submit(
+        &self,
+        caller: &Caller,
+        command: Command,
+        tag: Option<WriteTag>,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        let written = MemberBackend::of(&self.member, caller).write(command, tag, timeout);
+        written.unwrap_or_else(|refused| Pending::ready(Err(refused)))
+    }
+}
+
+impl Authenticator for LocalMember {
+    fn log_in(&self, user: &str, password: &str) -> Pending<Client> {
+        let slot = LoginSlot(self.logins.clone());
+        if slot.0.fetch_add(1, Ordering::Relaxed) >= LOGINS_MAX {
+            return Pending::ready(Err(Error::Overloaded));
+        }
+        let (promise, compared) = self.client.runtime().promise();
+        let member = self.member.clone();
+        let login = (user.to_owned(), password.to_owned());
+        let auth = match member.reader() {
+            Ok(reader) => reader.auth(),
+            Err(stopped) => return Pending::ready(Err(stopped)),
+        };
+        let credentials = Credentials::password(Api::V3, user, auth.realm(Api::V3).revision());
+        // The first constraint ends with the password, and the second holds even while
+        // authentication is disabled.
+        let backend = self.client.backend().narrowed(Constraint::Client(credentials.clone()));
+        let backend = backend.narrowed(Constraint::User(user.to_owned()));
+        let compare = move || {
+            let (user, password) = login;
+            let realm = auth.realm(Api::V3);
+            let own = realm.user(&user).and_then(|user| user.password.clone());
+            // An unknown user takes as long as a wrong password.
+            let hash = own.clone().or_else(|| realm.any_password().cloned());
+            let matches = hash.is_some_and(|hash| PasswordHash::from(hash).matches(password));
+            drop(slot);
+            if matches && own.is_some() {
+                member.record_login(credentials, AuditOutcome::LoggedIn);
+                return promise(Ok(Response::Done));
+            }
+            // An unknown name may be a password that was typed into the wrong field.
+            let failed = Credentials::password(Api::V3, realm.user(&user).map_or("", |_| &user), 0);
+            member.record_login(failed, AuditOutcome::Denied(AuthError::LoginFailed));
+            promise(Err(KvError::Auth(AuthError::LoginFailed).into()));
+        };
+        if thread::Builder::new().name("quorate-login".to_owned()).spawn(compare).is_err() {
+            return Pending::ready(Err(Error::Overloaded));
+        }
+        let client = Client::over(backend, self.client.runtime(), self.client.timeout());
+        Pending::steps(client.runtime(), async move { compared.await.map(|_| client) })
+    }
+}
+
+struct LoginSlot(Arc<AtomicU32>);
+
+impl Drop for LoginSlot {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A comparison takes a core for tens of milliseconds. Further clients try again.
+const LOGINS_MAX: u32 = 2;
