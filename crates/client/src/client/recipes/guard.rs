@@ -85,7 +85,8 @@ impl Guard {
     }
 
     /// Returns whether it may be lost because the session ended (see [`Session::is_lost`]), or
-    /// because another caller has deleted its key. It reads the state of this member.
+    /// because another caller has deleted its key. It reads the state of this member, which takes
+    /// a round trip for a remote client.
     ///
     /// ```
     /// # use quorate::recipes::{Mutex, Session};

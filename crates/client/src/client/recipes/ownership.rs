@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 
 use quorate_kv_api::RangeResponse;
 
@@ -39,7 +40,7 @@ pub(super) struct Ownership {
 impl Ownership {
     pub(super) fn new(session: &Session, key: &str, revision: i64, released: &ReleaseFlag) -> Self {
         Self {
-            client: session.client().clone(),
+            client: session.client().with_timeout(READ_TIMEOUT),
             lease: session.lease(),
             key: key.to_owned(),
             create_revision: revision,
@@ -103,3 +104,6 @@ impl Ownership {
         found.kvs.first().is_none_or(|kv| (kv.create_revision, kv.lease) != own)
     }
 }
+
+/// How long a remote client without a member delays the question whether its key is gone.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
