@@ -323,10 +323,7 @@ impl Store {
         batch.put(META, HEAD_KEY, head.encode());
         self.write_run(&head, batch)?;
         self.shared.lessor().notify(&leases, self.leases.count());
-        self.cluster.publish_receipts(&self.shared);
-        if has_cluster_changed {
-            self.cluster.publish(&self.shared);
-        }
+        self.cluster.publish_run(&self.shared, has_cluster_changed);
         if parted.is_some() || v2.as_ref().is_some_and(|v2| v2.is_parted) {
             self.shared.tables.reveal();
         }

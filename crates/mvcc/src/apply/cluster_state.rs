@@ -74,8 +74,12 @@ impl ClusterState {
         }
     }
 
-    /// Publishes the age of the oldest receipts.
-    pub(crate) fn publish_receipts(&self, shared: &SharedState) {
+    /// Publishes what a run has changed; `has_changed` is the result of [`Self::write_changed`].
+    pub(crate) fn publish_run(&self, shared: &SharedState, has_changed: bool) {
+        if has_changed { self.publish(shared) } else { self.publish_receipts(shared) }
+    }
+
+    fn publish_receipts(&self, shared: &SharedState) {
         shared.oldest_receipt.store(self.receipts.oldest_index().unwrap_or(0), Ordering::Relaxed);
     }
 

@@ -10,8 +10,8 @@ pub struct ClientLimits {
     /// The connections of all clients. A further client is told to try another member. Default
     /// 10,000; each connection takes a file descriptor.
     pub connections_max: u32,
-    /// The requests that one client has in flight, besides watches and renewals. A further one fails
-    /// with [`Error::Overloaded`](crate::Error::Overloaded). Default 16,384.
+    /// The requests that one client has in flight, besides watches and renewals. A further one
+    /// fails with [`Error::Overloaded`](crate::Error::Overloaded). Default 16,384.
     pub requests_max: u32,
     /// The total size of those requests, with the same error. A single request may be larger.
     /// Default 64 MiB.

@@ -5,6 +5,8 @@ mod greeting;
 mod host;
 mod in_flight;
 mod local_member;
+#[cfg(test)]
+mod tests;
 
 pub use self::connection::ClientConnection;
 pub use self::host::{Authenticator, ClientHost, ClientIdentity, HostOptions, TaggedWrites};

@@ -16,7 +16,7 @@ use quorate_types::Instant;
 use super::greeting::{for_now, greet};
 use super::in_flight::InFlight;
 use super::{ClientHost, ClientIdentity};
-use crate::Client;
+use crate::client::Client;
 
 /// The protocol state of one connection.
 pub struct ClientConnection {

@@ -8,7 +8,8 @@ use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Constraint, Limits};
 
 use super::{ClientHost, ClientIdentity};
-use crate::{Client, Error};
+use crate::client::Client;
+use crate::error::Error;
 
 /// Decides who the client is, and returns a handle with its rights and its welcome.
 pub(super) async fn greet(

@@ -14,8 +14,11 @@ use quorate_kv_api::{Caller, MembersResponse};
 use quorate_types::{Instant, MemberId};
 
 use super::{ClientConnection, ClientLimits};
-use crate::monitoring::{Known, Status};
-use crate::{Client, Pending, address};
+use crate::address;
+use crate::client::Client;
+use crate::client::known::Known;
+use crate::client::pending::Pending;
+use crate::client::status::Status;
 
 /// What the handshake of a connection has shown about the client.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -16,9 +16,11 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
 
 use super::ClientHost;
-use crate::backend::{Backend, WatchPermit};
-use crate::monitoring::Status;
-use crate::{Client, Error, Pending};
+use crate::client::Client;
+use crate::client::backend::{Backend, WatchPermit};
+use crate::client::pending::Pending;
+use crate::client::status::Status;
+use crate::error::Error;
 
 pub(super) struct InFlight {
     host: Arc<ClientHost>,

@@ -11,10 +11,13 @@ use quorate_kv_api::{Api, AuthError, Caller, Constraint, Credentials, KvError};
 use quorate_mvcc::AuditOutcome;
 
 use super::{Authenticator, ClientHost, ClientLimits, HostOptions, TaggedWrites};
-use crate::auth::PasswordHash;
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::error::Error;
 use crate::member::Member;
+use crate::member::operator::Operator;
 use crate::member::requests::MemberBackend;
-use crate::{Client, Error, Operator, Pending};
+use quorate_client::auth::PasswordHash;
 
 struct LocalMember {
     member: Arc<Member>,

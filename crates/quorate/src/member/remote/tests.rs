@@ -1,0 +1,204 @@
+//! A dispatcher and a host, with a connection whose bytes the test moves or loses.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use quorate_client::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, LinkId};
+use quorate_client::error::RemoteError;
+use quorate_kv_api::{KvError, PrefixLimits, VersionRequest};
+
+use super::{ClientConnection, ClientHost, ClientIdentity, ClientLimits};
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::config::Config;
+use crate::config::memory::MemoryData;
+use crate::error::Error;
+use crate::member::node::Node;
+
+struct Network {
+    node: Node,
+    host: Arc<ClientHost>,
+    dispatcher: Arc<Dispatcher>,
+    client: Client,
+    connections: BTreeMap<LinkId, ClientConnection>,
+    /// While this is set, what the client sends is kept here.
+    held: Option<Vec<u8>>,
+    loses_replies: bool,
+}
+
+fn open() -> Node {
+    Node::open(Config::in_memory(&MemoryData::new())).unwrap()
+}
+
+impl Network {
+    fn new(limits: ClientLimits) -> Self {
+        let node = open();
+        let timeout = Duration::from_secs(60);
+        let options = DispatchOptions { timeout, ..DispatchOptions::new(vec!["a".into()], 7) };
+        let dispatcher = Dispatcher::new(options, node.runtime(), Waker::noop().clone());
+        let mut network = Self {
+            host: node.operator.client_host(limits, None),
+            client: dispatcher.client(),
+            node,
+            dispatcher,
+            connections: BTreeMap::new(),
+            held: None,
+            loses_replies: false,
+        };
+        network.finish(network.dispatcher.connected()).unwrap();
+        network
+    }
+
+    fn step(&mut self) {
+        let mut actions = Vec::new();
+        self.dispatcher.advance(&mut actions);
+        for action in actions {
+            match action {
+                LinkAction::Open { link, .. } => {
+                    let waker = Waker::noop().clone();
+                    self.connections
+                        .insert(link, self.host.connection(ClientIdentity::Application, waker));
+                    self.dispatcher.opened(link);
+                }
+                LinkAction::Send { link, bytes } => {
+                    self.dispatcher.written(link, bytes.len());
+                    match &mut self.held {
+                        Some(held) => held.extend_from_slice(&bytes),
+                        None => self.connections.get_mut(&link).unwrap().receive(&bytes),
+                    }
+                }
+                LinkAction::Close { link } => drop(self.connections.remove(&link)),
+            }
+        }
+        for (link, connection) in &mut self.connections {
+            let mut output = Vec::new();
+            connection.advance(&mut output);
+            if !self.loses_replies && !output.is_empty() {
+                self.dispatcher.received(*link, &output);
+            }
+        }
+        self.node.after(Duration::from_millis(1)).wait().unwrap();
+    }
+
+    fn finish<T: Unpin>(&mut self, mut pending: Pending<T>) -> Result<T, Error> {
+        loop {
+            match Pin::new(&mut pending).poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(result) => return result,
+                Poll::Pending => self.step(),
+            }
+        }
+    }
+
+    /// Breaks the connection for the client, and returns the member's end.
+    fn disconnect(&mut self) -> ClientConnection {
+        let (link, connection) = self.connections.pop_first().unwrap();
+        self.dispatcher.closed(link, LinkFailure::Broken("reset".into()));
+        self.loses_replies = false;
+        connection
+    }
+
+    fn version(&self, key: &'static str) -> Option<i64> {
+        self.node.get(key).wait().unwrap().map(|found| found.version)
+    }
+
+    fn refuse_writes(&self, refuses: bool) {
+        let rate = if refuses { 0 } else { 1_000 };
+        self.node.set_limits("k", PrefixLimits::default().writes_per_second(rate)).wait().unwrap();
+    }
+}
+
+#[test]
+fn a_lost_response_is_found_again_even_if_the_member_refuses_the_copy() {
+    for refuses in [false, true] {
+        let mut network = Network::new(ClientLimits::default());
+        network.loses_replies = true;
+        let put = network.client.put("k", "v");
+        while network.version("k").is_none() {
+            network.step();
+        }
+        let revision = network.node.put("other", "v").wait().unwrap().header.revision;
+        network.refuse_writes(refuses);
+        network.disconnect();
+        assert_eq!(network.finish(put).unwrap().header.revision, revision - 1);
+        assert_eq!(network.version("k"), Some(1));
+    }
+}
+
+#[test]
+fn a_write_that_was_reported_as_refused_is_never_applied() {
+    let mut network = Network::new(ClientLimits::default());
+    network.held = Some(Vec::new());
+    let put = network.client.put("k", "v");
+    network.step();
+    let late_copy = network.held.take().unwrap();
+    network.refuse_writes(true);
+    let mut old = network.disconnect();
+    let error = network.finish(put).unwrap_err();
+    assert!(matches!(error, Error::Refused(KvError::LimitExceeded { .. })), "{error}");
+    network.refuse_writes(false);
+    old.receive(&late_copy);
+    old.advance(&mut Vec::new());
+    network.node.put("after the copy", "v").wait().unwrap();
+    assert_eq!(network.version("k"), None);
+}
+
+#[test]
+fn without_a_member_only_a_write_that_was_sent_has_an_unknown_outcome() {
+    let mut network = Network::new(ClientLimits::default());
+    let client = network.client.with_timeout(Duration::from_millis(50));
+    network.held = Some(Vec::new());
+    let sent = client.put("k", "v");
+    network.step();
+    network.disconnect();
+    let unsent = client.put("k", "w");
+    assert!(matches!(network.finish(sent), Err(Error::OutcomeUnknown)));
+    assert!(matches!(network.finish(unsent), Err(Error::TimedOut)));
+}
+
+#[test]
+fn the_commands_of_members_are_refused() {
+    let mut network = Network::new(ClientLimits::default());
+    let command = VersionRequest::default().into();
+    let result = network.finish(network.client.backend().submit(command, network.client.timeout()));
+    assert!(matches!(result, Err(Error::Refused(KvError::MalformedCommand))), "{result:?}");
+}
+
+#[test]
+fn requests_watches_and_connections_have_limits() {
+    let limits = ClientLimits {
+        connections_max: 1,
+        requests_max: 2,
+        request_bytes_max: quorate_types::ByteSize::new(1_000),
+        watches_max: 1,
+    };
+    let mut network = Network::new(limits);
+    let client = network.client.clone();
+    let results =
+        [2_000, 1].map(|size| client.put("k", vec![0; size])).map(|it| network.finish(it));
+    assert!(matches!(results, [Ok(_), Err(Error::Overloaded)]), "{results:?}");
+    let results = [(); 3].map(|()| client.get("k")).map(|it| network.finish(it));
+    assert!(matches!(results, [Ok(_), Ok(_), Err(Error::Overloaded)]), "{results:?}");
+    let watches = [(); 2].map(|()| network.finish(client.watch(quorate_client::Watch::all())));
+    assert!(matches!(watches, [Ok(_), Err(Error::Refused(KvError::TooManyWatches { limit: 1 }))]));
+    let mut second = network.host.connection(ClientIdentity::Application, Waker::noop().clone());
+    let mut output = Vec::new();
+    assert_eq!(second.advance(&mut output), None);
+    assert!(output.ends_with(b"the member has its limit of 1 clients"));
+}
+
+#[test]
+fn a_cluster_that_was_created_again_ends_the_client() {
+    let mut network = Network::new(ClientLimits::default());
+    network.finish(network.client.put("k", "v")).unwrap();
+    let other = open();
+    (0..3).for_each(|_| drop(other.put("k", "other").wait().unwrap()));
+    network.host = other.operator.client_host(ClientLimits::default(), None);
+    network.disconnect();
+    for _ in 0..2 {
+        let result = network.finish(network.client.get("k"));
+        assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+    }
+}
