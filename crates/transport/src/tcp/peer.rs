@@ -374,7 +374,8 @@ mod tests {
         let mut config = TcpConfig::unprotected();
         let to = MemberId::new(1);
         config.peers.insert(to, "127.0.0.1:1".to_owned());
-        let endpoint = Arc::new(Endpoint::new(config).expect("there is nothing to read"));
+        let endpoint =
+            Arc::new(Endpoint::new(config, Default::default()).expect("there is nothing to read"));
         endpoint.workers.close();
         for count in 1..=3 {
             endpoint.send(to, Bytes::from_static(b"lost"));
