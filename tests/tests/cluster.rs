@@ -14,6 +14,7 @@ mod cluster {
     mod networks;
     mod new_addresses;
     mod opening;
+    mod own_port;
     mod rivals;
     mod snapshots;
     mod space;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
+pub(crate) use quorate_streams::host_and_port;
+
 /// Returns the individual addresses of a text.
 pub(crate) fn each(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').filter(|address| !address.is_empty())
@@ -13,21 +15,6 @@ pub(crate) fn joined<'a>(addresses: impl IntoIterator<Item = &'a str>) -> String
     let mut addresses: Vec<&str> = addresses.into_iter().flat_map(each).collect();
     addresses.sort_unstable();
     addresses.join(",")
-}
-
-/// Returns the part of a single address that TCP can use, host and port; `None` if there is none.
-pub(crate) fn host_and_port(address: &str) -> Option<&str> {
-    let schemes = ["http://", ENCRYPTED];
-    let address = schemes.iter().find_map(|it| address.strip_prefix(it)).unwrap_or(address);
-    let address = address.strip_suffix('/').unwrap_or(address);
-    let (host, port) = address.rsplit_once(':')?;
-    let is_host = !host.is_empty() && !host.contains(['/', ',']);
-    (is_host && port.parse::<u16>().is_ok()).then_some(address)
-}
-
-/// Returns whether TCP can use all addresses of a text, which has at least one.
-pub(crate) fn are_for_tcp(text: &str) -> bool {
-    !text.is_empty() && text.split(',').all(|address| host_and_port(address).is_some())
 }
 
 /// Converts the addresses of a text into the form that TCP can use. Others are left unchanged.
@@ -80,7 +67,6 @@ mod tests {
     fn several_addresses_are_one_text() {
         assert_eq!(joined(["http://b:1,http://a:1", "", "c:1"]), "c:1,http://a:1,http://b:1");
         assert_eq!(for_tcp("c:1,http://a:1,https://b:1/"), "c:1,a:1,b:1");
-        assert!(are_for_tcp("a:1,http://b:1"));
-        assert!(!are_for_tcp("") && !are_for_tcp("a:1,") && !are_for_tcp("a:1,b"));
+        assert_eq!(for_tcp("http://a:1/quorate"), "http://a:1/quorate");
     }
 }

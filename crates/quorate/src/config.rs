@@ -10,6 +10,7 @@ pub(crate) mod identity;
 pub(crate) mod maintenance;
 pub(crate) mod memory;
 pub(crate) mod seal;
+mod streams;
 mod tuning;
 
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use quorate_discovery::Discovery;
 use quorate_kv_api::Limits;
 use quorate_mvcc::V2History;
 use quorate_raft_node::core::Tuning;
+use quorate_streams::Dialer;
 use quorate_transport::hub::Hub;
 use quorate_transport::tcp::{Security, TcpTuning};
 use quorate_transport::{MESSAGE_SIZE_MAX, Transport};
@@ -59,6 +61,8 @@ pub struct Config {
     pub(crate) client_urls: Vec<String>,
     pub(crate) network: Network,
     pub(crate) listen: Option<String>,
+    pub(crate) is_without_listener: bool,
+    pub(crate) dialer: Dialer,
     pub(crate) heartbeat_interval: Duration,
     pub(crate) election_timeout: Duration,
     pub(crate) request_timeout: Duration,
@@ -185,6 +189,8 @@ impl Config {
             client_urls: Vec::new(),
             network: Network::None,
             listen: None,
+            is_without_listener: false,
+            dialer: Dialer::default(),
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
             request_timeout: Duration::from_secs(7),

@@ -112,6 +112,7 @@ pub use quorate_client::{
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
+pub use quorate_streams::{Dialer, Socket};
 pub use quorate_transport as transport;
 pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;

@@ -1,6 +1,10 @@
-//! Addresses: `host:port`, or the URL of an HTTP server.
+//! Addresses: `host:port`, or the URL of a member's route on an HTTP server.
+//!
+//! The path tells them apart: `http://host:port` is how etcd writes a member's own port.
 
-/// The parts of `http://host[:port][/path]` or `https://…`. Applications must not use it.
+use crate::UPGRADE_PATH;
+
+/// The parts of `http[s]://host[:port][/prefix]/quorate`. Applications must not use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HttpAddress<'a> {
     /// Whether the scheme is `https`.
@@ -11,7 +15,7 @@ pub struct HttpAddress<'a> {
     pub host: &'a str,
     /// The port, or that of the scheme.
     pub port: u16,
-    /// The path without a final slash; it may be empty.
+    /// The whole path.
     pub path: &'a str,
 }
 
@@ -34,15 +38,31 @@ impl<'a> HttpAddress<'a> {
         };
         let is_valid = without_brackets(host) != host || !host.contains([':', '[', ']']);
         let host = without_brackets(host);
-        let path = path.trim_end_matches('/');
-        (is_valid && !host.is_empty()).then_some(Self { is_https, authority, host, port, path })
+        (is_valid && !host.is_empty() && path.ends_with(UPGRADE_PATH)).then_some(Self {
+            is_https,
+            authority,
+            host,
+            port,
+            path,
+        })
     }
+}
+
+/// Returns `host:port` of an address that names a member's own port. Applications must not use it.
+pub fn host_and_port(address: &str) -> Option<&str> {
+    let schemes = ["http://", "https://"];
+    let address = schemes.iter().find_map(|it| address.strip_prefix(it)).unwrap_or(address);
+    let address = address.strip_suffix('/').unwrap_or(address);
+    let (host, port) = address.rsplit_once(':')?;
+    let is_host = !host.is_empty() && !host.contains(['/', ',']);
+    (is_host && port.parse::<u16>().is_ok()).then_some(address)
 }
 
 /// Returns the host of an address, without the brackets of an IPv6 address. Applications must not
 /// use it.
 pub fn host_of(address: &str) -> Option<&str> {
     let address = address.trim();
+    let address = host_and_port(address).unwrap_or(address);
     match HttpAddress::parse(address) {
         Some(url) => Some(url.host),
         None => address.rsplit_once(':').map(|(host, _)| without_brackets(host)),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use crate::{HttpAddress, Socket};
+use crate::{HttpAddress, Socket, host_and_port};
 
 /// Opens the connection to an address.
 ///
-/// The default connects to `host:port` over TCP, and to `http://host:port` with an
-/// [HTTP upgrade](Socket::upgrade).
+/// The default connects to `host:port` over TCP, and to `http://host:port/quorate` with an
+/// [HTTP upgrade](Socket::upgrade). For every dialer, a URL without a path stands for `host:port`.
 #[derive(Clone, Default)]
 pub struct Dialer {
     custom: Option<Arc<DialFunction>>,
@@ -48,8 +48,9 @@ impl Dialer {
     /// # Errors
     ///
     /// The error of the last attempt. The default returns [`io::ErrorKind::Unsupported`] for
-    /// `https`, which needs the application's own TLS.
+    /// `https://host/quorate`, which needs the application's own TLS.
     pub fn dial(&self, address: &str, timeout: Duration) -> io::Result<Socket> {
+        let address = host_and_port(address).unwrap_or(address);
         if let Some(dial) = &self.custom {
             let socket = dial(address, timeout)?;
             socket.set_nonblocking(false)?;
@@ -64,6 +65,12 @@ impl Dialer {
         connect((url.host, url.port), deadline)?.upgrade(address, time_until(deadline))
     }
 
+    /// Returns whether the application has supplied the function. Applications must not use it.
+    #[doc(hidden)]
+    pub fn is_custom(&self) -> bool {
+        self.custom.is_some()
+    }
+
     /// Returns one address for each DNS record of `address`. A URL, and any address of a custom
     /// dialer, is returned as it is. Applications must not use it.
     ///
@@ -72,7 +79,8 @@ impl Dialer {
     /// The error of name resolution.
     #[doc(hidden)]
     pub fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
-        if self.custom.is_some() || HttpAddress::parse(address).is_some() {
+        let address = host_and_port(address).unwrap_or(address);
+        if self.is_custom() || HttpAddress::parse(address).is_some() {
             return Ok(vec![address.to_owned()]);
         }
         Ok(address.to_socket_addrs()?.take(RECORD_COUNT_MAX).map(|it| it.to_string()).collect())

@@ -7,11 +7,12 @@
 
 mod address;
 mod dialer;
+mod relay;
 mod socket;
 mod upgrade;
 
 #[doc(hidden)]
-pub use address::{HttpAddress, host_of};
+pub use address::{HttpAddress, host_and_port, host_of};
 pub use dialer::Dialer;
 pub use socket::Socket;
 #[doc(hidden)]

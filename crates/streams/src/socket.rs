@@ -6,7 +6,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// A connection to a member or from a caller. Create it from a [`TcpStream`] or a [`UnixStream`].
+/// A connection to a member or from a caller. Create it from a [`TcpStream`] or a [`UnixStream`],
+/// or [relay](Socket::relay) any other stream.
 #[derive(Debug)]
 pub struct Socket {
     /// Also holds a Unix socket: the calls that are used here are the same for both, and

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use crate::dialer::{deadline_after, time_until};
 use crate::{HttpAddress, Socket};
 
-/// The path of the upgrade, after the path of the address. Applications must not use it.
-pub const UPGRADE_PATH: &str = "/quorate/stream";
+/// The end of the path of an upgrade. Applications must not use it.
+pub const UPGRADE_PATH: &str = "/quorate";
 
 /// The value of `Sec-WebSocket-Protocol` in both directions. Applications must not use it.
 pub const UPGRADE_PROTOCOL: &str = "quorate";
@@ -23,18 +23,18 @@ impl Socket {
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::InvalidInput`] if `address` is no URL,
+    /// [`io::ErrorKind::InvalidInput`] if `address` is no URL that ends in `/quorate`,
     /// [`io::ErrorKind::ConnectionRefused`] with the status line if the server does not upgrade,
     /// [`io::ErrorKind::InvalidData`] if it upgrades to another protocol or its response is too
     /// long, [`io::ErrorKind::TimedOut`], and the errors of the connection.
     pub fn upgrade(mut self, address: &str, timeout: Duration) -> io::Result<Self> {
         let deadline = deadline_after(timeout);
         let Some(HttpAddress { authority, path, .. }) = HttpAddress::parse(address) else {
-            let text = format!("found {address:?}, expected http://host:port");
+            let text = format!("found {address:?}, expected http://host:port/quorate");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
         let request = format!(
-            "GET {path}{UPGRADE_PATH} HTTP/1.1\r\nHost: {authority}\r\nConnection: Upgrade\r\n\
+            "GET {path} HTTP/1.1\r\nHost: {authority}\r\nConnection: Upgrade\r\n\
              Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {}\r\n\
              Sec-WebSocket-Protocol: {UPGRADE_PROTOCOL}\r\n\r\n",
             random_key()

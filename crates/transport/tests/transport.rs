@@ -13,6 +13,8 @@ mod presence;
 mod suite;
 #[path = "transport/tcp.rs"]
 mod tcp;
+#[path = "transport/tcp_clients.rs"]
+mod tcp_clients;
 #[path = "transport/tcp_hostile.rs"]
 mod tcp_hostile;
 #[path = "transport/tcp_returns.rs"]

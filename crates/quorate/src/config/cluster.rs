@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_streams::HttpAddress;
 use quorate_types::{ClusterId, MemberId};
 use sha1::{Digest, Sha1};
 
@@ -195,7 +196,7 @@ impl Cluster {
 }
 
 /// Checks a peer URL by etcd's rules, and normalizes it as etcd does before it derives an id from
-/// it.
+/// it. Unlike etcd, it accepts the path of a member on an HTTP server.
 fn read_url(text: &str) -> Result<String, ParseClusterError> {
     let url = text.trim().to_owned();
     let Some((scheme, rest)) = url.split_once("://") else {
@@ -206,6 +207,10 @@ fn read_url(text: &str) -> Result<String, ParseClusterError> {
         "unix" | "unixs" => return Ok(format!("{scheme}://{rest}")),
         "http" | "https" => {}
         _ => return Err(ParseClusterError::InvalidScheme { url }),
+    }
+    let normalized = format!("{scheme}://{rest}");
+    if HttpAddress::parse(&normalized).is_some() {
+        return Ok(normalized);
     }
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     if address::host_and_port(host).is_none() {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_kv_api::Limits;
+use quorate_streams::HttpAddress;
 use quorate_transport::tcp::Security;
 use quorate_types::MemberId;
 
@@ -76,9 +77,13 @@ impl Config {
     pub(crate) fn validate_joining(&self) -> Result<(), ConfigError> {
         let is_tcp = matches!(self.network, Network::Tcp(_));
         if let Some(address) = self.address.as_ref().filter(|address| !self.is_reached(address)) {
-            return Err(wrong("address", format!("{address:?}"), HOST_AND_PORT.to_owned()));
+            return Err(self.unreached("address", address));
         }
-        if is_tcp && self.listen.is_none() {
+        if self.is_without_listener && self.listen.is_some() {
+            let found = "mutually exclusive with `without_listener`".to_owned();
+            return Err(wrong("network (listen)", found, "only one of them".to_owned()));
+        }
+        if is_tcp && self.listen.is_none() && self.listen_address(&self.own_address()).is_some() {
             let count = address::each(&self.own_address()).count();
             let expected = "an address, because other members use several addresses";
             if count > 1 {
@@ -91,7 +96,7 @@ impl Config {
             return Err(wrong("join", found, "only one of them".to_owned()));
         }
         if !self.is_reached(&join.via) {
-            return Err(wrong("join", format!("{:?}", join.via), HOST_AND_PORT.to_owned()));
+            return Err(self.unreached("join", &join.via));
         }
         if is_tcp && self.address.is_none() {
             return Err(wrong("address", "missing".to_owned(), HOST_AND_PORT.to_owned()));
@@ -103,11 +108,23 @@ impl Config {
         Ok(())
     }
 
+    /// Returns the error for `addresses` that the network cannot use.
+    fn unreached(&self, field: &'static str, addresses: &str) -> ConfigError {
+        let is_https = |it| HttpAddress::parse(it).is_some_and(|url| url.is_https);
+        let needs_dialer = !self.dialer.is_custom() && address::each(addresses).any(is_https);
+        let expected = if needs_dialer { "http, or a `dialer` for https" } else { HOST_AND_PORT };
+        wrong(field, format!("{addresses:?}"), expected.to_owned())
+    }
+
     /// Returns whether the network can use `addresses`, and is as secure as they require.
     fn is_reached(&self, addresses: &str) -> bool {
         let Network::Tcp(security) = &self.network else { return true };
-        let asks_for_tls = address::each(addresses).any(|it| it.starts_with(address::ENCRYPTED));
-        address::are_for_tcp(addresses) && (*security != Security::Insecure || !asks_for_tls)
+        let is_custom = self.dialer.is_custom();
+        addresses.split(',').all(|it| match (HttpAddress::parse(it), address::host_and_port(it)) {
+            (Some(url), _) => is_custom || !url.is_https,
+            (_, Some(_)) => *security != Security::Insecure || !it.starts_with(address::ENCRYPTED),
+            _ => is_custom && !it.is_empty() && !it.contains(char::is_whitespace),
+        })
     }
 
     #[cfg(feature = "discovery")]
@@ -119,7 +136,8 @@ impl Config {
             let found = "mutually exclusive with `cluster` and `join`".to_owned();
             return Err(wrong("discovery", found, "only one of them".to_owned()));
         }
-        if !self.address.as_ref().is_some_and(|address| address::are_for_tcp(address)) {
+        let is_port = |address| address::host_and_port(address).is_some();
+        if !self.address.as_ref().is_some_and(|it| it.split(',').all(is_port)) {
             let expected = format!("{HOST_AND_PORT} for discovery");
             return Err(wrong("address", format!("{:?}", self.address), expected));
         }
@@ -184,7 +202,7 @@ impl Config {
             return Err(wrong(field, format!("{addresses:?}"), expected));
         }
         if !self.is_reached(addresses) {
-            return Err(wrong(field, format!("{addresses:?}"), HOST_AND_PORT.to_owned()));
+            return Err(self.unreached(field, addresses));
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_transport::tcp::{Presence, runs_other_cluster};
+use quorate_transport::tcp::{Presence, runs_other_cluster_with};
 
 use crate::address::{self, are_same_addresses};
 use crate::config::identity::Identity;
@@ -31,9 +31,9 @@ impl Config {
         let identity = self.bootstrap_identity();
         let ids = (identity.cluster_id, identity.member_id);
         let is_foreign: Box<dyn Fn(&str) -> bool + Sync> = match &self.network {
-            Network::Tcp(security) => {
-                Box::new(move |address| runs_other_cluster(address, ids, security, PROBE_TIMEOUT))
-            }
+            Network::Tcp(security) => Box::new(move |address| {
+                runs_other_cluster_with(&self.dialer, address, ids, security, PROBE_TIMEOUT)
+            }),
             Network::Custom(make) => {
                 let contactor = Contactor::new(make, ids);
                 Box::new(move |address| {

@@ -72,9 +72,13 @@ pub(crate) fn ask(config: &Config, join: &JoinSettings) -> Result<Identity, Open
     let refused = |source| OpenError::NotTakenIn { via: join.via.clone(), cause: source };
     let response = match &config.network {
         Network::Hub(hub) => hub.contact(&join.via, request, TIMEOUT),
-        Network::Tcp(security) => {
-            tcp::contact(&address::for_tcp(&join.via), request, security, TIMEOUT)
-        }
+        Network::Tcp(security) => tcp::contact_with(
+            &config.dialer,
+            &address::for_tcp(&join.via),
+            request,
+            security,
+            TIMEOUT,
+        ),
         Network::Custom(make) => {
             Contactor::without_ids(make).contact(&address::for_tcp(&join.via), request, TIMEOUT)
         }

@@ -364,12 +364,15 @@ fn open_transport(
             transport
         }
         Network::Tcp(security) => {
-            let listen = config.listen.clone().unwrap_or_else(|| address::for_tcp(own));
+            let listen = config.listen_address(own);
+            let listens = listen.is_some();
+            let listen = listen.unwrap_or_else(|| own.clone());
             let mut tcp = TcpConfig::new(cluster, member, listen, security.clone());
             tcp.tuning = config.tcp.clone();
             tcp.seed = draw_number();
             tcp.peers = peers.iter().map(|peer| (peer.member, peer.address.clone())).collect();
-            let tcp = Arc::new(TcpTransport::bind(tcp).map_err(OpenError::Transport)?);
+            let tcp = TcpTransport::on_streams(tcp, config.dialer.clone(), listens);
+            let tcp = Arc::new(tcp.map_err(OpenError::Transport)?);
             return Ok((tcp.clone(), Some(tcp)));
         }
     };

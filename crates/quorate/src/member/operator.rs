@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use quorate_kv_api::Member as MemberRecord;
 use quorate_mvcc::RemovedMember;
+use quorate_streams::Socket;
+use quorate_transport::TransportError;
 use quorate_types::{ClusterId, MemberId};
 
 use crate::client::Client;
@@ -54,6 +56,32 @@ impl Operator {
     pub fn was_removed(&self, member: MemberId) -> bool {
         let is_meant = |removed: &RemovedMember| removed.id == member.get();
         self.member.reader().is_ok_and(|it| it.members().removed().iter().any(is_meant))
+    }
+
+    /// Passes the member a connection that the application has accepted, from another member or a
+    /// remote client. The caller authenticates as on the member's own port. The call does not
+    /// block. See [`Config::without_listener`](crate::Config::without_listener).
+    ///
+    /// ```no_run
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let operator = node.operator();
+    /// for stream in std::net::TcpListener::bind("0.0.0.0:8080")?.incoming() {
+    ///     operator.accept(stream?)?;
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The connection is closed after an error: [`TransportError::Stopped`] if the member has
+    /// stopped, and [`TransportError::InvalidConfig`] if it does not run
+    /// [over TCP](crate::Config::over_tcp).
+    pub fn accept(&self, socket: impl Into<Socket>) -> Result<(), TransportError> {
+        let Some(tcp) = &self.member.tcp else {
+            let found = "another one".to_owned();
+            return Err(TransportError::InvalidConfig { field: "network", found, expected: "TCP" });
+        };
+        tcp.accept(socket.into())
     }
 
     /// Returns the member's election timeout; see [`Config`](crate::Config::election_timeout).

@@ -13,6 +13,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use parking_lot::Mutex;
 use quorate_streams::{CLIENT_PREFACE, Socket};
+use rustix::process::{Resource, getrlimit};
 
 use super::accept;
 use super::endpoint::Endpoint;
@@ -25,6 +26,7 @@ pub(super) type ClientHandler = Box<dyn Fn(Socket) + Send + Sync>;
 pub(super) struct SilentCallers {
     registry: Registry,
     waker: Waker,
+    count_max: usize,
     waiting: Mutex<WaitingSockets>,
 }
 
@@ -42,7 +44,10 @@ impl SilentCallers {
         let poll = Poll::new()?;
         let registry = poll.registry().try_clone()?;
         let waker = Waker::new(&registry, Token(0))?;
-        Ok((Self { registry, waker, waiting: Mutex::default() }, poll))
+        // Callers that have proved nothing must leave most descriptors to the stores.
+        let limit = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
+        let count_max = limit.map_or(SILENT_COUNT_MAX, |limit| SILENT_COUNT_MAX.min(limit / 4));
+        Ok((Self { registry, waker, count_max, waiting: Mutex::default() }, poll))
     }
 
     /// Adds a new connection. If there are too many, the oldest one is closed.
@@ -57,7 +62,7 @@ impl SilentCallers {
         self.registry.register(&mut SourceFd(&socket.as_raw_fd()), token, Interest::READABLE)?;
         let deadline = Instant::now() + shared.config.tuning.handshake_timeout;
         waiting.sockets.insert(token, (socket, deadline));
-        if waiting.sockets.len() > SILENT_COUNT_MAX {
+        if waiting.sockets.len() > self.count_max {
             waiting.sockets.pop_first();
             shared.counters.refused_busy.add(1);
         }

@@ -50,17 +50,29 @@ pub fn contact(
     security: &Security,
     timeout: Duration,
 ) -> Result<Bytes, TransportError> {
+    contact_with(&Dialer::default(), address, request, security, timeout)
+}
+
+/// Does what [`contact`] does, on a connection of `dialer`. Applications must not use it.
+///
+/// # Errors
+///
+/// Those of [`contact`].
+#[doc(hidden)]
+pub fn contact_with(
+    dialer: &Dialer,
+    address: &str,
+    request: Bytes,
+    security: &Security,
+    timeout: Duration,
+) -> Result<Bytes, TransportError> {
     check_request(&request)?;
     let source = security.open(None)?;
     let deadline = deadline_after(timeout);
-    let mut connection = dial(
-        &Dialer::default(),
-        address.to_owned(),
-        DialTimeout::Until(deadline),
-        &StopFlag::new(),
-    )
-    .and_then(|stream| Arc::<SocketSet>::default().add(stream))
-    .map_err(|error| not_asked(address, error))?;
+    let mut connection =
+        dial(dialer, address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new())
+            .and_then(|stream| Arc::<SocketSet>::default().add(stream))
+            .map_err(|error| not_asked(address, error))?;
     let claim = PeerClaim { ids: None, address: Some(address) };
     let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
     connection
@@ -101,7 +113,8 @@ pub(super) fn contact_member(
         if !asking.workers.leave() {
             return;
         }
-        let response = contact(&address, request, &asking.config.security, CONTACT_TIMEOUT);
+        let security = &asking.config.security;
+        let response = contact_with(&asking.dialer, &address, request, security, CONTACT_TIMEOUT);
         let inbox = asking.inbox.get().and_then(Weak::upgrade);
         if let (Some(inbox), Ok(response)) = (inbox, response) {
             inbox.answered(to, response);

@@ -53,8 +53,8 @@ mod tuning;
 mod wire;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -64,8 +64,10 @@ use quorate_types::MemberId;
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::introduce;
 pub use config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX, TcpConfig};
-pub use contact::contact;
-pub use presence::{Presence, find_presence, runs_other_cluster};
+pub use contact::{contact, contact_with};
+pub use presence::{
+    Presence, find_presence, find_presence_with, runs_other_cluster, runs_other_cluster_with,
+};
 pub use security::Security;
 pub use stats::TcpStats;
 #[cfg(feature = "tls")]
@@ -109,11 +111,45 @@ impl TcpTransport {
     /// [`TransportError::InvalidTls`] if a certificate, key or other TLS setting cannot be used,
     /// [`TransportError::Listen`] if the address cannot be used.
     pub fn bind(config: TcpConfig) -> Result<Self, TransportError> {
+        Self::on_streams(config, Dialer::default(), true)
+    }
+
+    /// Creates a transport that connects through `dialer`. Unless it `listens`, it ignores
+    /// [`TcpConfig::listen`], and gets connections only from [`Self::accept`]. Applications must
+    /// not use it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::bind`].
+    #[doc(hidden)]
+    pub fn on_streams(
+        config: TcpConfig,
+        dialer: Dialer,
+        listens: bool,
+    ) -> Result<Self, TransportError> {
         config.validate()?;
-        let shared = Arc::new(Endpoint::new(config, Dialer::default())?);
-        let listeners = PeerListener::bind_all(&shared.config.listen)?;
-        let local_addr = listeners.first().expect("a text has a first part").address;
+        let shared = Arc::new(Endpoint::new(config, dialer)?);
+        let listeners =
+            if listens { PeerListener::bind_all(&shared.config.listen)? } else { Vec::new() };
+        let local_addr = listeners.first().map_or(([0; 4], 0).into(), |first| first.address);
         Ok(Self { shared, local_addr, lifecycle: Mutex::new(Lifecycle::Bound(listeners)) })
+    }
+
+    /// Takes a connection that the application has accepted, without blocking. Applications must
+    /// not use it.
+    ///
+    /// # Errors
+    ///
+    /// [`TransportError::Stopped`] before `start` and after `stop`.
+    #[doc(hidden)]
+    pub fn accept(&self, socket: Socket) -> Result<(), TransportError> {
+        let inbox = self.shared.inbox.get().and_then(Weak::upgrade).filter(|_| self.is_running());
+        let inbox = inbox.ok_or(TransportError::Stopped)?;
+        // A caller that has disconnected already is not an error.
+        if socket.set_nonblocking(false).is_ok() {
+            accept::take(&self.shared, socket, &inbox);
+        }
+        Ok(())
     }
 
     /// Returns the address that the member listens on, with the actual port; the first of several
@@ -264,7 +300,7 @@ impl Transport for TcpTransport {
         request: Bytes,
         timeout: std::time::Duration,
     ) -> Result<Bytes, TransportError> {
-        contact::contact(address, request, &self.shared.config.security, timeout)
+        contact_with(&self.shared.dialer, address, request, &self.shared.config.security, timeout)
     }
 
     /// See [`Transport::stop`]; when called from within an [`Inbox`] call, it does not wait for

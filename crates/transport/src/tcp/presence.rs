@@ -41,6 +41,22 @@ pub enum Presence {
 /// [`TransportError::InvalidTls`] if a certificate, key or other TLS setting cannot be used.
 pub fn find_presence(
     address: &str,
+    ids: (ClusterId, MemberId),
+    security: &Security,
+    timeout: Duration,
+) -> Result<Presence, TransportError> {
+    find_presence_with(&Dialer::default(), address, ids, security, timeout)
+}
+
+/// Does what [`find_presence`] does, on connections of `dialer`. Applications must not use it.
+///
+/// # Errors
+///
+/// Those of [`find_presence`].
+#[doc(hidden)]
+pub fn find_presence_with(
+    dialer: &Dialer,
+    address: &str,
     (cluster, member): (ClusterId, MemberId),
     security: &Security,
     timeout: Duration,
@@ -51,10 +67,10 @@ pub fn find_presence(
     // every member of the cluster responds to `WrongMember`, and no connection of a peer is
     // replaced.
     let hello = Hello { cluster, from: member, to: member, kind: StreamKind::Message };
-    let result = call(address, &hello, source.as_ref(), deadline);
+    let result = call(dialer, address, &hello, source.as_ref(), deadline);
     // Without TLS, a member reveals at least that it is one.
     let result = match source {
-        Some(_) => result.or_else(|| call(address, &hello, None, deadline)),
+        Some(_) => result.or_else(|| call(dialer, address, &hello, None, deadline)),
         None => result,
     };
     Ok(match result {
@@ -72,18 +88,14 @@ pub fn find_presence(
 
 /// Returns the reply to a handshake, if a member responds to it.
 fn call(
+    dialer: &Dialer,
     address: &str,
     hello: &Hello,
     source: Option<&CertSource>,
     deadline: Instant,
 ) -> Option<ReplyCode> {
-    let stream = dial(
-        &Dialer::default(),
-        address.to_owned(),
-        DialTimeout::Until(deadline),
-        &StopFlag::new(),
-    )
-    .ok()?;
+    let stream =
+        dial(dialer, address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new()).ok()?;
     let mut connection = Arc::<SocketSet>::default().add(stream).ok()?;
     let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
     connection.secure(source, Side::Caller, pace, deadline).ok()?;
@@ -97,12 +109,25 @@ fn call(
 /// those of [`find_presence`].
 pub fn runs_other_cluster(
     address: &str,
+    ids: (ClusterId, MemberId),
+    security: &Security,
+    timeout: Duration,
+) -> bool {
+    runs_other_cluster_with(&Dialer::default(), address, ids, security, timeout)
+}
+
+/// Does what [`runs_other_cluster`] does, on a connection of `dialer`. Applications must not use
+/// it.
+#[doc(hidden)]
+pub fn runs_other_cluster_with(
+    dialer: &Dialer,
+    address: &str,
     (cluster, member): (ClusterId, MemberId),
     security: &Security,
     timeout: Duration,
 ) -> bool {
     let Ok(source) = security.open(Some((cluster, member))) else { return false };
     let hello = Hello { cluster, from: member, to: member, kind: StreamKind::Message };
-    let result = call(address, &hello, source.as_ref(), deadline_after(timeout));
+    let result = call(dialer, address, &hello, source.as_ref(), deadline_after(timeout));
     matches!(result, Some(ReplyCode::ForeignCluster))
 }

@@ -12,7 +12,7 @@ use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{Member, MemberChangeKind};
 use quorate_raft_node::committed_entry;
 use quorate_transport::TransportError;
-use quorate_transport::tcp::{Presence, find_presence};
+use quorate_transport::tcp::{Presence, find_presence_with};
 use quorate_types::MemberId;
 use tracing::warn;
 
@@ -70,7 +70,7 @@ impl Survivor {
         let ids = (self.data.identity.cluster_id, self.data.identity.member_id);
         match &config.network {
             Network::Tcp(security) => self.ask(&self.candidates(config)?, &|address| {
-                find_presence(address, ids, security, ASKED_WITHIN)
+                find_presence_with(&config.dialer, address, ids, security, ASKED_WITHIN)
             }),
             Network::Custom(make) => {
                 let candidates = self.candidates(config)?;

@@ -1,0 +1,180 @@
+//! Members and remote clients on the port of an axum service.
+
+use std::future::IntoFuture as _;
+use std::net::SocketAddr;
+use std::time::Duration;
+use std::{fmt, io};
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use axum::serve::Listener;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto::upgrade::downcast;
+use quorate_streams::{Socket, UPGRADE_PATH, UPGRADE_PROTOCOL};
+use sha1::{Digest as _, Sha1};
+use tokio::net::TcpStream;
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+
+use crate::error::Error;
+use crate::member::node::Node;
+use crate::member::operator::Operator;
+
+impl Node {
+    /// Returns the route `/quorate`, which passes the connections of members and remote clients to
+    /// this member. Its address is then `http://host:port/quorate`. Needs the feature `axum`.
+    ///
+    /// Callers authenticate on the connection as they do on the member's own port, so keep the
+    /// route outside the service's authentication. With [`Security::Insecure`](crate::Security),
+    /// every caller that reaches the route controls the cluster.
+    ///
+    /// [`Self::serve`] also orders the shutdown. With a server of your own, await [`Self::close`]
+    /// before the runtime ends. A graceful shutdown of axum neither awaits nor closes the member's
+    /// connections, but it refuses new ones.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let app = axum::Router::<()>::new().merge(node.router());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
+        Router::new().route(UPGRADE_PATH, get(upgrade)).with_state(self.operator())
+    }
+
+    /// Serves `app` and [`Self::router`] on `listener` until `shutdown` completes, and then closes
+    /// the member and the server. Needs the feature `axum`, and a runtime with timers.
+    ///
+    /// 1. New requests to `app` get the status 503. Running handlers have 10 s to respond.
+    /// 2. The member [closes](Self::close). It is reachable until it has transferred leadership.
+    /// 3. The server stops accepting. Responses that are still being sent have 10 s to end.
+    ///
+    /// ```no_run
+    /// # async fn run(config: quorate::Config) -> Result<(), Box<dyn std::error::Error>> {
+    /// # let shutdown = std::future::pending();
+    /// let listener = tokio::net::TcpListener::bind("0.0.0.0:8080").await?;
+    /// let node = tokio::task::spawn_blocking(|| quorate::Node::open(config)).await??;
+    /// let app = axum::Router::new().with_state(node.client());
+    /// node.serve(listener, app, shutdown).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::close`].
+    ///
+    /// # Panics
+    ///
+    /// If `app` has the route `/quorate` already.
+    pub async fn serve<L>(
+        self,
+        listener: L,
+        app: Router,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), Error>
+    where
+        L: Listener<Addr: fmt::Debug>,
+    {
+        // Each running handler holds a receiver.
+        let draining = watch::Sender::new(false);
+        let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
+        let (stop, stopped) = oneshot::channel::<()>();
+        // A merged router would bring a fallback without the layer.
+        let app = app.route(UPGRADE_PATH, get(upgrade).with_state(self.operator()));
+        let server = axum::serve(listener, app).with_graceful_shutdown(async {
+            let _dropped = stopped.await;
+        });
+        let server = tokio::spawn(server.into_future());
+        shutdown.await;
+        draining.send_replace(true);
+        // Handlers that take longer get `Error::Stopped` from the member.
+        let _late = timeout(DRAIN_TIMEOUT, draining.closed()).await;
+        let closed = self.close().await;
+        drop(stop);
+        let _late = timeout(DRAIN_TIMEOUT, server).await;
+        closed
+    }
+}
+
+/// Runs a handler of the application, unless the shutdown has begun.
+async fn admit(
+    State(draining): State<watch::Sender<bool>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let running = draining.subscribe();
+    if *running.borrow() {
+        return (StatusCode::SERVICE_UNAVAILABLE, [(header::CONNECTION, "close")]).into_response();
+    }
+    next.run(request).await
+}
+
+/// Responds to the handshake of a WebSocket, and passes the connection to the member.
+async fn upgrade(State(operator): State<Operator>, mut request: Request) -> Response {
+    let accept_key = accept_key(request.headers());
+    let upgrade = request.extensions_mut().remove::<OnUpgrade>();
+    let (Some(accept_key), Some(upgrade)) = (accept_key, upgrade) else {
+        let text = "this route takes only WebSocket upgrades of Quorate, over HTTP/1.1\n";
+        let headers = [(header::UPGRADE, "websocket")];
+        return (StatusCode::UPGRADE_REQUIRED, headers, text).into_response();
+    };
+    if operator.member.tcp.is_none() {
+        let text = "the member is not configured with `over_tcp`\n";
+        return (StatusCode::NOT_IMPLEMENTED, text).into_response();
+    }
+    if operator.member.stop_error().is_some() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the member has stopped\n").into_response();
+    }
+    let caller = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|it| it.0.to_string());
+    tokio::spawn(async move {
+        // After a failure the connection is closed, and the caller tries again.
+        let Ok(Ok(socket)) = upgrade.await.map(into_socket) else { return };
+        let address = caller.unwrap_or_else(|| socket.address().to_owned());
+        let _stopped = operator.accept(socket.with_address(address));
+    });
+    let headers = [
+        (header::CONNECTION, "upgrade"),
+        (header::UPGRADE, "websocket"),
+        (header::SEC_WEBSOCKET_ACCEPT, &accept_key),
+        (header::SEC_WEBSOCKET_PROTOCOL, UPGRADE_PROTOCOL),
+    ];
+    (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
+}
+
+/// Returns the value of `Sec-WebSocket-Accept` (RFC 6455, section 4.2.2), if the request is valid.
+fn accept_key(headers: &HeaderMap) -> Option<String> {
+    let has = |name: HeaderName, wanted: &str| {
+        let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+        values.flat_map(|value| value.split(',')).any(|it| it.trim().eq_ignore_ascii_case(wanted))
+    };
+    if !has(header::UPGRADE, "websocket") || !has(header::SEC_WEBSOCKET_PROTOCOL, UPGRADE_PROTOCOL)
+    {
+        return None;
+    }
+    let hasher = Sha1::new().chain_update(headers.get(header::SEC_WEBSOCKET_KEY)?);
+    Some(STANDARD.encode(hasher.chain_update(WEBSOCKET_GUID).finalize()))
+}
+
+/// Takes a TCP connection out of the runtime, so that busy handlers delay no heartbeat. Any other
+/// stream is relayed.
+fn into_socket(upgraded: Upgraded) -> io::Result<Socket> {
+    match downcast::<TokioIo<TcpStream>>(upgraded) {
+        Ok(parts) if parts.read_buf.is_empty() => Ok(parts.io.into_inner().into_std()?.into()),
+        // The caller has sent bytes before it had the response, which the protocol forbids.
+        Ok(_) => Err(io::ErrorKind::InvalidData.into()),
+        Err(upgraded) => Socket::relay_tokio(TokioIo::new(upgraded)),
+    }
+}
+
+/// More than the default request timeout. Twice this is less than the 30 s after which Kubernetes
+/// kills a process.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+const WEBSOCKET_GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
