@@ -21,6 +21,8 @@ pub mod dispatch;
 mod mutations;
 #[doc(hidden)]
 pub mod protocol;
+#[doc(hidden)]
+pub mod remote;
 
 #[doc(inline)]
 pub use client::cached::{Cached, CachedView};
@@ -50,7 +52,10 @@ pub use client::{Client, members, recipes, v2};
 #[doc(hidden)]
 pub use compat::seam;
 pub use quorate_kv_api::{Event, KeyValue};
+pub use quorate_streams::{Dialer, Socket};
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
+#[doc(inline)]
+pub use remote::{Connector, connect, credentials::ClientCredentials};
 
 /// Complete requests and responses: etcd's messages with etcd's field numbers, and their builders.
 pub mod api {

@@ -9,6 +9,7 @@ pub(crate) mod first_start;
 pub(crate) mod identity;
 pub(crate) mod maintenance;
 pub(crate) mod memory;
+pub(crate) mod remote_clients;
 pub(crate) mod seal;
 mod streams;
 mod tuning;
@@ -60,6 +61,8 @@ pub struct Config {
     pub(crate) address: Option<String>,
     pub(crate) client_urls: Vec<String>,
     pub(crate) network: Network,
+    pub(crate) remote_clients: Option<remote_clients::RemoteClients>,
+    pub(crate) zone: Option<String>,
     pub(crate) listen: Option<String>,
     pub(crate) is_without_listener: bool,
     pub(crate) dialer: Dialer,
@@ -191,6 +194,8 @@ impl Config {
             listen: None,
             is_without_listener: false,
             dialer: Dialer::default(),
+            remote_clients: None,
+            zone: None,
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
             request_timeout: Duration::from_secs(7),
@@ -457,6 +462,7 @@ impl Config {
             self.validate_addresses(addresses)?;
         }
         self.validate_joining()?;
+        self.validate_remote_clients()?;
         #[cfg(feature = "discovery")]
         self.validate_discovery()?;
         self.validate_client_urls()?;

@@ -92,6 +92,7 @@ pub use compat::seam;
 pub use config::Config;
 pub use config::cluster::Cluster;
 pub use config::memory::MemoryData;
+pub use config::remote_clients::RemoteClients;
 pub use data::descriptors;
 #[doc(inline)]
 pub use error::{Error, OpenError};
@@ -105,9 +106,10 @@ use quorate_client::client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    Cached, CachedView, Client, LazyRequest, Lease, LeaseKeeper, Pending, Range, Streamed, Txn,
-    Watch, Watcher, api, create_revision, delete, delete_prefix, history, lease, limits, members,
-    mod_revision, nested, put, range, recipes, v2, value, version,
+    Cached, CachedView, Client, ClientCredentials, Connector, LazyRequest, Lease, LeaseKeeper,
+    Pending, Range, Streamed, Txn, Watch, Watcher, api, connect, create_revision, delete,
+    delete_prefix, history, lease, limits, members, mod_revision, nested, put, range, recipes, v2,
+    value, version,
 };
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;

@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod audit_log;
+mod client_server;
 pub(crate) mod damage;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;

@@ -16,6 +16,7 @@ use super::Config;
 use crate::config::cluster::Cluster;
 use crate::config::engine::Engine;
 use crate::config::maintenance::AutoCompaction;
+use crate::config::remote_clients::written::WrittenClients;
 
 /// Reads a configuration with one field for each setter, of the same name. Only `data`, a folder,
 /// is required. Durations are text such as `"100ms"` or `"5m"`; sizes are text such as `"64 MiB"`
@@ -55,6 +56,8 @@ struct ConfigFile {
     discover: Option<String>,
     address: Option<String>,
     listen: Option<String>,
+    remote_clients: Option<WrittenClients>,
+    zone: Option<String>,
     security: Option<WrittenSecurity>,
     client_urls: Option<Vec<String>>,
     heartbeat_interval: Option<Time>,
@@ -284,7 +287,8 @@ impl ConfigFile {
         set!(config, written, bytes => cache_size, write_buffer_size, flush_after_size);
         set!(config, written, bytes => log_keep_size, snapshot_rate_max, space_quota);
         set!(config, written, WrittenCompaction::read => auto_compaction);
-        set!(config, written, same => compact_when_full);
+        set!(config, written, same => compact_when_full, zone);
+        set!(config, written, WrittenClients::read => remote_clients);
         set!(config, written, time => replace_dead_members, scrub_interval);
         if let Some(WrittenKeptHistory { duration, size }) = written.keep_history {
             config = config.keep_history(duration.0, size.0);

@@ -22,6 +22,7 @@ use crate::data::given_addresses::GivenAddresses;
 use crate::error::OpenError;
 use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
+use crate::member::client_server::{Acceptor, ClientServer};
 use crate::member::foreign_tasks::{self, ForeignTasks};
 use crate::member::leadership::HandOver;
 use crate::member::machine::StoreMachine;
@@ -64,6 +65,7 @@ pub struct Node {
     /// Implements every method that does not own the member.
     pub(crate) operator: Operator,
     owner: StopHandle,
+    clients: Option<ClientServer>,
 }
 
 impl Node {
@@ -96,6 +98,18 @@ impl Node {
     /// - [`OpenError::Start`] if the recovery or the start of a thread fails.
     pub fn open(config: Config) -> Result<Self, OpenError> {
         config.validate()?;
+        let Some(settings) = &config.remote_clients else { return Self::start(config) };
+        let acceptor = Acceptor::new(settings)?;
+        let limits = settings.limits;
+        let zone = config.zone.clone();
+        let mut node = Self::start(config)?;
+        let host = node.operator.client_host(limits, zone);
+        let tcp = node.member().tcp.as_ref().expect("remote clients are valid only with TCP");
+        node.clients = Some(ClientServer::start(tcp, acceptor, node.client(), host)?);
+        Ok(node)
+    }
+
+    fn start(config: Config) -> Result<Self, OpenError> {
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
@@ -161,7 +175,7 @@ impl Node {
         member.driver.receive_strangers(join::join_handler(&member));
         let owner = shutdown::start(member.clone(), maintenance, scrubber, folder)?;
         let client = MemberBackend::client(&member, config.request_timeout);
-        Ok(Self { operator: Operator { member, client }, owner })
+        Ok(Self { operator: Operator { member, client }, owner, clients: None })
     }
 
     /// Returns a handle that can be cloned and sent to other threads.
@@ -270,7 +284,12 @@ impl Node {
     /// lost.
     pub fn close(mut self) -> Pending<()> {
         let ending = self.owner.end(true).expect("a node ends once");
-        self.member().timers.spawn(Box::new(HandOver::new(self.member().clone())));
+        let member = self.member().clone();
+        let hand_over = move || _ = member.timers.spawn(Box::new(HandOver::new(member.clone())));
+        match self.clients.take() {
+            Some(clients) => _ = self.member().timers.spawn(clients.drain_then(hand_over)),
+            None => hand_over(),
+        }
         Pending::waiting(Box::new(ending))
     }
 
@@ -293,6 +312,10 @@ impl Node {
 
     /// Stops the member, unless that has begun already.
     fn end(&mut self, flushes: bool) {
+        let may_wait = flushes && Duty::of_this_thread() == Duty::None;
+        if let Some(clients) = self.clients.take().filter(|_| may_wait) {
+            clients.drain();
+        }
         let Some(ending) = self.owner.end(flushes) else { return };
         self.member().driver.halt();
         if Duty::of_this_thread() == Duty::None {

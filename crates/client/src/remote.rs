@@ -1,0 +1,108 @@
+//! Clients of a cluster that runs in other processes: their sockets, threads and credentials.
+
+pub mod channel;
+pub(crate) mod credentials;
+mod dial;
+mod event_loop;
+mod promise;
+mod random;
+mod runtime;
+#[cfg(feature = "tls")]
+pub mod secret;
+mod tasks;
+#[cfg(feature = "tls")]
+mod tls;
+mod wakers;
+
+use std::time::Duration;
+
+use quorate_streams::Dialer;
+
+use self::credentials::ClientCredentials;
+use self::dial::Dialing;
+use self::random::draw_number;
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::dispatch::DispatchOptions;
+
+/// Connects to a cluster whose members serve remote clients. One address is enough, and a DNS name
+/// stands for all its records. The client finds the other members by itself.
+///
+/// ```no_run
+/// use quorate::ClientCredentials;
+/// let db = quorate::connect(["shop.default.svc:2380"], ClientCredentials::insecure()).wait()?;
+/// db.put("greeting", "hello").wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Errors
+///
+/// As [`Connector::connect`].
+pub fn connect(
+    addresses: impl IntoIterator<Item = impl Into<String>>,
+    credentials: ClientCredentials,
+) -> Pending<Client> {
+    Connector::new(addresses, credentials).connect()
+}
+
+/// The settings of a remote client; [`connect`] uses the defaults.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Connector {
+    addresses: Vec<String>,
+    credentials: ClientCredentials,
+    zone: Option<String>,
+    timeout: Option<Duration>,
+    dialer: Dialer,
+}
+
+impl Connector {
+    /// Creates the settings for a cluster that has members at `addresses`.
+    pub fn new(
+        addresses: impl IntoIterator<Item = impl Into<String>>,
+        credentials: ClientCredentials,
+    ) -> Self {
+        let addresses = addresses.into_iter().map(Into::into).collect();
+        Self { addresses, credentials, zone: None, timeout: None, dialer: Dialer::default() }
+    }
+
+    /// Sets the zone of the client. Local reads prefer the members of that zone.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.zone = Some(zone.into());
+        self
+    }
+
+    /// Sets the timeout of connecting and of requests; see [`Client::with_timeout`].
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the function that opens connections. By default, they use TCP.
+    pub fn dialer(mut self, dialer: Dialer) -> Self {
+        self.dialer = dialer;
+        self
+    }
+
+    /// Starts the client, and completes when a member has accepted it. Its threads end when all its
+    /// handles are dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Remote`](crate::Error::Remote) if the credentials are invalid, if all addresses
+    /// refuse them, or if no member is reached within the timeout.
+    /// [`Error::Overloaded`](crate::Error::Overloaded) if the process is out of threads or
+    /// descriptors.
+    pub fn connect(self) -> Pending<Client> {
+        let seed = u128::from(draw_number()) << 64 | u128::from(draw_number());
+        let mut options = DispatchOptions::new(self.addresses, seed);
+        options.zone = self.zone;
+        options.login = self.credentials.login.clone();
+        options.timeout = self.timeout.unwrap_or(options.timeout);
+        let dialing = Dialing::new(self.dialer, &self.credentials);
+        event_loop::start(options, dialing).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot start the thread of a remote client");
+            Pending::ready(Err(crate::client::error::Error::Overloaded))
+        })
+    }
+}

@@ -1,0 +1,86 @@
+//! How a remote client and a member prove who they are.
+
+use std::fmt;
+
+use super::channel::Protection;
+
+/// The credentials of a remote client. Their kind must be the one that the members are configured
+/// with. They never admit a process as a member.
+#[derive(Clone)]
+#[must_use]
+pub struct ClientCredentials {
+    pub(super) proof: Proof,
+    pub(super) login: Option<(String, String)>,
+}
+
+#[derive(Clone)]
+pub(super) enum Proof {
+    None,
+    #[cfg(feature = "tls")]
+    Secret(Vec<u8>),
+    #[cfg(feature = "tls")]
+    Tls {
+        authority: Vec<u8>,
+        certificate_and_key: Option<(Vec<u8>, Vec<u8>)>,
+    },
+}
+
+impl ClientCredentials {
+    /// Returns credentials without encryption, for tests and for networks that are protected
+    /// otherwise.
+    pub fn insecure() -> Self {
+        Self { proof: Proof::None, login: None }
+    }
+
+    /// Returns credentials for TLS in which both sides prove that they know the client secret. It
+    /// has at least 16 bytes, and must be random: `openssl rand -hex 32`.
+    #[cfg(feature = "tls")]
+    pub fn secret(secret: impl Into<Vec<u8>>) -> Self {
+        Self { proof: Proof::Secret(secret.into()), login: None }
+    }
+
+    /// Returns credentials for TLS with members whose certificates name their hosts and are signed
+    /// by `authority`, a text in PEM. The client also needs [`Self::user`].
+    #[cfg(feature = "tls")]
+    pub fn tls(authority: impl Into<Vec<u8>>) -> Self {
+        let proof = Proof::Tls { authority: authority.into(), certificate_and_key: None };
+        Self { proof, login: None }
+    }
+
+    /// Returns credentials as [`Self::tls`] does, with a certificate whose common name is the user.
+    /// All three are texts in PEM.
+    #[cfg(feature = "tls")]
+    pub fn certificate(
+        authority: impl Into<Vec<u8>>,
+        certificate: impl Into<Vec<u8>>,
+        key: impl Into<Vec<u8>>,
+    ) -> Self {
+        let certificate_and_key = Some((certificate.into(), key.into()));
+        Self { proof: Proof::Tls { authority: authority.into(), certificate_and_key }, login: None }
+    }
+
+    /// Logs in as a user. With [`Self::insecure`], the password is sent in plain text.
+    pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
+        self.login = Some((name.into(), password.into()));
+        self
+    }
+
+    pub(super) fn protection(&self) -> Protection {
+        match self.proof {
+            Proof::None => Protection::None,
+            #[cfg(feature = "tls")]
+            Proof::Secret(_) => Protection::Secret,
+            #[cfg(feature = "tls")]
+            Proof::Tls { .. } => Protection::Certificate,
+        }
+    }
+}
+
+impl fmt::Debug for ClientCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientCredentials")
+            .field("protection", &self.protection())
+            .field("user", &self.login.as_ref().map(|(user, _)| user))
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,127 @@
+//! The time, the tasks and the promises of a remote client.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+use quorate_kv_api::protocol::Response;
+use quorate_types::{Instant, Task};
+
+use super::random::draw_number;
+use super::tasks::TaskQueue;
+use super::wakers::{WakerQueue, assert_may_block};
+use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
+use crate::client::pending::Pending;
+
+pub(super) struct ThreadRuntime {
+    start: std::time::Instant,
+    /// The tasks that the event loop runs.
+    pub(super) own: Arc<TaskQueue>,
+    foreign: OnceLock<Arc<TaskQueue>>,
+    pub(super) wakers: Arc<WakerQueue>,
+    /// The random part of all unique names.
+    name: Unique,
+    uniques: AtomicU64,
+}
+
+impl ThreadRuntime {
+    pub(super) fn new(event_loop: Waker) -> Self {
+        let own = Arc::new(TaskQueue::default());
+        own.run_by(event_loop);
+        Self {
+            start: std::time::Instant::now(),
+            own,
+            foreign: OnceLock::new(),
+            wakers: Arc::default(),
+            name: Unique { member: draw_number(), life: draw_number(), number: 0 },
+            uniques: AtomicU64::new(0),
+        }
+    }
+
+    /// Drops all tasks, and ends the threads.
+    pub(super) fn stop(&self) {
+        self.own.stop();
+        self.foreign.get_or_init(|| self.own.clone()).stop();
+        self.wakers.stop();
+    }
+
+    /// Starts the thread for foreign tasks. Without it, the event loop runs them.
+    fn start_foreign(&self) -> Arc<TaskQueue> {
+        let queue = Arc::new(TaskQueue::default());
+        let tasks = queue.clone();
+        let start = self.start;
+        let started = thread::Builder::new().name("quorate-foreign".to_owned()).spawn(move || {
+            tasks.run_by(unparker());
+            while let Some(next) = tasks.run_due(|| since(start)) {
+                thread::park_timeout(next.saturating_since(since(start)));
+            }
+        });
+        if started.is_ok() { queue } else { self.own.clone() }
+    }
+}
+
+impl Runtime for ThreadRuntime {
+    fn now(&self) -> Instant {
+        since(self.start)
+    }
+
+    fn sleep(&self, duration: Duration) {
+        thread::sleep(duration);
+    }
+
+    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+        let queue = match kind {
+            TaskKind::Own => &self.own,
+            TaskKind::Foreign => self.foreign.get_or_init(|| self.start_foreign()),
+        };
+        queue.spawn(task, self.now())
+    }
+
+    fn wait(
+        &self,
+        until: Option<Instant>,
+        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
+    ) -> bool {
+        let waker = unparker();
+        while poll(&mut Context::from_waker(&waker)).is_pending() {
+            let left = until.unwrap_or(Instant::MAX).saturating_since(self.now());
+            if left.is_zero() {
+                return false;
+            }
+            assert_may_block();
+            thread::park_timeout(left);
+        }
+        true
+    }
+
+    fn wake(&self, waker: Waker) {
+        self.wakers.push(waker);
+    }
+
+    fn promise(&self) -> (ResponsePromise, Pending<Response>) {
+        super::promise::promise(self.wakers.clone())
+    }
+
+    fn unique(&self) -> Unique {
+        Unique { number: self.uniques.fetch_add(1, Ordering::Relaxed), ..self.name }
+    }
+}
+
+fn since(start: std::time::Instant) -> Instant {
+    Instant::from_nanos(0) + start.elapsed()
+}
+
+/// Returns a waker that unparks the calling thread.
+fn unparker() -> Waker {
+    Arc::new(Unparker(thread::current())).into()
+}
+
+struct Unparker(Thread);
+
+impl Wake for Unparker {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

@@ -1,0 +1,174 @@
+//! TLS between the holders of a client secret. Both sides derive the same key from it, and accept
+//! only that raw public key (RFC 7250).
+
+use std::sync::Arc;
+
+use ring::hkdf::{HKDF_SHA256, Salt};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
+use rustls::crypto::ring::sign::any_eddsa_type;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::AlwaysResolvesServerRawPublicKeys;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::sign::CertifiedKey;
+use rustls::version::TLS13;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
+    SignatureScheme,
+};
+
+/// Returns the settings of a member.
+///
+/// # Errors
+///
+/// If the secret is too short.
+pub fn server_config(secret: &[u8]) -> Result<ServerConfig, Error> {
+    let (key, verifier) = derive(secret)?;
+    Ok(ServerConfig::builder_with_provider(Arc::new(provider()))
+        .with_protocol_versions(&[&TLS13])?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(key))))
+}
+
+pub(super) fn client_config(secret: &[u8]) -> Result<ClientConfig, Error> {
+    let (key, verifier) = derive(secret)?;
+    let mut config = ClientConfig::builder_with_provider(Arc::new(provider()))
+        .with_protocol_versions(&[&TLS13])?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(key)));
+    config.resumption = Resumption::disabled();
+    Ok(config)
+}
+
+#[expect(deprecated, reason = "the other provider builds a whole library of C")]
+pub(super) fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {
+    if secret.len() < SECRET_SIZE_MIN {
+        return Err(Error::General(format!("the secret has fewer than {SECRET_SIZE_MIN} bytes")));
+    }
+    let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
+    Salt::new(HKDF_SHA256, b"quorate")
+        .extract(secret)
+        .expand(&[b"key of clients, version 1"], HKDF_SHA256)
+        .and_then(|material| material.fill(&mut key[ED25519_KEY_HEAD.len()..]))
+        .expect("HKDF yields 32 bytes");
+    let key = any_eddsa_type(&key.into())?;
+    let public = key.public_key().expect("a key of Ed25519 has a public part").to_vec();
+    let algorithms = provider().signature_verification_algorithms;
+    let key = CertifiedKey::new(vec![public.clone().into()], key);
+    Ok((Arc::new(key), Arc::new(SameKey { public, algorithms })))
+}
+
+/// Accepts one public key.
+#[derive(Debug)]
+struct SameKey {
+    public: Vec<u8>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+type Signed = Result<HandshakeSignatureValid, Error>;
+
+impl SameKey {
+    fn check(&self, key: &[u8]) -> Result<(), Error> {
+        let other = CertificateError::ApplicationVerificationFailure;
+        if key == self.public { Ok(()) } else { Err(other.into()) }
+    }
+
+    fn verify(&self, message: &[u8], signature: &DigitallySignedStruct) -> Signed {
+        let key = self.public.as_slice().into();
+        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+    }
+}
+
+impl ServerCertVerifier for SameKey {
+    fn verify_server_cert(
+        &self,
+        key: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.check(key).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Signed {
+        Err(rustls::PeerIncompatible::Tls12NotOffered.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        _: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Signed {
+        self.verify(message, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ED25519]
+    }
+
+    fn requires_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+impl ClientCertVerifier for SameKey {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        key: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.check(key).map(|()| ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Signed {
+        Err(rustls::PeerIncompatible::Tls12NotOffered.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        _: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Signed {
+        self.verify(message, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ED25519]
+    }
+
+    fn requires_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+/// 128 bits, if they are random.
+const SECRET_SIZE_MIN: usize = 16;
+
+/// What precedes the seed in PKCS #8.
+const ED25519_KEY_HEAD: &[u8] = &[
+    0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
+];

@@ -1,0 +1,42 @@
+//! The settings of remote clients in a configuration file.
+
+#[cfg(feature = "tls")]
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+use super::RemoteClients;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub(in crate::config) enum WrittenClients {
+    Insecure,
+    #[cfg(feature = "tls")]
+    Secret(String),
+    #[cfg(feature = "tls")]
+    Tls {
+        certificate: PathBuf,
+        key: PathBuf,
+        authority: Option<PathBuf>,
+    },
+}
+
+impl WrittenClients {
+    pub(in crate::config) fn read(self) -> RemoteClients {
+        match self {
+            Self::Insecure => RemoteClients::insecure(),
+            #[cfg(feature = "tls")]
+            Self::Secret(secret) => RemoteClients::secret(secret),
+            #[cfg(feature = "tls")]
+            Self::Tls { certificate, key, authority } => {
+                let file = super::Pem::File;
+                let authority = authority.map(file);
+                RemoteClients::of(super::ClientProof::Tls {
+                    certificate: file(certificate),
+                    key: file(key),
+                    authority,
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The sockets of remote clients. One thread serves all of them, and decides nothing about the
+//! protocol.
+
+mod event_loop;
+mod handshake;
+mod mailbox;
+mod served;
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, TryRecvError};
+use std::time::Duration;
+
+use quorate_raft_node::driver::{Duty, spawn};
+use quorate_transport::tcp::TcpTransport;
+use quorate_types::{Instant, Task};
+
+use self::event_loop::EventLoop;
+pub(crate) use self::handshake::Acceptor;
+use self::mailbox::{Mailbox, Phase};
+use crate::client::Client;
+use crate::data::descriptors::Share;
+use crate::error::{OpenError, StartError};
+use crate::member::remote::ClientHost;
+
+/// The handle of the thread. Dropping it closes all connections.
+pub(crate) struct ClientServer {
+    mailbox: Arc<Mailbox>,
+    /// Is disconnected when the thread has ended. The lock only makes it `Sync`.
+    ended: parking_lot::Mutex<Receiver<()>>,
+}
+
+impl ClientServer {
+    pub(crate) fn start(
+        transport: &TcpTransport,
+        acceptor: Acceptor,
+        client: Client,
+        host: Arc<ClientHost>,
+    ) -> Result<Self, OpenError> {
+        let failed = |error| StartError::Thread { thread: THREAD_NAME, cause: Arc::new(error) };
+        let poll = mio::Poll::new().map_err(failed)?;
+        let mailbox = Arc::new(Mailbox::new(poll.registry()).map_err(failed)?);
+        let event_loop = EventLoop::new(poll, mailbox.clone(), acceptor, host, client);
+        let (running, ended) = mpsc::channel();
+        spawn(THREAD_NAME, Duty::Background, move || {
+            event_loop.run();
+            drop(running);
+        })?;
+        let share = Share::now();
+        let arrivals = Arc::downgrade(&mailbox);
+        transport.serve_clients(move |socket| {
+            if let Some(mailbox) = arrivals.upgrade().filter(|_| share.admits(&socket)) {
+                mailbox.add_socket(socket);
+            }
+        });
+        Ok(Self { mailbox, ended: ended.into() })
+    }
+
+    /// Sends the clients away, and blocks until their requests have ended or a short time is over.
+    pub(crate) fn drain(self) {
+        self.mailbox.enter(Phase::Draining);
+        let _ended = self.ended.lock().recv_timeout(event_loop::DRAIN_TIMEOUT * 2);
+    }
+
+    /// Sends the clients away. Returns a task that waits as [`Self::drain`] does, and then calls
+    /// `then`.
+    pub(crate) fn drain_then(self, then: impl FnOnce() + Send + 'static) -> Box<dyn Task> {
+        self.mailbox.enter(Phase::Draining);
+        Box::new(DrainTask { server: self, then: Some(then) })
+    }
+}
+
+impl Drop for ClientServer {
+    fn drop(&mut self) {
+        self.mailbox.enter(Phase::Stopped);
+    }
+}
+
+struct DrainTask<F> {
+    server: ClientServer,
+    then: Option<F>,
+}
+
+impl<F: FnOnce() + Send> Task for DrainTask<F> {
+    fn step(&mut self, now: Instant) -> Option<Instant> {
+        if self.server.ended.lock().try_recv() == Err(TryRecvError::Empty) {
+            return Some(now + Duration::from_millis(2));
+        }
+        self.then.take()?();
+        None
+    }
+}
+
+const THREAD_NAME: &str = "quorate-clients";
