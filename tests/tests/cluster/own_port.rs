@@ -8,7 +8,10 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorate::error::TransportError;
-use quorate::{ByteSize, Cluster, Config, Dialer, MemoryData, Node, Range, Security};
+use quorate::{
+    ByteSize, ClientCredentials, Cluster, Config, Connector, Dialer, MemoryData, Node, Range,
+    RemoteClients, Security,
+};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
@@ -38,21 +41,25 @@ fn bootstrap_restart_and_join(host: &Host) {
     let config = |name: &str| {
         let config = quicken(Config::new(folder.path().join(name)).named(name));
         let config = config.log_keep_entries(0).flush_after_size(ByteSize::kib(64));
+        let config = config.remote_clients(RemoteClients::secret(CLIENT_SECRET));
         config.over_tcp(Security::shared_secret(SECRET))
     };
     let start = |at: usize| host.start(config(NAMES[at]).cluster(cluster.clone()), &addresses[at]);
     let mut replicas = vec![start(0), start(1), start(2)];
     replicas[0].operator.put("first", "v").wait().expect("written");
-
-    // A leader that shuts down has a successor by then.
     let leads = |it: &Replica| it.operator.status().wait().expect("a status").is_leader();
     let leader = wait_for("a leader", || replicas.iter().position(leads));
+    let worker = Connector::new([&addresses[leader]], ClientCredentials::secret(CLIENT_SECRET));
+    let worker = worker.dialer(host.dialer.clone()).timeout(WAIT_MAX).connect();
+    let worker = worker.wait().expect("connects");
+
+    // A leader that shuts down has a successor by then, and the worker finds it.
     replicas.remove(leader).stop();
     assert!(replicas.iter().any(leads));
 
     // The restarted member needs a snapshot.
     for number in 0..40 {
-        replicas[0].operator.put(format!("k{number}"), vec![7; 50_000]).wait().expect("written");
+        worker.put(format!("k{number}"), vec![7; 50_000]).wait().expect("written");
     }
     let log_start = |it: &Replica| {
         let status = it.operator.status().wait().expect("a status");
@@ -105,7 +112,8 @@ fn a_running_handler_keeps_the_member_during_the_shutdown() {
         wait_for("a refusal", || plain("/other").starts_with("HTTP/1.1 503").then_some(()));
         // The key and its response are the example of RFC 6455.
         let upgrade = "Connection: Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Version: 13\r\n\
-            Sec-WebSocket-Protocol: chat, quorate\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
+            Sec-WebSocket-Protocol: chat, quorate\r\n\
+            Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
         assert!(request(&address, "/quorate", upgrade).contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="));
         let elsewhere = address.replace("/quorate", "/other/quorate");
         let error = Dialer::default().dial(&elsewhere, WAIT_MAX).expect_err("it is no route");
@@ -165,4 +173,5 @@ fn addresses_must_suit_the_dialer() {
 }
 
 const SECRET: &str = "the members of this test share these words";
+const CLIENT_SECRET: &str = "its workers know only these other words";
 const WAIT_MAX: Duration = Duration::from_secs(30);

@@ -21,7 +21,7 @@ use crate::ports::free_port;
 pub(super) struct Host {
     runtime: Runtime,
     kind: HostKind,
-    dialer: Dialer,
+    pub(super) dialer: Dialer,
 }
 
 enum HostKind {
@@ -58,11 +58,17 @@ impl Host {
         let certificate = names.self_signed(&key).expect("signed").der().clone();
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone()).expect("a certificate");
-        let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        #[expect(deprecated, reason = "the members use the same")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let client = ClientConfig::builder_with_provider(provider.clone());
+        let client = client.with_safe_default_protocol_versions().expect("ring has them");
+        let client = client.with_root_certificates(roots).with_no_client_auth();
         let client = Arc::new(client);
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        let server = ServerConfig::builder().with_no_client_auth();
-        let server = server.with_single_cert(vec![certificate], key).expect("its key");
+        let server = ServerConfig::builder_with_provider(provider);
+        let server = server.with_safe_default_protocol_versions().expect("ring has them");
+        let server =
+            server.with_no_client_auth().with_single_cert(vec![certificate], key).expect("its key");
         let dialer = Dialer::new(move |address, timeout| {
             let tcp = TcpStream::connect(authority(address))?;
             let name = ServerName::try_from("localhost").expect("a name");
