@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_types::codec;
 
 use super::Dispatcher;
 use super::requests::{Body, Request, StatusSlot};
@@ -81,6 +82,17 @@ impl Backend for RemoteBackend {
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        // A member closes the connection for a message that it cannot hold.
+        let size = match &query {
+            Query::Range(read) => read.range.key.len() + read.range.range_end.len(),
+            other => codec::encode(other).len(),
+        };
+        let limit = self.limits().request_bytes_max;
+        if size > limit as usize + QUERY_SLACK_SIZE {
+            return Pending::ready(Err(
+                KvError::RequestTooLarge { size: size as u64, limit }.into()
+            ));
+        }
         self.start(Body::Query(query), Duration::ZERO, timeout)
     }
 
@@ -141,6 +153,9 @@ impl Drop for WatchSlot {
         self.0.watches.fetch_sub(1, Ordering::Relaxed);
     }
 }
+
+/// A query may be longer than a request, because it may have both ends of a range.
+const QUERY_SLACK_SIZE: usize = Limits::AUTH_CHANGE_SIZE_MAX as usize;
 
 /// How often a caller that waits for a change of the status asks for it.
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
