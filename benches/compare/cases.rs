@@ -44,7 +44,7 @@ const CASES: &[Case] = &[
     case(PUT, &[1, 64, MANY, 1_024], Work::Put(VALUE_SIZE)),
     Case { name: "put at half of the rate", callers: &[64], asks: Asks::AtHalfRate },
     case("put of 4 KiB", &[64], Work::Put(4 << 10)),
-    case(GET, &[1, 64], Work::Get(Read::Majority)),
+    case(GET, &[1, 64, MANY], Work::Get(Read::Majority)),
     case("get by the leader's clock", &[64], Work::Get(Read::Leader)),
     case("get from the member alone", &[64], Work::Get(Read::Member)),
     case("range of 1,000", &[16], Work::Range),
@@ -101,7 +101,10 @@ pub(crate) fn run(options: &Options) -> Outcome {
 
 /// Returns whether a subject supports a case.
 fn is_for(case: &Case, subject: &Subject) -> bool {
-    !matches!(case.asks, Asks::For(Work::Get(Read::Leader))) || subject.is_linked()
+    if subject.kind == Kind::SharedEtcd {
+        return [PUT, GET].contains(&case.name);
+    }
+    !matches!(case.asks, Asks::For(Work::Get(Read::Leader))) || subject.is_native()
 }
 
 fn measure(

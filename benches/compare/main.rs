@@ -7,12 +7,15 @@
 //! cargo run --release -p quorate-benches -- scale 1000000
 //! cargo run --release -p quorate-benches -- idle 1,10,100
 //! cargo run --release -p quorate-benches -- instructions
+//! cargo run --release -p quorate-benches -- idle-clients 1000
+//! cargo run --release -p quorate-benches -- workers 1000
 //! ```
 //!
 //! `docs/performance.md` explains the output.
 
 mod caller;
 mod cases;
+mod hosts;
 mod idle;
 mod instructions;
 mod load;
@@ -23,6 +26,7 @@ mod report;
 mod scale;
 mod subject;
 mod watches;
+mod workers;
 
 use std::process::ExitCode;
 
@@ -49,6 +53,9 @@ fn run() -> Outcome {
         Mode::Reopen(count) => scale::reopen(*count, &options)?,
         Mode::Idle(counts) => idle::run(counts, &options)?,
         Mode::Rest(count) => idle::rest(*count, &options)?,
+        Mode::IdleClients(count) => workers::measure_memory(*count, &options)?,
+        Mode::Workers(count) => workers::run(*count, &options)?,
+        Mode::Host(plan) => hosts::serve(plan, &options.data)?,
         Mode::Instructions => instructions::run(&options)?,
         Mode::Count(request, count) => instructions::make(*request, *count, &options)?,
     }

@@ -8,6 +8,7 @@ use quorate::settings::Engine;
 use quorate_benches::arguments::{number, seconds};
 use quorate_benches::error::BenchError;
 
+use crate::hosts::HostPlan;
 use crate::instructions::Request;
 
 /// The requested measurement, and its options.
@@ -43,6 +44,12 @@ pub(crate) enum Mode {
     Idle(Vec<u64>),
     /// The same for one number, in a separate process.
     Rest(u64),
+    /// Measures the memory of this number of idle remote clients at their member.
+    IdleClients(usize),
+    /// Restarts the members of this number of remote clients.
+    Workers(usize),
+    /// A member for remote clients, in a separate process.
+    Host(HostPlan),
     /// Counts the instructions of requests.
     Instructions,
     /// The process under valgrind, with its number of requests.
@@ -55,6 +62,8 @@ usage: cargo run --release -p quorate-benches -- [what] [option ...]
   (nothing)          the same requests to Quorate and to etcd, one case after the other
   scale N[,N]        speed and memory of one member with N keys of 256 bytes
   idle N[,N]         resources of N idle members of N clusters in one process
+  idle-clients N     memory of N idle remote clients at their member
+  workers N          faults that N remote clients notice of restarts and a killed leader
   instructions       instructions of a put and of a get; needs valgrind
 
   --seconds N        measured seconds of each case, default 5
@@ -93,6 +102,9 @@ impl Options {
                 "idle" => options.mode = Mode::Idle(numbers(&name, &value()?)?),
                 "rest" => options.mode = Mode::Rest(number(&name, &value()?)?),
                 "reopen" => options.mode = Mode::Reopen(number(&name, &value()?)?),
+                "idle-clients" => options.mode = Mode::IdleClients(number(&name, &value()?)?),
+                "workers" => options.mode = Mode::Workers(number(&name, &value()?)?),
+                "host" => options.mode = Mode::Host(host_plan([value()?, value()?, value()?])?),
                 "instructions" => options.mode = Mode::Instructions,
                 "count" => {
                     let request = Request::parse(&value()?)?;
@@ -115,6 +127,14 @@ impl Options {
         }
         Ok(options)
     }
+}
+
+fn host_plan([slot, addresses, is_encrypted]: [String; 3]) -> Result<HostPlan, BenchError> {
+    Ok(HostPlan {
+        slot: number("host", &slot)?,
+        addresses: addresses.split(',').map(str::to_owned).collect(),
+        is_encrypted: is_encrypted == "true",
+    })
 }
 
 /// Parses several numbers, separated by commas.

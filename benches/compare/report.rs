@@ -46,7 +46,7 @@ impl Report {
     pub(crate) fn head(&mut self, members: u32) -> Outcome {
         println!("\n{members} member(s)\n");
         println!(
-            "| request                   | callers | of          |  a second | p50 µs | p99 µs \
+            "| request                   | callers | of           |  a second | p50 µs | p99 µs \
              | CPU µs | client | beside etcd |"
         );
         println!("|---|---|---|---|---|---|---|---|---|");
@@ -61,7 +61,9 @@ impl Report {
         callers: usize,
         rows: &[Row],
     ) -> Outcome {
-        let etcd = rows.iter().find(|row| row.name == Kind::Etcd.name());
+        // The better rate of etcd counts, with shared connections or without.
+        let of_etcd = rows.iter().filter(|row| row.name.starts_with(Kind::Etcd.name()));
+        let etcd = of_etcd.max_by(|one, other| one.measured.rate.total_cmp(&other.measured.rate));
         for Row { name: subject, measured } in rows {
             let ratio = etcd.map(|etcd| measured.rate / etcd.measured.rate);
             let [_, p50, p99, _] = micros(&measured.taken);
@@ -69,7 +71,7 @@ impl Report {
             let [cpu, client_cpu] = cpus.map(|cpu| cpu.map(|cpu| cpu.as_secs_f64() * 1e6));
             let ratio_shown = ratio.map_or(String::new(), |ratio| format!("{ratio:.1} ×"));
             println!(
-                "| {name:<25} | {callers:>7} | {subject:<11} | {:>9.0} | {:>6} | {:>6} | {:>6} \
+                "| {name:<25} | {callers:>7} | {subject:<12} | {:>9.0} | {:>6} | {:>6} | {:>6} \
                  | {:>6} | {:>11} |",
                 measured.rate,
                 shown(&measured.taken, p50),

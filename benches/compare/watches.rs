@@ -69,7 +69,7 @@ async fn begin(
 ) -> Outcome<JoinSet<Outcome>> {
     let mut watching = JoinSet::new();
     // Clients of servers put many watches on one stream.
-    let streams = if subject.is_linked() { watchers } else { watchers.min(STREAMS_MAX) };
+    let streams = if subject.is_native() { watchers } else { watchers.min(STREAMS_MAX) };
     for stream in 0..streams {
         let seen = Arc::clone(seen);
         match subject.caller(stream).await? {
