@@ -69,12 +69,23 @@ impl Kind {
     /// Returns the kinds that are compared for clusters of this size.
     pub(crate) fn of(members: u32) -> &'static [Self] {
         match members {
-            1 => &[Self::Linked(Network::Hub), Self::Remote { is_encrypted: false }, Self::Remote { is_encrypted: true }, Self::Gateway, Self::Etcd, Self::SharedEtcd],
+            1 => &[
+                Self::Linked(Network::Hub),
+                Self::Remote { is_encrypted: false },
+                Self::Remote { is_encrypted: true },
+                Self::Gateway,
+                Self::Etcd,
+                Self::SharedEtcd,
+            ],
             _ => &[
                 Self::Linked(Network::Hub),
                 Self::Linked(Network::Tcp),
                 Self::Linked(Network::Tls),
-Self::Remote { is_encrypted: false }, Self::Remote { is_encrypted: true }, Self::Gateway, Self::Etcd, Self::SharedEtcd,
+                Self::Remote { is_encrypted: false },
+                Self::Remote { is_encrypted: true },
+                Self::Gateway,
+                Self::Etcd,
+                Self::SharedEtcd,
             ],
         }
     }

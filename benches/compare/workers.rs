@@ -121,7 +121,19 @@ impl Worker {
         let guard = Mutex::new(&session, format!("locks/{number}")).lock().wait()?;
         let watcher = client.watch(Watch::prefix(group(number))).wait()?;
         let slowest = Duration::ZERO;
-        Ok((Self { number, client, guard, _session: session, acknowledged: 0, unknown: 0, failed: 0, slowest }, watcher))
+        Ok((
+            Self {
+                number,
+                client,
+                guard,
+                _session: session,
+                acknowledged: 0,
+                unknown: 0,
+                failed: 0,
+                slowest,
+            },
+            watcher,
+        ))
     }
 
     fn key(&self) -> String {

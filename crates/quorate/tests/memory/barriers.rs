@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorate::recipes::{Barrier, DoubleBarrier, RecipeError, Session};
 use quorate::{Error, Range};
 
-use crate::{eventually, open, open_three};
+use super::{open, open_three};
+use crate::eventually;
 
 const SHORT: Duration = Duration::from_millis(30);
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorate::auth::{Access, Permission};
 use quorate::{Error, Range, put};
 
-use crate::{eventually, open, open_three};
+use super::{open, open_three};
+use crate::eventually;
 
 #[test]
 fn a_cached_prefix_follows_whole_revisions() {
@@ -72,9 +73,6 @@ fn a_cache_reports_a_lost_permission_and_releases_its_watch() {
 
     drop(node.cached("p/").wait().unwrap());
     eventually(|| (node.metrics().watches == 0).then_some(()));
-    let cached = node.cached("p/").wait().unwrap();
-    node.close().wait().unwrap();
-    assert!(matches!(eventually(|| cached.failure()), Error::Stopped(_)));
 }
 
 #[test]

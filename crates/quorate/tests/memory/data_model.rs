@@ -8,9 +8,9 @@ use quorate::api::{
 use quorate::error::KvError;
 use quorate::settings::AutoCompaction;
 use quorate::settings::Limits;
-use quorate::{ByteSize, Config, Error, MemoryData, Node, Range, Watch};
+use quorate::{ByteSize, Config, Error, MemoryData, Range, Watch};
 
-use crate::open;
+use super::{Node, open};
 
 fn refused<T: std::fmt::Debug>(result: Result<T, Error>) -> KvError {
     match result {
@@ -207,26 +207,6 @@ fn large_revisions_are_fragmented_on_request() {
     }
     assert_eq!(events, 5);
     assert!(parts > 1);
-}
-
-#[test]
-fn a_watch_can_be_awaited_and_ends_with_its_member() {
-    let node = open();
-    let client = node.client();
-    let mut watcher = node.watch(Watch::all()).wait().unwrap();
-    let waiting = std::thread::spawn(move || {
-        let first = watcher.next().unwrap();
-        (first.map(|response| response.events.len()), watcher.next())
-    });
-    node.put("k", "v").wait().unwrap();
-    // The thread may or may not wait already; in either case, closing the member ends the wait.
-    node.close().wait().unwrap();
-    let (first, second) = waiting.join().unwrap();
-    match (first, second) {
-        (Ok(1), Some(Err(Error::Stopped(_)))) | (Err(Error::Stopped(_)), None) => {}
-        other => panic!("{other:?}"),
-    }
-    assert!(matches!(client.leases().wait(), Err(Error::Stopped(_))));
 }
 
 #[test]

@@ -10,7 +10,8 @@ use quorate::limits::PrefixLimits;
 use quorate::recipes::{Delivery, RecipeError};
 use quorate::{Client, Error, Event, put};
 
-use crate::{RESPONDS, eventually, open, open_three, refusal};
+use super::{open, open_three};
+use crate::{RESPONDS, eventually, refusal};
 
 /// Runs a delivery until it has handled `count` changes, and returns their keys.
 pub(crate) fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {

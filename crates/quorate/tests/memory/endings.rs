@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use quorate::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
 use quorate::error::StopCause;
+use quorate::recipes::{Instance, LiveConfig, ServiceRegistry, Session, transact};
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
 use quorate_kv_api::protocol::Response;
 use quorate_types::Task;
 
-use crate::{attempts, open, open_three};
+use crate::{attempts, eventually, open, open_three};
 
 #[test]
 fn timers_end_with_their_member() {
@@ -183,7 +184,7 @@ fn dropped_handles_leave_no_tasks() {
     let runtime = TaskCounter { member: node.runtime(), tasks: tasks.clone() };
     let client = Client::over(node.backend().clone(), Arc::new(runtime), Duration::from_secs(5));
     let lease = client.lease_grant(1_000_000).wait().unwrap().id;
-    let config = quorate::recipes::LiveConfig::from_text(&client, "k", 1).wait().unwrap();
+    let config = LiveConfig::from_text(&client, "k", 1).wait().unwrap();
     let keeper = client.lease_keeper(lease, 1_000_000);
     let kept: Vec<_> = (0..1_000).map(|_| client.after(Duration::from_secs(3_600))).collect();
     assert_eq!(tasks.load(Ordering::Relaxed), 1_002);
@@ -192,4 +193,70 @@ fn dropped_handles_leave_no_tasks() {
     while tasks.load(Ordering::Relaxed) > 0 {
         std::thread::yield_now();
     }
+}
+
+#[test]
+fn a_watch_can_be_awaited_and_ends_with_its_member() {
+    let node = open();
+    let client = node.client();
+    let mut watcher = node.watch(Watch::all()).wait().unwrap();
+    let waiting = std::thread::spawn(move || {
+        let first = watcher.next().unwrap();
+        (first.map(|response| response.events.len()), watcher.next())
+    });
+    node.put("k", "v").wait().unwrap();
+    // The thread may or may not wait already; in either case, closing the member ends the wait.
+    node.close().wait().unwrap();
+    let (first, second) = waiting.join().unwrap();
+    match (first, second) {
+        (Ok(1), Some(Err(Error::Stopped(_)))) | (Err(Error::Stopped(_)), None) => {}
+        other => panic!("{other:?}"),
+    }
+    assert!(matches!(client.leases().wait(), Err(Error::Stopped(_))));
+}
+
+#[test]
+fn a_watch_of_services_ends_with_its_member() {
+    let node = open();
+    let mut changes = ServiceRegistry::new("s").watch(&node, "web").unwrap();
+    let session = Session::open(&node, 10).wait().unwrap();
+    let first = ServiceRegistry::new("s").register(&session, "web", &Instance::new("a", "1"));
+    let first = first.wait().unwrap();
+    drop(session);
+    changes.next().unwrap().unwrap();
+    node.close().wait().unwrap();
+    assert!(matches!(changes.next(), Some(Err(Error::Stopped(_)))));
+    assert!(changes.next().is_none());
+    assert!(first.is_lost());
+}
+
+#[test]
+fn waiting_for_a_setting_ends_with_the_member() {
+    let node = open();
+    let config = LiveConfig::from_text(&node, "size", 7_u32).wait().unwrap();
+    let waiting = std::thread::spawn({
+        let config = config.clone();
+        move || config.changed(i64::MAX).wait()
+    });
+    node.close().wait().unwrap();
+    assert!(matches!(waiting.join().unwrap(), Err(Error::Stopped(_))));
+    assert!(matches!(config.changed(i64::MAX).wait(), Err(Error::Stopped(_))));
+    assert_eq!(*config.get(), 7);
+}
+
+#[test]
+fn a_cache_reports_the_end_of_its_member() {
+    let node = open();
+    let cached = node.cached("p/").wait().unwrap();
+    node.close().wait().unwrap();
+    assert!(matches!(eventually(|| cached.failure()), Error::Stopped(_)));
+}
+
+#[test]
+fn a_transaction_reports_the_end_of_its_member() {
+    let node = open();
+    let client = node.client();
+    node.close().wait().unwrap();
+    let result = transact(&client, |tx| tx.get("k"));
+    assert!(matches!(result, Err(Error::Stopped(_))));
 }

@@ -10,7 +10,8 @@ use quorate::recipes::{
 };
 use quorate::{Error, Range, nested, range};
 
-use crate::{eventually, open, open_three};
+use super::{open, open_three};
+use crate::eventually;
 
 const SHORT: Duration = Duration::from_millis(50);
 

@@ -8,9 +8,10 @@ use quorate::error::KvError;
 use quorate::history::{At, Change, ChangeKind, History, Keys};
 use quorate::limits::PrefixLimits;
 use quorate::settings::AutoCompaction;
-use quorate::{ByteSize, Client, Config, MemoryData, Node, Range, Watch, put};
+use quorate::{ByteSize, Client, Config, MemoryData, Range, Watch, put};
 
-use crate::{OPENED, RESPONDS, eventually, open, open_three, refusal};
+use super::{Node, open, open_three};
+use crate::{OPENED, RESPONDS, eventually, refusal};
 
 fn write(client: &Client, key: &str, value: &str) -> i64 {
     client.put(key.to_owned(), value.to_owned()).wait().expect(RESPONDS).header.revision

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use quorate::Error;
 use quorate::recipes::{LiveConfig, LiveState, RecipeError};
-use quorate::{Error, Node};
 
-use crate::{RESPONDS, open};
+use super::{Node, open};
+use crate::RESPONDS;
 
 fn put(node: &Node, value: &str) -> i64 {
     node.put("size", value.to_owned()).wait().expect(RESPONDS).header.revision
@@ -99,20 +100,6 @@ fn compaction_loses_no_change() {
     }
     let revision = put(&node, "123");
     assert_eq!(*until(&config, revision).value, 123);
-}
-
-#[test]
-fn waiting_ends_with_the_member() {
-    let node = open();
-    let config = live(&node);
-    let waiting = std::thread::spawn({
-        let config = config.clone();
-        move || config.changed(i64::MAX).wait()
-    });
-    node.close().wait().unwrap();
-    assert!(matches!(waiting.join().unwrap(), Err(Error::Stopped(_))));
-    assert!(matches!(config.changed(i64::MAX).wait(), Err(Error::Stopped(_))));
-    assert_eq!(*config.get(), 7);
 }
 
 #[test]

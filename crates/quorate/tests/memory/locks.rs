@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::recipes::{Election, Mutex, RecipeError, Session};
 use quorate::{Error, Range, put};
 
-use crate::{open, open_three};
+use super::{open, open_three};
 
 #[test]
 fn lock_is_held_by_one_session_at_a_time() {

@@ -30,6 +30,7 @@ mod prefix_limits;
 mod queues;
 mod quota;
 mod registry;
+mod remote;
 mod repairs;
 mod restores;
 #[cfg(feature = "tls")]

@@ -12,10 +12,11 @@ use quorate::api::{
 use quorate::error::KvError;
 use quorate::recipes::{Mutex, Session, transact};
 use quorate::settings::Limits;
-use quorate::{Client, Error, KeyValue, Node, Range, Watch, mod_revision, put, value, version};
+use quorate::{Client, Error, KeyValue, Range, Watch, mod_revision, put, value, version};
 use quorate_kv_api::protocol::Response;
 
-use crate::{RESPONDS, open};
+use super::{Node, open};
+use crate::RESPONDS;
 
 /// A request that is sent both in a namespace and to a separate store.
 #[derive(Clone, Debug)]

@@ -6,11 +6,10 @@ use quorate::auth::Access::{Read, ReadWrite, Write};
 use quorate::auth::{AuditOutcome, AuthError, Missed, Permission};
 use quorate::error::KvError;
 use quorate::recipes::{Election, Mutex, Queue, Session};
-use quorate::{
-    Client, Config, Error, MemoryData, Node, Range, Watch, delete, nested, put, version,
-};
+use quorate::{Client, Config, Error, MemoryData, Range, Watch, delete, nested, put, version};
 
-use crate::{RESPONDS, open, open_three};
+use super::{Node, open, open_three};
+use crate::RESPONDS;
 
 /// Adds a user with one role for each permission, and returns its handle.
 fn user(node: &Client, name: &str, permissions: &[Permission]) -> Client {

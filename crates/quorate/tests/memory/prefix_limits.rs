@@ -3,9 +3,10 @@
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::limits::{LimitKind, PrefixLimits};
-use quorate::{Client, Config, MemoryData, Node, Watch, delete, put};
+use quorate::{Client, Config, MemoryData, Watch, delete, put};
 
-use crate::{OPENED, RESPONDS, eventually, open, open_three, refusal};
+use super::{Node, open, open_three};
+use crate::{OPENED, RESPONDS, eventually, refusal};
 
 fn used(client: &Client, prefix: &'static str) -> (u64, u64) {
     let usage = client.usage(prefix).wait().expect(RESPONDS).expect("the prefix is counted");

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate::Range;
 use quorate::recipes::{PriorityQueue, Queue};
 
-use crate::{open, open_three};
+use super::{open, open_three};
 
 const SHORT: Duration = Duration::from_millis(30);
 

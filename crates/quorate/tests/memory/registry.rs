@@ -4,9 +4,10 @@ use quorate::api::LeaseGrantRequest;
 use quorate::recipes::{
     Instance, InstanceChange, Instances, RecipeError, Registration, ServiceRegistry, Session,
 };
-use quorate::{Client, Error, Node};
+use quorate::{Client, Error};
 
-use crate::{RESPONDS, open};
+use super::{Node, open};
+use crate::RESPONDS;
 
 fn session(client: &Client) -> Session {
     Session::open(client, 10).wait().expect(RESPONDS)
@@ -166,16 +167,4 @@ fn watch_overtaken_by_a_compaction_lists_again() {
     assert_eq!(next(&mut changes), InstanceChange::Left(Instance::new("b", "1")));
     assert_eq!(next(&mut changes), InstanceChange::Updated(Instance::new("c", "2")));
     assert_eq!(next(&mut changes), InstanceChange::Joined(Instance::new("d", "1")));
-}
-
-#[test]
-fn a_watch_ends_with_its_member() {
-    let node = open();
-    let mut changes = ServiceRegistry::new("s").watch(&node, "web").unwrap();
-    let first = register(&session(&node), "a", "1");
-    next(&mut changes);
-    node.close().wait().unwrap();
-    assert!(matches!(changes.next(), Some(Err(Error::Stopped(_)))));
-    assert!(changes.next().is_none());
-    assert!(first.is_lost());
 }

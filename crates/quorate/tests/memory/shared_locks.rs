@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate::recipes::{RecipeError, RwLock, Semaphore, Session};
 use quorate::{Error, Range, put};
 
-use crate::{open, open_three};
+use super::{open, open_three};
 
 const SHORT: Duration = Duration::from_millis(30);
 

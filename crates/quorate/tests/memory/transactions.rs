@@ -2,9 +2,10 @@
 
 use quorate::error::KvError;
 use quorate::recipes::{RecipeError, Transaction, transact, transact_up_to};
-use quorate::{Client, Error, Node, Range};
+use quorate::{Client, Error, Range};
 
-use crate::{RESPONDS, open};
+use super::{Node, open};
+use crate::RESPONDS;
 
 fn number(tx: &mut Transaction, key: &str) -> Result<i64, Error> {
     let found = tx.get(key.to_owned())?;
@@ -240,8 +241,4 @@ fn errors_are_returned() {
         let Err(Mine::Failed(Error::Refused(cause))) = result else { panic!("{result:?}") };
         assert_eq!(cause, expected);
     }
-    let client = node.client();
-    node.close().wait().unwrap();
-    let result = transact(&client, |tx| tx.get("k").map_err(Mine::Failed));
-    assert!(matches!(result, Err(Mine::Failed(Error::Stopped(_)))));
 }

@@ -9,8 +9,9 @@ use quorate::recipes::{
 };
 use quorate::{Client, Range, put};
 
-use crate::deliveries::take;
-use crate::{RESPONDS, eventually, open};
+use super::deliveries::take;
+use super::open;
+use crate::{RESPONDS, eventually};
 
 fn now(client: &Client) -> i64 {
     client.revision_at(At::Now).wait().expect(RESPONDS)
