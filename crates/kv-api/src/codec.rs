@@ -8,7 +8,7 @@ mod v2;
 use bytes::Bytes;
 use quorate_types::codec::{Wire, put_message, wire_enum, wire_message, wire_struct};
 
-use crate::decode::parts_of_txn;
+use crate::decode::{for_each_message, parts_of_txn};
 use crate::delivery::{DeliveryState, Position};
 use crate::protocol::{CommandResponse, Query, Response, RestoreResponse, ViewQuery};
 use crate::{
@@ -150,18 +150,25 @@ impl Wire for Permission {
     }
 }
 
-/// A caller is refused if it is too large, or if this version does not know all its constraints.
+/// A caller is refused if it has very many constraints, or one that this version does not know.
 impl Wire for Caller {
     fn put(&self, out: &mut Vec<u8>) {
         put_message(self, out);
     }
 
     fn take(input: &mut Bytes) -> Option<Self> {
-        let size_max = Limits::AUTH_CHANGE_SIZE_MAX as usize;
-        let encoded = Bytes::take(input).filter(|encoded| encoded.len() <= size_max)?;
+        let encoded = Bytes::take(input)?;
+        let mut left = CONSTRAINTS_MAX;
+        for_each_message(&encoded, |_, _| {
+            left = left.checked_sub(1)?;
+            Some(())
+        })?;
         prost::Message::decode(&encoded[..]).ok().filter(Self::is_known)
     }
 }
+
+/// Bounds the memory of a caller. More constraints never pass [`Caller::validate`].
+const CONSTRAINTS_MAX: usize = 16_384;
 
 /// The encoded size of the shortest valid operation, which is an empty nested transaction.
 const VALID_PART_SIZE_MIN: usize = 4;

@@ -6,11 +6,14 @@
 #![no_main]
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{env, fs, io, process};
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
+use quorate_client::Error;
+use quorate_client::protocol::{ClientMessage, MemberMessage, RequestHead, WriteBody};
 use quorate_fuzz::{dump, engine, join, open};
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
@@ -19,6 +22,7 @@ use quorate_kv_api::{
     LeaseRevokeRequest, PutRequest, RangeRequest, TargetUnion, TxnRequest,
 };
 use quorate_mvcc::TABLES;
+use quorate_types::codec::{decode, encode};
 use quorate_types::{ClusterId, MemberId};
 
 #[path = "../../../crates/raft-node/tests/core/cluster.rs"]
@@ -47,6 +51,7 @@ fn leave() {
 fn write_all(folder: &Path) -> io::Result<()> {
     write(&folder.join("frames"), frames())?;
     write(&folder.join("peer_messages"), peer_messages())?;
+    write(&folder.join("client_messages"), client_messages())?;
     write(&folder.join("commands"), commands())?;
     write(&folder.join("rows"), rows())?;
     write(&folder.join("snapshots"), [snapshot()])?;
@@ -123,6 +128,34 @@ fn peer_messages() -> Vec<Vec<u8>> {
         }
     }
     inputs
+}
+
+/// Returns the pinned bytes of queries, responses and refusals within their messages, each in one
+/// frame and in two parts.
+fn client_messages() -> Vec<Vec<u8>> {
+    let head = RequestHead { id: 1, timeout: Duration::from_secs(1), caller: None };
+    let payload = Command::from(PutRequest::new("a", "1")).to_payload();
+    let mut messages = vec![
+        encode(&ClientMessage::Ping),
+        encode(&ClientMessage::Write(head.clone(), WriteBody { tag: Some((1, 1, 1)), payload })),
+        encode(&MemberMessage::Heartbeat(Default::default())),
+    ];
+    let golden = include_str!("../../../crates/kv-api/src/codec/golden.txt");
+    for line in golden.lines() {
+        let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("it is hexadecimal");
+        let bytes: Bytes = (0..line.len()).step_by(2).map(byte).collect();
+        let query = decode(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it));
+        let results = [decode(bytes.clone()).map(Ok), decode(bytes).map(Error::Refused).map(Err)];
+        messages.extend(query.as_ref().map(encode));
+        messages.extend(results.into_iter().flatten().map(|it| encode(&MemberMessage::Reply(1, it))));
+    }
+    let input = |pieces: &[Vec<u8>]| [vec![16], join(pieces.iter().map(Vec::as_slice))].concat();
+    let inputs = |message: &Bytes| {
+        let (first, last) = message.split_at(message.len() / 2);
+        let whole = [&[0], &encode(message)[..]].concat();
+        [input(&[whole]), input(&[[&[1], first].concat(), [&[2], last].concat()])]
+    };
+    messages.iter().flat_map(inputs).collect()
 }
 
 fn commands() -> Vec<Vec<u8>> {

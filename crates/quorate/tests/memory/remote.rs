@@ -45,7 +45,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorate::backup::BackupSource;
+use quorate::backup::Source;
 use quorate::monitoring::{Audit, Metrics};
 use quorate::{
     Client, Cluster, Config, Credentials, Dialer, MemberId, MemoryData, OpenError, Pending,
@@ -93,7 +93,7 @@ impl Node {
         self.member.audit()
     }
 
-    fn backup_source(&self) -> BackupSource {
+    fn backup_source(&self) -> Source {
         self.member.backup_source()
     }
 
