@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use quorate::{Client, Cluster, Config, Credentials, Node, RemoteClients, Security};
+use quorate::{Client, ClientCredentials, Cluster, Config, Node, RemoteClients, Security};
 use quorate_benches::error::Outcome;
 use quorate_benches::folder::data_folder;
 use tempfile::TempDir;
@@ -47,8 +47,8 @@ impl Hosts {
     /// Connects a new client.
     pub(crate) fn connect(&self) -> Outcome<Client> {
         let credentials = match self.is_encrypted {
-            true => Credentials::secret(CLIENT_SECRET),
-            false => Credentials::insecure(),
+            true => ClientCredentials::secret(CLIENT_SECRET),
+            false => ClientCredentials::insecure(),
         };
         Ok(quorate::connect(self.addresses.clone(), credentials).wait()?)
     }

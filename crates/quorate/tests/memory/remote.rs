@@ -48,7 +48,7 @@ use std::time::Duration;
 use quorate::backup::Source;
 use quorate::monitoring::{Audit, Metrics};
 use quorate::{
-    Client, Cluster, Config, Credentials, Dialer, MemberId, MemoryData, OpenError, Pending,
+    Client, ClientCredentials, Cluster, Config, Dialer, MemberId, MemoryData, OpenError, Pending,
     RemoteClients, Security,
 };
 
@@ -149,7 +149,7 @@ impl Network {
 
     fn connect(&self, name: &str, member: quorate::Node) -> Node {
         let address = format!("127.0.0.1:{}", self.state().ports[name]);
-        let client = quorate::connect([address], Credentials::insecure()).wait();
+        let client = quorate::connect([address], ClientCredentials::insecure()).wait();
         Node { client: client.expect("the member serves clients"), member }
     }
 
