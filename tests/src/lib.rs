@@ -39,6 +39,7 @@ mod guide {
     chapters! {
         first_steps: "first_steps.md",
         three_machines: "three_machines.md",
+        workers: "workers.md",
         transports: "transports.md",
         reads: "reads.md",
         errors: "errors.md",

@@ -20,4 +20,5 @@ mod cluster {
     mod space;
     mod survival;
     mod two_worlds;
+    mod workers;
 }

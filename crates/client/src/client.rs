@@ -243,8 +243,7 @@ impl Client {
     }
 
     /// Validates and proposes a command.
-    #[doc(hidden)]
-    pub fn write<R: CommandRow>(&self, request: R) -> Pending<R::Response> {
+    pub(crate) fn write<R: CommandRow>(&self, request: R) -> Pending<R::Response> {
         let command = request.into();
         if let Err(refused) = command.validate(self.backend.limits()) {
             return Pending::ready(Err(refused.into()));
@@ -286,8 +285,7 @@ impl Client {
     }
 
     /// Starts a query, and picks the result from its response.
-    #[doc(hidden)]
-    pub fn query<T: 'static>(
+    pub(crate) fn query<T: 'static>(
         &self,
         query: Query,
         pick: impl FnOnce(Response) -> Option<T> + Send + 'static,

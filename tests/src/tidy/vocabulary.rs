@@ -162,6 +162,8 @@ impl Visit<'_> for DeclaredNames<'_> {
     /// Any name in a macro may be declared there, except a member of something else, and the key
     /// of a log line, which operators rely on.
     fn visit_macro(&mut self, call: &Macro) {
+        // These macros name the existing members of a type, and declare none.
+        let lists_members = call.path.is_ident("wire_enum") || call.path.is_ident("wire_struct");
         let tokens = flatten(call.tokens.clone());
         let text = |index: usize| tokens.get(index).map_or("", |token| token.text.as_str());
         for (index, token) in tokens.iter().enumerate() {
@@ -169,7 +171,7 @@ impl Visit<'_> for DeclaredNames<'_> {
             let is_name = token.text.chars().all(|c| c.is_alphanumeric() || c == '_');
             let is_member = before == "." || (before == ":" && text(index.wrapping_sub(2)) == ":");
             let is_key = matches!(before, "" | ",") && text(index + 1) == "=";
-            let is_released = text(index + 1) == ":"
+            let is_released = (lists_members || text(index + 1) == ":")
                 && RELEASED.split_whitespace().any(|it| it.ends_with(&format!(":{}", token.text)));
             if is_name && !is_member && !is_key && !is_released {
                 self.check(&token.text, token.line);

@@ -59,6 +59,10 @@ impl<'a> Liveness<'a> {
 
     /// Rejects a change after which no quorum of the voters is alive, and the promotion of a
     /// learner that has not caught up.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::UnsafeChange`], [`Error::NotCaughtUp`].
     pub fn check(&self, members: &[Member], changes: &[MemberChangeKind]) -> Result<(), Error> {
         let mut voters: Vec<u64> =
             members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();

@@ -9,7 +9,7 @@ use quorate_types::errors::{CoreError, StopCause};
 use quorate_types::status::HealthReport;
 pub use quorate_types::status::Membership;
 use quorate_types::{Instant, MemberId};
-use sha1::{Digest as _, Sha1};
+use sha1_smol::Sha1;
 
 use crate::client::Client;
 use crate::client::backend::Unique;
@@ -102,8 +102,9 @@ impl NewMember {
     #[doc(hidden)]
     pub fn into_member(self, unique: Unique) -> Member {
         let mut hasher = Sha1::new();
-        self.addresses.iter().for_each(|address| hasher.update(address));
-        let digest = hasher.chain_update(unique.to_string()).finalize();
+        self.addresses.iter().for_each(|address| hasher.update(address.as_bytes()));
+        hasher.update(unique.to_string().as_bytes());
+        let digest = hasher.digest().bytes();
         Member {
             id: u64::from_be_bytes(*digest.first_chunk().expect("a digest has 20 bytes")).max(1),
             name: self.name,
@@ -154,7 +155,7 @@ impl Client {
     pub fn add_member(&self, member: NewMember) -> LazyRequest<Member> {
         let added = member.into_member(self.runtime().unique());
         let id = added.id;
-        let changed = self.change(vec![MemberChangeKind::Add(added)]);
+        let changed = self.change_membership(vec![MemberChangeKind::Add(added)]);
         changed.then(move |response| {
             let found = response.members.into_iter().find(|member| member.id == id);
             found.ok_or(Error::Refused(KvError::MemberNotFound { member: id }))
@@ -236,11 +237,15 @@ impl Client {
                 }),
             });
         }
-        self.change(kinds)
+        self.change_membership(kinds)
     }
 
     /// Returns the members as confirmed by a quorum, because a change must not be based on stale
     /// ones. Waits a moment for a leader, in case an election is in progress.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NoLeader`], and the [errors of every request](crate::Client#errors).
     #[doc(hidden)]
     pub fn members_to_change(&self) -> Pending<MembersResponse> {
         let client = self.clone();
@@ -259,8 +264,13 @@ impl Client {
         })
     }
 
+    /// Changes the membership, unless that would leave no quorum.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::change_members`].
     #[doc(hidden)]
-    pub fn change(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
+    pub fn change_membership(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
         let client = self.clone();
         LazyRequest::new(self.runtime(), async move {
             let asked = client.now();

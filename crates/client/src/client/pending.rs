@@ -158,8 +158,7 @@ impl<T> Pending<T> {
 
 impl<A: 'static> Pending<A> {
     /// Returns the same request with `finish` applied to its response.
-    #[doc(hidden)]
-    pub fn then<T: 'static>(
+    pub(crate) fn then<T: 'static>(
         self,
         finish: impl FnOnce(A) -> Result<T, Error> + Send + 'static,
     ) -> Pending<T> {

@@ -75,7 +75,7 @@ fn responses() -> Vec<Response> {
         Response::Range(RangeResponse { header, kvs: vec![kv()], more: false, count: 1 }),
         Response::Hash(StoreHash { hash: 1, revision: 2, compact_revision: 3 }),
         Response::Watch(WatchUpdate { header, batch }),
-        Response::V2Update(V2Update { index: 1, event: Some(tree(1)), next: 2 }),
+        Response::V2Update(V2Update { index: 1, event: Some(nested(1)), next: 2 }),
         Response::Auth(AuthInfo { permissions, revision: 2, ..AuthInfo::default() }),
         Response::History(HistoryPage { changes: vec![change], next: Some(CURSOR) }),
         Response::Diff(DiffPage { differences: vec![difference], next: Some("n".into()) }),
@@ -97,7 +97,7 @@ fn refusals() -> Vec<KvError> {
     ]
 }
 
-fn tree(depth: usize) -> V2Event {
+fn nested(depth: usize) -> V2Event {
     let parent = |node, _| V2Node { is_dir: true, nodes: vec![node], ..V2Node::default() };
     V2Event { node: (0..depth).fold(V2Node::default(), parent), ..V2Event::default() }
 }
@@ -129,8 +129,8 @@ fn bytes_are_stable() {
 }
 
 #[test]
-fn deepest_tree_travels_and_deeper_one_is_refused() {
-    let response = |depth| V2Response { event: tree(depth), ..V2Response::default() };
+fn deepest_directory_travels_and_deeper_one_is_refused() {
+    let response = |depth| V2Response { event: nested(depth), ..V2Response::default() };
     let deepest = response(Limits::V2_DEPTH_MAX);
     assert_eq!(decode(encode(&deepest)), Some(deepest));
     assert_eq!(decode::<V2Response>(encode(&response(Limits::V2_DEPTH_MAX + 1))), None);

@@ -124,7 +124,7 @@ fn take_in(client: &Client, request: JoinRequest) -> Result<(u64, MembersRespons
         changes.extend(before.map(|before| MemberChangeKind::Remove(before.id)));
     }
     changes.push(MemberChangeKind::Add(new));
-    let members = client.change(changes).wait()?;
+    let members = client.change_membership(changes).wait()?;
     Ok((id, members))
 }
 

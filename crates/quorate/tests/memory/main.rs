@@ -18,6 +18,7 @@ mod live_config;
 mod locks;
 mod long_commands;
 mod long_reads;
+mod lost_leases;
 mod members;
 mod monitoring;
 mod namespace;

@@ -45,8 +45,9 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use quorate::auth::Audit;
 use quorate::backup::Source;
-use quorate::monitoring::{Audit, Metrics};
+use quorate::monitoring::Metrics;
 use quorate::{
     Client, ClientCredentials, Cluster, Config, Dialer, MemberId, MemoryData, OpenError, Pending,
     RemoteClients, Security,

@@ -91,7 +91,9 @@ fn short_path(path: &str, renamed: &BTreeMap<&str, &str>) -> String {
     }
     let first = segments.iter().position(|segment| segment.starts_with(char::is_uppercase));
     let first = first.unwrap_or(segments.len() - 1);
-    let name = format!("{}::{}", segments[0], segments[first]);
+    // `quorate` exports what it has given to the crate for workers.
+    let package = if segments[0] == "quorate_client" { "quorate" } else { segments[0] };
+    let name = format!("{package}::{}", segments[first]);
     let name = renamed.get(&name[..]).copied().unwrap_or(&name);
     [&[name], &segments[first + 1..]].concat().join("::")
 }

@@ -1,6 +1,8 @@
 //! Hashes of passwords.
 
+#[cfg(feature = "password-hashes")]
 use std::ops::RangeInclusive;
+#[cfg(feature = "password-hashes")]
 use std::str::FromStr;
 
 use quorate_kv_api::Secret;
@@ -9,7 +11,8 @@ use thiserror::Error;
 /// The salted bcrypt hash of a password, which is all that a cluster stores of it.
 ///
 /// Hashing is slow on purpose: it blocks the calling thread for tens of milliseconds. An existing
-/// hash, such as one from `htpasswd -B`, is read with `parse`.
+/// hash, such as one from `htpasswd -B`, is read with `parse`. In `quorate-client`, both need the
+/// feature `password-hashes`.
 ///
 /// ```
 /// let hash = quorate::auth::PasswordHash::new("secret")?;
@@ -37,6 +40,7 @@ pub enum PasswordError {
     NoRandomness,
 }
 
+#[cfg(feature = "password-hashes")]
 impl PasswordHash {
     /// The cost of [`Self::new`], as in etcd.
     pub const COST_DEFAULT: u32 = 10;
@@ -74,6 +78,7 @@ impl PasswordHash {
     }
 }
 
+#[cfg(feature = "password-hashes")]
 impl FromStr for PasswordHash {
     type Err = PasswordError;
 
@@ -110,13 +115,14 @@ impl PasswordError {
     }
 }
 
+#[cfg(feature = "password-hashes")]
 fn check_cost(cost: u32) -> Result<(), PasswordError> {
     if PasswordHash::COSTS.contains(&cost) { Ok(()) } else { Err(PasswordError::InvalidCost(cost)) }
 }
 
 const PASSWORD_SIZE_MAX: usize = 72;
 
-#[cfg(test)]
+#[cfg(all(test, feature = "password-hashes"))]
 mod tests {
     use super::*;
 

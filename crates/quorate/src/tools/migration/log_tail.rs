@@ -7,7 +7,7 @@ use quorate_kv_api::{Api, AuthChange, Caller, Constraint, Credentials};
 use quorate_mvcc::{Realm, Store, StoreError};
 use quorate_types::{CommandId, CommittedEntry, LogPosition, LoggedCommand, MemberId};
 
-use crate::auth::PasswordHash;
+use quorate_client::auth::PasswordHash;
 
 /// Applies each request as etcd would at its next start. One that etcd refuses has no effect.
 pub(super) fn apply(store: &mut Store, tail: &LogTail) -> Result<(), StoreError> {
