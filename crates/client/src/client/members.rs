@@ -270,7 +270,10 @@ impl Client {
     ///
     /// As [`Self::change_members`].
     #[doc(hidden)]
-    pub fn change_membership(&self, changes: Vec<MemberChangeKind>) -> LazyRequest<MembersResponse> {
+    pub fn change_membership(
+        &self,
+        changes: Vec<MemberChangeKind>,
+    ) -> LazyRequest<MembersResponse> {
         let client = self.clone();
         LazyRequest::new(self.runtime(), async move {
             let asked = client.now();
