@@ -86,3 +86,20 @@ seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
 
 // client/members.rs
 seed! { in settled: mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true) }
+
+// dispatch/replies.rs
+seed! { in of_write:
+    mutant!(M402, { return end(error) });
+    write.is_in_doubt = true;
+}
+
+// dispatch/requests.rs
+seed! { in reroute: write.is_in_doubt = mutant!(M401, true, false); }
+seed! { in send_one:
+    let tag = mutant!(
+        M400,
+        Some((write.sequence, floor, after_index)),
+        (request.copies == 1).then_some((write.sequence, floor, after_index))
+    );
+}
+seed! { in send_one: Query(head, mutant!(M403, self.revision_seen, 0), query.clone()) }

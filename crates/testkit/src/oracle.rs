@@ -13,5 +13,6 @@ pub(crate) mod logged;
 pub(crate) mod maintenance;
 pub(crate) mod memberships;
 pub(crate) mod model;
+pub(crate) mod remote;
 pub(crate) mod state_hash;
 pub(crate) mod watch;

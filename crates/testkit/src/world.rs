@@ -22,6 +22,7 @@ mod parked;
 mod permissions;
 mod process;
 pub(crate) mod queue;
+mod remote;
 mod repairs;
 mod room;
 mod space;
@@ -117,6 +118,7 @@ pub(crate) struct World<'a> {
     /// Counts join requests and their responses.
     contact_requests: u64,
     parked: ParkedWork,
+    remote: remote::RemoteClients,
     watchers: SimWatchers,
     lease_times: LeaseTimes,
     /// The last call of the recovery that frees space.
@@ -164,6 +166,7 @@ impl<'a> World<'a> {
             members_changed: 0,
             contact_requests: 0,
             parked: ParkedWork::default(),
+            remote: remote::RemoteClients::default(),
             watchers: SimWatchers::new(plan),
             lease_times: LeaseTimes::default(),
             making_room: None,
@@ -199,6 +202,7 @@ impl<'a> World<'a> {
             }
         }
         self.check_end()?;
+        self.check_remote()?;
         self.audit()
     }
 
@@ -231,6 +235,7 @@ impl<'a> World<'a> {
         }
         self.wake_parked();
         self.wake_actors();
+        self.wake_remote();
         self.wake_administrators();
     }
 
@@ -285,6 +290,10 @@ impl<'a> World<'a> {
         }
         #[cfg(feature = "mutants")]
         run_as(event.member().map(|(slot, _)| slot));
+        self.handle(event)
+    }
+
+    fn handle(&mut self, event: Event) -> Result<(), Violation> {
         match event {
             Event::Operation(slot) => self.operation(slot),
             Event::Fault(slot) => self.fault(slot),
@@ -346,6 +355,7 @@ impl<'a> World<'a> {
             Event::Chores { member, .. } => self.chores(member),
             Event::Turn { actor, number, .. } => self.turn(actor, number),
             Event::StallEnd { actor, fault, .. } => self.end_stall(actor, fault),
+            Event::Remote { event, .. } => self.on_remote_event(event),
             Event::Administrators => self.advance_changes(),
         }
     }

@@ -63,6 +63,7 @@ impl RequestTable {
     }
 }
 
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M402))]
 fn of_write(write: &mut TaggedWrite, result: Result<Response, Error>) -> ReplyVerdict {
     let end = |error| ReplyVerdict::End(Err(error));
     match result {

@@ -224,6 +224,7 @@ impl RequestTable {
     }
 
     /// Queues the requests again whose link has failed or was replaced.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M401))]
     pub(super) fn reroute(&mut self, router: &mut Router) {
         let mut moved = Vec::new();
         for (id, request) in &mut self.open {
@@ -282,6 +283,7 @@ impl RequestTable {
         }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M400, M403))]
     fn send_one(&mut self, id: u64, router: &mut Router, now: Instant) {
         let Some(request) = self.open.get_mut(&id) else { return };
         let (link_id, link) = router.route(request.body.is_local()).expect("a link serves");

@@ -29,6 +29,9 @@ pub(crate) trait ActorEnv: Send + Sync {
     fn space(&self) -> QuotaUsage {
         QuotaUsage::default()
     }
+    fn is_remote(&self) -> bool {
+        false
+    }
 }
 
 /// The quota of a member and the bytes in use; both are 0 without a quota.
@@ -84,6 +87,10 @@ impl Actor {
 
     pub(crate) fn space(&self) -> QuotaUsage {
         self.scene.space()
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        self.scene.is_remote()
     }
 
     /// Returns the number of this actor, from 0.

@@ -13,15 +13,17 @@ use quorate::error::KvError;
 use quorate::monitoring::{Consensus, Status};
 use quorate::settings::Limits;
 use quorate::simulation::Rates;
+use quorate::simulation::remote::TaggedWrites;
 use quorate::{Client, Error, Pending};
 use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan};
 use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion, wake};
 use quorate_types::{Instant, Task};
 
 use super::stage::{ActorHub, ActorOp, CallKind, current};
 
-/// One incarnation of a member.
+/// One incarnation of a member. It also serves as the runtime of remote clients.
 #[derive(Clone)]
 pub(crate) struct SimulatedMember {
     stage: Arc<ActorHub>,
@@ -46,27 +48,49 @@ impl SimulatedMember {
         Pending::waiting(Box::new(YieldingFuture(completion)))
     }
 
-    fn call(&self, request: CallKind, timeout: Duration) -> Pending<Response> {
+    fn call(
+        &self,
+        request: CallKind,
+        tag: Option<WriteTag>,
+        timeout: Duration,
+    ) -> Pending<Response> {
         let Self { slot, incarnation, caller, .. } = self.clone();
         self.ask(|completer| ActorOp::Request {
             slot,
             incarnation,
             caller,
             request,
+            tag,
             timeout,
             completer,
         })
     }
 }
 
-impl Backend for SimulatedMember {
-    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+impl TaggedWrites for SimulatedMember {
+    fn submit(
+        &self,
+        caller: &Caller,
+        command: Command,
+        tag: Option<WriteTag>,
+        timeout: Duration,
+    ) -> Pending<Response> {
         if let Some((prefixes, admission)) = self.stage.admission(self.slot, self.incarnation)
             && let Err(refused) = admission.admit_write(&Rates::of(&prefixes, &command), self.now())
         {
             return Pending::ready(Err(refused.into()));
         }
-        self.call(CallKind::Command(command), timeout)
+        Self { caller: caller.clone(), ..self.clone() }.call(
+            CallKind::Command(command),
+            tag,
+            timeout,
+        )
+    }
+}
+
+impl Backend for SimulatedMember {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        TaggedWrites::submit(self, &self.caller, command, None, timeout)
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
@@ -83,7 +107,7 @@ impl Backend for SimulatedMember {
                 self.stage.ask(ActorOp::HealthReport { slot, incarnation });
                 Pending::ready(Ok(Response::Done))
             }
-            query => self.call(CallKind::Query(query), timeout),
+            query => self.call(CallKind::Query(query), None, timeout),
         }
     }
 
@@ -161,6 +185,7 @@ impl Runtime for SimulatedMember {
     fn promise(&self) -> (ResponsePromise, Pending<Response>) {
         let (completer, completion) = completion();
         let promise: ResponsePromise = Box::new(move |result| completer.complete(result));
+        let promise = super::remote::observed(&self.stage, promise);
         (promise, Pending::waiting(Box::new(YieldingFuture(completion))))
     }
 }

@@ -1,6 +1,6 @@
 //! The threads that run a script on simulated members.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use quorate_types::Instant;
 use super::actor::{Actor, ActorEnv, QuotaUsage};
 use super::backend::SimulatedMember;
 use super::record::{HistoryLog, RecordingBackend};
-use super::script::{PartOutcome, Script, play};
+use super::remote::{check_progress, connect};
+use super::script::{PartOutcome, Script, ScriptPart, play};
 use super::stage::ActorHub;
 
 /// The actors of one run and the stage that they share.
@@ -26,6 +27,8 @@ pub(crate) struct ActorSet {
     names: Vec<String>,
     /// Node of each part.
     nodes: Vec<usize>,
+    /// Whether each part uses a remote client.
+    remote: Vec<bool>,
     ended: Arc<Mutex<Vec<Option<PartOutcome>>>>,
     threads: Vec<JoinHandle<()>>,
     /// Whether an actor never yielded: its thread is abandoned then.
@@ -52,6 +55,9 @@ impl ActorSet {
             slot => slot - 1,
         };
         let positions = (0..parts.len()).map(|slot| number_of(slot) % nodes).collect();
+        let is_remote =
+            |number| number < actors && script.remote.as_ref().is_some_and(|it| it(number));
+        let remote = (0..parts.len()).map(|slot| is_remote(number_of(slot))).collect();
         let threads = Vec::new();
         let kept_history = script.kept_history;
         let mut cast = Self {
@@ -62,17 +68,21 @@ impl ActorSet {
             notebook,
             names,
             nodes: positions,
+            remote,
             ended,
             threads,
             stuck: false,
         };
         for (slot, part) in parts.into_iter().enumerate() {
             let number = number_of(slot);
+            let is_remote = cast.remote[slot];
+            let part = if is_remote { with_progress_check(part) } else { part };
             let scene = SimulatedScene {
                 stage: cast.stage.clone(),
                 notebook: cast.notebook.clone(),
                 slot,
                 number,
+                remote: is_remote.then(|| (seed, OnceLock::new())),
             };
             let stage = cast.stage.clone();
             let ended = cast.ended.clone();
@@ -85,6 +95,8 @@ impl ActorSet {
                 let actor = Actor::new(Arc::new(scene), notebook, number, nodes, seed);
                 let how =
                     if stage.enter(slot) { play(&part, &actor) } else { PartOutcome::Unfinished };
+                // Its remote client ends within its turn.
+                drop(actor);
                 ended.lock().unwrap_or_else(PoisonError::into_inner)[slot] = Some(how);
                 stage.leave(slot);
             };
@@ -111,6 +123,10 @@ impl ActorSet {
     /// Returns the node with the process that runs a part.
     pub(crate) fn node(&self, slot: usize) -> usize {
         self.nodes[slot]
+    }
+
+    pub(crate) fn is_remote(&self, slot: usize) -> bool {
+        self.remote[slot]
     }
 
     /// Returns how a part ended; `None` while it runs.
@@ -147,16 +163,24 @@ impl Drop for ActorSet {
     }
 }
 
+fn with_progress_check(part: ScriptPart) -> ScriptPart {
+    let body = part.body.clone();
+    ScriptPart { body: Arc::new(move |me| body(me).and_then(|()| check_progress(me))), ..part }
+}
+
 /// The simulated cluster from the point of view of one actor.
 struct SimulatedScene {
     stage: Arc<ActorHub>,
     notebook: Arc<HistoryLog>,
     slot: usize,
     number: usize,
+    /// For a remote actor: the seed of the run, and its client once it has asked for one.
+    remote: Option<(u64, OnceLock<Client>)>,
 }
 
-impl ActorEnv for SimulatedScene {
-    fn client(&self, node: usize, timeout: Duration) -> Client {
+impl SimulatedScene {
+    /// Returns the client of a member; waits until that runs.
+    fn local_client(&self, node: usize, timeout: Duration) -> (usize, Client) {
         let (node, incarnation) = loop {
             let host = self.stage.seen(|seen| seen.hosts.get(node).copied().unwrap_or(node));
             match self.stage.seen(|seen| seen.incarnations.get(host).copied().flatten()) {
@@ -166,15 +190,27 @@ impl ActorEnv for SimulatedScene {
         };
         let stage = self.stage.clone();
         let member = Arc::new(SimulatedMember::new(stage, node, incarnation));
+        (node, Client::over(member.clone(), member, timeout))
+    }
+}
+
+impl ActorEnv for SimulatedScene {
+    fn client(&self, node: usize, timeout: Duration) -> Client {
+        let (node, client) = match &self.remote {
+            Some((seed, client)) => {
+                (node, client.get_or_init(|| connect(&self.stage, self.slot, *seed)).clone())
+            }
+            None => self.local_client(node, timeout),
+        };
         let stage = self.stage.clone();
         let recording = RecordingBackend {
-            backend: member.clone(),
+            backend: client.backend().clone(),
             notebook: self.notebook.clone(),
             clock: Arc::new(move || stage.seen(|seen| seen.now)),
             actor: self.number,
             node,
         };
-        Client::over(Arc::new(recording), member, timeout)
+        Client::over(Arc::new(recording), client.runtime(), timeout)
     }
 
     fn now(&self) -> Instant {
@@ -187,6 +223,10 @@ impl ActorEnv for SimulatedScene {
 
     fn space(&self) -> QuotaUsage {
         self.stage.seen(|seen| seen.space)
+    }
+
+    fn is_remote(&self) -> bool {
+        self.remote.is_some()
     }
 
     fn faults_over(&self) -> bool {

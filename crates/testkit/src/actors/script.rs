@@ -33,6 +33,8 @@ pub(crate) struct Script {
     pub(crate) trials: Option<ActorBody>,
     /// A script with an audit also runs under a quota and with membership changes.
     pub(crate) audit: Option<AuditFn>,
+    /// Selects the actors that use a remote client, by their numbers.
+    pub(crate) remote: Option<Arc<dyn Fn(usize) -> bool + Send + Sync>>,
 }
 
 /// A part of a script, and whether it restarts after it ended because of a fault.

@@ -11,9 +11,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use quorate::Error;
+use quorate::backend::dispatch::Dispatcher;
 use quorate::monitoring::Status;
 use quorate::simulation::PrefixAdmission;
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
+use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_raft_node::driver::Completer;
@@ -24,6 +26,7 @@ pub(crate) struct ActorHub {
     shared: Mutex<TurnState>,
     simulator: Condvar,
     actors: Vec<Condvar>,
+    pub(crate) remote: Arc<super::remote::RemoteLog>,
 }
 
 /// A request of an actor to the simulator.
@@ -34,11 +37,15 @@ pub(crate) enum ActorOp {
         incarnation: u64,
         caller: Caller,
         request: CallKind,
+        /// The tag of a remote client's write.
+        tag: Option<WriteTag>,
         timeout: Duration,
         completer: Completer<Result<Response, Error>>,
     },
     /// A background task for a member, with a unique number.
     Task { slot: usize, incarnation: u64, number: u64, task: Box<dyn Task> },
+    /// Starts the remote client of an actor.
+    Connect { actor: usize, dispatcher: Arc<Dispatcher> },
     /// Cancels a task.
     Withdrawal { number: u64 },
     /// Requests the status of a member.
@@ -140,6 +147,7 @@ impl ActorHub {
         Self {
             shared: Mutex::new(shared),
             simulator: Condvar::new(),
+            remote: Arc::default(),
             actors: (0..actors).map(|_| Condvar::new()).collect(),
         }
     }

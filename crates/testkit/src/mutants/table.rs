@@ -258,6 +258,10 @@ pub const TABLE: &[Row] = &[
     steady(Mutant::M320, "raft-node/src/core/reads.rs"),
     steady(Mutant::M321, "raft-node/src/core/elections/transfers.rs"),
     steady(Mutant::M322, "raft-node/src/core/elections.rs"),
+    recipe(Mutant::M400, M, "", "client/src/dispatch/requests.rs", Together),
+    recipe(Mutant::M401, L, "", "client/src/dispatch/requests.rs", Together),
+    recipe(Mutant::M402, L, "", "client/src/dispatch/replies.rs", Together),
+    recipe(Mutant::M403, L, "", "client/src/dispatch/requests.rs", Together),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -20,6 +20,7 @@ mod members;
 mod native;
 mod permissions;
 mod queries;
+mod receipts;
 mod shape;
 mod standing;
 mod times;
@@ -71,6 +72,7 @@ pub(crate) struct Model {
     v2: ModelV2,
     users: ValueHistory<users::Users>,
     native: native::Native,
+    receipts: receipts::ModelReceipts,
     comparison: HashRound,
     /// Members that differ according to comparisons of hashes.
     suspects: Vec<u64>,
@@ -113,6 +115,7 @@ impl Model {
             v2: ModelV2::new(),
             users: ValueHistory::new(users::Users::default()),
             native: native::Native::new(),
+            receipts: receipts::ModelReceipts::default(),
             comparison: HashRound::default(),
             suspects: Vec::new(),
             index: 0,
@@ -175,7 +178,7 @@ impl Model {
     ) -> Option<CommandEffect> {
         self.index = index;
         let outcome = self.admit(id, floor).then(|| match Proposal::from_payload(payload) {
-            Ok(proposal) => self.execute(&proposal, id),
+            Ok(proposal) => self.execute_once(&proposal, id),
             Err(_) => CommandEffect { result: Err(KvError::MalformedCommand), changed: false },
         });
         self.heads.push(self.revision);

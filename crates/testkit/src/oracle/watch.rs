@@ -60,6 +60,15 @@ pub(crate) fn check(
     chains.iter().try_for_each(|chain| check_chain(history, chain, applied))
 }
 
+/// Checks the responses to watches that are no calls at a member.
+pub(super) fn check_batches<'a>(
+    mut watches: impl Iterator<Item = (&'a WatchQuery, &'a quorate_kv_api::WatchBatch)>,
+    applied: &AppliedLog,
+) -> Result<(), Violation> {
+    let truth = LogFacts::of(applied);
+    watches.try_for_each(|(query, found)| batch::check(query, found, &truth))
+}
+
 impl<'a> LogFacts<'a> {
     fn of(applied: &'a AppliedLog) -> Self {
         let model = applied.model();

@@ -88,7 +88,15 @@ pub fn plan(seed: u64, options: &Options) -> Plan {
 ///
 /// Returns the first broken promise.
 pub fn run(plan: &Plan, options: &Options) -> Result<Report, Box<Failure>> {
-    run_script(plan, options, &simulation(plan.limits.space_quota).script, &[]).0
+    let mut sim = simulation(plan.limits.space_quota);
+    let seed = plan.origin();
+    // In one seed of four, half of the actors are remote.
+    if seed % 4 == 3 {
+        let coin =
+            move |number: usize| Stream::new(seed, Purpose::Workload, 2, number as u64).below(2);
+        sim = sim.remote_actors(move |number| coin(number) == 0);
+    }
+    run_script(plan, options, &sim.script, &[]).0
 }
 
 fn simulation(quota: u64) -> Sim {

@@ -147,12 +147,15 @@ pub(super) fn load(me: &Actor) -> Result<(), ActorError> {
     };
     let watches = [(); 3].map(|()| db.watch(Watch::prefix(BUSY).from_revision(1)).wait());
     let refused = watches.map(|it| it.is_err_and(|it| is_limited(&it, LimitKind::Watches)));
-    ensure!(refused == [false, false, true], "two watches are allowed: {refused:?}");
+    // A member counts the watches of a remote client only while they wait, and its writes as they
+    // arrive.
+    let is_remote = me.is_remote();
+    ensure!(is_remote || refused == [false, false, true], "two watches are allowed: {refused:?}");
     let puts = [BUSY; 8].map(|key| db.put(key, ""));
     let other = db.put("calm", "");
     let is_too_fast = |it: &Error| is_limited(it, LimitKind::WritesPerSecond);
     let refused = puts.map(|put| put.wait().is_err_and(|it| is_too_fast(&it)));
-    ensure!(refused[5..] == [true; 3], "five writes are allowed at once: {refused:?}");
+    ensure!(is_remote || refused[5..] == [true; 3], "five writes are allowed at once: {refused:?}");
     ensure!(!other.wait().is_err_and(|it| is_too_fast(&it)), "another key is limited");
     Ok(())
 }

@@ -184,6 +184,18 @@ impl Sim {
         self
     }
 
+    /// Selects actors, by their [numbers](Actor::number), that run like workers: in a process of
+    /// their own, with one remote client for all nodes. Its connections suffer the faults of the
+    /// network. Such an actor outlives all members, is never stalled, and ends only when its client
+    /// works again after the faults. With [`Self::real`], this has no effect.
+    pub fn remote_actors(
+        mut self,
+        is_remote: impl Fn(usize) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.script.remote = Some(Arc::new(is_remote));
+        self
+    }
+
     /// Adds operations of a plan: cheaper than actors, for bulk load.
     pub fn workload(mut self, workload: impl Workload + 'static) -> Self {
         self.workload = Some(Arc::new(workload));

@@ -17,6 +17,7 @@ use super::holders::CallOrigin;
 use super::memberships::name_of;
 use super::permissions::RestrictedCall;
 use crate::actors::cast::ActorSet;
+use crate::actors::remote::NO_MEMBER;
 use crate::actors::script::PartOutcome;
 use crate::actors::stage::{ActorOp, CallKind, ClusterView, StuckActor};
 use crate::member::Ticket;
@@ -88,6 +89,9 @@ impl World<'_> {
 
     /// Returns the event of an actor's turn.
     fn turn_of(&self, actor: usize, number: u64) -> Event {
+        if self.players.as_ref().is_some_and(|players| players.cast.is_remote(actor)) {
+            return Event::Turn { member: NO_MEMBER, actor, number };
+        }
         let member = self.players.as_ref().map_or(0, |players| players.cast.node(actor));
         Event::Turn { member: self.host(member), actor, number }
     }
@@ -158,7 +162,7 @@ impl World<'_> {
         }
     }
 
-    fn healed(&self) -> bool {
+    pub(super) fn healed(&self) -> bool {
         self.recovery.as_ref().is_some_and(|recovery| recovery.complete)
     }
 
@@ -188,38 +192,36 @@ impl World<'_> {
         match ask {
             ActorOp::Status { slot, incarnation, completer } => {
                 completer.complete(Ok(self.status(slot, incarnation)));
-                Ok(())
             }
             ActorOp::HealthReport { slot, incarnation } => {
-                let member = &mut self.members[slot];
-                let now = member.local_time(self.now);
-                if let Some(running) =
-                    member.running.as_mut().filter(|_| member.incarnation == incarnation)
-                {
-                    running.core.request_health_report(now);
-                    self.wake_soon(slot);
-                }
-                Ok(())
+                self.request_health_report(slot, incarnation);
             }
             ActorOp::Task { slot, incarnation, number, task } => {
                 self.add_task(slot, incarnation, number, task);
-                Ok(())
+            }
+            ActorOp::Connect { actor, dispatcher } => {
+                self.add_remote_client(actor, dispatcher);
             }
             ActorOp::Withdrawal { number } => {
                 self.withdraw_task(number);
-                Ok(())
             }
             ActorOp::Users { slot, incarnation, caller, query, completer } => {
                 completer.complete(
                     self.query_auth(slot, incarnation, &caller, &query)?.map(Response::Auth),
                 );
-                Ok(())
             }
             ActorOp::Query { slot, incarnation, caller, query, completer } => {
                 completer.complete(self.query_view((slot, incarnation), &caller, &query)?);
-                Ok(())
             }
-            ActorOp::Request { slot, incarnation, caller, mut request, timeout, completer } => {
+            ActorOp::Request {
+                slot,
+                incarnation,
+                caller,
+                mut request,
+                tag,
+                timeout,
+                completer,
+            } => {
                 if self.members[slot].process(incarnation).is_none() {
                     completer.complete(Err(Error::Stopped(StopCause::Closed)));
                     return Ok(());
@@ -239,7 +241,9 @@ impl World<'_> {
                 self.callers.insert(ticket, completer);
                 self.holders.begin_call(ticket);
                 let call = match &request {
-                    CallKind::Command(command) => Call::Write(command.to_payload_of(&caller)),
+                    CallKind::Command(command) => {
+                        Call::Write(command.to_tagged_payload(&caller, tag.as_ref()))
+                    }
                     CallKind::Query(query) => call_of(query.clone()),
                 };
                 if !caller.is_application() && !request.needs_users() {
@@ -247,8 +251,18 @@ impl World<'_> {
                 }
                 let begun = self.call_of_actor(slot, call, timeout)?;
                 assert_eq!(begun, ticket, "calls are numbered in order");
-                Ok(())
             }
+        }
+        Ok(())
+    }
+
+    fn request_health_report(&mut self, slot: usize, incarnation: u64) {
+        let member = &mut self.members[slot];
+        let now = member.local_time(self.now);
+        if let Some(running) = member.running.as_mut().filter(|_| member.incarnation == incarnation)
+        {
+            running.core.request_health_report(now);
+            self.wake_soon(slot);
         }
     }
 

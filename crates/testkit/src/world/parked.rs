@@ -12,6 +12,7 @@ use quorate_types::{Instant, Task};
 use super::World;
 use super::steps::note_limits;
 use super::v2_waits::V2Position;
+use crate::actors::remote::NO_MEMBER;
 use crate::member::Ticket;
 use crate::oracle::history::{Call, CallEnd};
 use crate::response::ReadData;
@@ -237,7 +238,7 @@ impl World<'_> {
         number: u64,
         task: Box<dyn Task>,
     ) {
-        if self.members[slot].process(incarnation).is_none() {
+        if slot != NO_MEMBER && self.members[slot].process(incarnation).is_none() {
             return;
         }
         self.holders.add_task(number);
@@ -255,7 +256,7 @@ impl World<'_> {
     /// Runs a task of a member that is due.
     pub(super) fn step_task(&mut self, slot: usize, number: u64) -> Result<(), Violation> {
         let now = self.now;
-        let incarnation = self.members[slot].incarnation;
+        let incarnation = self.members.get(slot).map_or(0, |member| member.incarnation);
         let origin = self.holders.origin_of_task(number);
         let event = Event::Task { member: slot, incarnation, number };
         if origin.is_some_and(|origin| self.stalls.defers(origin.actor, event)) {

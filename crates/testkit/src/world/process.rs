@@ -312,6 +312,7 @@ impl World<'_> {
             return Ok(());
         }
         self.counts.note(FaultKind::Reopen);
+        self.drain_clients(slot);
         self.end_incarnation(slot);
         let member = &mut self.members[slot];
         member.log.reopen();
@@ -331,6 +332,7 @@ impl World<'_> {
         member.last.leads = false;
         member.paused_until = Instant::ZERO;
         self.resume(slot);
+        self.drop_clients(slot);
         self.drop_parked(slot);
         self.abandon_calls(slot);
     }

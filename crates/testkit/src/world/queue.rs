@@ -7,6 +7,8 @@ use bytes::Bytes;
 use quorate_raft_node::core::{Fetch, SnapshotEnd};
 use quorate_types::{Instant, LogPosition, MemberId};
 
+use super::remote::RemoteEvent;
+use crate::actors::remote::NO_MEMBER;
 use crate::rng::{Purpose, rng};
 
 /// An event. Members are given by their positions, incarnations by their numbers: events for an
@@ -72,6 +74,8 @@ pub(crate) enum Event {
     StallEnd { member: usize, actor: usize, fault: usize },
     /// Pending membership changes continue as far as possible.
     Administrators,
+    /// A remote client or its connection continues; `member` is the process in which it does.
+    Remote { member: usize, event: RemoteEvent },
 }
 
 impl Event {
@@ -107,16 +111,17 @@ impl Event {
             Self::Administrators => 24,
             Self::Contact { .. } => 25,
             Self::Response { .. } => 26,
+            Self::Remote { .. } => 41,
         }
     }
 
     /// Returns the member that must run for this event, and its incarnation if that matters.
     pub(crate) fn member(&self) -> Option<(usize, Option<u64>)> {
-        match self {
+        let member = match self {
             Self::Message { to, .. } => Some((*to, None)),
             Self::Contact { slot, .. } => Some((*slot, None)),
             Self::Turn { member, .. } | Self::StallEnd { member, .. } => Some((*member, None)),
-            Self::Unreachable { member, .. } => Some((*member, None)),
+            Self::Unreachable { member, .. } | Self::Remote { member, .. } => Some((*member, None)),
             Self::Wake { member, incarnation }
             | Self::Timer { member, incarnation }
             | Self::LogDone { member, incarnation }
@@ -131,7 +136,8 @@ impl Event {
             | Self::BulkLost { member, incarnation, .. }
             | Self::BulkEnd { member, incarnation, .. } => Some((*member, Some(*incarnation))),
             _ => None,
-        }
+        };
+        member.filter(|(member, _)| *member != NO_MEMBER)
     }
 
     /// Returns whether the event is the completion of a disk operation.

@@ -8,6 +8,7 @@ mod command;
 mod coverage;
 mod plans;
 mod recipes;
+mod remote;
 mod shrink;
 mod sim;
 mod user_api;

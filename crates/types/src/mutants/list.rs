@@ -493,4 +493,12 @@ mutants! {
     M392,
     /// A member that is behind keeps its state, although a snapshot needs the room.
     M393,
+    /// A remote client repeats a write without its tag.
+    M400,
+    /// A remote client takes a write on a failed connection for not applied.
+    M401,
+    /// A remote client gives up a write whose member does not know the outcome.
+    M402,
+    /// A remote client does not tell a member which revision it has seen.
+    M403,
 }
