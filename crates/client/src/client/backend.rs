@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, TxnRequest};
 use quorate_types::{Instant, Task};
@@ -151,7 +152,11 @@ impl Drop for TaskHandle {
 }
 
 /// A reservation of one of the watches that a member allows. Dropping it releases the reservation.
-pub struct WatchPermit(#[expect(dead_code, reason = "held to be dropped")] Box<dyn Send + Sync>);
+pub struct WatchPermit {
+    _held: Box<dyn Send + Sync>,
+    /// The verdict of a remote member. The lock only makes the permit `Sync`.
+    confirmation: Mutex<Option<Pending<Response>>>,
+}
 
 impl std::fmt::Debug for WatchPermit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -162,7 +167,17 @@ impl std::fmt::Debug for WatchPermit {
 impl WatchPermit {
     /// Creates a reservation that lasts until `held` is dropped.
     pub fn new(held: impl Send + Sync + 'static) -> Self {
-        Self(Box::new(held))
+        Self { _held: Box::new(held), confirmation: Mutex::new(None) }
+    }
+
+    /// Returns the same reservation, which a member may still refuse.
+    pub(crate) fn awaiting(self, confirmation: Pending<Response>) -> Self {
+        Self { confirmation: Mutex::new(Some(confirmation)), ..self }
+    }
+
+    /// Takes the member's verdict, if there is one to wait for.
+    pub(crate) fn take_confirmation(&mut self) -> Option<Pending<Response>> {
+        self.confirmation.get_mut().take()
     }
 }
 

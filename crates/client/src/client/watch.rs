@@ -52,13 +52,19 @@ impl Client {
             return Pending::ready(Err(refused.into()));
         }
         let client = self.clone();
-        let permit = match self.backend.watch(Some(&watch.span())) {
+        let mut permit = match self.backend.watch(Some(&watch.span())) {
             Ok(permit) => permit,
             Err(refused) => return Pending::ready(Err(refused.into())),
         };
         let first = match watch.start() {
             Some(revision) => Pending::ready(Ok(revision)),
             None => self.range(Range::header_only()).then(|now| Ok(now.header.revision + 1)),
+        };
+        let first = match permit.take_confirmation() {
+            Some(confirmed) => {
+                Pending::steps(self.runtime(), async move { confirmed.await.and(first.await) })
+            }
+            None => first,
         };
         if self.backend.caller().is_application() {
             return first.then(move |first| Ok(Watcher::new(client, permit, &watch, first)));

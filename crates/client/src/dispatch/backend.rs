@@ -47,10 +47,16 @@ impl RemoteBackend {
         Self { handle, caller }
     }
 
-    /// Adds a request, which is sent after `delay`.
-    fn start(&self, body: Body, delay: Duration, timeout: Duration) -> Pending<Response> {
+    /// Refuses a query for which a member would close the connection.
+    fn check_size(&self, size: usize) -> Result<(), KvError> {
+        let limit = self.limits().request_bytes_max;
+        let fits = size <= limit as usize + QUERY_SLACK_SIZE;
+        if fits { Ok(()) } else { Err(KvError::RequestTooLarge { size: size as u64, limit }) }
+    }
+
+    /// Adds a request, which is sent after `delay`. Returns its id too.
+    fn add(&self, body: Body, delay: Duration, timeout: Duration) -> (u64, Pending<Response>) {
         let dispatcher = self.handle.dispatcher();
-        let is_cancellable = body.is_long_poll();
         let (promise, pending) = dispatcher.runtime.promise();
         let start = dispatcher.runtime.now() + delay;
         let request = Request::new(body, self.caller.clone(), start + timeout, promise);
@@ -61,10 +67,17 @@ impl RemoteBackend {
         if must_notify {
             dispatcher.notify.wake_by_ref();
         }
+        (id, pending)
+    }
+
+    /// Adds a request. A long poll ends when its handle is dropped.
+    fn start(&self, body: Body, delay: Duration, timeout: Duration) -> Pending<Response> {
+        let is_cancellable = body.is_long_poll();
+        let (id, pending) = self.add(body, delay, timeout);
         if !is_cancellable {
             return pending;
         }
-        let guard = CancelGuard { dispatcher: dispatcher.clone(), id };
+        let guard = CancelGuard { dispatcher: self.handle.dispatcher().clone(), id };
         pending.then(move |response| {
             drop(guard);
             Ok(response)
@@ -82,27 +95,28 @@ impl Backend for RemoteBackend {
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
-        // A member closes the connection for a message that it cannot hold.
         let size = match &query {
             Query::Range(read) => read.range.key.len() + read.range.range_end.len(),
             other => codec::encode(other).len(),
         };
-        let limit = self.limits().request_bytes_max;
-        if size > limit as usize + QUERY_SLACK_SIZE {
-            return Pending::ready(Err(
-                KvError::RequestTooLarge { size: size as u64, limit }.into()
-            ));
+        if let Err(refused) = self.check_size(size) {
+            return Pending::ready(Err(refused.into()));
         }
         self.start(Body::Query(query), Duration::ZERO, timeout)
     }
 
-    fn watch(&self, _: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
         let limit = self.limits().watches_max;
         let slot = WatchSlot(self.handle.dispatcher().clone());
         if slot.0.watches.fetch_add(1, Ordering::Relaxed) >= limit {
             return Err(KvError::TooManyWatches { limit });
         }
-        Ok(WatchPermit::new(slot))
+        let Some(span) = span else { return Ok(WatchPermit::new(slot)) };
+        self.check_size(codec::encode(span).len())?;
+        let (id, confirmation) =
+            self.add(Body::Reservation(span.clone()), Duration::ZERO, slot.0.timeout);
+        let guard = CancelGuard { dispatcher: slot.0.clone(), id };
+        Ok(WatchPermit::new((slot, guard)).awaiting(confirmation))
     }
 
     fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
@@ -131,7 +145,7 @@ impl Backend for RemoteBackend {
     }
 }
 
-/// Ends a long poll whose caller no longer waits.
+/// Ends a long poll or a reservation whose caller no longer waits.
 struct CancelGuard {
     dispatcher: Arc<Dispatcher>,
     id: u64,

@@ -46,6 +46,9 @@ impl RequestTable {
                 ReplyVerdict::Repeat(PAUSE)
             }
             (Body::Query(query), Ok(response)) if has_time => of_query(query, response),
+            (Body::Reservation(_), Ok(done)) => {
+                return self.ended.push((request.detach(), Ok(done)));
+            }
             (Body::Status(slot), Ok(_)) => match status {
                 Some(status) => {
                     *slot.lock() = Some(status);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::Caller;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, WithdrawRequest};
+use quorate_kv_api::{Caller, KeySpan};
 use quorate_types::Instant;
 
 use super::LinkId;
@@ -42,6 +42,8 @@ pub(super) enum Body {
     Renewal(Bytes),
     Query(Query),
     Status(StatusSlot),
+    /// It stays open after its reply, and so moves with its watch.
+    Reservation(KeySpan),
 }
 
 pub(super) struct TaggedWrite {
@@ -77,14 +79,14 @@ impl Body {
         match self {
             Self::Query(Query::Range(read)) => read.range.serializable,
             Self::Query(Query::ReadTxn(txn)) => is_local_txn(txn),
-            Self::Query(Query::Watch(_) | Query::WatchNow(_)) => true,
+            Self::Query(Query::Watch(_) | Query::WatchNow(_)) | Self::Reservation(_) => true,
             _ => false,
         }
     }
 
     /// Returns whether the request counts for the limits. Watches have their own.
     fn is_limited(&self) -> bool {
-        !self.is_long_poll() && !matches!(self, Self::Renewal(_))
+        !self.is_long_poll() && !matches!(self, Self::Renewal(_) | Self::Reservation(_))
     }
 }
 
@@ -106,10 +108,16 @@ impl Request {
     /// Returns when the request fails. A member's verdict at the deadline still has to arrive.
     fn expiry(&self) -> Instant {
         match self.link {
-            _ if self.body.is_long_poll() => Instant::MAX,
+            _ if self.body.is_long_poll() || self.deadline == Instant::MAX => Instant::MAX,
             Some(_) => self.deadline + REPLY_WITHIN,
             None => self.deadline,
         }
+    }
+
+    /// Takes the promise of a request that stays open for good.
+    pub(super) fn detach(&mut self) -> ResponsePromise {
+        self.deadline = Instant::MAX;
+        std::mem::replace(&mut self.promise, Box::new(drop))
     }
 
     /// Returns whether this is a write that may have been applied.
@@ -117,7 +125,7 @@ impl Request {
         match &self.body {
             Body::Write(write) => write.is_in_doubt || self.link.is_some(),
             Body::Renewal(_) => self.copies > 0,
-            Body::Query(_) | Body::Status(_) => false,
+            Body::Query(_) | Body::Status(_) | Body::Reservation(_) => false,
         }
     }
 }
@@ -314,6 +322,7 @@ impl RequestTable {
             }
             Body::Query(query) => ClientMessage::Query(head, self.revision_seen, query.clone()),
             Body::Status(_) => ClientMessage::Status(head.id),
+            Body::Reservation(span) => ClientMessage::Reserve(head.id, span.clone()),
         };
         link.queue.push(lane, &message);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{Caller, Limits};
+use quorate_kv_api::{Caller, KeySpan, Limits};
 use quorate_types::codec::{wire_enum, wire_struct};
 
 use crate::client::error::Error;
@@ -27,8 +27,10 @@ pub enum ClientMessage {
     Query(RequestHead, i64, Query),
     /// Asks for the status of the member.
     Status(u64),
-    /// Ends a query without a reply.
+    /// Ends a query or a reservation without a reply.
     Cancel(u64),
+    /// Counts a watch of these keys for the member's limits, from the reply until it is cancelled.
+    Reserve(u64, KeySpan),
 }
 
 /// What a member sends.
@@ -151,6 +153,7 @@ wire_enum!(ClientMessage {
     3 => Query(head, revision_min, query),
     4 => Status(id),
     5 => Cancel(id),
+    6 => Reserve(id, span),
 });
 
 wire_enum!(MemberMessage {

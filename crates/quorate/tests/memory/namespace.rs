@@ -1,7 +1,5 @@
 //! Handles that are confined to a prefix.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -138,7 +136,10 @@ fn respond(client: &Client, call: &Call) -> String {
             let watch = Watch::between(key, end).from_revision(BASE + 1);
             let watch = if prev_kv { watch.prev_kv() } else { watch };
             let watcher = client.watch(watch).wait();
-            let next = watcher.map(|mut watcher| watcher.next_timeout(Duration::ZERO));
+            let next = watcher.map(|mut watcher| match watcher.progress().wait() {
+                Ok(Some(_)) => None,
+                _ => watcher.next(),
+            });
             let events = next.map(|next| next.map(|next| next.map(|next| next.events)));
             return format!("{events:?}");
         }

@@ -16,6 +16,7 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
 
 use super::ClientHost;
+use super::reservations::Reservations;
 use crate::client::Client;
 use crate::client::backend::{Backend, WatchPermit};
 use crate::client::pending::Pending;
@@ -36,6 +37,7 @@ pub(super) struct InFlight {
     /// The number of open requests of each [`RequestClass`].
     counts: [u32; 3],
     size: usize,
+    reservations: Reservations,
 }
 
 struct OpenRequest {
@@ -105,6 +107,7 @@ impl InFlight {
             postponed: VecDeque::new(),
             counts: [0; 3],
             size: 0,
+            reservations: Reservations::default(),
         }
     }
 
@@ -119,6 +122,14 @@ impl InFlight {
             ClientMessage::Ping => return Ok(()),
             ClientMessage::Cancel(id) => {
                 self.remove(id);
+                self.reservations.remove(id);
+                return Ok(());
+            }
+            ClientMessage::Reserve(id, span) => {
+                let backend = &**self.client.backend();
+                let added = self.reservations.add(id, &span, backend, &self.host.options.limits);
+                let result = added.map(|()| Response::Done).map_err(Error::from);
+                queue.push(Lane::Quick, &MemberMessage::Reply(id, result));
                 return Ok(());
             }
             ClientMessage::Write(head, body) => (head.id, self.write(head, &body)),
@@ -216,6 +227,7 @@ impl InFlight {
         let backend = self.backend(head.caller)?;
         query.validate(backend.limits())?;
         let permit = match &query {
+            Query::Watch(watch) if self.reservations.covers(&watch.span) => None,
             Query::Watch(watch) => Some(backend.watch(Some(&watch.span))?),
             Query::V2Wait(_) => Some(backend.watch(None)?),
             _ => None,
