@@ -75,6 +75,17 @@ impl Node {
     fn open(config: Config) -> Result<Self, OpenError> {
         let network = Network::default();
         let member = network.open("alone", config.at("alone"))?;
+        // The publication of the address would show in the audit of a test.
+        while member
+            .members()
+            .wait()
+            .expect(OPENED)
+            .members
+            .iter()
+            .all(|it| it.peer_urls.is_empty())
+        {
+            member.after(Duration::from_millis(5)).wait().expect(OPENED);
+        }
         Ok(network.connect("alone", member))
     }
 
