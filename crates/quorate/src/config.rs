@@ -418,12 +418,9 @@ impl Config {
     /// creates it once the ids of the cluster and the member are known. The crate of
     /// [`Transport`] is also available as `quorate::transport`.
     ///
-    /// The member passes its peers to [`Transport::set_peers`] before it starts the transport. The
-    /// transport must be reachable at the member's [address](Self::at), or else under its name.
-    ///
-    /// `make` is also called for transports that are never started, but only used for
-    /// [`Transport::contact`] and then stopped: to join, with placeholders as ids, and to look for
-    /// running members in [`Self::check_bootstrap`] and before a new cluster is forced.
+    /// It gets its peers before it starts, and must be reachable at the member's
+    /// [address](Self::at), or else under its name. `make` also creates transports that only serve
+    /// [`Transport::contact`]: to join, with placeholders as ids, and to look for running members.
     #[must_use]
     pub fn over(
         mut self,

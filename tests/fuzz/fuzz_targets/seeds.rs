@@ -147,7 +147,8 @@ fn client_messages() -> Vec<Vec<u8>> {
         let query = decode(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it));
         let results = [decode(bytes.clone()).map(Ok), decode(bytes).map(Error::Refused).map(Err)];
         messages.extend(query.as_ref().map(encode));
-        messages.extend(results.into_iter().flatten().map(|it| encode(&MemberMessage::Reply(1, it))));
+        let replies = results.into_iter().flatten().map(|it| MemberMessage::Reply(1, it));
+        messages.extend(replies.map(|it| encode(&it)));
     }
     let input = |pieces: &[Vec<u8>]| [vec![16], join(pieces.iter().map(Vec::as_slice))].concat();
     let inputs = |message: &Bytes| {

@@ -96,7 +96,7 @@ mod tests {
         let index = LogIndex::new;
         let report =
             MemberReport { member: MEMBER, matched: index(1), silent: Duration::MAX, version: 2 };
-        let survey = HealthReport {
+        let health = HealthReport {
             taken: Instant::from_nanos(3),
             last: index(4),
             known_change: None,
@@ -113,7 +113,7 @@ mod tests {
             log_size: ByteSize::kib(1),
             members: vec![MEMBER],
             membership: Arc::new(Membership::of_voters([MEMBER])),
-            survey: Some(Arc::new(survey)),
+            survey: Some(Arc::new(health)),
             requests_pending: 9,
             writing_for: None,
             counters: Counters { last_refusal: Some("too old"), ..Counters::default() },

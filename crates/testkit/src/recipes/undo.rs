@@ -147,8 +147,8 @@ pub(super) fn load(me: &Actor) -> Result<(), ActorError> {
     };
     let watches = [(); 3].map(|()| db.watch(Watch::prefix(BUSY).from_revision(1)).wait());
     let refused = watches.map(|it| it.is_err_and(|it| is_limited(&it, LimitKind::Watches)));
-    // A member counts the watches of a remote client only while they wait, and its writes as they
-    // arrive.
+    // Each member counts for itself, and as requests arrive. A remote client may change its member
+    // between two of them.
     let is_remote = me.is_remote();
     ensure!(is_remote || refused == [false, false, true], "two watches are allowed: {refused:?}");
     let puts = [BUSY; 8].map(|key| db.put(key, ""));

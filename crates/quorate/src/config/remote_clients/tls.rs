@@ -25,7 +25,7 @@ impl RemoteClients {
                 with_certificate(certificate, key, authority.as_ref())?
             }
         };
-        // Each connection proves its credentials anew.
+        // Each connection proves its credentials again.
         config.send_tls13_tickets = 0;
         Ok(Some(Arc::new(config)))
     }
