@@ -111,6 +111,8 @@ pub struct Client {
     runtime: Arc<dyn Runtime>,
     timeout: Duration,
     confirmed: Arc<LastQuorumRead>,
+    /// Whether the member is in another process.
+    pub(crate) is_remote: bool,
 }
 
 impl std::fmt::Debug for Client {
@@ -124,7 +126,7 @@ impl Client {
     /// `Node::client` instead.
     #[doc(hidden)]
     pub fn over(backend: Arc<dyn Backend>, runtime: Arc<dyn Runtime>, timeout: Duration) -> Self {
-        Self { backend, runtime, timeout, confirmed: Arc::default() }
+        Self { backend, runtime, timeout, confirmed: Arc::default(), is_remote: false }
     }
 
     /// Returns where the requests of this handle go. Applications must not use it.

@@ -134,7 +134,9 @@ impl Dispatcher {
         let application = Caller::application();
         let caller = user.map(|user| application.narrowed(Constraint::User(user)));
         let backend = RemoteBackend::new(self.handle(), caller);
-        Client::over(Arc::new(backend), self.runtime.clone(), self.timeout)
+        let mut client = Client::over(Arc::new(backend), self.runtime.clone(), self.timeout);
+        client.is_remote = true;
+        client
     }
 
     /// Returns a handle once a member has welcomed the client.

@@ -432,7 +432,8 @@ impl Task for KeeperTask {
             self.shared.lose();
             return None;
         }
-        let soon = if self.pending.is_empty() { self.next } else { now + POLL_INTERVAL };
+        let interval = if self.client.is_remote { REMOTE_POLL_INTERVAL } else { POLL_INTERVAL };
+        let soon = if self.pending.is_empty() { self.next } else { now + interval };
         Some(soon.min(self.shared.alive_until()))
     }
 }
@@ -447,6 +448,10 @@ impl Drop for KeeperTask {
 /// How often renewals in flight are checked: short compared to any time to live, long compared to
 /// the duration of a renewal.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Each remote client has its own thread, and a crowd of them must not wake up that often while the
+/// members hold an election.
+const REMOTE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum number of renewals in flight: one for each third of the time to live, and one more.
 const RENEWALS_MAX: usize = 4;

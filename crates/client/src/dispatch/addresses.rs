@@ -89,6 +89,11 @@ impl AddressBook {
         Duration::from_micros(self.random.below(limit.as_micros().max(1) as u64))
     }
 
+    /// Returns whether the application has given this address.
+    pub(super) fn is_given(&self, address: &str) -> bool {
+        self.entries.get(address).is_some_and(|record| record.is_given)
+    }
+
     /// Returns whether every address has refused the client.
     pub(super) fn have_all_refused(&self) -> bool {
         self.entries.values().all(|it| matches!(it.failure, Some(LinkFailure::Refused(_))))

@@ -244,6 +244,6 @@ const IMPROVEMENT_SPREAD: Duration = Duration::from_secs(3);
 /// of clients may be the cause.
 const SLOW_DIAL: Duration = Duration::from_secs(1);
 
-const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
+const SEARCH_INTERVAL: Duration = Duration::from_millis(150);
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -187,7 +187,10 @@ impl Session {
             let found = welcome.version;
             return Err(LinkFailure::Refused(format!("unknown protocol version {found}")));
         }
-        if *self.cluster.get_or_insert(welcome.cluster) != welcome.cluster {
+        // A restore gives a new id. But another cluster may have taken the address of a member.
+        let is_other = *self.cluster.get_or_insert(welcome.cluster) != welcome.cluster;
+        let is_given = self.router.addresses.is_given(&self.router.links[&id].address);
+        if is_other && (!is_given || self.router.primary.is_some()) {
             return Err(LinkFailure::Refused("the member belongs to another cluster".to_owned()));
         }
         let has_other_folders = welcome.heartbeat.members.iter().flatten().any(|member| {
@@ -195,7 +198,9 @@ impl Session {
                 && self.data_ids.get(&member.id).is_some_and(|it| *it != member.data_id)
         });
         let seen = self.revisions_at_hello.remove(&id).unwrap_or(0);
-        if !has_other_folders && welcome.confirmed_revision.is_none_or(|revision| revision >= seen)
+        if !is_other
+            && !has_other_folders
+            && welcome.confirmed_revision.is_none_or(|revision| revision >= seen)
         {
             return Ok(());
         }

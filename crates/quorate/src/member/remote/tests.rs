@@ -191,14 +191,17 @@ fn requests_watches_and_connections_have_limits() {
 
 #[test]
 fn a_cluster_that_was_created_again_ends_the_client() {
-    let mut network = Network::new(ClientLimits::default());
-    network.finish(network.client.put("k", "v")).unwrap();
-    let other = open();
-    (0..3).for_each(|_| drop(other.put("k", "other").wait().unwrap()));
-    network.host = other.operator.client_host(ClientLimits::default(), None);
-    network.disconnect();
-    for _ in 0..2 {
-        let result = network.finish(network.client.get("k"));
-        assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+    let config = || Config::in_memory(&MemoryData::new());
+    for config in [config(), config().named("with-another-id")] {
+        let mut network = Network::new(ClientLimits::default());
+        network.finish(network.client.put("k", "v")).unwrap();
+        let other = Node::open(config).unwrap();
+        (0..3).for_each(|_| drop(other.put("k", "other").wait().unwrap()));
+        network.host = other.operator.client_host(ClientLimits::default(), None);
+        network.disconnect();
+        for _ in 0..2 {
+            let result = network.finish(network.client.get("k"));
+            assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+        }
     }
 }
