@@ -5,7 +5,7 @@ mod codec;
 mod frames;
 mod messages;
 
-pub use self::frames::{FrameError, FrameQueue, Lane, MessageReader};
+pub use self::frames::{BACKLOG_SIZE_MAX, FrameError, FrameQueue, Lane, MessageReader};
 pub use self::messages::{
     ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, PROTOCOL_VERSION, Refusal,
     RequestHead, Welcome, WriteBody,

@@ -109,6 +109,9 @@ impl AddressBook {
 
     /// Returns the last failure of each address.
     pub(super) fn failures(&self) -> String {
+        if self.entries.is_empty() {
+            return "no address was given".to_owned();
+        }
         let describe = |(address, record): (&String, &AddressRecord)| match &record.failure {
             Some(LinkFailure::Broken(cause) | LinkFailure::Refused(cause)) => {
                 format!("{address}: {cause}")

@@ -73,9 +73,10 @@ impl Link {
 
     /// Returns the frames that the driver has room for, with a ping if one is due.
     pub(super) fn output(&mut self, now: Instant) -> Vec<u8> {
-        if self.member.is_some() && self.queue.size() == 0 && now >= self.next_ping() {
+        if self.member.is_some() && self.unwritten == 0 && now >= self.next_ping() {
             self.queue.push(Lane::Quick, &ClientMessage::Ping);
         }
+        self.queue.follow(&mut self.reader);
         let mut output = Vec::new();
         self.queue.drain(&mut output, UNWRITTEN_SIZE_MAX.saturating_sub(self.unwritten));
         if !output.is_empty() {

@@ -34,6 +34,8 @@ pub enum Lane {
     Ordered,
     /// If it fits into a frame, it does not wait for the other lane or for long messages.
     Quick,
+    /// It is quick if it is small, and ordered otherwise.
+    BySize,
 }
 
 /// The messages that wait to be sent.
@@ -44,6 +46,9 @@ pub struct FrameQueue {
     size: usize,
     is_ordered_next: bool,
     scratch: Vec<u8>,
+    /// The payload that the other side has not acknowledged, and what this side has not.
+    sent_size: usize,
+    received_size: usize,
 }
 
 #[derive(Debug)]
@@ -65,10 +70,11 @@ impl FrameQueue {
             self.ordered.push_back(Queued::Long(std::mem::take(&mut self.scratch).into()));
             return;
         }
-        let open = match (lane, self.ordered.back_mut()) {
-            (Lane::Quick, _) => self.quick.back_mut(),
-            (Lane::Ordered, Some(Queued::Short(frame))) => Some(frame),
-            (Lane::Ordered, _) => None,
+        let is_quick = lane == Lane::Quick || lane == Lane::BySize && size <= QUICK_SIZE_MAX;
+        let open = match self.ordered.back_mut() {
+            _ if is_quick => self.quick.back_mut(),
+            Some(Queued::Short(frame)) => Some(frame),
+            _ => None,
         };
         let mut new = Vec::new();
         let frame = open.filter(|frame| frame.len() + size <= FRAME_SIZE_MAX).unwrap_or(&mut new);
@@ -76,10 +82,10 @@ impl FrameQueue {
         encode_varint(self.scratch.len() as u64, frame);
         frame.extend_from_slice(&self.scratch);
         self.size += frame.len() - before;
-        match lane {
+        match is_quick {
             _ if new.is_empty() => {}
-            Lane::Quick => self.quick.push_back(new),
-            Lane::Ordered => self.ordered.push_back(Queued::Short(new)),
+            true => self.quick.push_back(new),
+            false => self.ordered.push_back(Queued::Short(new)),
         }
         if self.scratch.capacity() > SCRATCH_SIZE_MAX {
             self.scratch = Vec::new();
@@ -99,10 +105,28 @@ impl FrameQueue {
         }
     }
 
+    /// Takes note of the payload and the acknowledgements that the same connection has read.
+    pub fn follow(&mut self, reader: &mut MessageReader) {
+        self.received_size += std::mem::take(&mut reader.received_size);
+        self.sent_size =
+            self.sent_size.saturating_sub(std::mem::take(&mut reader.acknowledged_size));
+    }
+
+    /// Returns whether the ordered lane has a frame that may be sent. Frames that fill the
+    /// buffers of the network would delay the other lane.
+    fn can_send_ordered(&self) -> bool {
+        let has_room = self.sent_size < WINDOW_SIZE || self.backlog() >= BACKLOG_SIZE_MAX;
+        has_room && !self.ordered.is_empty()
+    }
+
     /// Appends frames to `output` while it is shorter than `size_max`. The lanes take turns.
     pub fn drain(&mut self, output: &mut Vec<u8>, size_max: usize) {
-        while self.size > 0 && output.len() < size_max {
-            self.is_ordered_next = !self.is_ordered_next;
+        while self.received_size >= ACKNOWLEDGED_SIZE && output.len() < size_max {
+            self.received_size -= ACKNOWLEDGED_SIZE;
+            put_frame(ACKNOWLEDGEMENT, &[], output);
+        }
+        while (!self.quick.is_empty() || self.can_send_ordered()) && output.len() < size_max {
+            self.is_ordered_next = !self.is_ordered_next && self.can_send_ordered();
             let next = match self.is_ordered_next {
                 true => self.ordered.pop_front(),
                 false => self.quick.pop_front().map(Queued::Short),
@@ -118,14 +142,19 @@ impl FrameQueue {
                 }
             };
             self.size -= payload.len();
-            let start = output.len();
-            output.extend_from_slice(&(u32::from(kind) << 24 | payload.len() as u32).to_be_bytes());
-            output.extend_from_slice(&crc32c::crc32c(&payload).to_be_bytes());
-            let check = crc32c::crc32c(&output[start..]);
-            output.extend_from_slice(&check.to_be_bytes());
-            output.extend_from_slice(&payload);
+            self.sent_size += payload.len();
+            put_frame(kind, &payload, output);
         }
     }
+}
+
+fn put_frame(kind: u8, payload: &[u8], output: &mut Vec<u8>) {
+    let start = output.len();
+    output.extend_from_slice(&(u32::from(kind) << 24 | payload.len() as u32).to_be_bytes());
+    output.extend_from_slice(&crc32c::crc32c(payload).to_be_bytes());
+    let check = crc32c::crc32c(&output[start..]);
+    output.extend_from_slice(&check.to_be_bytes());
+    output.extend_from_slice(payload);
 }
 
 /// Splits the bytes that arrive into messages.
@@ -139,6 +168,9 @@ pub struct MessageReader {
     /// The parts so far of a long message.
     long: Vec<u8>,
     last_size: usize,
+    /// The payload that has arrived, and that was acknowledged, since [`FrameQueue::follow`].
+    received_size: usize,
+    acknowledged_size: usize,
 }
 
 impl MessageReader {
@@ -184,8 +216,14 @@ impl MessageReader {
                 return Ok(None);
             };
             self.position += HEADER_SIZE;
+            self.received_size += payload.len();
             if kind == MESSAGES {
                 self.frame_end = self.position + payload.len();
+                continue;
+            }
+            if kind == ACKNOWLEDGEMENT {
+                self.position += payload.len();
+                self.acknowledged_size += ACKNOWLEDGED_SIZE;
                 continue;
             }
             if self.long.len() + payload.len() > size_max {
@@ -214,7 +252,7 @@ fn first_frame(input: &[u8]) -> Result<Option<(u8, &[u8])>, FrameError> {
     let kind = header.get_u8();
     let size = header.get_uint(3) as usize;
     let checksum = header.get_u32();
-    if header.get_u32() != expected || size > FRAME_SIZE_MAX || kind > LAST_PART {
+    if header.get_u32() != expected || size > FRAME_SIZE_MAX || kind > ACKNOWLEDGEMENT {
         return Err(FrameError::Damaged);
     }
     match rest.get(..size) {
@@ -226,6 +264,19 @@ fn first_frame(input: &[u8]) -> Result<Option<(u8, &[u8])>, FrameError> {
 const MESSAGES: u8 = 0;
 const PART: u8 = 1;
 const LAST_PART: u8 = 2;
+const ACKNOWLEDGEMENT: u8 = 3;
+
+/// The unacknowledged payload at which the ordered lane waits. It takes two seconds at 1 Mbit/s.
+const WINDOW_SIZE: usize = 256 * 1024;
+
+/// The payload for which one acknowledgement stands.
+const ACKNOWLEDGED_SIZE: usize = WINDOW_SIZE / 4;
+
+/// The longest message of [`Lane::BySize`] that is quick.
+const QUICK_SIZE_MAX: usize = 2 * 1024;
+
+/// With such a backlog a member reads nothing more, so it cannot wait for acknowledgements.
+pub const BACKLOG_SIZE_MAX: usize = 64 << 20;
 
 const HEADER_SIZE: usize = 12;
 
@@ -277,6 +328,28 @@ mod tests {
         for chunk_size in [1, 13, 40_000, 1_000_000] {
             assert_eq!(sizes(&stream, chunk_size), Ok(vec![3, 100_000, 2]));
         }
+    }
+
+    #[test]
+    fn a_long_message_waits_for_acknowledgements_and_a_short_one_does_not() {
+        let mut ends = [(); 2].map(|()| (FrameQueue::default(), MessageReader::default()));
+        let mut pass = |from: usize, message: Option<usize>| {
+            message
+                .iter()
+                .for_each(|size| ends[from].0.push(Lane::Quick, &Bytes::from(vec![7; *size])));
+            let mut output = Vec::new();
+            ends[from].0.drain(&mut output, usize::MAX);
+            let (queue, reader) = &mut ends[1 - from];
+            reader.receive(&output);
+            let read = reader.read::<Bytes>(usize::MAX).unwrap();
+            queue.follow(reader);
+            read.map(|message| message.len())
+        };
+        assert_eq!(
+            [pass(0, Some(400_000)), pass(0, Some(1)), pass(0, None)],
+            [None, Some(1), None]
+        );
+        assert_eq!([pass(1, None), pass(0, None)], [None, Some(400_000)]);
     }
 
     #[test]

@@ -172,6 +172,17 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("node::transfer_leader", "the fault TransferLeader uses the core directly"),
     exempt("node::close", "threads and folders only; tested with real members"),
     exempt("node::kill", "the fault Crash does this, and also loses unsynced bytes"),
+    exempt("router::router", "sockets only; tested with real members"),
+    exempt("router::serve", "sockets only; tested with real members"),
+    exempt("remote_error::is_retryable", "inspects an error"),
+    exempt("remote_error::is_outcome_unknown", "inspects an error"),
+    exempt("conversions::seen", "for members; a part of client::status"),
+    exempt("members::into_member", "for members; a part of change_members"),
+    exempt("members::members_to_change", "for members; a part of change_members"),
+    exempt("members::change_membership", "for members; a part of change_members"),
+    exempt("pending::poll_result", "for members; what awaiting a request does"),
+    exempt("request::header_only", "for members; a part of watch::watch"),
+    exempt("streamed::new", "for members; a part of watch::stream"),
 ];
 
 const PUT: &[&str] = &["put", "put.prev_kv", "put.ignore_value", "put.ignore_lease", "put.lease"];

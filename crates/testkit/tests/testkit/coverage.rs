@@ -95,13 +95,14 @@ fn functions(file: &str, code: &str) -> Vec<Function> {
 }
 
 /// Returns the API: all methods of `Client` and `Node`, wherever they are, and every public
-/// function of the module `client` and of the files that add to `Client`. Its backend, and the key
-/// that the recipes share with the gateway, are below it.
+/// function of the module `client` and of the files that add to `Client`. Its backend, and what it
+/// shares only with members and the gateway, are below it.
 fn api() -> Vec<Function> {
     let mut api = Vec::new();
     for (file, code) in sources("quorate/src").into_iter().chain(sources("client/src")) {
         let found = functions(&file, &code);
-        let is_below = ["client/backend.rs", "client/recipes/queue_key.rs"].contains(&&*file);
+        let below = ["client/backend.rs", "client/liveness.rs", "client/recipes/queue_key.rs"];
+        let is_below = below.contains(&&*file);
         let is_whole = (file.starts_with("client") && !is_below)
             || found.iter().any(|function| function.owner == "Client");
         api.extend(found.into_iter().filter(|function| is_whole || function.owner == "Node"));

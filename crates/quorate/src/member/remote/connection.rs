@@ -7,8 +7,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_client::protocol::{
-    ClientMessage, FrameError, FrameQueue, Lane, MemberContact, MemberMessage, MessageReader,
-    Refusal, Welcome,
+    BACKLOG_SIZE_MAX, ClientMessage, FrameError, FrameQueue, Lane, MemberContact, MemberMessage,
+    MessageReader, Refusal, Welcome,
 };
 use quorate_kv_api::Limits;
 use quorate_types::Instant;
@@ -107,6 +107,7 @@ impl ClientConnection {
         if let Err(refusal) = self.work(now) {
             self.refuse(refusal);
         }
+        self.queue.follow(&mut self.reader);
         self.queue.drain(output, OUTPUT_SIZE_MAX);
         if matches!(self.phase, ConnectionPhase::Closed) {
             return None;
@@ -196,9 +197,6 @@ impl Drop for ClientConnection {
 
 /// What waits in the socket's buffer cannot be overtaken by a short reply.
 const OUTPUT_SIZE_MAX: usize = 128 * 1024;
-
-/// Beyond these unsent replies, no further message of the client is read.
-const BACKLOG_SIZE_MAX: usize = 64 << 20;
 
 /// The size of a message besides its request: the constraints, and a change of users.
 const ENVELOPE_SIZE_MAX: usize = 4 * Limits::AUTH_CHANGE_SIZE_MAX as usize;

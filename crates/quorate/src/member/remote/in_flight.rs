@@ -182,7 +182,7 @@ impl InFlight {
         }
         let Poll::Ready(reply) = request.poll(id, &self.host) else { return };
         self.remove(id);
-        queue.push(Lane::Quick, &reply);
+        queue.push(Lane::BySize, &reply);
     }
 
     fn remove(&mut self, id: u64) {
