@@ -234,7 +234,9 @@ impl SessionPair<'_> {
         one.txn().then(put("leased", "").lease(lease.id)).commit().wait()?;
         let ended = ends.next().transpose()?;
         let lived = self.me.now() - granted;
-        let time = Duration::from_secs(lease.ttl.unsigned_abs());
+        // A remote actor outlives its leader. The next one extends leases by an election timeout.
+        let extension = secs(u64::from(self.me.is_remote() && lease.header.raft_term > 1));
+        let time = Duration::from_secs(lease.ttl.unsigned_abs()) + extension;
         ensure!(ended.is_some() && lived < time + ENDED_WITHIN, "{lease:?} existed for {lived:?}");
         Ok(())
     }
