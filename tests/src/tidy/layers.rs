@@ -99,6 +99,7 @@ fn dependencies_of_ours(
     workspace_names: &WorkspaceNames,
 ) -> Vec<Dependency> {
     let mut found = Vec::new();
+    let is_client = text_at(manifest, &["package", "name"]) == Some("quorate-client");
     let targets = value_at(manifest, &["target"]).and_then(DeValue::as_table);
     let of_targets = targets.into_iter().flat_map(|targets| targets.values());
     let scopes = of_targets.filter_map(|target| target.get_ref().as_table());
@@ -109,7 +110,10 @@ fn dependencies_of_ours(
             };
             for (name, detail) in dependencies {
                 let package = package_of(name.get_ref(), detail.get_ref(), workspace_names);
-                if is_ours(&package) {
+                // The examples in the documentation of the client open a member.
+                let is_for_examples =
+                    is_client && kind == "dev-dependencies" && package == "quorate";
+                if is_ours(&package) && !is_for_examples {
                     found.push(Dependency { package, line: line_at(text, name.span()) });
                 }
             }
@@ -186,8 +190,7 @@ const LAYERS: [Layer; 18] = [
     Layer {
         folder: "client",
         package: "quorate-client",
-        // Only its examples use `quorate`: Cargo refuses a cycle of other dependencies.
-        may_import: &["quorate-types", "quorate-kv-api", "quorate-streams", "quorate"],
+        may_import: &["quorate-types", "quorate-kv-api", "quorate-streams"],
     },
     Layer {
         folder: "mvcc",
