@@ -234,9 +234,7 @@ impl SessionPair<'_> {
         one.txn().then(put("leased", "").lease(lease.id)).commit().wait()?;
         let ended = ends.next().transpose()?;
         let lived = self.me.now() - granted;
-        // A remote actor outlives its leader. The next one extends leases by an election timeout.
-        let extension = secs(u64::from(self.me.is_remote() && lease.header.raft_term > 1));
-        let time = Duration::from_secs(lease.ttl.unsigned_abs()) + extension;
+        let time = Duration::from_secs(lease.ttl.unsigned_abs());
         ensure!(ended.is_some() && lived < time + ENDED_WITHIN, "{lease:?} existed for {lived:?}");
         Ok(())
     }

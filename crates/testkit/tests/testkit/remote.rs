@@ -19,8 +19,14 @@ macro_rules! with_remote_clients {
 }
 
 with_remote_clients! {
-    caches deliveries elections giving_up grants half_way locks long_commands permissions queues
+    caches deliveries elections giving_up half_way locks long_commands permissions queues
     read_locks semaphores sessions transactions undo
+}
+
+/// Its actor must finish before the last fault, and the noise delays each of its requests.
+#[test]
+fn grants() {
+    check(|| recipes::grants().run_for(secs(60)));
 }
 
 #[test]
