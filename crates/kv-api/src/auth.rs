@@ -3,6 +3,7 @@
 mod caller;
 mod change;
 mod error;
+pub(crate) mod operation;
 mod permission;
 mod query;
 

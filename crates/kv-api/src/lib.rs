@@ -48,6 +48,8 @@ mod watch;
 mod write;
 
 pub use alarm::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
+#[doc(hidden)]
+pub use auth::operation::Operation;
 pub use auth::{
     AUTH_VERSION, Access, Api, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, AuthStep,
     Caller, Constraint, Credentials, GUEST, Login, Permission, ROOT, Secret,

@@ -98,7 +98,6 @@ mod watch;
 use quorate_storage::Table;
 
 pub use apply::audit::{AuditOutcome, AuditRecord, Journal};
-pub use auth::needs::Operation;
 pub use auth::{AuthState, Realm, User};
 pub use budget::ReadLimits;
 #[expect(deprecated, reason = "the released paths")]
@@ -112,6 +111,7 @@ pub use keys::read_only_txn::TxnReading;
 pub use lease::{Lessor, LessorTiming};
 pub use members::comparison::HashMark;
 pub use members::membership::{Members, RemovedMember};
+pub use quorate_kv_api::Operation;
 #[doc(hidden)]
 pub use quorate_kv_api::delivery::DeliveryState;
 pub use quorate_kv_api::{

@@ -152,7 +152,9 @@ impl Drop for TaskHandle {
 }
 
 /// A reservation of one of the watches that a member allows. Dropping it releases the reservation.
-pub struct WatchPermit {
+pub struct WatchPermit(Box<PermitParts>);
+
+struct PermitParts {
     _held: Box<dyn Send + Sync>,
     /// The verdict of a remote member. The lock only makes the permit `Sync`.
     confirmation: Mutex<Option<Pending<Response>>>,
@@ -167,17 +169,18 @@ impl std::fmt::Debug for WatchPermit {
 impl WatchPermit {
     /// Creates a reservation that lasts until `held` is dropped.
     pub fn new(held: impl Send + Sync + 'static) -> Self {
-        Self { _held: Box::new(held), confirmation: Mutex::new(None) }
+        Self(Box::new(PermitParts { _held: Box::new(held), confirmation: Mutex::new(None) }))
     }
 
     /// Returns the same reservation, which a member may still refuse.
-    pub(crate) fn awaiting(self, confirmation: Pending<Response>) -> Self {
-        Self { confirmation: Mutex::new(Some(confirmation)), ..self }
+    pub(crate) fn awaiting(mut self, confirmation: Pending<Response>) -> Self {
+        *self.0.confirmation.get_mut() = Some(confirmation);
+        self
     }
 
     /// Takes the member's verdict, if there is one to wait for.
     pub(crate) fn take_confirmation(&mut self) -> Option<Pending<Response>> {
-        self.confirmation.get_mut().take()
+        self.0.confirmation.get_mut().take()
     }
 }
 

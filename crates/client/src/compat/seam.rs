@@ -8,8 +8,8 @@ use quorate_kv_api::protocol::{self, Query};
 use quorate_kv_api::{
     AuthChange, AuthInfo, AuthQuery, Caller, Command, CommandResponse, Constraint, KeySpan,
     KvError, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits,
-    NativeCommand, NativeQuery, NativeResponse, RangeResponse, Read, ResponseHeader, StoreHash,
-    TxnRequest, V2Read, V2Update, V2Wait, WatchQuery, WatchUpdate,
+    NativeCommand, NativeQuery, NativeResponse, Operation, RangeResponse, Read, ResponseHeader,
+    StoreHash, TxnRequest, V2Read, V2Update, V2Wait, WatchQuery, WatchUpdate,
 };
 use quorate_types::{Instant, Task};
 
@@ -50,6 +50,27 @@ pub enum Request {
     Tree(V2Read),
     /// The next event of the v2 store. If there is none within the timeout, the response has none.
     TreeWait(V2Wait),
+}
+
+impl Request {
+    /// Returns what the caller must be permitted to do.
+    #[doc(hidden)]
+    pub fn operation(&self) -> Operation<'_> {
+        match self {
+            Self::Write(Command { kind: Some(kind), .. }) => Operation::Command(kind),
+            Self::Range(read) => Operation::Range(&read.range),
+            Self::ReadTxn(txn) => Operation::Txn(txn),
+            Self::LeaseTimeToLive(request) => Operation::TimeToLive(request),
+            Self::Leases => Operation::Leases,
+            Self::Alarms | Self::Members => Operation::Inspect,
+            Self::Write(_) | Self::Hash(_) | Self::Swept(_) => Operation::Administer,
+            Self::Watch(query) | Self::WatchNow(query) => Operation::Watch(&query.span),
+            Self::Tree(V2Read { path, recursive, .. })
+            | Self::TreeWait(V2Wait { path, recursive, .. }) => {
+                Operation::Nodes { path, recursive: *recursive }
+            }
+        }
+    }
 }
 
 /// The response to a [`Request`], of the corresponding kind.

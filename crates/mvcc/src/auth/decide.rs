@@ -7,10 +7,10 @@ use quorate_kv_api::{
 use quorate_storage::{KeyRange, StorageError};
 
 use super::key_set::RangeEnd;
-use super::needs::{Need, Operation};
+use super::needs::{Need, Needs as _};
 use super::{AuthState, Realm, User};
-use crate::RequestError;
 use crate::lease::{attachments, user_key};
+use crate::{Operation, RequestError};
 
 /// Returns the first key of a range of the table `lease_keys`.
 pub(crate) type FirstAttachment<'a> = &'a dyn Fn(&KeyRange) -> Result<Option<Bytes>, StorageError>;

@@ -3,61 +3,15 @@
 //! The matches on commands have no wildcard, and the writes are destructured completely. A new
 //! command, or a new option of a write, therefore does not compile until it has a rule here.
 
-#![expect(deprecated, reason = "three operations keep their released types")]
-
 use quorate_kv_api::Access::{Read, Write};
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POSITION};
-use quorate_kv_api::protocol::{Command, Query, ViewQuery};
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     Access, AlarmAction, Api, AuthQuery, DeleteRangeRequest, GuardedRestoreRequest, KeySpan,
-    LeaseTimeToLiveRequest, OpRequest, PutRequest, RangeRequest, TxnRequest, V2Read, V2Wait,
-    prefix_end,
+    OpRequest, Operation, PutRequest, TxnRequest, prefix_end,
 };
 
 use crate::RequestError;
-
-/// Something that a caller wants to do.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum Operation<'a> {
-    /// Applies a command.
-    #[doc(hidden)]
-    Apply(&'a Command),
-    /// Reads history or usage.
-    #[doc(hidden)]
-    View(&'a ViewQuery),
-    /// Applies a command of the released form.
-    Command(&'a quorate_kv_api::CommandKind),
-    /// Reads keys.
-    Range(&'a RangeRequest),
-    /// Runs a read-only transaction.
-    Txn(&'a TxnRequest),
-    /// Receives the events of keys.
-    Watch(&'a KeySpan),
-    /// Reads a lease.
-    TimeToLive(&'a LeaseTimeToLiveRequest),
-    /// Lists all leases.
-    Leases,
-    /// Reads or watches a node of the v2 store.
-    Nodes {
-        /// The path of the node.
-        path: &'a str,
-        /// Whether the nodes below it are included.
-        recursive: bool,
-    },
-    /// Reads members, alarms or the status.
-    Inspect,
-    /// Hashes, copies or reorganizes the whole store, or moves the leadership.
-    Administer,
-    /// Changes the users and roles of an API.
-    Manage(Api),
-    /// Reads users and roles.
-    Query(&'a AuthQuery),
-    /// Applies a native command.
-    Native(&'a quorate_kv_api::NativeCommand),
-    /// Reads history or usage.
-    NativeQuery(&'a quorate_kv_api::NativeQuery),
-}
 
 /// One requirement of an operation.
 #[derive(Clone, Copy, Debug)]
@@ -90,63 +44,15 @@ pub(super) enum Need<'a> {
 
 type AuthTarget = Result<(), RequestError>;
 
-impl<'a> Operation<'a> {
-    /// Returns what the caller of a query must be permitted to do.
-    #[doc(hidden)]
-    pub fn of(query: &'a Query) -> Self {
-        match query {
-            Query::Range(read) => Self::Range(&read.range),
-            Query::ReadTxn(txn) => Self::Txn(txn),
-            Query::LeaseTimeToLive(request) => Self::TimeToLive(request),
-            Query::Leases => Self::Leases,
-            Query::Alarms | Query::Members | Query::HealthReport => Self::Inspect,
-            Query::Hash(_) | Query::GarbageCollection(_) => Self::Administer,
-            Query::Watch(query) | Query::WatchNow(query) => Self::Watch(&query.span),
-            Query::V2(V2Read { path, recursive, .. })
-            | Query::V2Wait(V2Wait { path, recursive, .. }) => {
-                Self::Nodes { path, recursive: *recursive }
-            }
-            Query::Auth(query) => Self::Query(query),
-            Query::View(query) => Self::View(query),
-            Query::Known(query) => Self::of(query),
-        }
-    }
+/// The requirements of an operation.
+pub(super) trait Needs {
+    /// Calls `check` with each requirement, until it returns an error.
+    fn needs(self, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget;
 }
 
-impl Operation<'_> {
-    /// Returns the name for the audit: `Put`, `Range`.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Apply(command) => command.name(),
-            Self::Range(_) => "Range",
-            Self::Txn(_) => "Txn",
-            Self::Watch(_) => "Watch",
-            Self::TimeToLive(_) => "LeaseTimeToLive",
-            Self::Leases => "Leases",
-            Self::Nodes { .. } => "Tree",
-            Self::Inspect | Self::Query(AuthQuery::MayInspect) => "Inspect",
-            Self::Administer | Self::Query(AuthQuery::MayAdminister) => "Administer",
-            Self::Manage(_) | Self::Query(_) => "Auth",
-            Self::View(query) => query.name(),
-            Self::Command(_) | Self::Native(_) | Self::NativeQuery(_) => {
-                self.in_present_form(|it| it.name())
-            }
-        }
-    }
-
-    /// Calls `look` with this operation, after converting a released command or query in it.
-    fn in_present_form<T>(self, look: impl FnOnce(Operation<'_>) -> T) -> T {
-        match self {
-            Self::Command(kind) => look(Operation::Apply(&kind.clone().into())),
-            Self::Native(command) => look(Operation::Apply(&command.clone().into())),
-            Self::NativeQuery(query) => look(Operation::View(&query.clone().into())),
-            other => look(other),
-        }
-    }
-
-    /// Calls `check` with each requirement, until it returns an error.
+impl Needs for Operation<'_> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M203, M204, M205, M212))]
-    pub(super) fn needs(self, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget {
+    fn needs(self, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> AuthTarget {
         match self {
             Self::Apply(command) => of_command(command, check),
             // Watches and recipes ask for the revision, whatever keys their caller may read.
@@ -169,6 +75,8 @@ impl Operation<'_> {
             Self::View(query) => {
                 query.span().as_ref().map_or(Operation::Inspect, Operation::Watch).needs(check)
             }
+            // An operation without a rule is refused, except to root.
+            _ => check(Need::Root),
         }
     }
 }

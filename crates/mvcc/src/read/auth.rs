@@ -8,8 +8,8 @@ use quorate_storage::{Direction, KeyRange, StorageError, View};
 use quorate_types::Instant;
 
 use crate::auth::AuthState;
-use crate::auth::needs::Operation;
 use crate::{LEASE_KEYS, LeaseReading, Reader, RequestError};
+use quorate_kv_api::Operation;
 
 impl Reader {
     /// Calls `read` if `caller` may carry out `operation`.

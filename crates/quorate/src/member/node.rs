@@ -65,7 +65,7 @@ pub struct Node {
     /// Implements every method that does not own the member.
     pub(crate) operator: Operator,
     owner: StopHandle,
-    clients: Option<ClientServer>,
+    clients: Option<Box<ClientServer>>,
 }
 
 impl Node {
@@ -105,7 +105,7 @@ impl Node {
         let mut node = Self::start(config)?;
         let host = node.operator.client_host(limits, zone);
         let tcp = node.member().tcp.as_ref().expect("remote clients are valid only with TCP");
-        node.clients = Some(ClientServer::start(tcp, acceptor, node.client(), host)?);
+        node.clients = Some(ClientServer::start(tcp, acceptor, node.client(), host)?.into());
         Ok(node)
     }
 
