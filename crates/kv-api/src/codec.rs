@@ -133,9 +133,13 @@ impl Wire for TxnRequest {
 
     fn take(input: &mut Bytes) -> Option<Self> {
         let encoded = Bytes::take(input)?;
-        let parts_max = (encoded.len() / VALID_PART_SIZE_MIN).min(Limits::COMMAND_PARTS_MAX as _);
-        parts_of_txn(&encoded, 0).filter(|parts| *parts <= parts_max)?;
-        prost::Message::decode(encoded).ok()
+        let parts = parts_of_txn(&encoded, 0)?;
+        let fits = |size: usize| parts <= size / VALID_PART_SIZE_MIN;
+        if parts > Limits::COMMAND_PARTS_MAX as usize || !fits(encoded.len()) {
+            return None;
+        }
+        // Unknown fields are dropped, so they must not pay for operations.
+        prost::Message::decode(encoded).ok().filter(|txn| fits(prost::Message::encoded_len(txn)))
     }
 }
 

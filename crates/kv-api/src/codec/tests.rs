@@ -142,6 +142,8 @@ fn short_input_takes_little_stack_and_memory() {
     assert_eq!(decode::<Response>(vec![13; 1 << 20].into()), None);
     let empty_parts = encode(&Bytes::from([0x12, 0].repeat(1000)));
     assert_eq!(decode::<TxnRequest>(empty_parts), None);
+    let padded_part = encode(&Bytes::from_static(b"\x12\x06\xba\x01\x03abc"));
+    assert_eq!(decode::<TxnRequest>(padded_part), None);
     let outer =
         |inner: TxnRequest, _| TxnRequest { success: vec![inner.into()], ..Default::default() };
     let deep = (0..Limits::TXN_DEPTH_MAX).fold(TxnRequest::default(), outer);
