@@ -84,9 +84,14 @@ impl AddressBook {
         chosen.map(|(address, _)| address.clone())
     }
 
+    /// Returns a random number below `limit`.
+    pub(super) fn draw(&mut self, limit: u64) -> u64 {
+        self.random.below(limit.max(1))
+    }
+
     /// Returns a random time below `limit`.
     pub(super) fn spread(&mut self, limit: Duration) -> Duration {
-        Duration::from_micros(self.random.below(limit.as_micros().max(1) as u64))
+        Duration::from_micros(self.draw(limit.as_micros() as u64))
     }
 
     /// Returns whether the application has given this address.

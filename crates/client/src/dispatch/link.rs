@@ -8,6 +8,8 @@ use crate::protocol::{ClientMessage, FrameQueue, Heartbeat, Lane, MessageReader}
 
 pub(super) struct Link {
     pub(super) address: String,
+    /// When dialing began.
+    pub(super) begun: Instant,
     pub(super) reader: MessageReader,
     pub(super) queue: FrameQueue,
     /// The bytes that the driver has been given and has not written yet.
@@ -39,6 +41,7 @@ impl Link {
     pub(super) fn new(address: String, now: Instant, silence_max: Duration) -> Self {
         Self {
             address,
+            begun: now,
             reader: MessageReader::default(),
             queue: FrameQueue::default(),
             unwritten: 0,

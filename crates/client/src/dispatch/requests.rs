@@ -286,7 +286,7 @@ impl RequestTable {
         while router.route(false).is_some_and(|(_, link)| link.queue.size() < QUEUED_SIZE_MAX)
             && let Some(id) = self.unsent_writes.pop_first()
         {
-            router.wrote = Some(now);
+            router.count_write(now);
             self.send_one(id, router, now);
         }
     }

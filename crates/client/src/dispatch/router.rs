@@ -23,7 +23,9 @@ pub(super) struct Router {
     /// Whether requests may be on a link that no longer serves them.
     pub(super) has_changed: bool,
     /// When the client last wrote. Only then is the leader worth a connection.
-    pub(super) wrote: Option<Instant>,
+    wrote: Option<Instant>,
+    /// The writes after which it is. So clients that write seldom stay spread over the members.
+    writes_left: u64,
     zone: Option<String>,
     link_last: u64,
     /// When to dial next, and whether that is because no link is good.
@@ -40,6 +42,7 @@ impl Router {
             nearby: None,
             has_changed: false,
             wrote: None,
+            writes_left: 0,
             zone,
             link_last: 0,
             next_dial: None,
@@ -89,6 +92,12 @@ impl Router {
         if let Some(link) = self.links.get_mut(&id) {
             link.unwritten = link.unwritten.saturating_sub(size);
         }
+    }
+
+    /// Notes that a write is sent.
+    pub(super) fn count_write(&mut self, now: Instant) {
+        self.wrote = Some(now);
+        self.writes_left = self.writes_left.saturating_sub(1);
     }
 
     /// Closes a link, and lets its address rest.
@@ -149,6 +158,9 @@ impl Router {
         let stays = |id: &LinkId| is_near(&self.links[id]);
         let nearby = self.nearby.filter(stays).or_else(|| best(primary, &is_near));
         self.has_changed |= (primary, nearby) != (self.primary, self.nearby);
+        if primary != self.primary {
+            self.writes_left = self.addresses.draw(WRITES_BEFORE_MOVE_MAX);
+        }
         self.primary = primary;
         self.nearby = nearby;
     }
@@ -169,8 +181,11 @@ impl Router {
         let opening = self.links.values().filter(|link| link.member.is_none());
         let pause = SLOW_DIAL * opening.clone().count().pow(2) as u32;
         if opening.map(|link| link.silence(now)).min().is_none_or(|silence| silence >= pause) {
-            // A name may stand for several members, and a silent connection may be broken.
-            let is_taken = |link: &Link| link.silence(now) < link.silence_max + SLOW_DIAL;
+            let is_taken = |link: &Link, record: &AddressRecord| {
+                let may_be_broken = link.silence(now) >= link.silence_max + SLOW_DIAL;
+                let may_be_shared = record.member.is_none() && link.member.is_some();
+                !may_be_broken && (!may_be_shared || now < link.begun + SHARED_ADDRESS_INTERVAL)
+            };
             self.dial(now, is_taken, |_| true);
         }
     }
@@ -178,7 +193,8 @@ impl Router {
     /// Connects to the leader and to the client's own zone, at a random time.
     fn improve(&mut self, now: Instant) {
         let primary = &self.links[&self.primary.expect("the client is served")];
-        let writes = self.wrote.is_some_and(|at| now.saturating_since(at) < IMPROVEMENT_SPREAD);
+        let writes = self.writes_left == 0
+            && self.wrote.is_some_and(|at| now.saturating_since(at) < IMPROVEMENT_SPREAD);
         let leader =
             primary.state.leader.filter(|leader| writes && Some(*leader) != primary.member);
         let zone = self.zone.clone().filter(|_| self.nearby.is_none());
@@ -200,21 +216,21 @@ impl Router {
         };
         let wanted =
             |it: &AddressRecord| it.member.is_some() && (it.member == leader || may_be_near(it));
-        self.dial(now, |_| true, wanted);
+        self.dial(now, |_, _| true, wanted);
     }
 
     /// Opens a link to a `wanted` address, except to those of links that are `taken`.
     fn dial(
         &mut self,
         now: Instant,
-        is_taken: impl Fn(&Link) -> bool,
+        is_taken: impl Fn(&Link, &AddressRecord) -> bool,
         wanted: impl Fn(&AddressRecord) -> bool,
     ) {
         let is_free = |address: &str, record: &AddressRecord| {
             let is_same = |link: &&Link| {
                 link.address == address || link.member.is_some() && link.member == record.member
             };
-            wanted(record) && !self.links.values().filter(is_same).any(&is_taken)
+            wanted(record) && !self.links.values().filter(is_same).any(|it| is_taken(it, record))
         };
         let Some(address) = self.addresses.choose(now, is_free) else { return };
         self.link_last += 1;
@@ -240,10 +256,76 @@ const RECONNECTION_SPREAD: Duration = Duration::from_millis(500);
 /// The time over which they spread connections that can wait.
 const IMPROVEMENT_SPREAD: Duration = Duration::from_secs(3);
 
+/// A connection costs as much as forwarding dozens of writes to the leader.
+const WRITES_BEFORE_MOVE_MAX: u64 = 64;
+
 /// After this time a second attempt joins the first. Further ones wait much longer, because a crowd
 /// of clients may be the cause.
 const SLOW_DIAL: Duration = Duration::from_secs(1);
 
+/// How often an address that no member publishes is dialed while its links serve badly. It may be a
+/// balancer, and the only way to the other members.
+const SHARED_ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
+
 const SEARCH_INTERVAL: Duration = Duration::from_millis(150);
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::MemberContact;
+
+    /// Returns a router that was given `address`, and knows members 1 and 2 by their names.
+    fn router(address: &str, seed: u64) -> Router {
+        let mut router = Router::new(AddressBook::new(vec![address.to_owned()], seed), None);
+        router.step(Instant::ZERO);
+        let contact = |id| MemberContact { id, data_id: id, address: format!("m{id}") };
+        router.addresses.set_members(&[contact(1), contact(2)]);
+        router
+    }
+
+    /// Runs for a minute, in which each link reaches member 1, which reports `leader`. Links to
+    /// member 2 fail. Returns how often `address` was dialed.
+    fn dials(router: &mut Router, leader: Option<u64>, writes: u64, address: &str) -> usize {
+        let mut actions = Vec::new();
+        for step in 0..600 {
+            let now = Instant::ZERO + Duration::from_millis(100 * step);
+            while let Some(id) = router.find(|_, link| link.address == "m2") {
+                router.fail(id, LinkFailure::Broken("unreachable".to_owned()), now);
+            }
+            for link in router.links.values_mut() {
+                link.member = Some(1);
+                link.state.leader = leader;
+                link.awaited_since = None;
+            }
+            router.step(now);
+            if step < writes {
+                router.count_write(now);
+            }
+            router.flush(now, &mut actions);
+        }
+        let is_dial =
+            |it: &&LinkAction| matches!(it, LinkAction::Open { address: to, .. } if to == address);
+        actions.iter().filter(is_dial).count()
+    }
+
+    #[test]
+    fn a_balancer_is_dialed_again_only_while_its_member_has_no_leader() {
+        assert_eq!(dials(&mut router("balancer", 1), Some(1), 0, "balancer"), 1);
+        let count = dials(&mut router("balancer", 1), None, 0, "balancer");
+        assert!((8..=13).contains(&count), "{count}");
+        assert_eq!(dials(&mut router("m1", 1), None, 0, "m1"), 1);
+    }
+
+    #[test]
+    fn only_frequent_writers_crowd_at_the_leader() {
+        let moves = |writes| {
+            (0..100)
+                .filter(|seed| dials(&mut router("m1", *seed), Some(2), writes, "m2") > 0)
+                .count()
+        };
+        assert_eq!((moves(0), moves(200)), (0, 100));
+        assert!(moves(3) < 20, "{}", moves(3));
+    }
+}
