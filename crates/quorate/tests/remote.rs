@@ -3,9 +3,18 @@
 #![cfg(feature = "tls")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-use std::net::TcpListener;
+use std::io::{self, Read as _};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
-use quorate::{ClientCredentials, Config, MemoryData, Node, RemoteClients, Security, connect};
+use quorate::settings::ClientLimits;
+use quorate::{
+    ClientCredentials, Config, Connector, Dialer, MemoryData, Node, RemoteClients, Security,
+    connect,
+};
 
 const SECRET: &str = "d41d8cd98f00b204e9800998ecf8427e";
 const OTHER: &str = "4f9c2f9e6d0e4c399a5b0f0a86d0f6c7";
@@ -57,3 +66,64 @@ fn secret_of_the_members_is_refused_for_clients() {
     let error = config.remote_clients(RemoteClients::secret(SECRET)).validate().unwrap_err();
     assert_eq!(error.field, "remote_clients");
 }
+
+#[test]
+fn a_limit_of_zero_is_refused() {
+    let mut limits = ClientLimits::default();
+    limits.requests_max = 0;
+    let config = Config::new("data").at("127.0.0.1:1").over_tcp(Security::Insecure);
+    let config = config.remote_clients(RemoteClients::insecure().limits(limits));
+    assert_eq!(config.validate().unwrap_err().found, "requests_max 0");
+}
+
+#[test]
+fn each_address_of_a_member_is_tried() {
+    let (_node, address) = open(Some(RemoteClients::insecure()));
+    with_long_timeout(format!("no port,{address}"))
+        .connect()
+        .wait()
+        .unwrap()
+        .put("k", "v")
+        .wait()
+        .unwrap();
+}
+
+#[test]
+fn a_url_with_another_path_is_explained() {
+    let connector = Connector::new(["http://127.0.0.1:1/other"], ClientCredentials::insecure());
+    let dialed = Dialer::default().dial("http://127.0.0.1:1/other", TIMEOUT);
+    assert!(dialed.unwrap_err().to_string().contains("a URL that ends with /quorate"));
+    let error = connector.timeout(Duration::from_millis(10)).connect().wait().unwrap_err();
+    assert!(error.to_string().contains("http://127.0.0.1:1/other"), "{error}");
+}
+
+#[test]
+fn a_client_that_does_not_read_delays_no_other() {
+    let (node, address) = open(Some(RemoteClients::insecure()));
+    node.with_timeout(TIMEOUT).put("large", vec![7; 1 << 20]).wait().unwrap();
+    let (stalled, has_stalled) = mpsc::channel();
+    let dialer = Dialer::new(move |address, _| {
+        let member = TcpStream::connect(address)?;
+        let (client, relay) = UnixStream::pair()?;
+        let (mut from, mut to) = (relay.try_clone()?, member.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to));
+        let stalled = stalled.clone();
+        thread::spawn(move || {
+            let _closed = io::copy(&mut (&member).take(100_000), &mut &relay);
+            stalled.send(())
+        });
+        Ok(client.into())
+    });
+    let slow = with_long_timeout(address.clone()).dialer(dialer).connect().wait().unwrap();
+    let _waiting = [(); 1_000].map(|()| slow.get("large"));
+    has_stalled.recv().unwrap();
+    let other = with_long_timeout(address).connect().wait().unwrap();
+    other.put("k", "v").wait().unwrap();
+    assert_eq!(other.get("large").wait().unwrap().unwrap().value.len(), 1 << 20);
+}
+
+fn with_long_timeout(address: String) -> Connector {
+    Connector::new([address], ClientCredentials::insecure()).timeout(TIMEOUT)
+}
+
+const TIMEOUT: Duration = Duration::from_secs(60);

@@ -57,7 +57,9 @@ impl Dialer {
             return Ok(socket.with_address(address));
         }
         let deadline = deadline_after(timeout);
-        let Some(url) = HttpAddress::parse(address) else { return connect(address, deadline) };
+        let Some(url) = HttpAddress::parse(address) else {
+            return connect(without_path(address)?, deadline);
+        };
         if url.is_https {
             let text = "an https address needs a dialer with the application's TLS";
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));
@@ -83,8 +85,18 @@ impl Dialer {
         if self.is_custom() || HttpAddress::parse(address).is_some() {
             return Ok(vec![address.to_owned()]);
         }
-        Ok(address.to_socket_addrs()?.take(RECORD_COUNT_MAX).map(|it| it.to_string()).collect())
+        let records = without_path(address)?.to_socket_addrs()?;
+        Ok(records.take(RECORD_COUNT_MAX).map(|it| it.to_string()).collect())
     }
+}
+
+/// Refuses a URL that names no route of a member. The resolver would blame its port.
+fn without_path(address: &str) -> io::Result<&str> {
+    if !address.contains('/') {
+        return Ok(address);
+    }
+    let text = format!("an address is host:port, or a URL that ends with {}", crate::UPGRADE_PATH);
+    Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
 fn connect(name: impl ToSocketAddrs, deadline: Instant) -> io::Result<Socket> {

@@ -1,15 +1,16 @@
 //! Remote clients of members that fail, and of members with users.
 
+use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
 use quorate::auth::{Access, PasswordHash, Permission};
 use quorate::error::RemoteError;
 use quorate::recipes::{Mutex, Session};
-use quorate::security::Pem;
+use quorate::security::{Pem, Tls, TlsConfig};
 use quorate::{
-    Client, ClientCredentials, Cluster, Config, Connector, Error, MemoryData, Node, RemoteClients,
-    Security, Watch,
+    Client, ClientCredentials, Cluster, Config, Connector, Dialer, Error, MemoryData, Node,
+    RemoteClients, Security, Watch,
 };
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
@@ -59,6 +60,48 @@ fn a_rolling_restart_fails_no_call_and_repeats_no_write() {
     let versions = watcher.events().take(count as usize).map(|event| event.unwrap().kv.version);
     assert!(versions.eq(1..=count));
     assert!(!guard.is_lost());
+}
+
+#[test]
+fn a_member_that_is_starting_refuses_no_client() {
+    let address = address();
+    // Its connection waits in the backlog before the member accepts any.
+    let eager = Dialer::new(|address, timeout| {
+        let until = std::time::Instant::now() + timeout;
+        loop {
+            match TcpStream::connect(address) {
+                Err(_) if std::time::Instant::now() < until => thread::yield_now(),
+                result => return result.map(Into::into),
+            }
+        }
+    });
+    for _ in 0..10 {
+        let connector = Connector::new([&address], ClientCredentials::insecure()).timeout(TIMEOUT);
+        let connecting = connector.dialer(eager.clone()).connect();
+        let config = Config::in_memory(&MemoryData::new()).at(&address);
+        let config = config.over_tcp(Security::Insecure).remote_clients(RemoteClients::insecure());
+        let _node = Node::open(config).unwrap();
+        connecting.wait().unwrap();
+    }
+}
+
+#[test]
+fn the_authority_of_the_members_is_refused_for_clients() {
+    let members = Authority::new("members");
+    let pem = |text: &str| Pem::Text(text.into());
+    let (certificate, key) = members.issue("member");
+    let authorities = pem(&members.0.pem());
+    let own = TlsConfig { certificate: pem(&certificate), key: pem(&key), ..Default::default() };
+    let tls = TlsConfig { authorities, ..own };
+    let config = Config::new("data").at(address()).over_tcp(Security::Tls(Tls::new(tls)));
+    let validate = |authority: &Authority| {
+        let authority = pem(&authority.0.pem());
+        let clients = RemoteClients::certificates(pem(&certificate), pem(&key), authority);
+        config.clone().remote_clients(clients).validate().map_err(|error| error.field)
+    };
+    assert_eq!(validate(&members), Err("remote_clients"));
+    assert_eq!(validate(&Authority::new("members")), Err("remote_clients"));
+    assert_eq!(validate(&Authority::new("clients")), Ok(()));
 }
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);

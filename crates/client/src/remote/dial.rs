@@ -29,23 +29,31 @@ impl Dialing {
         }
     }
 
-    /// Tries the records of `address` in random order, while the connection is wanted.
+    /// Tries `addresses`, which commas separate, while the connection is wanted. The records of one
+    /// name are tried in random order.
     pub(super) fn open(
         &self,
-        address: &str,
+        addresses: &str,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Channel, LinkFailure> {
         #[cfg(feature = "tls")]
         self.tls.clone().map_err(LinkFailure::Refused)?;
-        let mut records = self.dialer.resolve(address).map_err(failure)?;
-        records.sort_by_cached_key(|_| draw_number());
         let mut failed = None;
-        for record in records.iter().take_while(|_| is_wanted()) {
-            match self.open_record(address, record) {
-                Ok(channel) => return Ok(channel),
-                // An address refuses only if all its records do.
-                Err(_) if matches!(failed, Some(LinkFailure::Broken(_))) => {}
-                Err(cause) => failed = Some(cause),
+        let mut note = |cause| {
+            // The member refuses only if all its records do.
+            if !matches!(failed, Some(LinkFailure::Broken(_))) {
+                failed = Some(cause);
+            }
+        };
+        for address in addresses.split(',').map(str::trim) {
+            let resolved = self.dialer.resolve(address).map_err(|error| note(failure(error)));
+            let mut records = resolved.unwrap_or_default();
+            records.sort_by_cached_key(|_| draw_number());
+            for record in records.iter().take_while(|_| is_wanted()) {
+                match self.open_record(address, record) {
+                    Ok(channel) => return Ok(channel),
+                    Err(cause) => note(cause),
+                }
             }
         }
         Err(failed.unwrap_or_else(|| LinkFailure::Broken("the name has no address".to_owned())))

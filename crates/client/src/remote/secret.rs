@@ -7,7 +7,9 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
 use rustls::crypto::ring::sign::any_eddsa_type;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::AlwaysResolvesServerRawPublicKeys;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -42,9 +44,12 @@ pub(super) fn client_config(secret: &[u8]) -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
+/// Returns the algorithms of `ring`, with X25519 as the key exchange. P-384, which `rustls`
+/// prefers, takes most of the time of a handshake, and all clients of a member reconnect together.
 #[expect(deprecated, reason = "the other provider builds a whole library of C")]
-pub(super) fn provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
+pub(super) fn provider() -> CryptoProvider {
+    let kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }
 
 fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {

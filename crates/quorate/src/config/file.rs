@@ -344,6 +344,21 @@ mod tests {
         assert_eq!((config.limits.txn_ops_max, config.tcp.connect_timeout.as_secs()), (500, 10));
     }
 
+    #[cfg(feature = "tls")]
+    #[test]
+    fn remote_clients_are_set() {
+        use quorate_client::remote::channel::Protection;
+        let protection = |clients: &str| {
+            let config = read(&format!(r#"{{"data": "d", "remote_clients": {clients}}}"#))?;
+            Ok::<_, String>(config.remote_clients.map(|clients| clients.protection()))
+        };
+        assert_eq!(protection(r#""insecure""#), Ok(Some(Protection::None)));
+        assert_eq!(protection(r#"{"secret": "0123456789abcdef"}"#), Ok(Some(Protection::Secret)));
+        let tls = r#"{"tls": {"certificate": "c", "key": "k", "authority": "a"}}"#;
+        assert_eq!(protection(tls), Ok(Some(Protection::Certificate)));
+        assert!(protection(&tls.replace("authority", "ca")).is_err_and(|it| it.contains("`ca`")));
+    }
+
     #[test]
     fn history_and_replacement_are_set() {
         let config = read(

@@ -127,6 +127,7 @@ impl Config {
         if let Some(zone) = &self.zone {
             check_name("zone", zone)?;
         }
+        self.remote_clients.iter().try_for_each(|clients| clients.limits.validate())?;
         match (&self.remote_clients, &self.network) {
             (None, _) => Ok(()),
             #[cfg(feature = "tls")]

@@ -396,6 +396,9 @@ fn open_transport(
             tcp.peers = peers.iter().map(|peer| (peer.member, peer.address.clone())).collect();
             let tcp = TcpTransport::on_streams(tcp, config.dialer.clone(), listens);
             let tcp = Arc::new(tcp.map_err(OpenError::Transport)?);
+            if config.remote_clients.is_some() {
+                tcp.expect_clients();
+            }
             return Ok((tcp.clone(), Some(tcp)));
         }
     };

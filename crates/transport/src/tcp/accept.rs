@@ -3,6 +3,7 @@
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_streams::{CLIENT_PREFACE, CLIENTS_NOT_SERVED, Socket};
@@ -172,9 +173,11 @@ fn serve_client(
         return Err(from_address(&connection, "unknown preface".to_owned()));
     }
     let Some(serve) = shared.clients.get() else {
-        // A client that has disconnected needs no refusal.
-        let _ = connection.write_all_by(&[CLIENTS_NOT_SERVED], deadline);
-        part(&connection);
+        if !shared.expects_clients.load(Ordering::Relaxed) {
+            // A client that has disconnected needs no refusal.
+            let _ = connection.write_all_by(&[CLIENTS_NOT_SERVED], deadline);
+            part(&connection);
+        }
         return Ok(());
     };
     match connection.into_socket() {

@@ -51,6 +51,8 @@ pub(super) struct Endpoint {
     pub(super) pages: OnceLock<PageHandler>,
     /// Takes the connections of remote clients, if this member serves them.
     pub(super) clients: OnceLock<ClientHandler>,
+    /// Whether `clients` will be set.
+    pub(super) expects_clients: AtomicBool,
     /// New connections before their first bytes; set by the first one after `clients`.
     pub(super) silent: Mutex<Option<Arc<SilentCallers>>>,
     pub(super) dialer: Dialer,
@@ -89,6 +91,7 @@ impl Endpoint {
             handshakes: Arc::new(handshakes),
             pages: OnceLock::new(),
             clients: OnceLock::new(),
+            expects_clients: false.into(),
             silent: Mutex::new(None),
             dialer,
             registry,

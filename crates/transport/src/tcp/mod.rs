@@ -183,6 +183,13 @@ impl TcpTransport {
         self.shared.pages.get_or_init(|| Box::new(pages));
     }
 
+    /// Closes the connections of remote clients without a refusal until [`Self::serve_clients`] is
+    /// called, so that they try again. Applications must not use it.
+    #[doc(hidden)]
+    pub fn expect_clients(&self) {
+        self.shared.expects_clients.store(true, Ordering::Relaxed);
+    }
+
     /// Passes the connections of remote clients to `serve`, in blocking mode and after their
     /// preface. It must not block. Only the first call has an effect. Applications must not use it.
     #[doc(hidden)]
