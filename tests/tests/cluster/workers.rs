@@ -162,3 +162,26 @@ fn certificates_and_passwords_give_the_rights_of_their_user() {
         assert!(matches!(error, Error::Remote(RemoteError::Refused { .. })), "{error}");
     }
 }
+
+#[test]
+fn a_login_ends_with_its_password_even_while_authentication_is_disabled() {
+    let address = address();
+    let config = Config::in_memory(&MemoryData::new()).at(&address).over_tcp(Security::Insecure);
+    let node = Node::open(config.remote_clients(RemoteClients::insecure())).unwrap();
+    let auth = node.with_timeout(TIMEOUT).auth();
+    let add_root = |password| {
+        auth.add_user("bob", Some(PasswordHash::with_cost(password, 4).unwrap())).wait().unwrap();
+        auth.grant_role("bob", "root").wait().unwrap();
+    };
+    add_root("old");
+    let log_in = || connect(&address, ClientCredentials::insecure().user("bob", "old")).unwrap();
+    let (writer, watching) = (log_in(), log_in());
+    let mut watcher = watching.watch(Watch::prefix("k")).wait().unwrap();
+    writer.put("other", "v").wait().unwrap();
+
+    auth.delete_user("bob").wait().unwrap();
+    add_root("new");
+    writer.put("k", "v").wait().unwrap_err();
+    node.put("k", "v").wait().unwrap();
+    assert!(watcher.events().next().unwrap().is_err());
+}

@@ -218,6 +218,14 @@ impl RequestTable {
         self.ended.push((request.promise, result));
     }
 
+    /// Ends all requests with `error`, except that a write in doubt has an unknown outcome.
+    pub(super) fn end_all(&mut self, error: &Error) {
+        while let Some((id, request)) = self.open.first_key_value() {
+            let error = if request.is_in_doubt() { Error::OutcomeUnknown } else { error.clone() };
+            self.end(*id, Err(error));
+        }
+    }
+
     /// Lets an open request wait for a link, now or after a pause.
     pub(super) fn queue(&mut self, id: u64, paused_until: Option<Instant>) {
         let request = self.open.get_mut(&id).expect("the request is open");

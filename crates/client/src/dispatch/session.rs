@@ -34,6 +34,8 @@ pub(super) struct Session {
     pub(super) limits: Option<Limits>,
     pub(super) user: Option<String>,
     pub(super) cluster_version: u32,
+    /// Whether a member has said that the password is no longer that of the user.
+    is_login_stale: bool,
     hello: Hello,
     cluster: Option<u64>,
     /// The data folder of each member.
@@ -56,6 +58,7 @@ impl Session {
             user: None,
             cluster_version: RECEIPTS_VERSION,
             hello: Hello { version: PROTOCOL_VERSION, client, login: options.login },
+            is_login_stale: false,
             cluster: None,
             data_ids: BTreeMap::new(),
             revisions_at_hello: BTreeMap::new(),
@@ -81,6 +84,10 @@ impl Session {
         self.requests.send(&mut self.router, now);
         let router = &self.router;
         let refusal = || router.addresses.refusal().filter(|_| router.primary.is_none());
+        if let Some(refusal) = refusal().filter(|_| self.is_login_stale) {
+            // Waiting cannot help, and watches have no deadline.
+            self.requests.end_all(&refused(refusal));
+        }
         self.requests.look(now, || refusal().map_or(Error::TimedOut, refused));
         self.requests.send(&mut self.router, now);
         let next = self.end_connecting(now).min(self.requests.next_look());
@@ -153,6 +160,7 @@ impl Session {
             (MemberMessage::Heartbeat(heartbeat), true) => self.note(link, heartbeat),
             (MemberMessage::Reply(id, result), true) => {
                 let end = result.as_ref().err().filter(|it| ends_link(it)).map(Error::to_string);
+                self.is_login_stale |= end.is_some() && matches!(result, Err(Error::Refused(_)));
                 self.requests.reply((link, id), result, None, now);
                 return end.map_or(Ok(()), |cause| Err(LinkFailure::Broken(cause)));
             }
@@ -169,6 +177,7 @@ impl Session {
         self.check_history(id, &welcome)?;
         self.limits.get_or_insert(welcome.limits);
         self.user = welcome.user;
+        self.is_login_stale = false;
         self.requests.count_max = welcome.requests_max as usize;
         self.requests.size_max = usize::try_from(welcome.requests_size_max).unwrap_or(usize::MAX);
         self.note(id, welcome.heartbeat);
@@ -207,11 +216,7 @@ impl Session {
         if welcome.confirmed_revision.is_some() {
             warn!("{}", RemoteError::HistoryLost);
             let error = Error::from(RemoteError::HistoryLost);
-            while let Some((id, request)) = self.requests.open.first_key_value() {
-                let error =
-                    if request.is_in_doubt() { Error::OutcomeUnknown } else { error.clone() };
-                self.requests.end(*id, Err(error));
-            }
+            self.requests.end_all(&error);
             self.requests.failure = Some(error);
         }
         Err(LinkFailure::Broken(RemoteError::HistoryLost.to_string()))

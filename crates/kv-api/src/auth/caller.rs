@@ -51,6 +51,11 @@ pub struct Credentials {
     /// not `/a`.
     #[prost(bool, tag = "4")]
     pub has_trailing_slash: bool,
+    /// Whether the credentials are checked even while authentication is disabled. Only remote
+    /// clients have such credentials, so no member before cluster version 6 sees them.
+    #[doc(hidden)]
+    #[prost(bool, tag = "5")]
+    pub is_always_checked: bool,
 }
 
 impl Credentials {

@@ -73,7 +73,7 @@ impl AuthState {
         let realm = self.realm(client.api());
         let is_anonymous = client.user.is_empty() && client.verified_at.is_none();
         match client.api() {
-            _ if !realm.is_enabled() => Ok(Rights::All),
+            _ if !realm.is_enabled() && !client.is_always_checked => Ok(Rights::All),
             Api::V2 if is_anonymous => Ok(Rights::Guest(realm)),
             Api::V3 if is_anonymous => Err(AuthError::NoUser),
             _ => Rights::of_user(realm, &client.user, client.verified_at),

@@ -5,10 +5,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use quorate_client::auth::PasswordHash;
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Api, AuthError, Caller, Constraint, Credentials, KvError};
 use quorate_mvcc::AuditOutcome;
+use quorate_transport::events::defer;
+use quorate_types::Throttle;
+use tracing::{Level, warn};
 
 use super::{Authenticator, ClientHost, ClientLimits, HostOptions, TaggedWrites};
 use crate::client::Client;
@@ -17,13 +21,14 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::member::operator::Operator;
 use crate::member::requests::MemberBackend;
-use quorate_client::auth::PasswordHash;
 
 struct LocalMember {
     member: Arc<Member>,
     client: Client,
     /// The passwords that are being compared.
     logins: Arc<AtomicU32>,
+    /// Limits the warnings about wrong passwords.
+    failures: Arc<Throttle>,
 }
 
 impl Operator {
@@ -35,8 +40,13 @@ impl Operator {
     ) -> Arc<ClientHost> {
         let client = Client::clone(self);
         let member = self.member.clone();
-        let local =
-            Arc::new(LocalMember { member, client: client.clone(), logins: Arc::default() });
+        let failures = Arc::new(Throttle::new(Duration::from_secs(1)));
+        let local = Arc::new(LocalMember {
+            member,
+            client: client.clone(),
+            logins: Arc::default(),
+            failures,
+        });
         ClientHost::new(
             client,
             local.clone(),
@@ -72,10 +82,11 @@ impl Authenticator for LocalMember {
             Err(stopped) => return Pending::ready(Err(stopped)),
         };
         let credentials = Credentials::password(Api::V3, user, auth.realm(Api::V3).revision());
-        // The first constraint ends with the password, and the second holds even while
-        // authentication is disabled.
-        let backend = self.client.backend().narrowed(Constraint::Client(credentials.clone()));
+        let mut checked = credentials.clone();
+        checked.is_always_checked = true;
+        let backend = self.client.backend().narrowed(Constraint::Client(checked));
         let backend = backend.narrowed(Constraint::User(user.to_owned()));
+        let failures = self.failures.clone();
         let compare = move || {
             let (user, password) = login;
             let realm = auth.realm(Api::V3);
@@ -90,6 +101,12 @@ impl Authenticator for LocalMember {
             }
             // An unknown name may be a password that was typed into the wrong field.
             let failed = Credentials::password(Api::V3, realm.user(&user).map_or("", |_| &user), 0);
+            if let Some(more) = failures.pass(member.driver.now()) {
+                let user = failed.user.clone();
+                defer(Level::WARN, move || {
+                    warn!(user, more, "a remote client has failed to log in")
+                });
+            }
             member.record_login(failed, AuditOutcome::Denied(AuthError::LoginFailed));
             promise(Err(KvError::Auth(AuthError::LoginFailed).into()));
         };
