@@ -36,7 +36,8 @@ impl Model {
 
     /// Decides the command that is being applied.
     pub(super) fn check_caller(&self, caller: &Caller, command: &Command) -> Result<(), KvError> {
-        if self.cluster().version < SINCE {
+        // Any caller may withdraw its own write, also one whose user is gone.
+        if self.cluster().version < SINCE || matches!(command, Command::Withdraw(_)) {
             return Ok(());
         }
         Ok(self.judge(caller, self.moments().last, |judge| judge.command(command))?)
