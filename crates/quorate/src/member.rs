@@ -25,7 +25,7 @@ pub(crate) mod repairs;
 pub(crate) mod requests;
 pub(crate) mod room;
 #[cfg(feature = "axum")]
-mod router;
+pub(crate) mod router;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
 mod staging;

@@ -44,3 +44,18 @@ seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
 // member/staging.rs
 seed! { in finish: mutant!(M393, reader.applied().index < position.index, false) }
+
+// replica/roles.rs
+seed! { in may_stop: mutant!(M411, keeps_quorum || !has_help, keeps_quorum || has_help) }
+seed! { in keeps_quorum:
+    mutant!(M412, voters().filter(|seat| seat.is_alive()).count() > voters().count() / 2, true)
+}
+
+// replica/supervisor/bootstrap.rs
+seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
+
+// replica/supervisor/folder.rs
+seed! { in rejoin_if_led: mutant!(M414, self.led(step.now).any(is_own), is_own(&self.own)) }
+
+// replica/supervisor/leading.rs
+seed! { in is_vouched_for: mutant!(M413, report.heard.contains(&id), false) }

@@ -90,11 +90,19 @@ impl SessionTable {
         self.sessions.get(&member).map_or(0, |session| session.incarnation)
     }
 
+    /// Forgets the sessions of all other members.
+    pub(crate) fn retain(&mut self, members: &BTreeSet<u64>) {
+        let others = self.sessions.extract_if(.., |member, _| !members.contains(&member.get()));
+        self.touched.extend(others.map(|(member, _)| member));
+    }
+
     /// Appends the sessions changed since the last call to `batch`.
     pub(crate) fn write_touched(&mut self, batch: &mut WriteBatch) {
         while let Some(member) = self.touched.pop_first() {
-            if let Some(session) = self.sessions.get(&member) {
-                batch.put(SESSIONS, member.get().to_be_bytes(), session.encode());
+            let key = member.get().to_be_bytes();
+            match self.sessions.get(&member) {
+                Some(session) => batch.put(SESSIONS, key, session.encode()),
+                None => batch.delete(SESSIONS, key),
             }
         }
     }
@@ -223,7 +231,7 @@ impl MemberSession {
     }
 }
 
-/// More than the number of members a cluster ever has. Consensus accepts commands only from
+/// More than the number of members that a cluster remembers. Consensus accepts commands only from
 /// members.
 const SESSIONS_MAX: usize = 1 << 16;
 

@@ -3,8 +3,8 @@
 use super::Class::{L, M, S};
 use super::Scenario::{
     Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, LongCommands, Members,
-    Permissions, Plan, Queues, ReadLocks, Semaphores, Sessions, Steady, Together, Transactions,
-    Undo,
+    Permissions, Plan, Platform, Queues, ReadLocks, Semaphores, Sessions, Steady, Together,
+    Transactions, Undo,
 };
 use super::{Class, ExcludedBug, Mutant, Row, Scenario};
 
@@ -262,6 +262,11 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M401, L, "", "client/src/dispatch/requests.rs", Together),
     recipe(Mutant::M402, L, "", "client/src/dispatch/replies.rs", Together),
     recipe(Mutant::M403, L, "", "client/src/dispatch/requests.rs", Together),
+    recipe(Mutant::M410, M, "", "quorate/src/replica/supervisor/bootstrap.rs", Platform),
+    recipe(Mutant::M411, M, "", "quorate/src/replica/roles.rs", Platform),
+    recipe(Mutant::M412, M, "", "quorate/src/replica/roles.rs", Platform),
+    recipe(Mutant::M413, M, "", "quorate/src/replica/supervisor/leading.rs", Platform),
+    recipe(Mutant::M414, M, "", "quorate/src/replica/supervisor/folder.rs", Platform),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.
