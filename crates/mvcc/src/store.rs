@@ -297,12 +297,7 @@ impl Store {
                     outcomes.push(CommandOutcome { id: command.id, result });
                 }
             }
-            let members = self.cluster.members();
-            if members.changed() == entry.position.index.get()
-                && let Some(remembered) = members.remembered()
-            {
-                self.sessions.retain(&remembered);
-            }
+            self.sessions.prune(self.cluster.members(), entry.position.index);
             membership = entry.membership.as_ref().or(membership);
         }
         if head.applied == self.head.applied {

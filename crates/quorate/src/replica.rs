@@ -5,7 +5,6 @@ pub(crate) mod host;
 mod process;
 pub(crate) mod readiness;
 pub(crate) mod report;
-pub(crate) mod roles;
 #[cfg(feature = "axum")]
 mod router;
 pub(crate) mod settings;
@@ -102,7 +101,7 @@ impl Replica {
     ///
     /// - [`RemoteError::HistoryLost`](crate::error::RemoteError::HistoryLost) if the cluster was
     ///   restored or continued from other data while the client was in use. Revisions, locks and
-    ///   watches have lost their meaning then. End the process, and let the platform start it again.
+    ///   watches have lost their meaning then. End the process, so that the platform restarts it.
     /// - Those of [`Node::close`](crate::Node::close).
     pub fn on_stop(&self) -> Pending<()> {
         let mut state = self.shared().state.lock();

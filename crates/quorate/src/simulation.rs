@@ -27,10 +27,10 @@ pub use crate::member::space_quota::SpaceQuota;
 /// The decisions of a replica. Applications must not use them.
 #[doc(hidden)]
 pub mod replica {
+    pub use crate::member::roles::Wish;
     pub use crate::replica::exchange::Exchange;
     pub use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
     pub use crate::replica::report::ReplicaNote;
-    pub use crate::replica::roles::Wish;
     pub use crate::replica::supervisor::{
         RouteChoice, STEP_INTERVAL, StepOutput, Supervisor, SupervisorSettings,
     };

@@ -68,7 +68,7 @@ fn locks_watches_and_restrictions_outlast_changes_of_role() {
                 .unwrap()
                 .succeeded
         );
-        assert_eq!(watcher.next().unwrap().unwrap().kv.version, version);
+        assert_eq!(watcher.next().unwrap().unwrap().events[0].kv.version, version);
         assert!(reader.put("k", "v").wait().unwrap_err().is_permission_denied());
     }
 }

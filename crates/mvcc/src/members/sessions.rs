@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_storage::{StorageError, WriteBatch};
-use quorate_types::{CommandId, MemberId};
+use quorate_types::{CommandId, LogIndex, MemberId};
 
+use super::membership::Members;
 use crate::tables::codec::{Decoder, Malformed, put_varint};
 use crate::{SESSIONS, StoreError};
 
@@ -90,9 +91,11 @@ impl SessionTable {
         self.sessions.get(&member).map_or(0, |session| session.incarnation)
     }
 
-    /// Forgets the sessions of all other members.
-    pub(crate) fn retain(&mut self, members: &BTreeSet<u64>) {
-        let others = self.sessions.extract_if(.., |member, _| !members.contains(&member.get()));
+    /// Forgets the sessions of the members that a change at `index` has forgotten.
+    pub(crate) fn prune(&mut self, members: &Members, index: LogIndex) {
+        let is_changed = members.changed() == index.get();
+        let Some(known) = is_changed.then(|| members.remembered()).flatten() else { return };
+        let others = self.sessions.extract_if(.., |member, _| !known.contains(&member.get()));
         self.touched.extend(others.map(|(member, _)| member));
     }
 

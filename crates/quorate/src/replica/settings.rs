@@ -15,8 +15,8 @@ use crate::config::maintenance::AutoCompaction;
 use crate::config::remote_clients::RemoteClients;
 use crate::config::{Config, Network, check_name, within, wrong};
 use crate::error::ConfigError;
+use crate::member::roles::Wish;
 use crate::replica::process::backups::BackupPlan;
-use crate::replica::roles::Wish;
 use crate::replica::source::{self, Listing, Source};
 
 /// How the replicas of a service find each other, and which roles they have. Every replica gets the

@@ -6,6 +6,7 @@ mod directory;
 mod folder;
 mod leading;
 mod searching;
+mod seats;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,11 +20,11 @@ use self::directory::{Directory, FRESH};
 use self::leading::Leadership;
 use crate::client::liveness::{ALIVE_WITHIN, Liveness};
 use crate::config::cluster::Cluster;
+use crate::member::roles::Wish;
 use crate::replica::exchange::Exchange;
 use crate::replica::host::{MemberView, ReplicaHost, StoredMember};
 use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
 use crate::replica::report::{DataState, KnownMember, ReplicaNote, Report};
-use crate::replica::roles::Wish;
 use crate::replica::source::Listing;
 
 /// The settings of a [`Supervisor`].

@@ -177,7 +177,7 @@ pub const TABLE: &[Row] = &[
     members(Mutant::M151, M, "an earlier bug of our own", "raft-node/src/core/health/report.rs"),
     row(Mutant::M152, M, "Raft thesis, 6.4.1", "raft-node/src/core/requests.rs"),
     row(Mutant::M153, M, "Raft thesis, 6.4.1", "raft-node/src/core/ready.rs"),
-    members(Mutant::M154, L, "", "quorate/src/member/maintenance/membership.rs"),
+    members(Mutant::M154, L, "", "quorate/src/member/roles.rs"),
     recipe(Mutant::M155, M, "", "client/src/client/recipes/items.rs", Queues),
     recipe(Mutant::M156, S, "", "client/src/client/lease.rs", Sessions),
     recipe(Mutant::M157, S, "", "client/src/client/recipes/rw_lock.rs", Grants),
@@ -263,9 +263,9 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M402, L, "", "client/src/dispatch/replies.rs", Together),
     recipe(Mutant::M403, L, "", "client/src/dispatch/requests.rs", Together),
     recipe(Mutant::M410, M, "", "quorate/src/replica/supervisor/bootstrap.rs", Platform),
-    recipe(Mutant::M411, M, "", "quorate/src/replica/roles.rs", Platform),
-    recipe(Mutant::M412, M, "", "quorate/src/replica/roles.rs", Platform),
-    recipe(Mutant::M413, M, "", "quorate/src/replica/supervisor/leading.rs", Platform),
+    recipe(Mutant::M411, M, "", "quorate/src/member/roles.rs", Platform),
+    recipe(Mutant::M412, M, "", "quorate/src/member/roles.rs", Platform),
+    recipe(Mutant::M413, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
     recipe(Mutant::M414, M, "", "quorate/src/replica/supervisor/folder.rs", Platform),
 ];
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quorate::Cluster;
 use quorate::simulation::replica::StoredMember;
 use quorate::simulation::{GivenAddresses, Maintenance, MemberFacts, StoreMachine};
+use quorate::transport::PeerAddress;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{COMMANDS_VERSION, KvError, Member as MemberRecord};
 use quorate_mvcc::{Reader, Store};
@@ -70,13 +71,7 @@ impl PodMember {
         let others: BTreeMap<String, String> = others.names().map(addresses).collect();
         let moved_to = (volume.advertised != address).then(|| address.to_owned());
         let former = moved_to.as_ref().map(|_| volume.advertised.clone());
-        let mut contacts = stored.peers();
-        for member in stored.bootstrap_members() {
-            let contact = contacts.iter_mut().find(|contact| contact.member.get() == member.id);
-            if let Some((contact, other)) = contact.zip(others.get(&member.name)) {
-                contact.address = format!("{},{other}", contact.address);
-            }
-        }
+        let contacts = first_peers(stored, &others);
         let given = Arc::new(GivenAddresses::new(id, others, moved_to));
         let store = stored_well(Store::open(Arc::new(volume.engine.clone())));
         let reader = store.reader();
@@ -330,6 +325,18 @@ impl PodMember {
     fn route(&self, to: MemberId) -> MemberRoute {
         MemberRoute { cluster: self.cluster, from: self.id, to }
     }
+}
+
+/// Returns the peers of a member while its state has none.
+fn first_peers(stored: &StoredMember, others: &BTreeMap<String, String>) -> Vec<PeerAddress> {
+    let mut contacts = stored.peers();
+    for member in stored.bootstrap_members() {
+        let contact = contacts.iter_mut().find(|contact| contact.member.get() == member.id);
+        if let Some((contact, other)) = contact.zip(others.get(&member.name)) {
+            contact.address = format!("{},{other}", contact.address);
+        }
+    }
+    contacts
 }
 
 fn facts(volume: &Volume, stored: &StoredMember, incarnation: u64, boot_id: u64) -> MemberFacts {

@@ -124,8 +124,8 @@ const ASIDE: &str = "aside";
 const KEPT: &str = "kept";
 
 /// The entries that belong to a member. Those of the operator stay where they are.
-const DATA: &str = "IDENTITY WATERMARK ADVERTISED PEERS SCRUB BACKUP REGISTRATION UNFINISHED log state \
-                    state-new state-old state-damaged";
+const DATA: &str = "IDENTITY WATERMARK ADVERTISED PEERS SCRUB BACKUP REGISTRATION UNFINISHED \
+                    log state state-new state-old state-damaged";
 
 /// Each comes from a recovery by a person, which can look after it.
 const KEPT_MAX: usize = 4;

@@ -61,6 +61,7 @@ impl ProcessHost {
         let placeholder = StoredMember::alone(&self.config.name, &address, draw_number());
         let (transport, tcp) =
             open_transport(&self.config, &placeholder.0, &Default::default(), &[])?;
+        tcp.iter().for_each(|tcp| tcp.serve_only_contacts());
         let inbox = Arc::new(ReportInbox(self.shared.exchange.clone()));
         transport.start(inbox).map_err(OpenError::Transport)?;
         self.shared.state.lock().tcp = tcp;

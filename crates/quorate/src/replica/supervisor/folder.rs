@@ -138,7 +138,7 @@ impl Supervisor {
         let is_known = self.own.cluster != 0;
         let is_own = |report: &Report| report.cluster == self.own.cluster || !is_known;
         if self.led(step.now).any(is_own) {
-            self.put_aside(!is_known, step);
+            self.put_aside(self.stored.is_none(), step);
         }
     }
 

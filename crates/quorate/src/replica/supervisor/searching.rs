@@ -9,9 +9,9 @@ use super::directory::{FRESH, MEMORY};
 use super::leading::REPORT_INTERVAL;
 use super::{Step, Supervisor};
 use crate::config::cluster::Cluster;
+use crate::member::roles::rank;
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, KnownMember, Report, Verdict};
-use crate::replica::roles::rank;
 
 impl Supervisor {
     /// Reports to the leader. A replica that reaches none asks the members and the listed replicas.

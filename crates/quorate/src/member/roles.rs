@@ -1,12 +1,15 @@
-//! The roles of replicas: one function decides the next change from the members, their liveness and
-//! the wish.
+//! The roles of members: one function decides the next change from the members, their liveness and
+//! the wish. Replicas use all of it; a fixed cluster only promotes and replaces.
 
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use quorate_kv_api::Limits;
+use quorate_kv_api::{Limits, Member};
+use quorate_types::MemberId;
+
+use crate::client::liveness::Liveness;
 
 /// The roles that a cluster should have.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,13 +35,15 @@ pub(crate) struct Seat {
     pub(crate) zone: Option<String>,
     pub(crate) is_voter: bool,
     pub(crate) is_leader: bool,
+    /// The voter that is removed when it is promoted; 0 for none.
+    pub(crate) replaces: u64,
     /// For how long no replica has heard it; `None` while the leader hears it.
     pub(crate) absent: Option<Duration>,
     /// Whether it is absent, and its replica has come back without its data.
     pub(crate) is_superseded: bool,
     /// Whether a candidate has its address.
     pub(crate) is_in_the_way: bool,
-    /// Whether it runs at another address than the recorded one, and hears no leader.
+    /// Whether it runs at another address than the recorded one.
     pub(crate) has_moved: bool,
     pub(crate) is_caught_up: bool,
     /// Whether it has been catching up for longer than a member may be absent.
@@ -87,11 +92,37 @@ pub(crate) struct Situation<'a> {
     pub(crate) wish: &'a Wish,
     /// Whether the leader would know by now of further candidates, or of a lower wish.
     pub(crate) is_informed: bool,
-    /// Whether the leader is so new that members may not have reported to it yet.
+    /// Whether a shutdown, or the leader, is so new that reports may still be on their way.
     pub(crate) is_new: bool,
 }
 
+/// Returns the next change of a fixed cluster that should have so many `voters`. A member is
+/// replaced only if its absence is [`Duration::MAX`], and none is forgotten.
+pub(crate) fn next_fixed_change(seats: &[Seat], voters: usize) -> Option<RoleChange> {
+    let replace_after = Duration::MAX;
+    let standbys = Limits::MEMBERS_MAX;
+    let wish =
+        Wish { voters, standbys, leader_zone: None, replace_after, forget_after: replace_after };
+    let situation =
+        Situation { seats, candidates: &[], wish: &wish, is_informed: true, is_new: false };
+    situation.next_change().map(|(change, _)| change)
+}
+
 impl Seat {
+    /// Describes a member of a fixed cluster, which has only just become absent if it is.
+    pub(crate) fn of(member: &Member, health: &Liveness<'_>) -> Self {
+        let is_alive = MemberId::from_u64(member.id).is_some_and(|id| health.is_alive(id));
+        Self {
+            id: member.id,
+            zone: Some(String::new()),
+            is_voter: !member.is_learner,
+            replaces: member.replaces,
+            absent: (!is_alive).then_some(Duration::ZERO),
+            is_caught_up: health.check_caught_up(member).is_ok(),
+            ..Self::default()
+        }
+    }
+
     fn is_alive(&self) -> bool {
         self.absent.is_none()
     }
@@ -153,7 +184,7 @@ impl Situation<'_> {
         is_wanted && self.seats.len() < Limits::MEMBERS_MAX
     }
 
-    /// Returns whether a candidate should wait before it counts as ready. A platform goes on to stop
+    /// Returns whether a candidate should wait before it counts as ready, because a platform stops
     /// the next replica then.
     pub(crate) fn is_rebuilding(&self) -> bool {
         self.needs_member()
@@ -181,14 +212,18 @@ impl Situation<'_> {
         }
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M154))]
     fn add_voter(&self) -> Option<Decision> {
-        let learner = self.best_learner().filter(|_| self.voters().count() < self.wish.voters)?;
+        let is_safe = |seat: &&Seat| self.keeps_quorum(RoleChange::Promote(seat.id));
+        let ready = self.learners().filter(|seat| seat.is_ready()).filter(is_safe);
+        let best = ready.min_by_key(|seat| self.learner_cost(seat));
+        let learner = best.filter(|_| self.voters().count() < self.wish.voters)?;
         Some((RoleChange::Promote(learner.id), "there are fewer voters than wanted"))
     }
 
     fn replace_voter(&self) -> Option<Decision> {
         let learner = self.best_learner()?;
-        // A vote that is missing already is replaced first, or the quorum would leave with the next.
+        // While a voter waits to stop, an absent one is replaced at once.
         let is_pressed = self.voters().any(|seat| seat.is_alive() && seat.is_leaving);
         let is_due = |seat: &&Seat| {
             self.is_gone(seat)
@@ -266,7 +301,9 @@ impl Situation<'_> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M412))]
     fn keeps_quorum(&self, change: RoleChange) -> bool {
         let (added, removed) = match change {
-            RoleChange::Promote(id) => (id, 0),
+            RoleChange::Promote(id) => {
+                (id, self.learners().find(|it| it.id == id).map_or(0, |it| it.replaces))
+            }
             RoleChange::Demote(id) | RoleChange::Remove(id) => (0, id),
             RoleChange::Swap { learner, voter } => (learner, voter),
             _ => return true,
@@ -294,8 +331,12 @@ impl Situation<'_> {
     }
 
     fn best_learner(&self) -> Option<&Seat> {
-        let ready = self.learners().filter(|seat| seat.is_ready());
-        ready.min_by_key(|it| (it.zone.as_ref().map(|zone| self.vote_cost(zone)), rank(&it.name)))
+        self.learners().filter(|seat| seat.is_ready()).min_by_key(|seat| self.learner_cost(seat))
+    }
+
+    /// Orders learners from the one that should vote first.
+    fn learner_cost<'s>(&self, seat: &'s Seat) -> impl Ord + use<'s> {
+        (seat.zone.as_ref().map(|zone| self.vote_cost(zone)), rank(&seat.name))
     }
 
     fn best_leader(&self) -> Option<&Seat> {
