@@ -31,9 +31,7 @@ seed! { in compact: mutant!(M366, self.history >= size / 16, false) }
 // member/roles.rs
 seed! { in add_voter: self.learners() added! { .take(mutant!(M154, usize::MAX, 1)) } }
 seed! { in may_stop: mutant!(M411, keeps_quorum || !has_help, keeps_quorum || has_help) }
-seed! { in keeps_quorum:
-    mutant!(M412, voters().filter(|seat| seat.is_alive()).count() > voters().count() / 2, true)
-}
+seed! { in spread_voters: mutant!(M412, self.best_learner(), None) }
 
 // member/room.rs
 seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }

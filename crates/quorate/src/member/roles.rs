@@ -268,6 +268,7 @@ impl Situation<'_> {
             .then_some((RoleChange::Admit(best.id), "its zone should have a voter"))
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M412))]
     fn spread_voters(&self) -> Option<Decision> {
         let learner = self.best_learner()?;
         let voter = self.crowded_voter(learner.zone.as_ref()?)?;
@@ -298,7 +299,6 @@ impl Situation<'_> {
         Some((change(seat.id), "there are more stand-bys than wanted"))
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M412))]
     fn keeps_quorum(&self, change: RoleChange) -> bool {
         let (added, removed) = match change {
             RoleChange::Promote(id) => {

@@ -100,7 +100,7 @@ pub struct Supervisor {
     leaving_since: Option<Instant>,
     pact_since: Instant,
     search_since: Instant,
-    /// The count and the time of the requests to replicas that are merely listed.
+    /// The position of the merely listed replica that was asked last, and the time of the next.
     turn: usize,
     next_turn: Instant,
 }
@@ -228,6 +228,9 @@ impl Supervisor {
         own.origin = self.stored.as_ref().and_then(StoredMember::predecessor).unwrap_or(0);
         own.pact.clone_from(&self.note.pact);
         own.leader.clear();
+        if self.stored.is_none() {
+            own.members.clone_from(&self.last_members);
+        }
         let (Some(view), Some(stored)) = (view, &self.stored) else { return };
         let known = |member: &quorate_kv_api::Member| KnownMember {
             id: member.id,

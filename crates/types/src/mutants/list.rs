@@ -505,7 +505,7 @@ mutants! {
     M410,
     /// A voter stops before another replica has taken over, although the quorum depends on it.
     M411,
-    /// Roles change although no quorum of the voters is alive afterwards.
+    /// A stand-by gets no vote although the voters are not spread over the zones.
     M412,
     /// A voter is replaced although only its link to the leader is cut.
     M413,

@@ -77,14 +77,16 @@ impl Supervisor {
         }
         self.next_turn = now + TURN_INTERVAL;
         let age = if self.own.leads() { MEMORY / 2 } else { REPORT_INTERVAL };
-        let is_unheard = |address: &&String| {
+        let is_unheard = |address: &String| {
             let heard =
                 self.directory.at(address).filter(|it| it.report.cluster == self.own.cluster);
             !self.is_own(address) && heard.is_none_or(|heard| now >= heard.at + age)
         };
-        let unheard: Vec<&String> = self.listing.addresses.iter().filter(is_unheard).collect();
-        self.turn = self.turn.wrapping_add(1);
-        unheard.get(self.turn % unheard.len().max(1)).map(|address| (*address).clone())
+        let listed = &self.listing.addresses;
+        let mut turns =
+            (1..=listed.len()).map(|step| (self.turn % listed.len() + step) % listed.len());
+        self.turn = turns.find(|turn| is_unheard(&listed[*turn]))?;
+        Some(listed[self.turn].clone())
     }
 
     /// Returns the verdict of the leader, unless the next one is overdue.
