@@ -38,7 +38,6 @@ mod guide {
 
     chapters! {
         first_steps: "first_steps.md",
-        deploying_replicas: "deploying_replicas.md",
         three_machines: "three_machines.md",
         workers: "workers.md",
         transports: "transports.md",

@@ -15,7 +15,6 @@ mod forcing;
 mod given;
 mod help;
 mod log;
-mod replicas;
 mod run;
 mod security;
 mod self_signed;

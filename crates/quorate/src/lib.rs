@@ -47,8 +47,7 @@
 //! | keys that expire | [`Client::lease`] |
 //! | coordination | [`recipes`]: locks, elections, queues, barriers, registries, deliveries |
 //! | your own types | [`Client::typed`], with the feature `serde` |
-//! | identical replicas, without an operator | [`Replica`], [`Replicas`] |
-//! | fixed clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
+//! | clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
 //! | operations | [`Node::problems`], [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
 //! | data from etcd, and back | [`migration`] |
 //! | tests | the crate `quorate-testkit`; [`MemoryData`] for members without a disk |
@@ -81,7 +80,6 @@ mod ids;
 mod member;
 #[cfg(feature = "mutants")]
 mod mutations;
-mod replica;
 #[doc(hidden)]
 pub mod simulation;
 mod tools;
@@ -121,8 +119,6 @@ pub use quorate_transport as transport;
 pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
-pub use replica::Replica;
-pub use replica::settings::Replicas;
 pub use tools::{backup, migration, repair};
 
 // For the programs of this workspace; applications must not use them.
@@ -143,12 +139,6 @@ pub mod auth {
     #[doc(hidden)]
     pub use crate::member::logins::Logins;
     pub use crate::member::monitoring::audit::{Audit, Missed};
-}
-
-/// The state and the sources of a [`Replica`].
-pub mod replicas {
-    pub use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
-    pub use crate::replica::source::Listing;
 }
 
 /// Types of individual [`Config`] settings.

@@ -23,10 +23,9 @@ pub mod remote;
 pub(crate) mod renewals;
 pub(crate) mod repairs;
 pub(crate) mod requests;
-pub(crate) mod roles;
 pub(crate) mod room;
 #[cfg(feature = "axum")]
-pub(crate) mod router;
+mod router;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
 mod staging;

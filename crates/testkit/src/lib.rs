@@ -35,8 +35,6 @@ pub mod mutants;
 mod network;
 mod oracle;
 pub mod plan;
-#[doc(hidden)]
-pub mod platform;
 pub mod recipes;
 mod report;
 mod response;

@@ -14,20 +14,23 @@ use quorate_types::Instant;
 use super::channel::{Channel, LoopWaker};
 use super::dial::Dialing;
 use super::runtime::ThreadRuntime;
+use crate::client::Client;
 use crate::client::backend::Runtime as _;
+use crate::client::pending::Pending;
 use crate::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, LinkId};
 
-pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Arc<Dispatcher>> {
+pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Pending<Client>> {
     let poll = Poll::new()?;
     let waker = Arc::new(LoopWaker::new(poll.registry())?);
     let runtime = Arc::new(ThreadRuntime::new(Waker::from(waker.clone())));
     let dispatcher = Dispatcher::new(options, runtime.clone(), Waker::from(waker.clone()));
+    let connected = dispatcher.connected();
     let (dial_sender, dialed) = mpsc::channel();
     let event_loop = EventLoop {
         poll,
         waker,
         runtime,
-        dispatcher: dispatcher.clone(),
+        dispatcher,
         dialing: Arc::new(dialing),
         dial_sender,
         dialed,
@@ -35,7 +38,7 @@ pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Ar
         links: BTreeMap::new(),
     };
     thread::Builder::new().name("quorate-client".to_owned()).spawn(move || event_loop.run())?;
-    Ok(dispatcher)
+    Ok(connected)
 }
 
 type DialResult = (LinkId, Result<Channel, LinkFailure>);

@@ -23,7 +23,6 @@ mod moves;
 mod ports;
 mod promises;
 mod readiness;
-mod replicas;
 mod rolling;
 mod security;
 mod wildcards;

@@ -9,7 +9,6 @@ mod garbage_collection;
 mod generate;
 mod harness;
 mod leases;
-mod members;
 mod model;
 mod native;
 mod parts;
