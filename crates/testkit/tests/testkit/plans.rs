@@ -34,8 +34,3 @@ fn a_new_member_that_moved_before_its_first_start_reaches_a_later_leader() {
 fn a_new_member_whose_only_leader_is_gone_finds_the_next_one() {
     quorate_testkit::run_seed(3_011_471, &Options::default()).unwrap_or_else(|it| panic!("{it}"));
 }
-
-#[test]
-fn a_restricted_client_may_withdraw_its_write() {
-    quorate_testkit::run_seed(1_001_679, &Options::default()).unwrap_or_else(|it| panic!("{it}"));
-}

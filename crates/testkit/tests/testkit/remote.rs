@@ -49,3 +49,10 @@ fn members_forget_a_client_that_has_left() {
         })
         .run();
 }
+
+#[test]
+fn a_restricted_client_may_withdraw_its_write() {
+    let options = Options::default();
+    let plan = together::plan(1_001_679, &options);
+    together::run(&plan, &options).unwrap_or_else(|it| panic!("{}", it.report()));
+}
