@@ -2,6 +2,8 @@
 
 The load is a day of one node, without the pauses: a renewal of its lease every ten seconds, and an object that is
 created, listed and deleted every minute. DAYS=10 makes it ten times as long.
+
+The API server also validates the manifest of the example `shop`.
 """
 
 import http.client
@@ -11,6 +13,7 @@ import re
 import ssl
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 from site_under_test import PATIENCE_SECONDS, fetch, free_port, new_site, output, until
@@ -19,6 +22,12 @@ MINUTES = 1_440 * int(os.environ.get("DAYS", "1"))
 WORKERS = 8
 MAPS = "/api/v1/namespaces/default/configmaps"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+MANIFEST = Path(__file__).resolve().parents[2] / "examples/deploy/kubernetes.yaml"
+COLLECTIONS = {
+    "Service": "/api/v1/namespaces/default/services",
+    "StatefulSet": "/apis/apps/v1/namespaces/default/statefulsets",
+    "PodDisruptionBudget": "/apis/policy/v1/namespaces/default/poddisruptionbudgets",
+}
 # Those of the static pod of kubeadm 1.34, beside names and addresses.
 KUBEADM = """
     --cert-file=server.crt --client-cert-auth=true --feature-gates=InitialCorruptCheck=true --key-file=server.key
@@ -48,8 +57,11 @@ class Api:
         self.connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=PATIENCE_SECONDS)
 
     def open(self, method: str, path: str, body: Any = None) -> http.client.HTTPResponse:
-        headers = {"Authorization": "Bearer secret", "Content-Type": "application/json"}
-        self.connection.request(method, path, body and json.dumps(body).encode(), headers)
+        """Sends a text as YAML, and any other body as JSON."""
+        form = "yaml" if isinstance(body, str) else "json"
+        text = body if form == "yaml" else body and json.dumps(body)
+        headers = {"Authorization": "Bearer secret", "Content-Type": f"application/{form}"}
+        self.connection.request(method, path, text and text.encode(), headers)
         response = self.connection.getresponse()
         if response.status >= 300:
             raise OSError(f"{method} {path}: {response.status} {response.read()!r}")
@@ -122,6 +134,32 @@ def check_bookmarks() -> None:
     until("a bookmark advances", lambda: any(int(version_of(it["object"])) >= later for it in Api().watch(version, 4)))
 
 
+def validate(document: str) -> Any:
+    """Returns the object that the API server would store. Unknown fields and warnings are errors."""
+    (kind,) = re.findall(r"^kind: (\w+)$", document, re.MULTILINE)
+    response = Api().open("POST", f"{COLLECTIONS[kind]}?dryRun=All&fieldValidation=Strict", document)
+    assert not response.getheader("Warning"), response.getheader("Warning")
+    return json.load(response)
+
+
+def check_manifest() -> None:
+    documents = MANIFEST.read_text().split("\n---\n")
+    specs = {(it["kind"], it["metadata"]["name"]): it["spec"] for it in map(validate, documents)}
+    replicas = specs["StatefulSet", "shop"]
+    peers = specs["Service", replicas["serviceName"]]
+    assert replicas["podManagementPolicy"] == "Parallel", replicas
+    assert peers["clusterIP"] == "None" and peers["publishNotReadyAddresses"], peers
+    labels = replicas["template"]["metadata"]["labels"]
+    assert peers["selector"] == specs["PodDisruptionBudget", "shop"]["selector"]["matchLabels"] == labels
+    try:
+        validate(documents[0].replace("publishNotReadyAddresses", "publishUnreadyAddresses"))
+    except OSError as error:
+        assert "unknown field" in str(error), error
+    else:
+        raise AssertionError("a misspelled field was accepted")
+    print(f"the {len(documents)} objects of {MANIFEST.name} are valid")
+
+
 with new_site() as site:
     make_certificates()
     site.start_members(*KUBEADM, scheme="https")
@@ -130,6 +168,7 @@ with new_site() as site:
     servers = ",".join(f"https://{client}" for client in site.clients)
     site.start("apiserver", "kube-apiserver", f"--etcd-servers={servers}", f"--secure-port={port}", *API_SERVER)
     until("the API server is ready", lambda: Api().open("GET", "/readyz") and Api().call("GET", "/api/v1/namespaces/default"))
+    check_manifest()
     run_load()
     check_bookmarks()
     until("it compacts", lambda: re.search("compact_revision [1-9]", fetch(f"http://{site.monitors[0]}/metrics")))

@@ -38,6 +38,7 @@ mod guide {
 
     chapters! {
         first_steps: "first_steps.md",
+        deploying_replicas: "deploying_replicas.md",
         three_machines: "three_machines.md",
         workers: "workers.md",
         transports: "transports.md",

@@ -15,6 +15,7 @@ mod cluster {
     mod new_addresses;
     mod opening;
     mod own_port;
+    mod replicas;
     mod rivals;
     mod snapshots;
     mod space;

@@ -21,6 +21,7 @@ use quorate_types::Instant;
 
 use self::backend::{Handle, RemoteBackend};
 use self::session::Session;
+pub(crate) use self::session::in_own_time;
 use crate::client::Client;
 use crate::client::backend::Runtime;
 use crate::client::pending::Pending;
@@ -38,12 +39,15 @@ pub struct DispatchOptions {
     pub timeout: Duration,
     /// The id of the client, which must be random, and the source of its other random numbers.
     pub seed: u128,
+    /// The time over which clients spread their reconnections; `None` for the default.
+    pub reconnection_spread: Option<Duration>,
 }
 
 impl DispatchOptions {
     /// Creates the default settings.
     pub fn new(addresses: Vec<String>, seed: u128) -> Self {
-        Self { addresses, zone: None, login: None, timeout: Duration::from_secs(7), seed }
+        let timeout = Duration::from_secs(7);
+        Self { addresses, zone: None, login: None, timeout, seed, reconnection_spread: None }
     }
 }
 
@@ -157,6 +161,12 @@ impl Dispatcher {
     /// `None` when all handles are dropped and all requests have ended.
     pub fn advance(&self, actions: &mut Vec<LinkAction>) -> Option<Instant> {
         self.with_session(|session, now| session.advance(now, actions))
+    }
+
+    /// Replaces the addresses at which it looks for members.
+    pub fn set_addresses(&self, addresses: Vec<String>) {
+        self.session.lock().router.addresses.set_given(addresses);
+        self.notify.wake_by_ref();
     }
 
     /// Reports that a connection is open and secured.

@@ -9,11 +9,14 @@ mod random;
 mod runtime;
 #[cfg(feature = "tls")]
 pub mod secret;
+pub mod switch;
 mod tasks;
 #[cfg(feature = "tls")]
 mod tls;
 mod wakers;
 
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_streams::Dialer;
@@ -23,7 +26,7 @@ use self::dial::Dialing;
 use self::random::draw_number;
 use crate::client::Client;
 use crate::client::pending::Pending;
-use crate::dispatch::DispatchOptions;
+use crate::dispatch::{DispatchOptions, Dispatcher};
 
 /// Connects to a cluster whose members serve remote clients. One address is enough, and a DNS name
 /// stands for all its records. The client finds the other members by itself.
@@ -94,15 +97,29 @@ impl Connector {
     /// [`Error::Overloaded`](crate::Error::Overloaded) if the process is out of threads or
     /// descriptors.
     pub fn connect(self) -> Pending<Client> {
+        match self.start(None) {
+            Ok(dispatcher) => dispatcher.connected(),
+            Err(error) => {
+                tracing::warn!(%error, "cannot start the thread of a remote client");
+                Pending::ready(Err(crate::client::error::Error::Overloaded))
+            }
+        }
+    }
+
+    /// Starts the client, with another spread of its reconnections if one is given. Its thread ends
+    /// only after it has had a handle. Applications must not use it.
+    ///
+    /// # Errors
+    ///
+    /// If the thread cannot be started.
+    #[doc(hidden)]
+    pub fn start(self, reconnection_spread: Option<Duration>) -> io::Result<Arc<Dispatcher>> {
         let seed = u128::from(draw_number()) << 64 | u128::from(draw_number());
         let mut options = DispatchOptions::new(self.addresses, seed);
         options.zone = self.zone;
         options.login = self.credentials.login.clone();
         options.timeout = self.timeout.unwrap_or(options.timeout);
-        let dialing = Dialing::new(self.dialer, &self.credentials);
-        event_loop::start(options, dialing).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot start the thread of a remote client");
-            Pending::ready(Err(crate::client::error::Error::Overloaded))
-        })
+        options.reconnection_spread = reconnection_spread;
+        event_loop::start(options, Dialing::new(self.dialer, &self.credentials))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::any;
-use quorate::{ByteSize, Node, Operator};
+use quorate::{ByteSize, Operator};
 
 use crate::browsers::{self, BrowserPolicy};
 use crate::calls::{CallLimits, ShutdownSignal};
@@ -42,9 +42,9 @@ pub struct Builder {
 }
 
 impl Builder {
-    pub(crate) fn new(node: &Node) -> Self {
+    pub(crate) fn new(operator: Operator) -> Self {
         Self {
-            operator: node.operator(),
+            operator,
             addresses: Vec::new(),
             tls: None,
             browsers: BrowserPolicy::default(),

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate::Node;
 use quorate::descriptors::{self, Share};
+use quorate::{Node, Operator};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
@@ -47,7 +47,13 @@ pub struct Gateway {
 impl Gateway {
     /// Returns a builder for a gateway to a member.
     pub fn builder(node: &Node) -> Builder {
-        Builder::new(node)
+        Builder::new(node.operator())
+    }
+
+    /// Begins the description of a gateway to the member of `operator`, such as the present one of
+    /// a [`Replica`](quorate::Replica).
+    pub fn builder_for(operator: Operator) -> Builder {
+        Builder::new(operator)
     }
 
     /// Returns the URLs it listens at, in the order in which they were added, with the actual

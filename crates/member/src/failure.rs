@@ -24,6 +24,8 @@ pub(crate) enum ExitError {
     Repair(#[from] RepairError),
     #[error("the member has stopped")]
     Stopped(#[source] StopCause),
+    #[error("the replica has stopped")]
+    Replica(#[source] quorate::Error),
     #[error("{what}")]
     System {
         what: String,
@@ -56,7 +58,7 @@ impl ExitError {
             Self::Open(_) => 3,
             Self::Stopped(StopCause::Core(_) | StopCause::DataLost { .. }) => 5,
             Self::Stopped(StopCause::Log(_) | StopCause::Flush(_) | StopCause::Machine(_)) => 6,
-            Self::Stopped(_) | Self::System { .. } => 1,
+            Self::Stopped(_) | Self::Replica(_) | Self::System { .. } => 1,
         })
     }
 }

@@ -206,6 +206,22 @@ pub(crate) const SECTIONS: &[Section] = &[
         ],
     },
     Section {
+        title: "Identical replicas",
+        flags: &[
+            flag(
+                "replicas",
+                "",
+                "Where the replicas are: dns=NAME:PORT, stateful-set=SERVICE:PORT or list=URL,URL.",
+            ),
+            flag("replicas-voters", "3", "Number of replicas that vote. The others stand by."),
+            flag("replicas-leader-zone", "", "Zone in which the leader should be."),
+            flag("replicas-replace-after", "30s", "Time after which an absent voter is replaced."),
+            flag("replicas-forget-after", "10m", "Time after which an absent learner is removed."),
+            flag("replicas-may-create", "true", "Whether empty replicas may create a cluster."),
+            flag("zone", "", "Zone of this member. Replicas spread their voters over the zones."),
+        ],
+    },
+    Section {
         title: "Maintenance and APIs",
         flags: &[
             flag(

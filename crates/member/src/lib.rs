@@ -15,6 +15,7 @@ mod forcing;
 mod given;
 mod help;
 mod log;
+mod replicas;
 mod run;
 mod security;
 mod self_signed;

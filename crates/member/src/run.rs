@@ -14,7 +14,7 @@ use crate::clients::ClientFlags;
 use crate::failure::ExitError;
 use crate::given::FlagValues;
 use crate::settings::Settings;
-use crate::{forcing, log, signals};
+use crate::{forcing, log, replicas, signals};
 
 /// An event that ends a running member.
 pub(crate) enum StopEvent {
@@ -37,6 +37,9 @@ pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
     let discovery = settings.discovery.clone();
     let interrupt = move || discovery.iter().for_each(Discovery::cancel);
     signals::notify(sender.clone(), interrupt).map_err(system("cannot wait for signals"))?;
+    if let Some(replicas) = &settings.replicas {
+        return replicas::run(settings.config.clone(), replicas.clone(), &clients, &events);
+    }
     if let Some(force) = &settings.force
         && let Some(plan) = force.plan()?
     {
@@ -53,7 +56,7 @@ pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
         Err(error) => return Err(error.into()),
     };
     info!(member = %node.member_id(), cluster = %node.cluster_id(), "the member is running");
-    let gateway = clients.serve(&node)?;
+    let gateway = clients.serve(node.operator())?;
     watch(&node, sender).map_err(system("cannot start a thread"))?;
     let event = events.recv().expect("the threads that send live as long as the member");
     // This notifies the service manager of the process, if there is one.

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use quorate::discovery::Discovery;
 use quorate::settings::{AutoCompaction, Limits};
-use quorate::{ByteSize, Config, Node, OpenError};
+use quorate::{ByteSize, Config, Node, OpenError, Replicas};
 use tracing::warn;
 
 use crate::beginning::{EntryMethod, FlagAddresses, StartMode};
 use crate::discovery::members_in_dns;
 use crate::forcing::ForceRequest;
 use crate::given::{BadValue, FlagValues, switch};
-use crate::security;
 use crate::urls::{advertised_to_clients, host_and_port, listened_at, urls};
+use crate::{replicas, security};
 
 /// Everything that is needed to open the member.
 pub(crate) struct Settings {
@@ -22,7 +22,9 @@ pub(crate) struct Settings {
     pub(crate) client_urls: Vec<String>,
     /// The new cluster to force, if requested.
     pub(crate) force: Option<ForceRequest>,
-    config: Config,
+    pub(crate) config: Config,
+    /// How the member manages its membership, if it is one of identical replicas.
+    pub(crate) replicas: Option<Replicas>,
     /// Members of the cluster to join, any of which can accept the join request. Empty if this
     /// member bootstraps a cluster.
     join_via: Vec<String>,
@@ -45,14 +47,25 @@ impl Settings {
         let listen = urls(given, "listen-peer-urls")?;
         let listen: Vec<String> = listen.iter().flat_map(|url| listened_at(url, &listen)).collect();
         let listen: Vec<&str> = listen.iter().filter_map(|url| host_and_port(url).ok()).collect();
-        let config =
-            config.client_urls(client_urls.clone()).over_tcp(security).listen(listen.join(","));
+        let config = config.client_urls(client_urls.clone()).over_tcp(security);
+        let replicas = replicas::read(given)?;
+        let config = match replicas {
+            Some(_) if !given.has("listen-peer-urls") => config,
+            _ => config.listen(listen.join(",")),
+        };
+        let config = given.some_text("zone").into_iter().fold(config, Config::zone);
         let force = ForceRequest::read(given, &config)?;
         let join_via = Vec::new();
-        let mut settings = Self { folder, client_urls, force, config, join_via, discovery: None };
+        let mut settings =
+            Self { folder, client_urls, force, config, replicas, join_via, discovery: None };
         // An existing folder belongs to a cluster; the flags can only add present addresses of
         // members.
-        if !is_new {
+        if settings.replicas.is_some() {
+            let own = urls(given, "initial-advertise-peer-urls")?.join(",");
+            if given.has("initial-advertise-peer-urls") {
+                settings.config = settings.config.at(own);
+            }
+        } else if !is_new {
             settings.find_members(FlagAddresses::read(given));
         } else {
             settings.begin(given, StartMode::read(given)?)?;

@@ -297,6 +297,7 @@ impl Store {
                     outcomes.push(CommandOutcome { id: command.id, result });
                 }
             }
+            self.sessions.prune(self.cluster.members(), entry.position.index);
             membership = entry.membership.as_ref().or(membership);
         }
         if head.applied == self.head.applied {

@@ -2,6 +2,7 @@
 
 pub(crate) mod client_limits;
 pub(crate) mod cluster;
+mod data;
 pub(crate) mod engine;
 #[cfg(feature = "serde")]
 mod file;
@@ -14,7 +15,7 @@ pub(crate) mod seal;
 mod streams;
 mod tuning;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,8 +31,9 @@ use quorate_transport::{MESSAGE_SIZE_MAX, Transport};
 use quorate_types::{ByteSize, ClusterId, MemberId};
 
 use crate::config::cluster::Cluster;
+pub use crate::config::data::Data;
 use crate::config::engine::Engine;
-use crate::config::first_start::JoinSettings;
+use crate::config::first_start::{JoinSettings, ReplicaLink};
 use crate::config::maintenance::{AutoCompaction, KeptHistory};
 use crate::config::memory::MemoryData;
 use crate::error::ConfigError;
@@ -56,6 +58,7 @@ pub struct Config {
     /// Additional addresses of members.
     pub(crate) members_at: Option<Cluster>,
     pub(crate) join: Option<JoinSettings>,
+    pub(crate) replica: Option<ReplicaLink>,
     #[cfg(feature = "discovery")]
     pub(crate) discovery: Option<Discovery>,
     pub(crate) address: Option<String>,
@@ -93,41 +96,6 @@ pub struct Config {
     pub(crate) scrub_interval: Option<Duration>,
     pub(crate) v2_history: V2History,
     pub(crate) tcp: TcpTuning,
-}
-
-/// Where a member keeps its data.
-#[derive(Clone, Debug)]
-pub enum Data {
-    /// In this folder, which is created if it does not exist. A relative path is resolved against
-    /// the working directory of the process when the member is opened. Needs the feature `durable`.
-    Folder(PathBuf),
-    /// In memory, until the last handle to it is dropped. For tests.
-    Memory(MemoryData),
-}
-
-impl From<PathBuf> for Data {
-    fn from(folder: PathBuf) -> Self {
-        Self::Folder(folder)
-    }
-}
-
-impl From<&Path> for Data {
-    fn from(folder: &Path) -> Self {
-        Self::Folder(folder.to_owned())
-    }
-}
-
-/// The data of the member with this configuration.
-impl From<&Config> for Data {
-    fn from(config: &Config) -> Self {
-        config.data.clone()
-    }
-}
-
-impl From<&MemoryData> for Data {
-    fn from(data: &MemoryData) -> Self {
-        Self::Memory(data.clone())
-    }
 }
 
 /// The connection of a member to the other members.
@@ -186,6 +154,7 @@ impl Config {
             cluster: None,
             members_at: None,
             join: None,
+            replica: None,
             #[cfg(feature = "discovery")]
             discovery: None,
             address: None,

@@ -292,7 +292,7 @@ impl Data {
 }
 
 #[cfg(not(feature = "durable"))]
-fn no_folders(path: &std::path::Path) -> OpenError {
+pub(crate) fn no_folders(path: &std::path::Path) -> OpenError {
     OpenError::Config(crate::error::ConfigError {
         field: "data",
         found: format!("folder {}", path.display()),

@@ -47,7 +47,8 @@
 //! | keys that expire | [`Client::lease`] |
 //! | coordination | [`recipes`]: locks, elections, queues, barriers, registries, deliveries |
 //! | your own types | [`Client::typed`], with the feature `serde` |
-//! | clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
+//! | identical replicas, without an operator | [`Replica`], [`Replicas`] |
+//! | fixed clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
 //! | operations | [`Node::problems`], [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
 //! | data from etcd, and back | [`migration`] |
 //! | tests | the crate `quorate-testkit`; [`MemoryData`] for members without a disk |
@@ -80,6 +81,7 @@ mod ids;
 mod member;
 #[cfg(feature = "mutants")]
 mod mutations;
+mod replica;
 #[doc(hidden)]
 pub mod simulation;
 mod tools;
@@ -119,6 +121,8 @@ pub use quorate_transport as transport;
 pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
+pub use replica::Replica;
+pub use replica::settings::Replicas;
 pub use tools::{backup, migration, repair};
 
 // For the programs of this workspace; applications must not use them.
@@ -139,6 +143,12 @@ pub mod auth {
     #[doc(hidden)]
     pub use crate::member::logins::Logins;
     pub use crate::member::monitoring::audit::{Audit, Missed};
+}
+
+/// The state and the sources of a [`Replica`].
+pub mod replicas {
+    pub use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
+    pub use crate::replica::source::Listing;
 }
 
 /// Types of individual [`Config`] settings.

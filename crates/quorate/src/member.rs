@@ -23,9 +23,10 @@ pub mod remote;
 pub(crate) mod renewals;
 pub(crate) mod repairs;
 pub(crate) mod requests;
+pub(crate) mod roles;
 pub(crate) mod room;
 #[cfg(feature = "axum")]
-mod router;
+pub(crate) mod router;
 pub(crate) mod shutdown;
 pub(crate) mod space_quota;
 mod staging;

@@ -24,16 +24,14 @@ seed! { in publish:
     (!mutant!(M130, is_known,
         known.data_id != 0)).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
 }
-seed! { in promote:
-    added! { let joining = joining.take(mutant!(M154, usize::MAX, 1)); }
-    let mut ready = joining.map(|member| MemberChangeKind::Promote(member.id)).filter(|change| {
-        let all: Vec<Member> = members.list().cloned().collect();
-        health.check(&all, std::slice::from_ref(change)).is_ok()
-    });
-}
 
 // member/maintenance/space.rs
 seed! { in compact: mutant!(M366, self.history >= size / 16, false) }
+
+// member/roles.rs
+seed! { in add_voter: self.learners() added! { .take(mutant!(M154, usize::MAX, 1)) } }
+seed! { in may_stop: mutant!(M411, keeps_quorum || !has_help, keeps_quorum || has_help) }
+seed! { in spread_voters: mutant!(M412, self.best_learner(), None) }
 
 // member/room.rs
 seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }
@@ -44,3 +42,12 @@ seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 
 // member/staging.rs
 seed! { in finish: mutant!(M393, reader.applied().index < position.index, false) }
+
+// replica/supervisor/bootstrap.rs
+seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
+
+// replica/supervisor/folder.rs
+seed! { in rejoin_if_led: mutant!(M414, self.led(step.now).any(is_own), is_own(&self.own)) }
+
+// replica/supervisor/seats.rs
+seed! { in is_vouched_for: mutant!(M413, report.heard.contains(&id), false) }

@@ -23,3 +23,15 @@ pub use crate::member::renewals::RENEWAL_CODEC;
 #[doc(hidden)]
 pub use crate::member::room::{DiskSpace, RoomReports};
 pub use crate::member::space_quota::SpaceQuota;
+
+/// The decisions of a replica. Applications must not use them.
+#[doc(hidden)]
+pub mod replica {
+    pub use crate::member::roles::Wish;
+    pub use crate::replica::exchange::Exchange;
+    pub use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
+    pub use crate::replica::report::ReplicaNote;
+    pub use crate::replica::supervisor::{
+        RouteChoice, STEP_INTERVAL, StepOutput, Supervisor, SupervisorSettings,
+    };
+}

@@ -35,6 +35,8 @@ pub mod mutants;
 mod network;
 mod oracle;
 pub mod plan;
+#[doc(hidden)]
+pub mod platform;
 pub mod recipes;
 mod report;
 mod response;

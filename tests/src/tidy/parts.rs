@@ -19,7 +19,7 @@ const ORDERS: [(&str, &str); 2] = [
     ),
     (
         "crates/quorate/src/",
-        "address ids client error config data member tools compat simulation mutations",
+        "address ids client error config data member tools replica compat simulation mutations",
     ),
 ];
 

@@ -92,7 +92,12 @@ impl<'a> Liveness<'a> {
         if is_safe { Ok(()) } else { Err(Error::UnsafeChange { missing }) }
     }
 
-    fn check_caught_up(&self, learner: &Member) -> Result<(), Error> {
+    /// Rejects a member that is not alive, or lacks too much of the log to vote.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotCaughtUp`].
+    pub fn check_caught_up(&self, learner: &Member) -> Result<(), Error> {
         let Some(member) = MemberId::from_u64(learner.id) else { return Ok(()) };
         // A member that lacks all of a short log may also lack a large state.
         let most = BEHIND_MAX.min(self.health_report.last.get().saturating_sub(1));

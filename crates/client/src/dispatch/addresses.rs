@@ -32,6 +32,17 @@ impl AddressBook {
         Self { entries: addresses.into_iter().map(given).collect(), random: SplitMix64::new(seed) }
     }
 
+    /// Replaces the addresses that the application has given.
+    pub(super) fn set_given(&mut self, addresses: Vec<String>) {
+        self.entries.retain(|address, record| {
+            record.is_given = false;
+            record.member.is_some() || addresses.contains(address)
+        });
+        for address in addresses {
+            self.entries.entry(address).or_default().is_given = true;
+        }
+    }
+
     /// Replaces the addresses of the members.
     pub(super) fn set_members(&mut self, members: &[MemberContact]) {
         self.entries.retain(|address, record| {

@@ -22,6 +22,8 @@ pub(super) struct Router {
     pub(super) nearby: Option<LinkId>,
     /// Whether requests may be on a link that no longer serves them.
     pub(super) has_changed: bool,
+    /// The time over which clients spread their first attempt after a failure.
+    pub(super) spread: Duration,
     /// When the client last wrote. Only then is the leader worth a connection.
     wrote: Option<Instant>,
     /// The writes after which it is. So clients that write seldom stay spread over the members.
@@ -41,6 +43,7 @@ impl Router {
             primary: None,
             nearby: None,
             has_changed: false,
+            spread: RECONNECTION_SPREAD,
             wrote: None,
             writes_left: 0,
             zone,
@@ -171,7 +174,7 @@ impl Router {
             Some((at, true)) => at,
             _ if self.link_last == 0 => now,
             // All clients of a member notice its failure at the same time.
-            _ => now + self.addresses.spread(RECONNECTION_SPREAD),
+            _ => now + self.addresses.spread(self.spread),
         };
         self.next_dial = Some((at, true));
         if now < at {
@@ -250,10 +253,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// More than the voters of a cluster, so that a client keeps a link to each while none leads.
 const LINKS_MAX: usize = 8;
 
-/// The time over which clients spread their first attempt after a failure.
+/// The default of [`Router::spread`].
 const RECONNECTION_SPREAD: Duration = Duration::from_millis(500);
 
-/// The time over which they spread connections that can wait.
+/// The time over which clients spread connections that can wait.
 const IMPROVEMENT_SPREAD: Duration = Duration::from_secs(3);
 
 /// A connection costs as much as forwarding dozens of writes to the leader.

@@ -48,8 +48,10 @@ impl Session {
     pub(super) fn new(options: DispatchOptions) -> Self {
         let client = ((options.seed >> 64) as u64, options.seed as u64);
         let addresses = AddressBook::new(options.addresses, client.0 ^ client.1);
+        let mut router = Router::new(addresses, options.zone);
+        router.spread = options.reconnection_spread.unwrap_or(router.spread);
         Self {
-            router: Router::new(addresses, options.zone),
+            router,
             requests: RequestTable::new(),
             connecting: Vec::new(),
             handles: None,
@@ -241,7 +243,7 @@ fn refused((address, reason): (String, String)) -> Error {
 }
 
 /// Converts the time in a status from the member's clock to the client's.
-fn in_own_time(mut status: Status, member_now: Instant, now: Instant) -> Status {
+pub(crate) fn in_own_time(mut status: Status, member_now: Instant, now: Instant) -> Status {
     if let Some(report) = status.consensus.as_mut().ok().and_then(|it| it.survey.as_mut()) {
         let age = member_now.as_nanos().saturating_sub(report.taken.as_nanos());
         Arc::make_mut(report).taken = Instant::from_nanos(now.as_nanos().saturating_sub(age));

@@ -14,23 +14,20 @@ use quorate_types::Instant;
 use super::channel::{Channel, LoopWaker};
 use super::dial::Dialing;
 use super::runtime::ThreadRuntime;
-use crate::client::Client;
 use crate::client::backend::Runtime as _;
-use crate::client::pending::Pending;
 use crate::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, LinkId};
 
-pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Pending<Client>> {
+pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Arc<Dispatcher>> {
     let poll = Poll::new()?;
     let waker = Arc::new(LoopWaker::new(poll.registry())?);
     let runtime = Arc::new(ThreadRuntime::new(Waker::from(waker.clone())));
     let dispatcher = Dispatcher::new(options, runtime.clone(), Waker::from(waker.clone()));
-    let connected = dispatcher.connected();
     let (dial_sender, dialed) = mpsc::channel();
     let event_loop = EventLoop {
         poll,
         waker,
         runtime,
-        dispatcher,
+        dispatcher: dispatcher.clone(),
         dialing: Arc::new(dialing),
         dial_sender,
         dialed,
@@ -38,7 +35,7 @@ pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Pe
         links: BTreeMap::new(),
     };
     thread::Builder::new().name("quorate-client".to_owned()).spawn(move || event_loop.run())?;
-    Ok(connected)
+    Ok(dispatcher)
 }
 
 type DialResult = (LinkId, Result<Channel, LinkFailure>);

@@ -1,5 +1,6 @@
 //! The time, the tasks and the promises of a remote client.
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
@@ -40,6 +41,13 @@ impl ThreadRuntime {
         }
     }
 
+    /// Creates one without an event loop.
+    pub(super) fn on_own_thread() -> io::Result<Arc<Self>> {
+        let runtime = Self::new(Waker::noop().clone());
+        run_on_thread("quorate-timers", runtime.own.clone(), runtime.start)?;
+        Ok(Arc::new(runtime))
+    }
+
     /// Drops all tasks, and ends the threads.
     pub(super) fn stop(&self) {
         self.own.stop();
@@ -50,16 +58,20 @@ impl ThreadRuntime {
     /// Starts the thread for foreign tasks. Without it, the event loop runs them.
     fn start_foreign(&self) -> Arc<TaskQueue> {
         let queue = Arc::new(TaskQueue::default());
-        let tasks = queue.clone();
-        let start = self.start;
-        let started = thread::Builder::new().name("quorate-foreign".to_owned()).spawn(move || {
-            tasks.run_by(unparker());
-            while let Some(next) = tasks.run_due(|| since(start)) {
-                thread::park_timeout(next.saturating_since(since(start)));
-            }
-        });
+        let started = run_on_thread("quorate-foreign", queue.clone(), self.start);
         if started.is_ok() { queue } else { self.own.clone() }
     }
+}
+
+/// Starts a thread that runs `tasks` until they are stopped.
+fn run_on_thread(name: &str, tasks: Arc<TaskQueue>, start: std::time::Instant) -> io::Result<()> {
+    let body = move || {
+        tasks.run_by(unparker());
+        while let Some(next) = tasks.run_due(|| since(start)) {
+            thread::park_timeout(next.saturating_since(since(start)));
+        }
+    };
+    thread::Builder::new().name(name.to_owned()).spawn(body).map(drop)
 }
 
 impl Runtime for ThreadRuntime {

@@ -26,8 +26,8 @@ pub(crate) struct Cluster {
     flags: Vec<String>,
     /// The proxies between the members, if there are any.
     lines: Option<Lines>,
-    /// Discovery URL, if the members do not get a description of the cluster.
-    token: Option<String>,
+    /// The flag that members get in place of a description of the cluster, with its value.
+    entry: Option<(&'static str, String)>,
 }
 
 /// One member.
@@ -76,13 +76,20 @@ impl Cluster {
             members: (0..size).map(member).collect(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             lines: None,
-            token: None,
+            entry: None,
         }
     }
 
     /// Gives the members a discovery URL instead of a description of the cluster.
     pub(crate) fn found_by(mut self, token: &str) -> Self {
-        self.token = Some(token.to_owned());
+        self.entry = Some(("--discovery", token.to_owned()));
+        self
+    }
+
+    /// Makes the members identical replicas.
+    pub(crate) fn of_replicas(mut self) -> Self {
+        let urls: Vec<&str> = self.members.iter().map(|member| &*member.peer_url).collect();
+        self.entry = Some(("--replicas", format!("list={}", urls.join(","))));
         self
     }
 
@@ -134,8 +141,8 @@ impl Cluster {
         command
             .args(words)
             .args(["--name", &member.name])
-            .args(match &self.token {
-                Some(token) => ["--discovery", token],
+            .args(match &self.entry {
+                Some((flag, value)) => [flag, value.as_str()],
                 None => ["--initial-cluster", described],
             })
             .args(["--listen-peer-urls", &member.peer_url])

@@ -23,6 +23,7 @@ mod moves;
 mod ports;
 mod promises;
 mod readiness;
+mod replicas;
 mod rolling;
 mod security;
 mod wildcards;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{
-    COMMANDS_VERSION, KvError, Limits, Member, MemberChange, MemberChangeKind,
+    COMMANDS_VERSION, GUARDED_VERSION, KvError, Limits, Member, MemberChange, MemberChangeKind,
     MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader, V2_VERSION,
 };
 use quorate_storage::WriteBatch;
@@ -150,7 +150,15 @@ impl Members {
         self.members.get(&id)
     }
 
-    /// Returns the removed members, the latest last.
+    /// Returns the ids of the present and the removed members, if earlier ones may have been
+    /// forgotten.
+    pub(crate) fn remembered(&self) -> Option<BTreeSet<u64>> {
+        let removed = self.removed.iter().map(|removed| removed.id);
+        let is_full = self.version >= GUARDED_VERSION && self.removed.len() >= REMOVED_MAX;
+        is_full.then(|| self.members.keys().copied().chain(removed).collect())
+    }
+
+    /// Returns the last 1,024 removed members, the latest last.
     pub fn removed(&self) -> &[RemovedMember] {
         &self.removed
     }
@@ -237,6 +245,9 @@ impl Members {
         let is_added = |it: &&MemberChange| matches!(it.kind, Some(MemberChangeKind::Add(_)));
         let added = request.changes.iter().filter(is_added).count();
         assert_eq!(known(&changed), known(self) + added, "every id stays known");
+        if self.version >= GUARDED_VERSION {
+            changed.removed.drain(..changed.removed.len().saturating_sub(REMOVED_MAX));
+        }
         changed.changed = index;
         *self = changed;
         Ok(())
@@ -393,6 +404,10 @@ const MEMBERS_KEPT_VERSION: u32 = 1;
 
 /// The number of latest removed members that are still notified of their removal.
 const REMOVED_REACHED: usize = 8;
+
+/// The number of removed members that are remembered, with their sessions. No command of an earlier
+/// one can still be in the log. Ids are random, so none is used again.
+const REMOVED_MAX: usize = 1_024;
 
 #[cfg(test)]
 mod tests {

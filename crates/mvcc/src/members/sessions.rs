@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_storage::{StorageError, WriteBatch};
-use quorate_types::{CommandId, MemberId};
+use quorate_types::{CommandId, LogIndex, MemberId};
 
+use super::membership::Members;
 use crate::tables::codec::{Decoder, Malformed, put_varint};
 use crate::{SESSIONS, StoreError};
 
@@ -90,11 +91,21 @@ impl SessionTable {
         self.sessions.get(&member).map_or(0, |session| session.incarnation)
     }
 
+    /// Forgets the sessions of the members that a change at `index` has forgotten.
+    pub(crate) fn prune(&mut self, members: &Members, index: LogIndex) {
+        let is_changed = members.changed() == index.get();
+        let Some(known) = is_changed.then(|| members.remembered()).flatten() else { return };
+        let others = self.sessions.extract_if(.., |member, _| !known.contains(&member.get()));
+        self.touched.extend(others.map(|(member, _)| member));
+    }
+
     /// Appends the sessions changed since the last call to `batch`.
     pub(crate) fn write_touched(&mut self, batch: &mut WriteBatch) {
         while let Some(member) = self.touched.pop_first() {
-            if let Some(session) = self.sessions.get(&member) {
-                batch.put(SESSIONS, member.get().to_be_bytes(), session.encode());
+            let key = member.get().to_be_bytes();
+            match self.sessions.get(&member) {
+                Some(session) => batch.put(SESSIONS, key, session.encode()),
+                None => batch.delete(SESSIONS, key),
             }
         }
     }
@@ -223,7 +234,7 @@ impl MemberSession {
     }
 }
 
-/// More than the number of members a cluster ever has. Consensus accepts commands only from
+/// More than the number of members that a cluster remembers. Consensus accepts commands only from
 /// members.
 const SESSIONS_MAX: usize = 1 << 16;
 

@@ -9,6 +9,7 @@ mod garbage_collection;
 mod generate;
 mod harness;
 mod leases;
+mod members;
 mod model;
 mod native;
 mod parts;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_kv_api::Limits;
 use quorate_streams::HttpAddress;
 use quorate_transport::tcp::Security;
@@ -24,6 +26,23 @@ pub(crate) struct JoinSettings {
     /// Whether it replaces the member that had the same address and has lost its data. That member
     /// is removed permanently. Default: no.
     pub takes_over: bool,
+}
+
+/// What the replica that opens a member gives it.
+#[derive(Clone)]
+pub(crate) struct ReplicaLink {
+    /// The member to create if there are no data.
+    pub(crate) identity: Identity,
+    /// Returns the response to a contact request, if that comes from a replica.
+    pub(crate) respond: Responder,
+}
+
+type Responder = Arc<dyn Fn(&[u8]) -> Option<Result<Bytes, String>> + Send + Sync>;
+
+impl std::fmt::Debug for ReplicaLink {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReplicaLink").field("identity", &self.identity).finish_non_exhaustive()
+    }
 }
 
 impl JoinSettings {

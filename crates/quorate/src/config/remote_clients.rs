@@ -7,6 +7,7 @@ pub(super) mod written;
 
 use std::fmt;
 
+use quorate_client::ClientCredentials;
 use quorate_client::remote::channel::Protection;
 #[cfg(feature = "tls")]
 use quorate_transport::tcp::Pem;
@@ -72,6 +73,17 @@ impl RemoteClients {
 
     fn of(proof: ClientProof) -> Self {
         Self { proof, limits: ClientLimits::default() }
+    }
+
+    /// Returns the credentials that these settings admit, unless they need certificates.
+    pub(crate) fn credentials(&self) -> Option<ClientCredentials> {
+        match &self.proof {
+            ClientProof::None => Some(ClientCredentials::insecure()),
+            #[cfg(feature = "tls")]
+            ClientProof::Secret(secret) => Some(ClientCredentials::secret(secret.clone())),
+            #[cfg(feature = "tls")]
+            ClientProof::Tls { .. } => None,
+        }
     }
 
     pub(crate) fn protection(&self) -> Protection {

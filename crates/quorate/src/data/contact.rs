@@ -1,17 +1,57 @@
-//! Contact requests over a transport of the application, while no member runs on it.
+//! Contact requests that need no running member.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_transport::tcp::Presence;
+use quorate_streams::Dialer;
+use quorate_transport::hub::Hub;
+use quorate_transport::tcp::{self, Presence, Security};
 use quorate_transport::{Transport, TransportError};
 use quorate_types::{ClusterId, MemberId};
 
-use crate::config::TransportFactory;
+use crate::address;
+use crate::config::{Config, Network, TransportFactory};
 use crate::ids::draw_number;
 
-/// A transport that is never started. Dropping it stops it.
+/// Sends contact requests over any network.
+#[derive(Clone)]
+pub(crate) enum ContactSender {
+    None,
+    Hub(Hub),
+    Tcp(Dialer, Security),
+    Custom(Arc<Contactor>),
+}
+
+impl ContactSender {
+    pub(crate) fn new(config: &Config) -> Self {
+        match &config.network {
+            Network::None => Self::None,
+            Network::Hub(hub) => Self::Hub(hub.clone()),
+            Network::Tcp(security) => Self::Tcp(config.dialer.clone(), security.clone()),
+            Network::Custom(make) => Self::Custom(Arc::new(Contactor::without_ids(make))),
+        }
+    }
+
+    /// Blocks until the response.
+    pub(crate) fn send(
+        &self,
+        to: &str,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        match self {
+            Self::None => Err(TransportError::ContactUnsupported),
+            Self::Hub(hub) => hub.contact(to, request, timeout),
+            Self::Tcp(dialer, security) => {
+                tcp::contact_with(dialer, &address::for_tcp(to), request, security, timeout)
+            }
+            Self::Custom(contactor) => contactor.contact(&address::for_tcp(to), request, timeout),
+        }
+    }
+}
+
+/// A transport of the application that is never started. Dropping it stops it.
 pub(crate) struct Contactor(Arc<dyn Transport>);
 
 impl Contactor {

@@ -65,6 +65,9 @@ impl Config {
     /// configuration: of a bootstrap member, or of a member that has just joined an existing
     /// cluster.
     pub(crate) fn new_identity(&self, folder: &HeldData) -> Result<Identity, OpenError> {
+        if let Some(replica) = &self.replica {
+            return Ok(replica.identity.clone());
+        }
         if let Some(identity) = folder.discover(self)? {
             return Ok(identity);
         }

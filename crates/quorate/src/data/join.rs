@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_transport::{PeerAddress, TransportError, tcp};
+use quorate_transport::{PeerAddress, TransportError};
 use quorate_types::{ClusterId, MemberId};
 
 use crate::address;
+use crate::config::Config;
 use crate::config::first_start::JoinSettings;
 use crate::config::identity::{Identity, MemberOrigin};
-use crate::config::{Config, Network};
-use crate::data::contact::Contactor;
+use crate::data::contact::ContactSender;
 use crate::error::OpenError;
 
 /// A join request.
@@ -70,20 +70,7 @@ pub(crate) fn ask(config: &Config, join: &JoinSettings) -> Result<Identity, Open
     };
     let request: Bytes = request.encode_to_vec().into();
     let refused = |source| OpenError::NotTakenIn { via: join.via.clone(), cause: source };
-    let response = match &config.network {
-        Network::Hub(hub) => hub.contact(&join.via, request, TIMEOUT),
-        Network::Tcp(security) => tcp::contact_with(
-            &config.dialer,
-            &address::for_tcp(&join.via),
-            request,
-            security,
-            TIMEOUT,
-        ),
-        Network::Custom(make) => {
-            Contactor::without_ids(make).contact(&address::for_tcp(&join.via), request, TIMEOUT)
-        }
-        Network::None => Err(TransportError::ContactUnsupported),
-    };
+    let response = ContactSender::new(config).send(&join.via, request, TIMEOUT);
     let response = response.map_err(refused)?;
     let malformed = || {
         let detail = "malformed join response".to_owned();
@@ -91,12 +78,13 @@ pub(crate) fn ask(config: &Config, join: &JoinSettings) -> Result<Identity, Open
     };
     JoinResponse::decode(response)
         .ok()
-        .and_then(|response| response.identity(config))
+        .and_then(|response| response.identity_of(&config.name, &config.own_address()))
         .ok_or_else(malformed)
 }
 
 impl JoinResponse {
-    fn identity(self, config: &Config) -> Option<Identity> {
+    /// Returns the identity of the member that has joined with this name and address.
+    pub(crate) fn identity_of(self, name: &str, address: &str) -> Option<Identity> {
         let contacts = self.contacts.into_iter().filter(|contact| contact.member != self.member);
         let contacts: Option<Vec<PeerAddress>> = contacts
             .map(|contact| {
@@ -107,13 +95,13 @@ impl JoinResponse {
         let member_id = MemberId::from_u64(self.member)?;
         // The address at the time of joining, which is compared with the configured address at
         // later openings.
-        let own = PeerAddress { member: member_id, address: config.own_address() };
+        let own = PeerAddress { member: member_id, address: address.to_owned() };
         let mut contacts = contacts?;
         contacts.push(own);
         let bootstrap_ids: Option<Vec<MemberId>> =
             self.bootstrap_ids.into_iter().map(MemberId::from_u64).collect();
         Some(Identity {
-            name: config.name.clone(),
+            name: name.to_owned(),
             cluster_id: ClusterId::from_u64(self.cluster)?,
             member_id,
             beginning: MemberOrigin::Joined {

@@ -11,19 +11,23 @@ use quorate_types::MemberId;
 use crate::address;
 use crate::client::Client;
 use crate::client::members::NewMember;
+use crate::config::first_start::ReplicaLink;
 use crate::data::contact;
 use crate::data::join::{JoinContact, JoinRequest, JoinResponse, TIMEOUT, joined, split};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::requests::MemberBackend;
 
-/// Returns the handler for join requests and probes to a member.
-pub(crate) fn join_handler(member: &Arc<Member>) -> JoinHandler {
+/// Returns the handler for join requests, probes and the reports of replicas to a member.
+pub(crate) fn join_handler(member: &Arc<Member>, replica: Option<ReplicaLink>) -> JoinHandler {
     let cluster = member.cluster_id;
     let member = Arc::downgrade(member);
     Box::new(move |request| {
         if let Some(response) = contact::respond_to_probe(&request, cluster) {
             return Ok(response);
+        }
+        if let Some(response) = replica.as_ref().and_then(|it| (it.respond)(&request)) {
+            return response;
         }
         let request = JoinRequest::decode(request).map_err(|error| error.to_string())?;
         let member = Weak::upgrade(&member).ok_or("the member has stopped")?;

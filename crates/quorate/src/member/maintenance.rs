@@ -65,6 +65,8 @@ pub struct Maintenance {
     space: space::SpaceMaintenance,
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
+    /// Whether there is no operator to clear the alarms of removed members.
+    is_of_replica: bool,
 }
 
 impl std::fmt::Debug for Maintenance {
@@ -138,6 +140,7 @@ impl Maintenance {
             history: None,
             space: space::SpaceMaintenance::default(),
             paused_until: None,
+            is_of_replica: false,
         }
     }
 
@@ -163,6 +166,7 @@ impl Maintenance {
         let mut maintenance = Self::new(store, settings);
         maintenance.history =
             Some(HistoryMaintenance::new(store.reader(), config.kept_history).within(quota));
+        maintenance.is_of_replica = config.replica.is_some();
         let kept_size = config.kept_history.map(|kept| kept.size.bytes());
         maintenance.space = space::SpaceMaintenance::new(config.compact_when_full, kept_size);
         maintenance.replacing_dead_members(config.replace_dead_members)
@@ -230,7 +234,7 @@ impl Maintenance {
         commands.extend(self.idle_clients.step(now, leadership.leads, &self.reader));
         if leadership.leads {
             self.comparer.await_deciders(now, report);
-            commands.extend(self.damage_alarm.clear_for_removed(now));
+            commands.extend(self.damage_alarm.clear_for_removed(now, self.is_of_replica));
             commands.extend(self.comparer.end_dispute(now, report));
         }
         // Hashes and garbage collection would meet known damage again and again.

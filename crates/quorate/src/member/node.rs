@@ -172,7 +172,7 @@ impl Node {
             uniques: AtomicU64::new(0),
         });
         growth.connect(&maintenance, &member.housekeeping);
-        member.driver.receive_strangers(join::join_handler(&member));
+        member.driver.receive_strangers(join::join_handler(&member, config.replica));
         let owner = shutdown::start(member.clone(), maintenance, scrubber, folder)?;
         let client = MemberBackend::client(&member, config.request_timeout);
         Ok(Self { operator: Operator { member, client }, owner, clients: None })
@@ -367,7 +367,7 @@ fn own_address(config: &Config, identity: &Identity, members: &Members) -> Strin
 }
 
 /// Opens the transport to `peers`.
-fn open_transport(
+pub(crate) fn open_transport(
     config: &Config,
     identity: &Identity,
     members: &Members,

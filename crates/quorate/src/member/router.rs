@@ -2,6 +2,7 @@
 
 use std::future::IntoFuture as _;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -18,14 +19,15 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto::upgrade::downcast;
 use quorate_streams::{Socket, UPGRADE_PATH, UPGRADE_PROTOCOL};
+use quorate_transport::tcp::TcpTransport;
 use sha1::{Digest as _, Sha1};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use crate::client::pending::Pending;
 use crate::error::Error;
 use crate::member::node::Node;
-use crate::member::operator::Operator;
 
 impl Node {
     /// Returns the route `/quorate`, which passes the connections of members and remote clients to
@@ -45,7 +47,7 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
-        Router::new().route(UPGRADE_PATH, get(upgrade)).with_state(self.operator())
+        self.entrance().router()
     }
 
     /// Serves `app` and [`Self::router`] on `listener` until `shutdown` completes, and then closes
@@ -82,25 +84,59 @@ impl Node {
     where
         L: Listener<Addr: fmt::Debug>,
     {
-        // Each running handler holds a receiver.
-        let draining = watch::Sender::new(false);
-        let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
-        let (stop, stopped) = oneshot::channel::<()>();
-        // A merged router would bring a fallback without the layer.
-        let app = app.route(UPGRADE_PATH, get(upgrade).with_state(self.operator()));
-        let server = axum::serve(listener, app).with_graceful_shutdown(async {
-            let _dropped = stopped.await;
-        });
-        let server = tokio::spawn(server.into_future());
-        shutdown.await;
-        draining.send_replace(true);
-        // Handlers that take longer get `Error::Stopped` from the member.
-        let _late = timeout(DRAIN_TIMEOUT, draining.closed()).await;
-        let closed = self.close().await;
-        drop(stop);
-        let _late = timeout(DRAIN_TIMEOUT, server).await;
-        closed
+        serve_with(self.entrance(), listener, app, shutdown, || self.close()).await
     }
+
+    fn entrance(&self) -> Entrance {
+        let member = self.member().clone();
+        Entrance(Arc::new(move || match (&member.tcp, member.stop_error()) {
+            (None, _) => {
+                Err((StatusCode::NOT_IMPLEMENTED, "the member is not configured with `over_tcp`\n"))
+            }
+            (_, Some(_)) => Err((StatusCode::SERVICE_UNAVAILABLE, "the member has stopped\n")),
+            (Some(tcp), None) => Ok(tcp.clone()),
+        }))
+    }
+}
+
+/// Returns the transport that takes connections now, or the response to their callers.
+#[derive(Clone)]
+pub(crate) struct Entrance(pub(crate) Arc<dyn Fn() -> EntranceResult + Send + Sync>);
+
+type EntranceResult = Result<Arc<TcpTransport>, (StatusCode, &'static str)>;
+
+impl Entrance {
+    pub(crate) fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
+        Router::new().route(UPGRADE_PATH, get(upgrade)).with_state(self)
+    }
+}
+
+/// Does what [`Node::serve`] describes.
+pub(crate) async fn serve_with(
+    entrance: Entrance,
+    listener: impl Listener<Addr: fmt::Debug>,
+    app: Router,
+    shutdown: impl Future<Output = ()>,
+    close: impl FnOnce() -> Pending<()>,
+) -> Result<(), Error> {
+    // Each running handler holds a receiver.
+    let draining = watch::Sender::new(false);
+    let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
+    let (stop, stopped) = oneshot::channel::<()>();
+    // A merged router would bring a fallback without the layer.
+    let app = app.route(UPGRADE_PATH, get(upgrade).with_state(entrance));
+    let server = axum::serve(listener, app).with_graceful_shutdown(async {
+        let _dropped = stopped.await;
+    });
+    let server = tokio::spawn(server.into_future());
+    shutdown.await;
+    draining.send_replace(true);
+    // Handlers that take longer get `Error::Stopped` from the member.
+    let _late = timeout(DRAIN_TIMEOUT, draining.closed()).await;
+    let closed = close().await;
+    drop(stop);
+    let _late = timeout(DRAIN_TIMEOUT, server).await;
+    closed
 }
 
 /// Runs a handler of the application, unless the shutdown has begun.
@@ -117,7 +153,7 @@ async fn admit(
 }
 
 /// Responds to the handshake of a WebSocket, and passes the connection to the member.
-async fn upgrade(State(operator): State<Operator>, mut request: Request) -> Response {
+async fn upgrade(State(entrance): State<Entrance>, mut request: Request) -> Response {
     let accept_key = accept_key(request.headers());
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let (Some(accept_key), Some(upgrade)) = (accept_key, upgrade) else {
@@ -125,19 +161,16 @@ async fn upgrade(State(operator): State<Operator>, mut request: Request) -> Resp
         let headers = [(header::UPGRADE, "websocket")];
         return (StatusCode::UPGRADE_REQUIRED, headers, text).into_response();
     };
-    if operator.member.tcp.is_none() {
-        let text = "the member is not configured with `over_tcp`\n";
-        return (StatusCode::NOT_IMPLEMENTED, text).into_response();
-    }
-    if operator.member.stop_error().is_some() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the member has stopped\n").into_response();
-    }
+    let tcp = match entrance.0() {
+        Ok(tcp) => tcp,
+        Err(refusal) => return refusal.into_response(),
+    };
     let caller = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|it| it.0.to_string());
     tokio::spawn(async move {
         // After a failure the connection is closed, and the caller tries again.
         let Ok(Ok(socket)) = upgrade.await.map(into_socket) else { return };
         let address = caller.unwrap_or_else(|| socket.address().to_owned());
-        let _stopped = operator.accept(socket.with_address(address));
+        let _stopped = tcp.accept(socket.with_address(address));
     });
     let headers = [
         (header::CONNECTION, "upgrade"),

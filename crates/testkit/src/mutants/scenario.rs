@@ -1,10 +1,10 @@
 //! Scenarios that are run to find a bug.
 
 use crate::plan::{FaultClass, Level, Plan};
-use crate::recipes;
 use crate::report::{Failure, Report};
 use crate::runner::{Options, run_plan};
 use crate::sim::Sim;
+use crate::{platform, recipes};
 
 /// Scenario that is run to find a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,30 +47,38 @@ pub enum Scenario {
     Steady,
     /// Actors that keep sessions while others delete many keys.
     LongCommands,
+    /// Identical replicas on a platform.
+    Platform,
 }
 
 /// A run that has not begun.
 pub(super) struct PreparedRun {
     plan: Plan,
     sim: Option<Sim>,
+    /// Whether the platform of the plan's seed runs instead.
+    is_platform: bool,
 }
 
 impl Scenario {
     /// Prepares the run of a seed. The simulations of single recipes ignore the options.
     pub(super) fn prepare(self, seed: u64, options: &Options) -> PreparedRun {
         let sim = match self {
-            Self::Plan => return PreparedRun { plan: Plan::from_seed(seed, options), sim: None },
+            Self::Plan => return PreparedRun::of(Plan::from_seed(seed, options)),
             Self::Members => {
                 let faults = options.faults.clone().with(FaultClass::Memberships, Level::High);
                 let faults = faults.with(FaultClass::LostDisks, Level::High);
                 let options = Options { faults, ..options.clone() };
-                return PreparedRun { plan: Plan::from_seed(seed, &options), sim: None };
+                return PreparedRun::of(Plan::from_seed(seed, &options));
             }
             Self::Together => {
-                return PreparedRun { plan: recipes::together::plan(seed, options), sim: None };
+                return PreparedRun::of(recipes::together::plan(seed, options));
             }
             Self::Steady => {
-                return PreparedRun { plan: recipes::steady::plan(seed, options), sim: None };
+                return PreparedRun::of(recipes::steady::plan(seed, options));
+            }
+            Self::Platform => {
+                let plan = Plan::from_seed(seed, options);
+                return PreparedRun { is_platform: true, ..PreparedRun::of(plan) };
             }
             Self::Permissions => recipes::permissions(),
             Self::Undo => recipes::undo(),
@@ -88,17 +96,22 @@ impl Scenario {
             Self::ReadLocks => recipes::read_locks(),
             Self::Transactions => recipes::transactions(),
         };
-        PreparedRun { plan: sim.plan(seed), sim: Some(sim) }
+        PreparedRun { plan: sim.plan(seed), sim: Some(sim), is_platform: false }
     }
 }
 
 impl PreparedRun {
+    fn of(plan: Plan) -> Self {
+        Self { plan, sim: None, is_platform: false }
+    }
+
     pub(super) fn members(&self) -> usize {
         self.plan.members
     }
 
     pub(super) fn run(&self, options: &Options) -> Result<Report, Box<Failure>> {
         match &self.sim {
+            None if self.is_platform => platform::run(self.plan.seed, options.lines_max),
             None if recipes::steady::is_steady(&self.plan) => {
                 recipes::steady::run(&self.plan, options)
             }

@@ -3,8 +3,8 @@
 use super::Class::{L, M, S};
 use super::Scenario::{
     Caches, Deliveries, Elections, GivingUp, Grants, HalfWay, Locks, LongCommands, Members,
-    Permissions, Plan, Queues, ReadLocks, Semaphores, Sessions, Steady, Together, Transactions,
-    Undo,
+    Permissions, Plan, Platform, Queues, ReadLocks, Semaphores, Sessions, Steady, Together,
+    Transactions, Undo,
 };
 use super::{Class, ExcludedBug, Mutant, Row, Scenario};
 
@@ -177,7 +177,7 @@ pub const TABLE: &[Row] = &[
     members(Mutant::M151, M, "an earlier bug of our own", "raft-node/src/core/health/report.rs"),
     row(Mutant::M152, M, "Raft thesis, 6.4.1", "raft-node/src/core/requests.rs"),
     row(Mutant::M153, M, "Raft thesis, 6.4.1", "raft-node/src/core/ready.rs"),
-    members(Mutant::M154, L, "", "quorate/src/member/maintenance/membership.rs"),
+    members(Mutant::M154, L, "", "quorate/src/member/roles.rs"),
     recipe(Mutant::M155, M, "", "client/src/client/recipes/items.rs", Queues),
     recipe(Mutant::M156, S, "", "client/src/client/lease.rs", Sessions),
     recipe(Mutant::M157, S, "", "client/src/client/recipes/rw_lock.rs", Grants),
@@ -262,6 +262,11 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M401, L, "", "client/src/dispatch/requests.rs", Together),
     recipe(Mutant::M402, L, "", "client/src/dispatch/replies.rs", Together),
     recipe(Mutant::M403, L, "", "client/src/dispatch/requests.rs", Together),
+    recipe(Mutant::M410, M, "", "quorate/src/replica/supervisor/bootstrap.rs", Platform),
+    recipe(Mutant::M411, M, "", "quorate/src/member/roles.rs", Platform),
+    recipe(Mutant::M412, M, "", "quorate/src/member/roles.rs", Platform),
+    recipe(Mutant::M413, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
+    recipe(Mutant::M414, M, "", "quorate/src/replica/supervisor/folder.rs", Platform),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -145,6 +145,17 @@ const BROKEN: &[(&str, &str)] = &[
     ("convergence", "Members ended with different data."),
     ("actors-finish", "The code of the test did not end after the faults had ended."),
     ("actor-stuck", "The code of the test waits for something outside the simulation."),
+    ("one-cluster", "Replicas created a second cluster."),
+    ("platform-write", "An acknowledged write is missing although a quorum of the data exists."),
+    (
+        "platform-roles",
+        "The replicas did not reach their roles in time after the faults had ended.",
+    ),
+    ("platform-orderly", "A write failed or was late during an orderly change."),
+    ("platform-moved", "A restart or a cut link changed which replicas hold the data, or vote."),
+    ("platform-quorum", "The roles changed so that no quorum of the voters was alive."),
+    ("platform-aside", "Data were put aside although no quorum worked without them."),
+    ("platform-advice", "Replicas without a quorum did not name the one with the newest data."),
     ("open", "The members could not be opened."),
     ("threads", "The operating system could not create a thread."),
     ("plan", "The plan is invalid."),
@@ -177,7 +188,9 @@ mod tests {
     fn every_checker_of_the_simulator_has_a_description() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut names = BTreeSet::new();
-        ["oracle", "world"].iter().for_each(|part| collect_names(&source.join(part), &mut names));
+        ["oracle", "platform", "world"]
+            .iter()
+            .for_each(|part| collect_names(&source.join(part), &mut names));
         assert!(names.len() > 60, "{names:?}");
         let of_tests = ["actor-panicked", "user-check"];
         let without: Vec<&String> = names

@@ -7,6 +7,7 @@ mod check_command;
 mod command;
 mod coverage;
 mod plans;
+mod platform;
 mod recipes;
 mod remote;
 mod shrink;

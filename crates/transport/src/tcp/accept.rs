@@ -135,6 +135,9 @@ fn serve(
     if bytes == contact_hello() {
         return contact::receive(shared, connection, slot, deadline, inbox);
     }
+    if shared.is_vacant.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     let greeted = greet(shared, connection, &bytes)?;
     let Some(Hello { from, kind, .. }) = greeted else { return Ok(()) };
     drop(slot);

@@ -53,6 +53,8 @@ pub(super) struct Endpoint {
     pub(super) clients: OnceLock<ClientHandler>,
     /// Whether `clients` will be set.
     pub(super) expects_clients: AtomicBool,
+    /// Whether no member stands behind it, so that it serves only contact requests.
+    pub(super) is_vacant: AtomicBool,
     /// New connections before their first bytes; set by the first one after `clients`.
     pub(super) silent: Mutex<Option<Arc<SilentCallers>>>,
     pub(super) dialer: Dialer,
@@ -92,6 +94,7 @@ impl Endpoint {
             pages: OnceLock::new(),
             clients: OnceLock::new(),
             expects_clients: false.into(),
+            is_vacant: false.into(),
             silent: Mutex::new(None),
             dialer,
             registry,

@@ -190,6 +190,13 @@ impl TcpTransport {
         self.shared.expects_clients.store(true, Ordering::Relaxed);
     }
 
+    /// Closes the connections of members without a refusal, because this transport only stands in
+    /// for one that is about to open. Applications must not use it.
+    #[doc(hidden)]
+    pub fn serve_only_contacts(&self) {
+        self.shared.is_vacant.store(true, Ordering::Relaxed);
+    }
+
     /// Passes the connections of remote clients to `serve`, in blocking mode and after their
     /// preface. It must not block. Only the first call has an effect. Applications must not use it.
     #[doc(hidden)]

@@ -501,4 +501,14 @@ mutants! {
     M402,
     /// A remote client does not tell a member which revision it has seen.
     M403,
+    /// Empty replicas create a cluster although another replica knows one.
+    M410,
+    /// A voter stops before another replica has taken over, although the quorum depends on it.
+    M411,
+    /// A stand-by gets no vote although the voters are not spread over the zones.
+    M412,
+    /// A voter is replaced although only its link to the leader is cut.
+    M413,
+    /// Rejected data are put aside although no quorum works without them.
+    M414,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
+use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType};
 use quorate_mvcc::Reader;
 use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
@@ -53,12 +53,14 @@ impl DamageAlarm {
 
     /// Returns the command that clears the alarm `Corrupt` of a member that was removed. Its data
     /// are no longer the cluster's. Only the leader calls this.
-    pub(crate) fn clear_for_removed(&mut self, now: Instant) -> Option<Command> {
-        let alarm = i32::from(AlarmType::Corrupt);
+    /// With `clears_all`, it does the same for a lack of space, which the others raise again.
+    pub(crate) fn clear_for_removed(&mut self, now: Instant, clears_all: bool) -> Option<Command> {
         let members = self.reader.members();
         let is_removed = |id: u64| members.removed().iter().any(|removed| removed.id == id);
         let mut alarms = self.reader.alarms().into_iter().filter(|_| now >= self.next);
-        let member_id = alarms.find(|it| it.alarm == alarm && is_removed(it.member_id))?.member_id;
+        let is_due = |it: &AlarmMember| it.alarm == i32::from(AlarmType::Corrupt) || clears_all;
+        let AlarmMember { member_id, alarm } =
+            alarms.find(|it| is_due(it) && is_removed(it.member_id))?;
         self.next = now + RETRY_INTERVAL;
         Some(AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm }.into())
     }
@@ -71,7 +73,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 mod tests {
     use std::sync::Arc;
 
-    use quorate_kv_api::AlarmMember;
     use quorate_mvcc::{Store, StoreError, TABLES};
     use quorate_storage::memory::MemoryEngine;
     use quorate_types::{CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};

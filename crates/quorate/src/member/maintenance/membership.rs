@@ -16,6 +16,7 @@ use quorate_types::{Instant, LogIndex, MemberId};
 
 use crate::client::liveness::Liveness;
 use crate::data::given_addresses::GivenAddresses;
+use crate::member::roles::{RoleChange, Seat, next_fixed_change};
 
 /// What a member knows about itself and the bootstrap members.
 #[derive(Clone, PartialEq, Debug)]
@@ -135,14 +136,13 @@ pub(crate) fn registration(members: &[Member], reported: &[BootstrapMember]) -> 
 }
 
 /// Promotes the first learner that has caught up, if that is safe.
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M154))]
 fn promote(members: &Members, health: &Liveness) -> Option<Command> {
-    let joining = members.list().filter(|member| member.is_joining);
-    let mut ready = joining.map(|member| MemberChangeKind::Promote(member.id)).filter(|change| {
-        let all: Vec<Member> = members.list().cloned().collect();
-        health.check(&all, std::slice::from_ref(change)).is_ok()
-    });
-    let changes = vec![ready.next()?.into()];
+    let concerned = members.list().filter(|member| !member.is_learner || member.is_joining);
+    let seats: Vec<Seat> = concerned.map(|member| Seat::of(member, health)).collect();
+    let RoleChange::Promote(id) = next_fixed_change(&seats, seats.len())? else {
+        return None;
+    };
+    let changes = vec![MemberChangeKind::Promote(id).into()];
     Some(MembersChangeRequest { after: members.changed(), changes }.into())
 }
 

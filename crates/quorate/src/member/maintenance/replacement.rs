@@ -13,6 +13,7 @@ use tracing::{Level, warn};
 
 use crate::client::liveness::{ALIVE_WITHIN, Liveness};
 use crate::member::monitoring::problems::Problem;
+use crate::member::roles::{RoleChange, Seat, next_fixed_change};
 
 /// Observes which voters are silent. Every member does, so that a new leader need not start again.
 #[derive(Debug)]
@@ -107,11 +108,17 @@ impl VoterReplacer {
     }
 }
 
-/// Returns the first learner that has caught up and with which a quorum of the voters is alive.
-/// A learner that is on its way to become a voter is none.
+/// Returns the learner that would get the vote of `dead` now. One that is on its way to become a
+/// voter does not stand by.
 fn successor(all: &[Member], dead: u64, health: &Liveness<'_>) -> Option<u64> {
-    let waiting = all.iter().filter(|it| it.is_learner && !it.is_joining && it.replaces == 0);
-    waiting.map(|learner| learner.id).find(|id| health.check(all, &swap(dead, *id)).is_ok())
+    let concerned = all.iter().filter(|it| !it.is_learner || !it.is_joining && it.replaces == 0);
+    let mut seats: Vec<Seat> = concerned.map(|member| Seat::of(member, health)).collect();
+    seats.iter_mut().find(|seat| seat.id == dead)?.absent = Some(Duration::MAX);
+    let voters = seats.iter().filter(|seat| seat.is_voter).count();
+    match next_fixed_change(&seats, voters)? {
+        RoleChange::Swap { learner, .. } => Some(learner),
+        _ => None,
+    }
 }
 
 fn swap(dead: u64, learner: u64) -> [MemberChangeKind; 2] {

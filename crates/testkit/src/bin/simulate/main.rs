@@ -6,6 +6,7 @@ mod determinism;
 mod mixes;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod platform;
 mod progress;
 mod replay;
 mod run;
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
         Some("shrink") => shrink::main(words),
         Some("determinism") => determinism::main(words),
         Some("check") => check::main(words),
+        Some("platform") => platform::main(words),
         Some("mixes") => mixes::main(words),
         #[cfg(feature = "mutants")]
         Some("mutants") => mutants::main(words),
@@ -73,6 +75,7 @@ simulate shrink PLAN.json [--sabotage NAME] [--runs N] [--out FILE]
 simulate determinism --seeds 0..20 [--members 3..5] [--time 60s]
 simulate check FILE --model register|cas-register|multi-register|mutex|kv [--initial VALUE]
              [--strict-cas] [--seconds N] [--memory MIB]
+simulate platform --seeds 0..200 [--threads N] [--trace]
 simulate mixes [--seeds 0..2000] [--each 8] [--threads N] [--shown 20]
 simulate mutants [--only M03,M39] [--class S] [--hits 3] [--from SEED] [--threads N]
                  [--control SEEDS] [--json FILE] [--members N] [--in-member ID] [--after PASSES]

@@ -39,6 +39,14 @@ impl SharedSecret {
         Self(secret.into())
     }
 
+    /// Returns the client secret of replicas without data. It does not reveal this one.
+    /// Applications must not use it.
+    #[doc(hidden)]
+    pub fn for_replicas(&self) -> Vec<u8> {
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &self.0);
+        ring::hmac::sign(&key, b"clients among replicas, version 1").as_ref().to_vec()
+    }
+
     /// Returns why the secret is easy to guess, if that is obvious. Random bytes, and random text
     /// in hexadecimal digits or Base64, pass.
     fn weakness(&self) -> Option<&'static str> {

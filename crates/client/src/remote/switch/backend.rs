@@ -1,0 +1,211 @@
+//! The backend of a switch's handles.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_types::Instant;
+
+use super::{Route, Switch};
+use crate::client::backend::{Backend, Runtime as _, WatchPermit};
+use crate::client::error::Error;
+use crate::client::pending::{Pending, Wait};
+use crate::client::status::{Consensus, Status};
+use crate::dispatch::in_own_time;
+
+#[derive(Clone)]
+pub(super) struct SwitchBackend {
+    switch: Arc<Switch>,
+    /// `None` for the application.
+    caller: Option<Arc<Caller>>,
+}
+
+impl SwitchBackend {
+    pub(super) fn new(switch: Arc<Switch>) -> Self {
+        Self { switch, caller: None }
+    }
+
+    /// Returns the backend of a route, with the constraints of this one.
+    fn on(&self, route: &Route) -> Arc<dyn Backend> {
+        let constraints = self.caller.iter().flat_map(|caller| caller.constraints());
+        constraints.fold(route.client.backend().clone(), |backend, it| backend.narrowed(it.clone()))
+    }
+
+    fn start_query(&self, mut query: Query, timeout: Duration) -> Pending<Response> {
+        let seen = self.switch.revision_seen.load(Ordering::Relaxed);
+        let mut timeout = timeout;
+        match &mut query {
+            Query::Range(read) if read.range.serializable && seen > 0 => {
+                read.at_least = read.at_least.max(Some(seen));
+            }
+            Query::Watch(_) | Query::V2Wait(_) => timeout = timeout.min(LONG_POLL_MAX),
+            _ => {}
+        }
+        let backend = self.clone();
+        self.switch.send(timeout, move |route, left| backend.on(route).query(query, left))
+    }
+
+    /// Starts a query again, once the owner has had time to leave a member that has stopped.
+    fn repeat_query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        let pause = self.switch.client(timeout).after(REPEAT_PAUSE);
+        let backend = self.clone();
+        Pending::steps(self.switch.runtime.clone(), async move {
+            pause.await?;
+            backend.start_query(query, timeout).await
+        })
+    }
+}
+
+impl Backend for SwitchBackend {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        let backend = self.clone();
+        let submit = move |route: &Arc<Route>, left| {
+            let held = route.clone();
+            backend.on(route).submit(command, left).then(move |response| {
+                drop(held);
+                Ok(response)
+            })
+        };
+        let pending = self.switch.send(timeout, submit);
+        Pending::waiting(Box::new(RoutedRequest { backend: self.clone(), pending, query: None }))
+    }
+
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        let deadline = self.switch.runtime.now() + timeout;
+        let pending = self.start_query(query.clone(), timeout);
+        let query = Some((query, deadline));
+        Pending::waiting(Box::new(RoutedRequest { backend: self.clone(), pending, query }))
+    }
+
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        let route = self.switch.state.lock().use_route();
+        route.map_or_else(|| Ok(WatchPermit::new(())), |route| self.on(&route).watch(span))
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        let own = self.switch.client(STATUS_TIMEOUT);
+        let pause = seen.map(|(_, wait)| own.after(wait.min(STATUS_INTERVAL)));
+        let switch = self.switch.clone();
+        Pending::steps(own.runtime(), async move {
+            if let Some(pause) = pause {
+                pause.await?;
+            }
+            let status = switch.send(STATUS_TIMEOUT, move |route, _| {
+                let clock = route.client.runtime();
+                route
+                    .client
+                    .status()
+                    .then(move |status| Ok(in_own_time(status, clock.now(), own.now())))
+            });
+            status.await
+        })
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        let caller = Some(Arc::new(self.caller().narrowed(constraint)));
+        Arc::new(Self { switch: self.switch.clone(), caller })
+    }
+
+    fn caller(&self) -> &Caller {
+        self.caller.as_deref().unwrap_or(Caller::application())
+    }
+
+    fn limits(&self) -> &Limits {
+        &self.switch.limits
+    }
+
+    fn cluster_version(&self) -> u32 {
+        let route = self.switch.state.lock().route.clone();
+        route.map_or(COMMANDS_VERSION, |route| route.client.backend().cluster_version())
+    }
+}
+
+/// A request that outlasts its route if that is safe.
+struct RoutedRequest {
+    backend: SwitchBackend,
+    pending: Pending<Response>,
+    /// The query and its deadline; `None` for a write.
+    query: Option<(Query, Instant)>,
+}
+
+impl RoutedRequest {
+    /// Returns the result for the caller, or `None` if the request goes on.
+    fn finish(&mut self, result: Result<Response, Error>) -> Option<Result<Response, Error>> {
+        let switch = &self.backend.switch;
+        switch.note(&result);
+        let is_stopped = matches!(result, Err(Error::Stopped(_)));
+        if let Some(failure) = is_stopped.then(|| switch.failure()).flatten() {
+            let is_in_doubt = self.query.is_none() && !failure.is_outcome_unknown();
+            return Some(Err(if is_in_doubt { Error::OutcomeUnknown } else { failure }));
+        }
+        let Some((query, deadline)) = &mut self.query else {
+            return Some(if is_stopped { Err(Error::OutcomeUnknown) } else { result });
+        };
+        match (&mut *query, &result) {
+            (Query::Watch(watch), Ok(Response::Watch(it))) if it.batch.events.is_empty() => {
+                watch.from = watch.from.max(it.batch.next);
+            }
+            (Query::V2Wait(wait), Ok(Response::V2Update(it))) if it.event.is_none() => {
+                wait.index = it.next;
+            }
+            (Query::Watch(_) | Query::V2Wait(_), Err(Error::TimedOut)) => {}
+            _ if is_stopped => {}
+            _ => return Some(result),
+        }
+        let left = deadline.saturating_since(switch.runtime.now());
+        if left < REPEAT_PAUSE {
+            return Some(if is_stopped { Err(Error::TimedOut) } else { result });
+        }
+        self.pending = match result {
+            Ok(_) => self.backend.start_query(query.clone(), left),
+            Err(_) => self.backend.repeat_query(query.clone(), left),
+        };
+        None
+    }
+}
+
+impl Wait<Response> for RoutedRequest {
+    fn wait(mut self: Box<Self>) -> Result<Response, Error> {
+        loop {
+            let pending = std::mem::replace(&mut self.pending, Pending::ready(Ok(Response::Done)));
+            if let Some(result) = self.finish(pending.wait()) {
+                return result;
+            }
+        }
+    }
+
+    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
+        let until = self.backend.switch.runtime.now() + timeout;
+        loop {
+            let left = until.saturating_since(self.backend.switch.runtime.now());
+            let result = self.pending.wait_timeout(left)?;
+            if let Some(result) = self.finish(result) {
+                return Some(result);
+            }
+        }
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
+        loop {
+            let result = ready!(self.pending.poll_result(context));
+            if let Some(result) = self.finish(result) {
+                return Poll::Ready(result);
+            }
+        }
+    }
+}
+
+/// A watch without events is started again after this time, so that it leaves a member that was cut
+/// off.
+const LONG_POLL_MAX: Duration = Duration::from_secs(3);
+
+const REPEAT_PAUSE: Duration = Duration::from_millis(20);
+
+/// How often a caller that waits for a change of the status gets it.
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a request for the status waits for a route.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

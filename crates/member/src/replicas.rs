@@ -1,0 +1,99 @@
+//! Runs the member as one of identical replicas.
+
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use quorate::replicas::Readiness;
+use quorate::settings::Limits;
+use quorate::{Config, Operator, Replica, Replicas};
+use quorate_gateway::Gateway;
+use sd_notify::NotifyState;
+use tracing::info;
+
+use crate::clients::ClientFlags;
+use crate::failure::ExitError;
+use crate::given::{BadValue, FlagValues};
+use crate::run::StopEvent;
+
+/// Reads the flags of replicas; `None` without `--replicas`.
+pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
+    let Some(source) = given.some_text("replicas") else {
+        let useless = OF_REPLICAS.into_iter().find(|flag| given.has(flag));
+        return useless.map_or(Ok(None), |flag| Err(given.wrong(flag, "--replicas is missing")));
+    };
+    if let Some(flag) = OF_FIXED_CLUSTERS.into_iter().find(|flag| given.has(flag)) {
+        return Err(given.wrong(flag, "replicas manage their membership; remove it or --replicas"));
+    }
+    let replicas = match source.split_once('=') {
+        Some(("dns", address)) => Replicas::dns(address),
+        Some(("stateful-set", service)) => Replicas::stateful_set(service),
+        Some(("list", addresses)) => Replicas::list(addresses.split(',').map(str::trim)),
+        _ => {
+            let expected = "expected dns=NAME:PORT, stateful-set=SERVICE:PORT or list=URL,URL";
+            return Err(given.wrong("replicas", expected));
+        }
+    };
+    // The gateway needs a member, so every replica holds the data.
+    let replicas = replicas
+        .standbys(Limits::MEMBERS_MAX)
+        .voters(given.parse("replicas-voters")?)
+        .replace_after(given.duration("replicas-replace-after")?)
+        .forget_after(given.duration("replicas-forget-after")?)
+        .may_create(given.parse("replicas-may-create")?);
+    let zone = given.some_text("replicas-leader-zone");
+    Ok(Some(zone.into_iter().fold(replicas, Replicas::leader_zone)))
+}
+
+/// Runs the replica until a signal arrives, with a gateway to each member that it opens.
+pub(crate) fn run(
+    config: Config,
+    replicas: Replicas,
+    clients: &ClientFlags,
+    events: &Receiver<StopEvent>,
+) -> Result<(), ExitError> {
+    let replica = Replica::start(config, replicas)?;
+    let mut served: Option<(Operator, Gateway)> = None;
+    let mut was_ready = false;
+    while events.recv_timeout(LOOK_INTERVAL).is_err() && replica.readiness() != Readiness::Stopped {
+        if let Some((_, gateway)) = served.take_if(|(operator, _)| has_stopped(operator)) {
+            gateway.close();
+        }
+        let operator = replica.operator().filter(|it| served.is_none() && !has_stopped(it));
+        if let Some(operator) = operator {
+            served = Some((operator.clone(), clients.serve(operator)?));
+        }
+        if !was_ready && served.is_some() && replica.readiness().is_ready() {
+            was_ready = true;
+            info!("the member is ready");
+            let _result = sd_notify::notify(&[NotifyState::Ready]);
+        }
+    }
+    let _result = sd_notify::notify(&[NotifyState::Stopping]);
+    info!("shutting the replica down; another signal ends it at once");
+    served.into_iter().for_each(|(_, gateway)| gateway.close());
+    replica.shutdown().wait().map_err(ExitError::Replica)
+}
+
+fn has_stopped(operator: &Operator) -> bool {
+    !operator.status().wait().is_ok_and(|status| status.consensus.is_ok())
+}
+
+const OF_REPLICAS: [&str; 5] = [
+    "replicas-voters",
+    "replicas-leader-zone",
+    "replicas-replace-after",
+    "replicas-forget-after",
+    "replicas-may-create",
+];
+
+const OF_FIXED_CLUSTERS: [&str; 7] = [
+    "initial-cluster",
+    "initial-cluster-state",
+    "discovery",
+    "discovery-srv",
+    "discovery-token",
+    "force-new-cluster",
+    "replace-dead-members",
+];
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);

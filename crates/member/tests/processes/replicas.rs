@@ -1,0 +1,29 @@
+//! Tests of members that are identical replicas.
+
+use crate::cluster::{Cluster, get, put};
+
+#[test]
+fn a_wiped_replica_rejoins_with_the_same_flags() {
+    let mut cluster = Cluster::new(3, "http", &[]).of_replicas();
+    cluster.start_all();
+    (0..3).for_each(|slot| cluster.until_logged(slot, "the member is ready"));
+    assert!(put(&mut cluster.client(0), "k", "v"));
+    cluster.kill(1);
+    std::fs::remove_dir_all(cluster.data(1)).expect("the folder is there");
+    cluster.start(1);
+    cluster.until_served(1);
+    assert_eq!(get(&mut cluster.client(1), "k").as_deref(), Some("v"));
+    cluster.signal(1, "TERM");
+    assert_eq!(cluster.wait(1), Some(0));
+}
+
+#[test]
+fn flags_of_fixed_clusters_and_of_replicas_exclude_each_other() {
+    let fixed = Cluster::new(1, "http", &["--replicas-voters=1"]);
+    let replica = Cluster::new(1, "http", &["--initial-cluster-state=new"]).of_replicas();
+    for (mut cluster, cause) in [(fixed, "--replicas is missing"), (replica, "their membership")] {
+        cluster.start(0);
+        assert_eq!(cluster.wait(0), Some(2));
+        cluster.until_logged(0, cause);
+    }
+}

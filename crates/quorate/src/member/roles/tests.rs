@@ -1,0 +1,86 @@
+use super::*;
+
+/// Describes members by words: `L` leads, `V` votes and `S` stands by; the digit is the zone. Then
+/// come `-` for absent, `x` for absent for long, `!` for leaving and `d` for detached. Ids count
+/// from 1.
+fn seats(text: &str) -> Vec<Seat> {
+    let seat = |(word, id): (&str, u64)| Seat {
+        id,
+        name: id.to_string(),
+        zone: Some(word[1..2].to_owned()),
+        is_voter: !word.starts_with('S'),
+        is_leader: word.starts_with('L'),
+        absent: word.contains(['-', 'x']).then(|| MINUTE * u32::from(word.contains('x'))),
+        is_caught_up: true,
+        is_leaving: word.contains('!'),
+        is_detached: word.contains('d'),
+        ..Seat::default()
+    };
+    text.split(' ').zip(1..).map(seat).collect()
+}
+
+/// Decides with candidates in the zones `spare`, whose ids count from 11.
+fn decide<T>(voters: usize, text: &str, spare: &str, ask: impl Fn(&Situation<'_>) -> T) -> T {
+    let candidate = |(zone, id): (char, u64)| Candidate {
+        id,
+        name: id.to_string(),
+        zone: zone.to_string(),
+        is_blocked: false,
+    };
+    let candidates: Vec<Candidate> = spare.chars().zip(11..).map(candidate).collect();
+    let leader_zone = Some("9".to_owned());
+    let wish =
+        Wish { voters, standbys: 1, leader_zone, replace_after: MINUTE, forget_after: MINUTE * 9 };
+    ask(&Situation {
+        seats: &seats(text),
+        candidates: &candidates,
+        wish: &wish,
+        is_informed: true,
+        is_new: false,
+    })
+}
+
+#[test]
+fn the_next_change_leads_to_the_wish() {
+    use RoleChange::{Admit, Demote, Detach, Promote, Remove, Swap, Transfer};
+    for (voters, text, spare, expected) in [
+        (3, "L0 V0 V0 S0", "00", None),
+        (3, "L0 V0 V0", "00", Some(Admit(11))),
+        (3, "L0 S0", "", Some(Promote(2))),
+        (1, "L0 V0 V0", "", Some(Demote(3))),
+        (3, "L0 V0 V0- S0", "0", None),
+        (3, "L0 V0 V0x S0", "", Some(Swap { learner: 4, voter: 3 })),
+        (3, "L0 V0! V0 S0", "", Some(Swap { learner: 4, voter: 2 })),
+        (3, "L0! V0 V0 S0", "", Some(Transfer(2))),
+        (1, "L0! S0", "", Some(Promote(2))),
+        (3, "L0 V0! V0- S0-", "0", Some(Admit(11))),
+        (3, "L0 V0 V0 S0 S0", "", Some(Detach(5))),
+        (3, "L0 V0 V0 S0d S0", "", Some(Remove(4))),
+        (3, "L0 V0 V1 S2", "", Some(Swap { learner: 4, voter: 2 })),
+        (3, "L0 V0 V1 S1", "12", Some(Admit(12))),
+        (3, "L0 V1 V9 S1", "", Some(Transfer(3))),
+        (3, "L0 V1 V2 S9", "", Some(Swap { learner: 4, voter: 3 })),
+    ] {
+        let change = decide(voters, text, spare, |it| it.next_change().map(|(change, _)| change));
+        assert_eq!(change, expected, "{text}");
+    }
+}
+
+#[test]
+fn no_change_leaves_the_voters_without_a_living_quorum() {
+    let is_safe = |text, change| decide(3, text, "", |it| it.keeps_quorum(change));
+    assert!(is_safe("L0 V0 V0-", RoleChange::Remove(3)));
+    assert!(!is_safe("L0 V0 V0-", RoleChange::Demote(2)));
+    assert!(!is_safe("L0 S0-", RoleChange::Promote(2)));
+}
+
+#[test]
+fn a_voter_stops_only_when_no_other_replica_can_do_better() {
+    let may_stop = |text, spare| decide(3, text, spare, |it| it.may_stop(&it.seats[1]));
+    assert!(may_stop("L0 V0! V0", "0"), "a quorum remains, and a restart moves no data");
+    assert!(!may_stop("L0 V0! V0 S0", ""), "the stand-by takes the vote");
+    assert!(!may_stop("L0 V0! V0-", "0"), "the quorum depends on it");
+    assert!(may_stop("L0 V0! V0-", ""), "waiting is of no use");
+}
+
+const MINUTE: Duration = Duration::from_secs(60);

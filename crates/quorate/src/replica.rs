@@ -1,0 +1,204 @@
+//! Identical replicas of a service, which form and keep a cluster without an operator.
+
+pub(crate) mod exchange;
+pub(crate) mod host;
+mod process;
+pub(crate) mod readiness;
+pub(crate) mod report;
+#[cfg(feature = "axum")]
+mod router;
+pub(crate) mod settings;
+pub(crate) mod source;
+pub(crate) mod supervisor;
+
+use std::sync::Arc;
+
+use quorate_raft_node::driver::Duty;
+use quorate_streams::Socket;
+use quorate_transport::TransportError;
+
+use self::process::{Shared, SharedState, StopMode, VOTERS_KEY};
+use self::readiness::Readiness;
+use self::settings::Replicas;
+use crate::client::Client;
+use crate::client::backend::ResponsePromise;
+use crate::client::pending::Pending;
+use crate::config::first_start::MEMBERS_MAX;
+use crate::config::{Config, within};
+use crate::error::{ConfigError, Error, OpenError, StopCause};
+use crate::member::operator::Operator;
+
+/// One of the identical replicas of a service. It finds the others, creates or joins their cluster,
+/// and takes the role that the cluster needs. Clones are handles to the same replica.
+///
+/// Await [`Self::shutdown`] before the process ends. Dropping the last handle blocks as dropping a
+/// [`Node`](crate::Node) does, and does not hand over the vote.
+///
+/// ```
+/// use quorate::{Config, MemoryData, Replica, Replicas, hub::Hub};
+///
+/// let hub = Hub::new();
+/// let start = |name| {
+///     let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
+///     Replica::start(config, Replicas::list(["a", "b", "c"]))
+/// };
+/// let replicas = [start("a")?, start("b")?, start("c")?];
+/// replicas[0].on_ready().wait()?;
+/// replicas[0].client().put("from", "any replica").wait()?;
+/// replicas[0].shutdown().wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone)]
+pub struct Replica(Arc<ReplicaOwner>);
+
+struct ReplicaOwner(Arc<Shared>);
+
+impl Replica {
+    /// Starts a replica, and returns without waiting for the others. It needs no runtime.
+    ///
+    /// `config` needs a network. It names no cluster and nothing to join. Its name and address are
+    /// optional. Unless it compacts, the history of the last hour is kept, up to 128 MiB.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError::Config`] if a setting is invalid, [`OpenError::Storage`] if the folder cannot
+    /// be created or is in use, and [`OpenError::Start`] if a thread cannot be started. The replica
+    /// waits for all else, and says so in [`Self::readiness`].
+    pub fn start(config: Config, replicas: Replicas) -> Result<Self, OpenError> {
+        Ok(Self(Arc::new(ReplicaOwner(process::start(config, replicas)?))))
+    }
+
+    /// Returns a handle that stays valid whatever becomes of the replica's role or folder. While
+    /// the replica knows no cluster, requests wait until their timeout.
+    pub fn client(&self) -> Client {
+        self.shared().client.clone()
+    }
+
+    /// Returns whether the replica serves requests, and else what it waits for. It does not block.
+    pub fn readiness(&self) -> Readiness {
+        self.shared().state.lock().readiness.clone()
+    }
+
+    /// Returns a future that completes when the replica is ready.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`] or that of [`Self::on_stop`] if the replica stops before that.
+    pub fn on_ready(&self) -> Pending<()> {
+        let mut state = self.shared().state.lock();
+        match &state.outcome {
+            Some(outcome) => {
+                Pending::ready(outcome.clone().and(Err(Error::Stopped(StopCause::Closed))))
+            }
+            None if state.readiness.is_ready() => Pending::ready(Ok(())),
+            None => self.awaiting(&mut state.awaiting_ready),
+        }
+    }
+
+    /// Returns a future that completes when the replica has stopped and released its folder.
+    ///
+    /// # Errors
+    ///
+    /// - [`RemoteError::HistoryLost`](crate::error::RemoteError::HistoryLost) if the cluster was
+    ///   restored or continued from other data while the client was in use. Revisions, locks and
+    ///   watches have lost their meaning then. End the process, so that the platform restarts it.
+    /// - Those of [`Node::close`](crate::Node::close).
+    pub fn on_stop(&self) -> Pending<()> {
+        let mut state = self.shared().state.lock();
+        match &state.outcome {
+            Some(outcome) => Pending::ready(outcome.clone()),
+            None => self.awaiting(&mut state.awaiting_end),
+        }
+    }
+
+    /// Shuts the replica down. It hands over the leadership, and its vote if a stand-by is ready.
+    /// If the quorum depends on it, it waits up to 15 s for another replica to fetch the data. The
+    /// client works until then. The shutdown continues even if the returned handle is dropped.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::on_stop`].
+    pub fn shutdown(&self) -> Pending<()> {
+        self.0.order(StopMode::HandOver);
+        self.on_stop()
+    }
+
+    /// Stops the replica as a crash would, for tests. It blocks until the folder is released.
+    pub fn kill(&self) {
+        self.0.stop(StopMode::Kill);
+    }
+
+    /// Sets the number of voters of the whole cluster, in place of [`Replicas::voters`]. The
+    /// request completes when the number is stored, in the key `/quorate/voters`; the roles follow.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] unless `voters` is 1 to 7. The request has the errors of [`Client::put`].
+    pub fn set_voters(&self, voters: usize) -> Result<Pending<()>, ConfigError> {
+        within("voters", voters, 1, MEMBERS_MAX)?;
+        let client = &self.shared().client;
+        let stored = client.put(VOTERS_KEY, voters.to_string());
+        Ok(Pending::steps(client.runtime(), async move { stored.await.map(drop) }))
+    }
+
+    /// Returns the administration handle of the replica's present member, with its metrics and
+    /// problems; `None` while it has none. That member stops when the replica gives up its data.
+    pub fn operator(&self) -> Option<Operator> {
+        self.shared().state.lock().operator.clone()
+    }
+
+    /// Takes a connection that the application has accepted, as [`Operator::accept`] does.
+    ///
+    /// # Errors
+    ///
+    /// [`TransportError::Stopped`] while the replica starts or opens its member, after it has
+    /// stopped, and if it does not run over TCP. The connection is closed then.
+    pub fn accept(&self, socket: impl Into<Socket>) -> Result<(), TransportError> {
+        let tcp = self.shared().state.lock().tcp.clone();
+        tcp.ok_or(TransportError::Stopped)?.accept(socket.into())
+    }
+
+    fn shared(&self) -> &Shared {
+        &self.0.0
+    }
+
+    fn awaiting(&self, promises: &mut Vec<ResponsePromise>) -> Pending<()> {
+        let runtime = self.shared().client.runtime();
+        let (promise, pending) = runtime.promise();
+        promises.push(promise);
+        Pending::steps(runtime, async move { pending.await.map(drop) })
+    }
+}
+
+impl ReplicaOwner {
+    fn order(&self, mode: StopMode) {
+        let mut state = self.0.state.lock();
+        state.stop = state.stop.max(Some(mode));
+        if state.outcome.is_none() {
+            state.readiness = Readiness::Stopping;
+        }
+        self.0.changed.notify_all();
+    }
+
+    fn stop(&self, mode: StopMode) {
+        self.order(mode);
+        // The shutdown waits for the threads of the member.
+        let is_running = |state: &mut SharedState| state.outcome.is_none();
+        if Duty::of_this_thread() == Duty::None {
+            self.0.changed.wait_while(&mut self.0.state.lock(), is_running);
+        }
+    }
+}
+
+impl Drop for ReplicaOwner {
+    fn drop(&mut self) {
+        let begun = self.0.state.lock().stop;
+        self.stop(begun.unwrap_or(StopMode::Close));
+    }
+}
+
+impl std::fmt::Debug for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Replica({})", self.readiness())
+    }
+}

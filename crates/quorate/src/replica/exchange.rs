@@ -1,0 +1,72 @@
+//! The reports that the threads of a transport and a supervisor pass to each other.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::replica::report::{Report, Verdict};
+
+/// Responds to other replicas without waiting for the supervisor, which may be opening a member.
+#[derive(Default)]
+pub struct Exchange(Mutex<ExchangeState>);
+
+#[derive(Default)]
+struct ExchangeState {
+    own: Option<Report>,
+    /// By the address of the replica that each is meant for.
+    verdicts: BTreeMap<String, Verdict>,
+    arrivals: Arrivals,
+}
+
+/// What has arrived since the last step of the supervisor.
+#[derive(Default)]
+pub(crate) struct Arrivals {
+    /// The last request of each address.
+    pub(crate) requests: BTreeMap<String, Report>,
+    /// The results of its own requests, with the addresses that were asked.
+    pub(crate) results: Vec<(String, Result<Report, String>)>,
+}
+
+impl std::fmt::Debug for Exchange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Exchange").finish_non_exhaustive()
+    }
+}
+
+impl Exchange {
+    /// Returns the response to a contact request; `None` unless it comes from a replica.
+    pub fn respond(&self, request: &[u8]) -> Option<Result<Bytes, String>> {
+        Report::is_one(request).then(|| {
+            let request = Report::from_bytes(request)?;
+            let mut state = self.0.lock();
+            let mut response = state.own.clone().ok_or("the replica is starting")?;
+            let verdict = state.verdicts.get(&request.address);
+            response.verdict =
+                verdict.filter(|it| it.nonce == request.nonce).cloned().map(Box::new);
+            if state.arrivals.requests.len() < REPLICAS_MAX {
+                state.arrivals.requests.insert(request.address.clone(), request);
+            }
+            Ok(response.to_bytes())
+        })
+    }
+
+    /// Takes the result of a request to `address`.
+    pub fn complete(&self, address: String, result: Result<Bytes, String>) {
+        let result = result.and_then(|response| Report::from_bytes(&response));
+        self.0.lock().arrivals.results.push((address, result));
+    }
+
+    pub(crate) fn take_arrivals(&self) -> Arrivals {
+        std::mem::take(&mut self.0.lock().arrivals)
+    }
+
+    pub(crate) fn publish(&self, own: Report, verdicts: BTreeMap<String, Verdict>) {
+        let mut state = self.0.lock();
+        state.own = Some(own);
+        state.verdicts = verdicts;
+    }
+}
+
+/// The number of replicas that one of them keeps track of.
+pub(crate) const REPLICAS_MAX: usize = 2_048;

@@ -1,0 +1,205 @@
+//! What a supervisor needs of its process: a real one, or a simulated one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_kv_api::protocol::Command;
+use quorate_mvcc::{Members, StoreError};
+use quorate_raft_node::RecoveryError;
+use quorate_raft_node::core::CoreError;
+use quorate_raft_node::driver::{StartError, StopCause};
+use quorate_storage::StorageError;
+use quorate_transport::PeerAddress;
+use quorate_types::{ClusterId, Instant, MemberId};
+
+use crate::client::status::Consensus;
+use crate::config::cluster::Cluster;
+use crate::config::identity::{Identity, MemberOrigin, Predecessor};
+use crate::error::OpenError;
+use crate::replica::report::ReplicaNote;
+
+/// The folder, the member and the network of a replica.
+pub trait ReplicaHost {
+    /// Returns the member whose data the folder holds.
+    ///
+    /// # Errors
+    ///
+    /// If the folder cannot be read.
+    fn stored(&mut self) -> Result<Option<StoredMember>, DataFault>;
+
+    /// Opens `member`, and creates its data if the folder has none. `others` has the present
+    /// addresses of members.
+    ///
+    /// # Errors
+    ///
+    /// If no member runs afterwards.
+    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault>;
+
+    /// Returns the state of the open member.
+    ///
+    /// # Errors
+    ///
+    /// If it has stopped.
+    fn view(&mut self) -> Result<MemberView, DataFault>;
+
+    /// Closes the open member.
+    fn close(&mut self);
+
+    /// Leaves the folder without data. Those that are `kept` must never be deleted.
+    ///
+    /// # Errors
+    ///
+    /// The cause, for people.
+    fn put_aside(&mut self, is_kept: bool) -> Result<(), String>;
+
+    /// Records the note durably.
+    ///
+    /// # Errors
+    ///
+    /// The cause, for people.
+    fn store_note(&mut self, note: &ReplicaNote) -> Result<(), String>;
+
+    /// Returns once that the operator has asked to continue from this replica.
+    fn take_order(&mut self) -> bool;
+
+    /// Makes the data of the closed member a cluster of their own.
+    ///
+    /// # Errors
+    ///
+    /// The cause, for people.
+    fn force_new_cluster(&mut self) -> Result<(), String>;
+
+    /// Sends a contact request. Its result must reach [`Exchange::complete`](super::Exchange).
+    fn ask(&mut self, address: &str, request: Bytes);
+
+    /// Proposes a command through the open member.
+    fn propose(&mut self, command: Command);
+
+    /// Transfers the leadership of the open member.
+    fn transfer(&mut self, to: MemberId);
+
+    /// Asks the leader for a health report.
+    fn request_health_report(&mut self);
+
+    /// Returns a random number.
+    fn draw(&mut self) -> u64;
+}
+
+/// The identity of a member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredMember(pub(crate) Identity);
+
+impl StoredMember {
+    /// Returns the only member of a new cluster.
+    pub fn alone(name: &str, address: &str, token: u64) -> Self {
+        let cluster = Cluster::new(format!("{token:016x}")).member(name, address);
+        Self(Identity::bootstrap(name, cluster).expect("it is a member"))
+    }
+
+    /// Returns its name.
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Returns the ids of its cluster and of itself.
+    pub fn ids(&self) -> (ClusterId, MemberId) {
+        (self.0.cluster_id, self.0.member_id)
+    }
+
+    /// Returns the voters before the first entry of the log.
+    pub fn membership(&self) -> quorate_raft_node::Membership {
+        self.0.membership()
+    }
+
+    /// Returns the bootstrap members; none if it has joined.
+    pub fn bootstrap_members(&self) -> Vec<quorate_kv_api::Member> {
+        self.0.bootstrap_members()
+    }
+
+    /// Returns the other members at the time when it entered the cluster.
+    pub fn peers(&self) -> Vec<PeerAddress> {
+        self.0.peers()
+    }
+
+    /// Returns the cluster from whose data or backup its own was made.
+    pub(crate) fn predecessor(&self) -> Option<u64> {
+        match self.0.beginning {
+            MemberOrigin::Joined {
+                predecessor: Some(Predecessor::Forced(cluster) | Predecessor::Restored(cluster)),
+                ..
+            } => Some(cluster.get()),
+            _ => None,
+        }
+    }
+}
+
+/// The state of a running member.
+#[derive(Clone, Debug)]
+pub struct MemberView {
+    /// The members in its state.
+    pub members: Arc<Members>,
+    /// Its consensus.
+    pub consensus: Consensus,
+    /// The time by its clock.
+    pub now: Instant,
+    /// The number of voters that was set at run time.
+    pub voters: Option<usize>,
+    /// Whether none of the replica's requests goes through it.
+    pub is_detached: bool,
+}
+
+/// Why a member does not run, with the cause for people.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DataFault {
+    /// Its data are damaged, or the cluster refuses them.
+    Rejected(String),
+    /// It has committed entries that the leader lacks.
+    Diverged(String),
+    /// Another attempt may succeed.
+    Other(String),
+}
+
+impl From<StopCause> for DataFault {
+    fn from(cause: StopCause) -> Self {
+        use CoreError::{
+            CorruptLog, CorruptMembership, HistoryContradicted, HistoryLost, LeaderLostData,
+            Removed,
+        };
+        let text = cause.to_string();
+        match cause {
+            StopCause::Core(Removed) => Self::Rejected("the member was removed".to_owned()),
+            StopCause::Core(
+                HistoryContradicted { .. } | HistoryLost { .. } | LeaderLostData { .. },
+            ) => Self::Diverged(text),
+            StopCause::Core(CorruptLog { .. } | CorruptMembership { .. })
+            | StopCause::CorruptEntry { .. } => Self::Rejected(text),
+            StopCause::Log(cause) if is_damage(&cause) => Self::Rejected(text),
+            cause if cause.is_data_lost() => Self::Rejected(text),
+            _ => Self::Other(text),
+        }
+    }
+}
+
+impl From<OpenError> for DataFault {
+    fn from(error: OpenError) -> Self {
+        let text = error.to_string();
+        let is_rejected = match error {
+            OpenError::Start(StartError::Core(cause)) => return StopCause::Core(cause).into(),
+            OpenError::Storage(cause)
+            | OpenError::Store(StoreError::Storage(cause))
+            | OpenError::Start(
+                StartError::Log(cause) | StartError::Recovery(RecoveryError::Log(cause)),
+            ) => is_damage(&cause),
+            OpenError::Refused { .. }
+            | OpenError::Store(StoreError::Corrupt { .. })
+            | OpenError::Start(StartError::Recovery(_)) => true,
+            _ => false,
+        };
+        if is_rejected { Self::Rejected(text) } else { Self::Other(text) }
+    }
+}
+
+fn is_damage(error: &StorageError) -> bool {
+    use StorageError::{Corrupt, Foreign, Outdated};
+    matches!(error, Corrupt { .. } | Outdated { .. } | Foreign { .. })
+}

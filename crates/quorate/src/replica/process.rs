@@ -1,0 +1,357 @@
+//! The threads of a replica: one calls its source, the other one does what its supervisor says.
+
+pub(crate) mod backups;
+#[cfg_attr(not(feature = "durable"), path = "process/without_folder.rs")]
+mod folder;
+mod host;
+mod routes;
+
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+use quorate_client::Connector;
+use quorate_client::backend::ResponsePromise;
+use quorate_client::remote::switch::Switch;
+use quorate_kv_api::protocol::Response;
+use quorate_raft_node::driver::contain;
+use quorate_transport::tcp::TcpTransport;
+use tracing::{error, info, warn};
+
+use self::backups::BackupWorker;
+use self::folder::ReplicaFolder;
+use self::host::ProcessHost;
+use self::routes::Routes;
+use crate::client::Client;
+use crate::config::{Config, Data, Network};
+use crate::error::{Error, OpenError, StartError, StopCause};
+use crate::ids::draw_number;
+use crate::member::node::Node;
+use crate::member::operator::Operator;
+use crate::replica::exchange::Exchange;
+use crate::replica::readiness::{Readiness, WaitCause};
+use crate::replica::report::ReplicaNote;
+use crate::replica::settings::Replicas;
+use crate::replica::source::{self, Listing, Source};
+use crate::replica::supervisor::{STEP_INTERVAL, Supervisor, SupervisorSettings};
+
+/// What the handles and the threads of a replica share.
+pub(crate) struct Shared {
+    pub(crate) client: Client,
+    switch: Arc<Switch>,
+    exchange: Arc<Exchange>,
+    pub(crate) state: Mutex<SharedState>,
+    pub(crate) changed: Condvar,
+}
+
+pub(crate) struct SharedState {
+    pub(crate) readiness: Readiness,
+    pub(crate) operator: Option<Operator>,
+    /// The transport that takes the connections which the application has accepted.
+    pub(crate) tcp: Option<Arc<TcpTransport>>,
+    pub(crate) stop: Option<StopMode>,
+    /// Is set when the folder is released.
+    pub(crate) outcome: Option<Result<(), Error>>,
+    pub(crate) awaiting_ready: Vec<ResponsePromise>,
+    pub(crate) awaiting_end: Vec<ResponsePromise>,
+    address: Option<String>,
+    listing: Option<Listing>,
+    source_failure: Option<String>,
+}
+
+/// How a replica stops, from the most orderly way.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum StopMode {
+    HandOver,
+    Close,
+    Kill,
+}
+
+/// Checks the settings, locks the folder and starts the threads.
+pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Shared>, OpenError> {
+    replicas.validate(&config)?;
+    replicas.complete(&mut config);
+    config.validate()?;
+    let folder = match &config.data {
+        Data::Folder(path) => Some(ReplicaFolder::hold(path)?),
+        Data::Memory(_) => None,
+    };
+    if let Some(folder) = &folder {
+        config.data = folder.path().into();
+    }
+    let note = folder.as_ref().map(ReplicaFolder::note).transpose()?.unwrap_or_default();
+    let failed = |error| StartError::Thread { thread: THREAD, cause: Arc::new(error) };
+    let switch = Switch::start(config.effective_limits()).map_err(failed)?;
+    let is_named = matches!(config.network, Network::Hub(_) | Network::Custom(_));
+    let state = SharedState {
+        readiness: Readiness::Waiting(WaitCause::Joining),
+        operator: None,
+        tcp: None,
+        stop: None,
+        outcome: None,
+        awaiting_ready: Vec::new(),
+        awaiting_end: Vec::new(),
+        address: config.address.clone().or_else(|| is_named.then(|| config.name.clone())),
+        listing: None,
+        source_failure: None,
+    };
+    let shared = Arc::new(Shared {
+        client: switch.client(config.request_timeout),
+        switch,
+        exchange: Arc::default(),
+        state: Mutex::new(state),
+        changed: Condvar::new(),
+    });
+    let lister = Lister { source: replicas.source.clone(), voters: replicas.wish.voters };
+    let listed = Arc::downgrade(&shared);
+    let runner = Runner { shared: shared.clone(), config, replicas };
+    let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
+        thread::Builder::new().name(name.to_owned()).spawn(body).map_err(failed)
+    };
+    spawn("quorate-source", Box::new(move || lister.run(&listed)))
+        .and_then(|_| spawn(THREAD, Box::new(move || runner.run_guarded(folder, note))))
+        .inspect_err(|_| shared.finish(Ok(())))?;
+    Ok(shared)
+}
+
+impl Shared {
+    fn set_readiness(&self, readiness: Readiness) {
+        let mut state = self.state.lock();
+        let is_ready = readiness.is_ready();
+        let awaiting =
+            if is_ready { std::mem::take(&mut state.awaiting_ready) } else { Vec::new() };
+        // The shutdown shows from its call on, and until the folder is released.
+        state.readiness = if state.stop.is_some() { Readiness::Stopping } else { readiness };
+        drop(state);
+        awaiting.into_iter().for_each(|promise| promise(Ok(Response::Done)));
+    }
+
+    fn finish(&self, outcome: Result<(), Error>) {
+        let error = outcome.clone().err().unwrap_or(Error::Stopped(StopCause::Closed));
+        self.switch.end(error.clone());
+        let mut state = self.state.lock();
+        state.readiness = Readiness::Stopped;
+        state.operator = None;
+        state.tcp = None;
+        state.outcome = Some(outcome.clone());
+        let awaiting_ready = std::mem::take(&mut state.awaiting_ready);
+        let awaiting_end = std::mem::take(&mut state.awaiting_end);
+        drop(state);
+        self.changed.notify_all();
+        awaiting_ready.into_iter().for_each(|promise| promise(Err(error.clone())));
+        awaiting_end.into_iter().for_each(|it| it(outcome.clone().map(|()| Response::Done)));
+    }
+
+    fn pause(&self) {
+        self.changed.wait_for(&mut self.state.lock(), STEP_INTERVAL);
+    }
+}
+
+/// Calls the source, which may block for long.
+struct Lister {
+    source: Source,
+    voters: usize,
+}
+
+impl Lister {
+    fn run(&self, shared: &Weak<Shared>) {
+        while let Some(shared) = shared.upgrade().filter(|it| it.state.lock().outcome.is_none()) {
+            let has_address = shared.state.lock().address.is_some();
+            let result = contain(|| {
+                if !has_address {
+                    let address = self.source.own_address(self.voters)?;
+                    shared.state.lock().address = Some(address);
+                }
+                self.source.list(self.voters)
+            });
+            let result = result.unwrap_or_else(|| Err("the source has panicked".to_owned()));
+            let mut state = shared.state.lock();
+            state.source_failure = result.as_ref().err().cloned();
+            state.listing = result.ok().or(state.listing.take());
+            let pause = if state.readiness.is_ready() { LIST_INTERVAL } else { LIST_INTERVAL / 4 };
+            drop(state);
+            shared.changed.notify_all();
+            drop(shared);
+            thread::sleep(pause);
+        }
+    }
+}
+
+struct Runner {
+    shared: Arc<Shared>,
+    config: Config,
+    replicas: Replicas,
+}
+
+impl Runner {
+    fn run_guarded(self, folder: Option<ReplicaFolder>, note: ReplicaNote) {
+        let shared = self.shared.clone();
+        let message = "see the log".to_owned();
+        let panicked = Error::Stopped(StopCause::Panic { thread: THREAD, message });
+        let outcome = contain(|| self.run(folder, note)).unwrap_or(Err(panicked));
+        if let Err(error) = &outcome {
+            error!(%error, "the replica has stopped");
+        }
+        shared.finish(outcome);
+    }
+
+    fn run(mut self, folder: Option<ReplicaFolder>, note: ReplicaNote) -> Result<(), Error> {
+        let Some(address) = self.await_address() else { return Ok(()) };
+        let settings = self.settings(address, folder.as_ref());
+        let shared = self.shared.clone();
+        let clock = &shared.client;
+        let exchange = shared.exchange.clone();
+        let mut supervisor = Supervisor::new(settings, note, exchange, draw_number(), clock.now());
+        let routes = Routes::new(shared.switch.clone(), self.connector());
+        let mut host = ProcessHost::new(self.config.clone(), folder, shared.clone(), routes);
+        let mut backups = self.replicas.backups.clone().map(BackupWorker::new);
+        let mut log = ReadinessLog::default();
+        let (is_killed, failure) = loop {
+            let mut state = shared.state.lock();
+            let stop = state.stop;
+            state.listing.take().into_iter().for_each(|listing| supervisor.set_listing(listing));
+            drop(state);
+            match (stop, shared.switch.failure()) {
+                (Some(StopMode::Kill), _) => break (true, None),
+                (Some(StopMode::Close), failure) | (_, failure @ Some(_)) => {
+                    break (false, failure);
+                }
+                (Some(StopMode::HandOver), _) => supervisor.leave(clock.now()),
+                (None, None) => {}
+            }
+            let output = supervisor.step(clock.now(), &mut host);
+            if output.readiness == Readiness::Stopped {
+                break (false, None);
+            }
+            host.routes.follow(output.route, host.node.as_ref());
+            let readiness = self.explain(output.readiness, host.listen());
+            log.note(&readiness, clock.now());
+            shared.set_readiness(readiness);
+            let leader = host.node.as_ref().filter(|node| node.member().driver.leadership().leads);
+            if let Some((backups, leader)) = backups.as_mut().zip(leader) {
+                backups.look(&leader.operator);
+            }
+            shared.pause();
+        };
+        let node = host.take_node(if is_killed { Duration::ZERO } else { DRAIN_TIMEOUT });
+        host.stop_listening();
+        let closed = match node {
+            Some(node) if !is_killed => node.close().wait(),
+            node => {
+                node.into_iter().for_each(Node::kill);
+                Ok(())
+            }
+        };
+        failure.map_or(closed, Err)
+    }
+
+    /// Returns the address of the replica; `None` if it is stopped before that is known.
+    fn await_address(&self) -> Option<String> {
+        let mut log = ReadinessLog::default();
+        loop {
+            let state = self.shared.state.lock();
+            if state.stop.is_some() || state.address.is_some() {
+                return state.address.clone().filter(|_| state.stop.is_none());
+            }
+            let cause = state.source_failure.clone().unwrap_or("listing the replicas".to_owned());
+            drop(state);
+            let readiness = Readiness::Waiting(WaitCause::Source { cause });
+            log.note(&readiness, self.shared.client.now());
+            self.shared.set_readiness(readiness);
+            self.shared.pause();
+        }
+    }
+
+    /// Completes the configuration with the address, and returns the settings of the supervisor.
+    fn settings(&mut self, address: String, folder: Option<&ReplicaFolder>) -> SupervisorSettings {
+        let config = &mut self.config;
+        let is_of_platform = config.address.is_none()
+            && matches!(self.replicas.source, Source::Dns(_) | Source::StatefulSet(_));
+        if config.name == Config::new("").name {
+            config.name = if is_of_platform { source::host_name() } else { address.clone() };
+        }
+        // The name of a pod may resolve late, or to its former address.
+        let is_pod = is_of_platform && matches!(self.replicas.source, Source::StatefulSet(_));
+        if is_pod && config.listen.is_none() && config.listen_address(&address).is_some() {
+            config.listen = source::parts(&address).1.rsplit(':').next().map(source::any_address);
+        }
+        config.address = Some(address.clone());
+        SupervisorSettings {
+            name: config.name.clone(),
+            address,
+            zone: config.zone.clone().unwrap_or_default(),
+            wish: self.replicas.wish.clone(),
+            may_create: self.replicas.may_create,
+            has_remote_access: self.replicas.credentials.is_some(),
+            election_timeout: config.election_timeout,
+            order: folder.map(ReplicaFolder::order),
+        }
+    }
+
+    fn connector(&self) -> Option<Connector> {
+        let connector = Connector::new([""; 0], self.replicas.credentials.clone()?);
+        let connector = connector.dialer(self.config.dialer.clone());
+        Some(self.config.zone.iter().fold(connector, Connector::zone))
+    }
+
+    /// Adds what the supervisor cannot know to the cause of a wait.
+    fn explain(&self, readiness: Readiness, listening: Result<(), OpenError>) -> Readiness {
+        let Readiness::Waiting(cause) = readiness else { return readiness };
+        let source_failure = self.shared.state.lock().source_failure.clone();
+        Readiness::Waiting(match (cause, listening, source_failure) {
+            (_, Err(error), _) => WaitCause::Source { cause: error.to_string() },
+            (WaitCause::Bootstrap { .. } | WaitCause::CreationForbidden, _, Some(cause)) => {
+                WaitCause::Source { cause }
+            }
+            (WaitCause::Bootstrap { mut missing }, ..) => {
+                missing.extend(self.replicas.source.hint().map(str::to_owned));
+                WaitCause::Bootstrap { missing }
+            }
+            (cause, ..) => cause,
+        })
+    }
+}
+
+/// Logs the readiness when it changes, and repeats a wait.
+#[derive(Default)]
+struct ReadinessLog {
+    logged: Option<(Readiness, quorate_types::Instant)>,
+    waiting_since: Option<quorate_types::Instant>,
+}
+
+impl ReadinessLog {
+    fn note(&mut self, readiness: &Readiness, now: quorate_types::Instant) {
+        let is_waiting = matches!(readiness, Readiness::Waiting(_));
+        self.waiting_since = self.waiting_since.or(Some(now)).filter(|_| is_waiting);
+        let is_due = match (&self.logged, self.waiting_since) {
+            (_, Some(since)) if now < since + QUIET_TIME => false,
+            (Some((logged, at)), Some(_)) => {
+                now >= *at + if logged == readiness { REPETITION_INTERVAL } else { QUIET_TIME }
+            }
+            (logged, _) => logged.as_ref().is_none_or(|(logged, _)| logged != readiness),
+        };
+        if is_due {
+            self.logged = Some((readiness.clone(), now));
+            if is_waiting {
+                warn!("the replica is {readiness}")
+            } else {
+                info!("the replica is {readiness}")
+            }
+        }
+    }
+}
+
+/// The key whose value is the number of voters that was set at run time.
+pub(crate) const VOTERS_KEY: &str = "/quorate/voters";
+
+const THREAD: &str = "quorate-replica";
+
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a shutdown waits for the writes that are in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Shorter waits are a part of every start, and are not logged.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+const REPETITION_INTERVAL: Duration = Duration::from_secs(60);

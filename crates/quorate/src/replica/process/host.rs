@@ -1,0 +1,217 @@
+//! The folder, the member and the network of a real replica.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_kv_api::RangeRequest;
+use quorate_kv_api::protocol::Command;
+use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
+use quorate_types::MemberId;
+
+use super::folder::ReplicaFolder;
+use super::routes::Routes;
+use super::{Shared, VOTERS_KEY};
+use crate::client::status::Consensus;
+use crate::config::cluster::Cluster;
+use crate::config::first_start::{MEMBERS_MAX, ReplicaLink};
+use crate::config::memory::MemoryData;
+use crate::config::{Config, Data};
+use crate::data::OpenData;
+use crate::data::contact::ContactSender;
+use crate::error::OpenError;
+use crate::ids::draw_number;
+use crate::member::node::{Node, open_transport};
+use crate::replica::exchange::Exchange;
+use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
+use crate::replica::report::ReplicaNote;
+use crate::tools::repair;
+
+pub(super) struct ProcessHost {
+    /// It has the address of the replica.
+    config: Config,
+    /// `None` for data in memory.
+    folder: Option<ReplicaFolder>,
+    shared: Arc<Shared>,
+    contacts: ContactSender,
+    pub(super) routes: Routes,
+    pub(super) node: Option<Node>,
+    /// The transport that responds to other replicas while no member is open.
+    listener: Option<Arc<dyn Transport>>,
+}
+
+impl ProcessHost {
+    pub(super) fn new(
+        config: Config,
+        folder: Option<ReplicaFolder>,
+        shared: Arc<Shared>,
+        routes: Routes,
+    ) -> Self {
+        let contacts = ContactSender::new(&config);
+        Self { config, folder, shared, contacts, routes, node: None, listener: None }
+    }
+
+    /// Responds to other replicas, unless a member does.
+    pub(super) fn listen(&mut self) -> Result<(), OpenError> {
+        if self.node.is_some() || self.listener.is_some() {
+            return Ok(());
+        }
+        let address = self.config.own_address();
+        let placeholder = StoredMember::alone(&self.config.name, &address, draw_number());
+        let (transport, tcp) =
+            open_transport(&self.config, &placeholder.0, &Default::default(), &[])?;
+        tcp.iter().for_each(|tcp| tcp.serve_only_contacts());
+        let inbox = Arc::new(ReportInbox(self.shared.exchange.clone()));
+        transport.start(inbox).map_err(OpenError::Transport)?;
+        self.shared.state.lock().tcp = tcp;
+        self.listener = Some(transport);
+        Ok(())
+    }
+
+    pub(super) fn stop_listening(&mut self) {
+        if let Some(listener) = self.listener.take() {
+            self.shared.state.lock().tcp = None;
+            listener.stop();
+        }
+    }
+
+    /// Takes the member away from the replica's handles, once their requests have ended.
+    pub(super) fn take_node(&mut self, timeout: Duration) -> Option<Node> {
+        self.routes.leave_member();
+        let deadline = Instant::now() + timeout;
+        while !self.routes.has_left_member() && Instant::now() < deadline {
+            thread::sleep(Duration::from_millis(2));
+        }
+        self.shared.state.lock().operator = None;
+        self.node.take()
+    }
+
+    fn node(&self) -> &Node {
+        self.node.as_ref().expect("the supervisor has opened the member")
+    }
+}
+
+impl ReplicaHost for ProcessHost {
+    fn stored(&mut self) -> Result<Option<StoredMember>, DataFault> {
+        match OpenData::owner(&self.config.data) {
+            Ok((identity, _)) => Ok(Some(StoredMember(identity))),
+            Err(OpenError::NoData { path }) => {
+                match ["log", "state"].iter().find(|store| path.join(store).exists()) {
+                    Some(store) => Err(DataFault::Rejected(format!("{store} has no IDENTITY"))),
+                    None => Ok(None),
+                }
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault> {
+        self.stop_listening();
+        let exchange = self.shared.exchange.clone();
+        let mut config = self.config.clone().named(member.name()).members_at(others.clone());
+        let respond = Arc::new(move |request: &[u8]| exchange.respond(request));
+        config.replica = Some(ReplicaLink { identity: member.0.clone(), respond });
+        let node = Node::open(config)?;
+        let mut state = self.shared.state.lock();
+        state.tcp.clone_from(&node.member().tcp);
+        state.operator = Some(node.operator());
+        self.node = Some(node);
+        Ok(())
+    }
+
+    fn view(&mut self) -> Result<MemberView, DataFault> {
+        let member = self.node().member();
+        if let Some(cause) = member.driver.stop_cause() {
+            return Err(cause.into());
+        }
+        let reader = member.reader().map_err(|error| DataFault::Other(error.to_string()))?;
+        let set = reader.range(&RangeRequest::key(VOTERS_KEY)).ok().and_then(|mut it| it.kvs.pop());
+        let voters = set.and_then(|set| str::from_utf8(&set.value).ok()?.trim().parse().ok());
+        let now = member.driver.now();
+        Ok(MemberView {
+            members: reader.members(),
+            consensus: Consensus::seen(member.driver.probe(), now),
+            now,
+            voters: voters.filter(|voters| (1..=MEMBERS_MAX).contains(voters)),
+            is_detached: self.routes.has_left_member(),
+        })
+    }
+
+    fn close(&mut self) {
+        // The supervisor has seen the cause if the member has stopped.
+        let _stopped = self.take_node(Duration::ZERO).map(|node| node.close().wait());
+    }
+
+    fn put_aside(&mut self, is_kept: bool) -> Result<(), String> {
+        match &self.folder {
+            Some(folder) => folder.put_aside(is_kept)?,
+            None => self.config.data = Data::Memory(MemoryData::new()),
+        }
+        Ok(())
+    }
+
+    fn store_note(&mut self, note: &ReplicaNote) -> Result<(), String> {
+        self.folder.iter().try_for_each(|it| it.store_note(note)).map_err(|it| it.to_string())
+    }
+
+    fn take_order(&mut self) -> bool {
+        self.folder.as_ref().is_some_and(ReplicaFolder::take_order)
+    }
+
+    fn force_new_cluster(&mut self) -> Result<(), String> {
+        let plan = repair::force_new_cluster_here(&self.config);
+        plan.and_then(|plan| plan.carry_out()).map(drop).map_err(|error| error.to_string())
+    }
+
+    fn ask(&mut self, address: &str, request: Bytes) {
+        let contacts = self.contacts.clone();
+        let exchange = self.shared.exchange.clone();
+        let to = address.to_owned();
+        let timeout = self.config.election_timeout.max(Duration::from_secs(1)) * ASK_TIMEOUTS;
+        let body = move || {
+            let response = contacts.send(&to, request, timeout);
+            exchange.complete(to, response.map_err(|error| error.to_string()));
+        };
+        if let Err(error) = thread::Builder::new().name("quorate-report".to_owned()).spawn(body) {
+            self.shared.exchange.complete(address.to_owned(), Err(error.to_string()));
+        }
+    }
+
+    fn propose(&mut self, command: Command) {
+        // A lost change is proposed again.
+        let _abandoned = self.node().member().propose(&command, self.config.request_timeout);
+    }
+
+    fn transfer(&mut self, to: MemberId) {
+        self.node().member().driver.transfer_leader(to);
+    }
+
+    fn request_health_report(&mut self) {
+        self.node().member().driver.request_health_report();
+    }
+
+    fn draw(&mut self) -> u64 {
+        draw_number()
+    }
+}
+
+/// The inbox of a transport without a member.
+struct ReportInbox(Arc<Exchange>);
+
+impl Inbox for ReportInbox {
+    fn message(&self, _from: MemberId, _message: Bytes) {}
+
+    fn bulk(&self, _: MemberId, _: Bytes, _: &mut dyn BulkSource) -> Result<(), TransportError> {
+        Err(TransportError::Stopped)
+    }
+
+    fn unreachable(&self, _peer: MemberId) {}
+
+    fn introduced(&self, request: Bytes) -> Result<Bytes, String> {
+        self.0.respond(&request).unwrap_or_else(|| Err("the replica runs no member".to_owned()))
+    }
+}
+
+/// A report takes a handshake and a round trip, within so many election timeouts.
+const ASK_TIMEOUTS: u32 = 3;

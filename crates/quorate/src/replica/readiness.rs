@@ -1,0 +1,168 @@
+//! The role of a replica, and whether it serves.
+
+use std::fmt;
+use std::path::PathBuf;
+
+/// The role of a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ReplicaRole {
+    /// It holds the data and votes.
+    Voter,
+    /// It holds the data, and is ready to take a vote.
+    Standby,
+    /// It holds no data, and is a remote client.
+    Client,
+}
+
+/// Whether a replica serves requests. Its `Display` is one line for a probe or a log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Readiness {
+    /// It serves requests.
+    Ready(ReplicaRole),
+    /// It should get no requests. A restart does not help.
+    Waiting(WaitCause),
+    /// Its shutdown has begun.
+    Stopping,
+    /// It has stopped, and serves again only if it is started again.
+    Stopped,
+}
+
+/// What a replica waits for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum WaitCause {
+    /// The addresses of the replicas, or its own one, are not known.
+    Source {
+        /// The cause, for people.
+        cause: String,
+    },
+    /// It knows no cluster, and not all of the first replicas have agreed to create one.
+    Bootstrap {
+        /// What is missing, for people.
+        missing: Vec<String>,
+    },
+    /// It knows no cluster, and may not create one.
+    CreationForbidden,
+    /// No replica that it reaches knows a leader.
+    NoQuorum {
+        /// The names of the voters that do not run.
+        missing: Vec<String>,
+        /// Whether so many voters have come back without their data that a quorum cannot return.
+        is_lost: bool,
+        /// The name of the replica with the newest data among those that it reaches.
+        survivor: Option<String>,
+        /// The file whose creation lets the cluster continue from that replica; `None` in memory.
+        order: Option<PathBuf>,
+    },
+    /// It is fetching the data, or is about to.
+    Joining,
+    /// Its member cannot be opened, or its folder cannot be written.
+    Folder {
+        /// The cause, for people.
+        cause: String,
+    },
+    /// It holds no data, and cannot be a remote client.
+    NoRemoteAccess,
+    /// The replicas have formed two clusters.
+    TwoClusters {
+        /// The name of a replica of the other one.
+        rival: String,
+    },
+    /// A replica has acknowledged writes that the leader lacks: a quorum was set back.
+    Diverged {
+        /// The name of that replica.
+        survivor: String,
+        /// The file whose creation lets the cluster continue from that replica; `None` in memory.
+        order: Option<PathBuf>,
+    },
+}
+
+impl Readiness {
+    /// Returns whether the replica serves requests.
+    pub fn is_ready(&self) -> bool {
+        matches!(self, Self::Ready(_))
+    }
+}
+
+impl fmt::Display for ReplicaRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Voter => "voter",
+            Self::Standby => "stand-by",
+            Self::Client => "client",
+        })
+    }
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ready(role) => write!(f, "ready: {role}"),
+            Self::Waiting(cause) => write!(f, "waiting: {cause}"),
+            Self::Stopping => f.write_str("stopping"),
+            Self::Stopped => f.write_str("stopped"),
+        }
+    }
+}
+
+impl fmt::Display for WaitCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Source { cause } => f.write_str(cause),
+            Self::Bootstrap { missing } => {
+                write!(f, "there is no cluster yet: {}", missing.join("; "))
+            }
+            Self::CreationForbidden => {
+                f.write_str("no replica knows a cluster, and the settings forbid creating one")
+            }
+            Self::NoQuorum { missing, is_lost, survivor, order } => {
+                f.write_str(if *is_lost { "a quorum of the data is lost" } else { "no leader" })?;
+                if missing.is_empty() && survivor.is_some() {
+                    return f.write_str(": the voters run, and have not elected one yet");
+                }
+                if !missing.is_empty() {
+                    write!(f, " (missing: {})", missing.join(", "))?;
+                }
+                f.write_str(if *is_lost {
+                    "; "
+                } else {
+                    "; only if the data are gone for good, "
+                })?;
+                match survivor {
+                    Some(survivor) => write_advice(f, survivor, order),
+                    None => write_new_start(f, order),
+                }
+            }
+            Self::Joining => f.write_str("joining the cluster"),
+            Self::Folder { cause } => write!(f, "cannot use the data folder: {cause}"),
+            Self::NoRemoteAccess => f.write_str(
+                "the cluster needs no further member, and a replica without data needs TCP and \
+                 client credentials",
+            ),
+            Self::TwoClusters { rival } => write!(
+                f,
+                "{rival} belongs to a second cluster: stop the replicas of one of the two, and \
+                 start them with empty folders"
+            ),
+            Self::Diverged { survivor, order } => {
+                write!(f, "a quorum was set back to older data; to go on with those, wipe ")?;
+                write!(f, "{survivor}, or else ")?;
+                write_advice(f, survivor, order)
+            }
+        }
+    }
+}
+
+fn write_advice(f: &mut fmt::Formatter<'_>, name: &str, order: &Option<PathBuf>) -> fmt::Result {
+    write!(f, "continue from the newest data, those of {name}")?;
+    order.iter().try_for_each(|path| write!(f, ": run `touch {}` there", path.display()))
+}
+
+fn write_new_start(f: &mut fmt::Formatter<'_>, order: &Option<PathBuf>) -> fmt::Result {
+    f.write_str("restore a backup into one replica")?;
+    let write =
+        |path: &PathBuf| write!(f, ", or run `touch {}` on one to start empty", path.display());
+    order.iter().try_for_each(write)
+}

@@ -1,0 +1,56 @@
+//! A replica on the port of an axum service.
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::serve::Listener;
+
+use crate::error::Error;
+use crate::member::router::{Entrance, serve_with};
+use crate::replica::Replica;
+
+impl Replica {
+    /// Returns the route `/quorate`, as [`Node::router`](crate::Node::router) does. The address of
+    /// the [`Replicas`](crate::Replicas) is then `http://name:port/quorate`. Needs the feature
+    /// `axum`.
+    pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
+        self.entrance().router()
+    }
+
+    /// Serves `app` and [`Self::router`] on `listener` until `shutdown` completes or the replica
+    /// stops. It then ends both in the order of [`Node::serve`](crate::Node::serve), with
+    /// [`Self::shutdown`]. Needs the feature `axum`.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::on_stop`].
+    ///
+    /// # Panics
+    ///
+    /// If `app` has the route `/quorate` already.
+    pub async fn serve<L>(
+        &self,
+        listener: L,
+        app: Router,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), Error>
+    where
+        L: Listener<Addr: fmt::Debug>,
+    {
+        let mut shutdown = std::pin::pin!(shutdown);
+        let mut stopped = self.on_stop();
+        let either = std::future::poll_fn(|context| match stopped.poll_result(context) {
+            std::task::Poll::Pending => shutdown.as_mut().poll(context),
+            ended => ended.map(drop),
+        });
+        serve_with(self.entrance(), listener, app, either, || self.shutdown()).await
+    }
+
+    fn entrance(&self) -> Entrance {
+        let shared = self.0.0.clone();
+        let closed = (StatusCode::SERVICE_UNAVAILABLE, "the replica takes no connections now\n");
+        Entrance(Arc::new(move || shared.state.lock().tcp.clone().ok_or(closed)))
+    }
+}

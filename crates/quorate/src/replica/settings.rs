@@ -1,0 +1,224 @@
+//! The settings that all replicas of a service share.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::ClientCredentials;
+use quorate_kv_api::Limits;
+use quorate_transport::tcp::Security;
+use quorate_types::ByteSize;
+
+use crate::config::first_start::MEMBERS_MAX;
+use crate::config::maintenance::AutoCompaction;
+use crate::config::remote_clients::RemoteClients;
+use crate::config::{Config, Network, check_name, within, wrong};
+use crate::error::ConfigError;
+use crate::member::roles::Wish;
+use crate::replica::process::backups::BackupPlan;
+use crate::replica::source::{self, Listing, Source};
+
+/// How the replicas of a service find each other, and which roles they have. Every replica gets the
+/// same value; see [`Replica::start`](crate::Replica::start).
+///
+/// ```
+/// let replicas = quorate::Replicas::dns("shop-peers:2380").voters(5).standbys(2);
+/// ```
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Replicas {
+    pub(crate) source: Source,
+    pub(crate) wish: Wish,
+    pub(crate) may_create: bool,
+    pub(crate) credentials: Option<ClientCredentials>,
+    pub(crate) backups: Option<BackupPlan>,
+}
+
+impl Replicas {
+    /// Finds the replicas by a DNS name with a record for each, such as that of a headless service
+    /// or of a Compose service. `address` is `name:port`, or `http://name:port/quorate` on the
+    /// application's port. A replica is reached at its IP address.
+    pub fn dns(address: impl Into<String>) -> Self {
+        Self::of(Source::Dns(address.into()))
+    }
+
+    /// Finds the pods of the StatefulSet that this process runs in. `service` is the address of its
+    /// headless service, in the forms of [`Self::dns`]. A replica is reached at its pod's name.
+    pub fn stateful_set(service: impl Into<String>) -> Self {
+        Self::of(Source::StatefulSet(service.into()))
+    }
+
+    /// Finds the replicas at fixed addresses, which every replica gets in the same order. A replica
+    /// has the one that belongs to its machine, unless [`Config::at`] names another.
+    pub fn list(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self::of(Source::List(addresses.into_iter().map(Into::into).collect()))
+    }
+
+    /// Finds the replicas with a function, which is called every second on a thread of its own and
+    /// may block. After an error, its last listing still counts.
+    ///
+    /// ```
+    /// use quorate::replicas::Listing;
+    /// let replicas = quorate::Replicas::source(|| {
+    ///     let addresses = std::fs::read_to_string("/run/shop/replicas")?;
+    ///     Ok(Listing::unordered(addresses.lines()).wanted(addresses.lines().count()))
+    /// });
+    /// ```
+    pub fn source(list: impl Fn() -> io::Result<Listing> + Send + Sync + 'static) -> Self {
+        Self::of(Source::Custom(Arc::new(list)))
+    }
+
+    /// Sets the number of voters, 1 to 7. Default: 3. So many replicas must run to create the
+    /// cluster. [`Replica::set_voters`](crate::Replica::set_voters) takes precedence.
+    pub fn voters(mut self, voters: usize) -> Self {
+        self.wish.voters = voters;
+        self
+    }
+
+    /// Sets how many further replicas hold the data, ready to take a vote; 0 to 32. Default: 1.
+    /// Each adds to the cost of a write. A cluster has at most 32 members in all.
+    pub fn standbys(mut self, standbys: usize) -> Self {
+        self.wish.standbys = standbys;
+        self
+    }
+
+    /// Sets the [zone](Config::zone) in which the leader should be. Default: any.
+    pub fn leader_zone(mut self, zone: impl Into<String>) -> Self {
+        self.wish.leader_zone = Some(zone.into());
+        self
+    }
+
+    /// Sets how long a member may be absent until another replica gets its role; 1 s to a day.
+    /// Default: 30 s. If a restart takes longer, it may move data.
+    pub fn replace_after(mut self, time: Duration) -> Self {
+        self.wish.replace_after = time;
+        self
+    }
+
+    /// Sets how long a member without a vote may be absent until it is removed; from
+    /// [`Self::replace_after`] to 30 days. Default: 10 min.
+    pub fn forget_after(mut self, time: Duration) -> Self {
+        self.wish.forget_after = time;
+        self
+    }
+
+    /// Sets whether empty replicas may create a cluster. Default: `true`. Forbid it once the
+    /// cluster exists, and the loss of all volumes stops the service instead of emptying it.
+    pub fn may_create(mut self, may_create: bool) -> Self {
+        self.may_create = may_create;
+        self
+    }
+
+    /// Sets the credentials with which a replica without data is a remote client. They are needed
+    /// only with certificates; without them, every replica then holds the data.
+    pub fn credentials(mut self, credentials: ClientCredentials) -> Self {
+        self.credentials = Some(credentials);
+        self
+    }
+
+    /// Lets the leader's replica write a verified backup into `folder` at an `interval` of at least
+    /// a second, and keep the last `count` of its cluster. Default: no backups.
+    pub fn backups(mut self, folder: impl Into<PathBuf>, interval: Duration, count: usize) -> Self {
+        self.backups = Some(BackupPlan { folder: folder.into(), interval, count });
+        self
+    }
+
+    fn of(source: Source) -> Self {
+        let wish = Wish {
+            voters: 3,
+            standbys: 1,
+            leader_zone: None,
+            replace_after: Duration::from_secs(30),
+            forget_after: Duration::from_secs(600),
+        };
+        Self { source, wish, may_create: true, credentials: None, backups: None }
+    }
+
+    /// Checks these settings, and those of a member that do not suit a replica.
+    pub(crate) fn validate(&self, config: &Config) -> Result<(), ConfigError> {
+        let second = Duration::from_secs(1);
+        let day = second * 86_400;
+        let wish = &self.wish;
+        within("voters", wish.voters, 1, MEMBERS_MAX)?;
+        within("standbys", wish.standbys, 0, Limits::MEMBERS_MAX)?;
+        within("replace_after", wish.replace_after, second, day)?;
+        within("forget_after", wish.forget_after, wish.replace_after, day * 30)?;
+        wish.leader_zone.iter().try_for_each(|zone| check_name("leader_zone", zone))?;
+        if let Some(plan) = &self.backups {
+            within("backups (interval)", plan.interval, second, day * 365)?;
+            within("backups (count)", plan.count, 1, 10_000)?;
+        }
+        #[cfg(feature = "discovery")]
+        let has_discovery = config.discovery.is_some();
+        #[cfg(not(feature = "discovery"))]
+        let has_discovery = false;
+        let others = [
+            ("cluster", config.cluster.is_some()),
+            ("members_at", config.members_at.is_some()),
+            ("join", config.join.is_some()),
+            ("discovery", has_discovery),
+            ("replace_dead_members", config.replace_dead_members.is_some()),
+        ];
+        if let Some((field, _)) = others.into_iter().find(|(_, is_set)| *is_set) {
+            let expected = "none, because replicas manage their membership".to_owned();
+            return Err(wrong(field, "a value".to_owned(), expected));
+        }
+        if matches!(config.network, Network::None) {
+            let expected = "a hub, TCP or a custom transport for replicas".to_owned();
+            return Err(wrong("network", "None".to_owned(), expected));
+        }
+        self.validate_source(config)
+    }
+
+    fn validate_source(&self, config: &Config) -> Result<(), ConfigError> {
+        match &self.source {
+            Source::Dns(address) | Source::StatefulSet(address) if !source::has_port(address) => {
+                let expected = "name:port or http://name:port/quorate".to_owned();
+                Err(wrong("replicas", format!("{address:?}"), expected))
+            }
+            Source::StatefulSet(_) => {
+                let expected = || "that of a pod of a StatefulSet, like shop-0".to_owned();
+                let found = source::set_and_ordinal(&source::host_name());
+                found.map(drop).map_err(|found| wrong("replicas", found, expected()))
+            }
+            Source::List(addresses) => {
+                let count = Listing::ordered(addresses).addresses.len();
+                if count < self.wish.voters {
+                    let expected = format!("one for each of the {} voters", self.wish.voters);
+                    return Err(wrong("replicas", format!("{count} addresses"), expected));
+                }
+                addresses.iter().try_for_each(|address| config.validate_addresses(address))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Completes both configurations with the defaults of replicas.
+    pub(crate) fn complete(&mut self, config: &mut Config) {
+        if config.kept_history.is_none() && config.auto_compaction == AutoCompaction::Off {
+            let quota = config.space_quota.map_or(u64::MAX, ByteSize::bytes);
+            let size = ByteSize::new(HISTORY_SIZE.bytes().min(quota / 4));
+            *config = config.clone().keep_history(HISTORY_TIME, size).compact_when_full(true);
+        }
+        if let Network::Tcp(security) = &config.network {
+            config.remote_clients = config.remote_clients.take().or_else(|| match security {
+                Security::Insecure => Some(RemoteClients::insecure()),
+                #[cfg(feature = "tls")]
+                Security::SharedSecret(secret) => {
+                    Some(RemoteClients::secret(secret.for_replicas()))
+                }
+                _ => None,
+            });
+        }
+        let own = config.remote_clients.as_ref().map(RemoteClients::credentials);
+        self.credentials = own.and_then(|own| self.credentials.take().or(own));
+        if self.credentials.is_none() {
+            self.wish.standbys = Limits::MEMBERS_MAX;
+        }
+    }
+}
+
+/// The history that replicas keep unless the configuration says otherwise.
+const HISTORY_TIME: Duration = Duration::from_secs(3_600);
+const HISTORY_SIZE: ByteSize = ByteSize::mib(128);

@@ -1,0 +1,372 @@
+//! The decisions of a replica, without I/O: what becomes of its folder and its member, and where
+//! its requests go. A thread or the simulator calls [`Supervisor::step`].
+
+mod bootstrap;
+mod directory;
+mod folder;
+mod leading;
+mod searching;
+mod seats;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_types::{ClusterId, Instant, MemberId};
+use tracing::warn;
+
+use self::directory::{Directory, FRESH};
+use self::leading::Leadership;
+use crate::client::liveness::{ALIVE_WITHIN, Liveness};
+use crate::config::cluster::Cluster;
+use crate::member::roles::Wish;
+use crate::replica::exchange::Exchange;
+use crate::replica::host::{MemberView, ReplicaHost, StoredMember};
+use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
+use crate::replica::report::{DataState, KnownMember, ReplicaNote, Report};
+use crate::replica::source::Listing;
+
+/// The settings of a [`Supervisor`].
+#[derive(Clone, Debug)]
+pub struct SupervisorSettings {
+    /// The name of the replica while its folder names no member.
+    pub name: String,
+    /// Its address.
+    pub address: String,
+    /// Its zone; empty for none.
+    pub zone: String,
+    /// The roles that it aims at as the leader.
+    pub wish: Wish,
+    /// Whether it may create a cluster.
+    pub may_create: bool,
+    /// Whether it can be a remote client.
+    pub has_remote_access: bool,
+    /// The election timeout of its member.
+    pub election_timeout: Duration,
+    /// The file by which the operator asks to continue from a replica.
+    pub order: Option<PathBuf>,
+}
+
+/// Where the requests of a replica go.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RouteChoice {
+    /// They wait.
+    Nowhere,
+    /// To its own member.
+    Local,
+    /// To the members of this cluster at these addresses.
+    Remote(ClusterId, Vec<String>),
+}
+
+/// The result of a step.
+#[derive(Clone, Debug)]
+pub struct StepOutput {
+    /// [`Readiness::Stopped`] once the process may close the member and end.
+    pub readiness: Readiness,
+    /// Where requests go.
+    pub route: RouteChoice,
+}
+
+/// The state of one replica.
+pub struct Supervisor {
+    settings: SupervisorSettings,
+    exchange: Arc<Exchange>,
+    listing: Listing,
+    directory: Directory,
+    /// What the folder has recorded.
+    note: ReplicaNote,
+    own: Report,
+    /// The member whose data the folder holds, if its identity can be read.
+    stored: Option<StoredMember>,
+    /// The addresses of other members with which it was opened.
+    opened_with: Cluster,
+    /// Why the folder is of no use at present.
+    fault: Option<String>,
+    /// The earliest time of the next attempt with the folder.
+    next_attempt: Instant,
+    /// The members as last known. They outlast the reports.
+    last_members: Vec<KnownMember>,
+    leadership: Option<Leadership>,
+    /// When its member last heard a leader, or else was opened.
+    member_led: Instant,
+    /// When any replica last knew a leader of its cluster.
+    cluster_led: Option<Instant>,
+    /// Whether its member has caught up since it was opened.
+    has_caught_up: bool,
+    /// Whether it has been ready since it started.
+    was_ready: bool,
+    started: Instant,
+    leaving_since: Option<Instant>,
+    pact_since: Instant,
+    search_since: Instant,
+    /// The position of the merely listed replica that was asked last, and the time of the next.
+    turn: usize,
+    next_turn: Instant,
+}
+
+/// The arguments of a step.
+struct Step<'a> {
+    now: Instant,
+    host: &'a mut dyn ReplicaHost,
+}
+
+impl std::fmt::Debug for Supervisor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Supervisor").field("own", &self.own).finish_non_exhaustive()
+    }
+}
+
+impl Supervisor {
+    /// Creates the supervisor of a replica that has just started, with the note of its folder.
+    pub fn new(
+        settings: SupervisorSettings,
+        mut note: ReplicaNote,
+        exchange: Arc<Exchange>,
+        nonce: u64,
+        now: Instant,
+    ) -> Self {
+        // A pact holds only at the address that it names, so a copy of the folder has none.
+        let is_own = |it: &&KnownMember| it.address == settings.address && it.name == settings.name;
+        let agreed = note.pact.iter().find(is_own).map(|seat| seat.id);
+        if agreed.is_none() {
+            note.pact.clear();
+        }
+        let own = Report {
+            nonce: agreed.unwrap_or(nonce | 1),
+            name: settings.name.clone(),
+            address: settings.address.clone(),
+            zone: settings.zone.clone(),
+            state: DataState::Closed.into(),
+            ..Report::default()
+        };
+        Self {
+            settings,
+            exchange,
+            listing: Listing::default(),
+            directory: Directory::default(),
+            note,
+            own,
+            stored: None,
+            opened_with: Cluster::new(""),
+            fault: None,
+            next_attempt: now,
+            last_members: Vec::new(),
+            leadership: None,
+            member_led: now,
+            cluster_led: None,
+            has_caught_up: false,
+            was_ready: false,
+            started: now,
+            leaving_since: None,
+            pact_since: now,
+            search_since: now,
+            turn: nonce as usize,
+            next_turn: now,
+        }
+    }
+
+    /// Takes what the source has listed.
+    pub fn set_listing(&mut self, listing: Listing) {
+        self.listing = listing;
+    }
+
+    /// Begins the shutdown.
+    pub fn leave(&mut self, now: Instant) {
+        self.leaving_since.get_or_insert(now);
+        self.own.is_leaving = true;
+    }
+
+    /// Does what is due. Call it every [`STEP_INTERVAL`].
+    pub fn step(&mut self, now: Instant, host: &mut dyn ReplicaHost) -> StepOutput {
+        let step = &mut Step { now, host };
+        self.directory.take(self.exchange.take_arrivals(), &self.own, now);
+        let wait = self.tend_folder(step);
+        let view = self.look_at_member(step);
+        self.describe(view.as_ref(), now);
+        let mut verdicts = BTreeMap::new();
+        match view.as_ref().filter(|_| self.own.leads()) {
+            Some(view) => verdicts = self.lead(view, step),
+            None => self.leadership = None,
+        }
+        if let Some(own) = verdicts.remove(&self.own.address) {
+            self.directory.verdict = Some((now, own));
+        }
+        self.exchange.publish(self.own.clone(), verdicts);
+        if self.is_led(now) {
+            self.cluster_led = Some(now);
+            self.last_members = self.known_members(now);
+        }
+        let readiness = self.readiness(wait, now);
+        self.was_ready |= readiness.is_ready();
+        let is_busy = !readiness.is_ready() || self.verdict(now).is_some_and(|it| it.detaches);
+        self.ask_others(is_busy, step);
+        StepOutput { readiness, route: self.route(now) }
+    }
+
+    /// Returns the wish, with the number of voters that was set at run time.
+    fn wish(&self, voters: Option<usize>) -> Wish {
+        let mut wish = self.settings.wish.clone();
+        wish.voters = voters.unwrap_or(wish.voters);
+        // Two voters tolerate no more failures than one.
+        if let Some(count) = self.listing.wanted.filter(|count| *count < wish.voters) {
+            wish.voters = count.saturating_sub(1) | 1;
+        }
+        wish
+    }
+
+    /// Brings the replica's own report up to date.
+    fn describe(&mut self, view: Option<&MemberView>, now: Instant) {
+        let is_running = |it: &&Report| it.state() == DataState::Running && it.leader.is_empty();
+        self.own.heard = self.directory.fresh(now).filter(is_running).map(|it| it.member).collect();
+        let own = &mut self.own;
+        let ids = self.stored.as_ref().map(StoredMember::ids);
+        own.name = self.stored.as_ref().map_or(&*self.settings.name, StoredMember::name).to_owned();
+        own.cluster = ids.map_or(self.note.cluster, |(cluster, _)| cluster.get());
+        own.member = ids.map_or(0, |(_, member)| member.get());
+        own.predecessors.clone_from(&self.note.predecessors);
+        own.origin = self.stored.as_ref().and_then(StoredMember::predecessor).unwrap_or(0);
+        own.pact.clone_from(&self.note.pact);
+        own.leader.clear();
+        if self.stored.is_none() {
+            own.members.clone_from(&self.last_members);
+        }
+        let (Some(view), Some(stored)) = (view, &self.stored) else { return };
+        let known = |member: &quorate_kv_api::Member| KnownMember {
+            id: member.id,
+            name: member.name.clone(),
+            address: member.peer_urls.join(","),
+            is_voter: !member.is_learner,
+        };
+        own.members = match view.members.are_kept() {
+            true => view.members.list().map(known).collect(),
+            false => stored.bootstrap_members().iter().map(known).collect(),
+        };
+        own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
+        own.term = view.consensus.applied.term.get();
+        own.index = view.consensus.log_last.get();
+        own.is_detached = view.is_detached;
+        // A learner never forgets a leader that is gone, but its health reports end.
+        let report = view.consensus.survey.as_deref();
+        let report = report.filter(|report| view.now.saturating_since(report.taken) < ALIVE_WITHIN);
+        match view.consensus.leader.map(MemberId::get) {
+            Some(leader) if leader == own.member => own.leader.clone_from(&own.address),
+            Some(leader) if report.is_some() => {
+                let heard = self.directory.fresh(now).find(|it| it.member == leader && it.leads());
+                let known = own.members.iter().find(|member| member.id == leader);
+                let address = heard.map(|it| &it.address).or(known.map(|it| &it.address));
+                own.leader = address.filter(|it| **it != own.address).cloned().unwrap_or_default();
+            }
+            _ => {}
+        }
+        if !own.leader.is_empty() {
+            self.member_led = now;
+            let health = report.map(|report| Liveness::of(report, view.now));
+            let member = view.members.get(own.member).zip(health);
+            self.has_caught_up |=
+                member.is_some_and(|(it, health)| health.check_caught_up(it).is_ok());
+        }
+    }
+
+    fn readiness(&self, wait: Option<WaitCause>, now: Instant) -> Readiness {
+        if let Some(since) = self.leaving_since {
+            return if self.may_stop(since, now) {
+                Readiness::Stopped
+            } else {
+                Readiness::Stopping
+            };
+        }
+        let verdict = self.verdict(now);
+        let order = self.settings.order.clone();
+        let is_led = self.cluster_led.is_some_and(|at| now < at + self.election_time());
+        let is_voter = self.own.members.iter().any(|it| it.id == self.own.member && it.is_voter);
+        let role = if is_voter { ReplicaRole::Voter } else { ReplicaRole::Standby };
+        let cause = match (verdict, wait) {
+            _ if self.own.state() == DataState::Diverged => {
+                WaitCause::Diverged { survivor: self.own.name.clone(), order }
+            }
+            (Some(verdict), _) if !verdict.diverged.is_empty() => {
+                WaitCause::Diverged { survivor: verdict.diverged.clone(), order }
+            }
+            (Some(verdict), _) if !verdict.rival.is_empty() => {
+                WaitCause::TwoClusters { rival: verdict.rival.clone() }
+            }
+            (_, Some(cause)) => cause,
+            _ if !is_led && now < self.started + self.election_time() => WaitCause::Joining,
+            _ if !is_led => self.no_quorum(now),
+            _ if self.is_member_serving(now) => return Readiness::Ready(role),
+            _ if !self.settings.has_remote_access => match verdict {
+                Some(it) if !it.is_needed && self.own.member == 0 => WaitCause::NoRemoteAccess,
+                _ => WaitCause::Joining,
+            },
+            // A platform goes on to the next replica once this one is ready.
+            _ if self.was_ready
+                || self.own.member == 0
+                    && verdict.is_some_and(|it| !it.is_needed && it.admission.is_none()) =>
+            {
+                let has_data = self.own.state() == DataState::Running && self.has_caught_up;
+                return Readiness::Ready(if has_data { role } else { ReplicaRole::Client });
+            }
+            _ => WaitCause::Joining,
+        };
+        Readiness::Waiting(cause)
+    }
+
+    fn may_stop(&self, since: Instant, now: Instant) -> bool {
+        let is_late = now >= since + HAND_OVER_TIMEOUT;
+        if is_late {
+            warn!("stopping although no other replica has taken over");
+        }
+        let voters = || self.own.members.iter().filter(|member| member.is_voter);
+        let is_away =
+            |it: &&KnownMember| matches!(self.directory.outcome(&it.address), Some(Err(_)));
+        let is_hopeless =
+            self.own.leader.is_empty() && 2 * voters().filter(is_away).count() >= voters().count();
+        // A leader that is no replica gives no verdict.
+        let is_unheard = self.verdict(now).is_none() && now >= since + FRESH;
+        is_late
+            || is_hopeless
+            || is_unheard
+            || self.own.state() != DataState::Running
+            || now >= self.member_led + self.election_time()
+            || self.verdict(now).is_some_and(|verdict| verdict.may_stop)
+    }
+
+    fn is_member_serving(&self, now: Instant) -> bool {
+        self.own.state() == DataState::Running
+            && self.has_caught_up
+            && now < self.member_led + self.election_time()
+    }
+
+    fn route(&self, now: Instant) -> RouteChoice {
+        let is_running = self.own.state() == DataState::Running;
+        let detaches = self.verdict(now).is_some_and(|verdict| verdict.detaches);
+        let is_served_elsewhere = self.led(now).any(|report| report.cluster == self.own.cluster);
+        let is_local = match self.is_member_serving(now) {
+            true => !detaches,
+            false => is_running && !is_served_elsewhere && self.own.index > 0,
+        };
+        let cluster = ClusterId::from_u64(self.own.cluster).filter(|_| self.cluster_led.is_some());
+        match cluster.filter(|_| self.settings.has_remote_access && !is_local) {
+            Some(cluster) => {
+                let addresses = self.last_members.iter().map(|member| member.address.clone());
+                let is_other =
+                    |address: &String| !address.is_empty() && *address != self.own.address;
+                RouteChoice::Remote(cluster, addresses.filter(is_other).collect())
+            }
+            None if is_running && self.own.index > 0 => RouteChoice::Local,
+            None => RouteChoice::Nowhere,
+        }
+    }
+
+    /// Returns the time within which a quorum elects a leader, even after a split vote.
+    fn election_time(&self) -> Duration {
+        self.settings.election_timeout * 4
+    }
+}
+
+/// The time between two steps.
+pub const STEP_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a shutdown waits for another replica to take over. Kubernetes kills after 30 s.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);

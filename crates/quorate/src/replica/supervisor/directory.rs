@@ -1,0 +1,128 @@
+//! What a replica has heard of the others, and the requests by which it learns more.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_types::Instant;
+
+use crate::replica::exchange::{Arrivals, REPLICAS_MAX};
+use crate::replica::report::{Report, Verdict};
+
+#[derive(Default)]
+pub(super) struct Directory {
+    /// By the address that each replica gives for itself.
+    heard: BTreeMap<String, Heard>,
+    /// By the address that was asked.
+    attempts: BTreeMap<String, Attempt>,
+    /// The last verdict of a leader, with the time of its arrival.
+    pub(super) verdict: Option<(Instant, Verdict)>,
+}
+
+/// The last report of a replica.
+pub(super) struct Heard {
+    pub(super) report: Report,
+    pub(super) at: Instant,
+    /// When it last asked this replica, and when it last responded.
+    pub(super) asked: Option<Instant>,
+    pub(super) responded: Option<Instant>,
+}
+
+struct Attempt {
+    sent: Instant,
+    is_in_flight: bool,
+    /// The address that the responding replica gave, or the cause of the failure.
+    outcome: Option<Result<String, String>>,
+}
+
+impl Directory {
+    /// Takes what has arrived. `own` is the replica's own report.
+    pub(super) fn take(&mut self, arrivals: Arrivals, own: &Report, now: Instant) {
+        self.heard.retain(|_, heard| now < heard.at + MEMORY);
+        self.attempts.retain(|_, it| it.is_in_flight || now < it.sent + MEMORY);
+        for report in arrivals.requests.into_values().filter(|it| it.address != own.address) {
+            self.note(report, now, |heard| heard.asked = Some(now));
+        }
+        for (address, result) in arrivals.results {
+            let Some(attempt) = self.attempts.get_mut(&address) else { continue };
+            attempt.is_in_flight = false;
+            let given = result.as_ref().map(|it| it.address.clone()).map_err(String::clone);
+            attempt.outcome = Some(given);
+            let sent = attempt.sent;
+            match result {
+                Ok(report) if report.address == own.address => {}
+                Ok(mut report) => {
+                    if let Some(verdict) = report.verdict.take() {
+                        self.verdict = Some((now, *verdict));
+                    }
+                    self.note(report, now, |heard| heard.responded = Some(now));
+                }
+                // What it said before no longer holds, unless only this direction is cut.
+                Err(_) => {
+                    let is_outdated =
+                        |heard: &Heard| heard.asked.is_none_or(|at| at + FRESH < sent);
+                    if self.heard.get(&address).is_some_and(is_outdated) {
+                        self.heard.remove(&address);
+                    }
+                }
+            }
+        }
+        self.verdict.take_if(|(_, verdict)| verdict.nonce != own.nonce);
+    }
+
+    fn note(&mut self, report: Report, now: Instant, mark: impl FnOnce(&mut Heard)) {
+        let before =
+            self.heard.remove(&report.address).filter(|it| it.report.nonce == report.nonce);
+        let asked = before.as_ref().and_then(|before| before.asked);
+        let responded = before.and_then(|before| before.responded);
+        let mut heard = Heard { report, at: now, asked, responded };
+        mark(&mut heard);
+        if self.heard.len() < REPLICAS_MAX {
+            self.heard.insert(heard.report.address.clone(), heard);
+        }
+    }
+
+    /// Returns all that was heard within `age`.
+    pub(super) fn within(&self, age: Duration, now: Instant) -> impl Iterator<Item = &Heard> {
+        self.heard.values().filter(move |heard| now < heard.at + age)
+    }
+
+    /// Returns the reports that are recent enough to act on.
+    pub(super) fn fresh(&self, now: Instant) -> impl Iterator<Item = &Report> {
+        self.within(FRESH, now).map(|heard| &heard.report)
+    }
+
+    /// Returns the address that the replica at `address` gives for itself, or why it is unknown;
+    /// `None` until a request has ended.
+    pub(super) fn outcome(&self, address: &str) -> Option<&Result<String, String>> {
+        self.attempts.get(address)?.outcome.as_ref()
+    }
+
+    /// Returns what was last heard of the replica that is listed as `address`.
+    pub(super) fn at(&self, address: &str) -> Option<&Heard> {
+        let given = self.outcome(address).and_then(|outcome| outcome.as_ref().ok());
+        self.heard.get(given.map_or(address, String::as_str))
+    }
+
+    /// Returns whether to ask `address` now, and if so notes that it is asked.
+    pub(super) fn begin(&mut self, address: &str, interval: Duration, now: Instant) -> bool {
+        let is_early = |it: &Attempt| it.is_in_flight || now < it.sent + interval;
+        if self.attempts.get(address).is_some_and(is_early)
+            || self.attempts.values().filter(|it| it.is_in_flight).count() >= IN_FLIGHT_MAX
+        {
+            return false;
+        }
+        let outcome = self.attempts.remove(address).and_then(|attempt| attempt.outcome);
+        self.attempts
+            .insert(address.to_owned(), Attempt { sent: now, is_in_flight: true, outcome });
+        true
+    }
+}
+
+/// Replicas that wait for each other report at least once a second.
+pub(super) const FRESH: Duration = Duration::from_secs(3);
+
+/// Longer than the pause between two reports of a replica in the largest set.
+pub(super) const MEMORY: Duration = Duration::from_secs(60);
+
+/// Each request takes a thread. All members and the first replicas may be silent at once.
+const IN_FLIGHT_MAX: usize = 48;

@@ -1,0 +1,295 @@
+//! The work of the leader's replica: it changes the roles, and says to each replica what to do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
+use quorate_types::{Instant, MemberId};
+use tracing::info;
+
+use super::directory::{FRESH, Heard, MEMORY};
+use super::{Step, Supervisor};
+use crate::address;
+use crate::client::liveness::Liveness;
+use crate::data::join::{JoinContact, JoinResponse, split};
+use crate::member::roles::{Decision, RoleChange, Seat, Situation};
+use crate::replica::host::MemberView;
+use crate::replica::report::{DataState, KnownMember, Report, Verdict};
+
+/// What a leader has observed and decided in its term.
+pub(super) struct Leadership {
+    term: u64,
+    pub(super) since: Instant,
+    last_step: Instant,
+    /// Since when a voter that is shutting down has been waiting.
+    pressed_since: Option<Instant>,
+    /// When each learner that is catching up began to.
+    pub(super) behind_since: BTreeMap<u64, Instant>,
+    /// Since when no replica has heard each absent member.
+    pub(super) absent_since: BTreeMap<u64, Instant>,
+    /// The members that may stop, with the nonces of their replicas. They count as absent.
+    pub(super) released: BTreeSet<(u64, u64)>,
+    /// The membership on which the last change was based, and until when its effect is awaited.
+    awaited: Option<(u64, Instant)>,
+    /// The learner that is about to be removed.
+    detaching: Option<u64>,
+}
+
+impl Leadership {
+    fn new(term: u64, now: Instant) -> Self {
+        Self {
+            term,
+            since: now,
+            last_step: now,
+            pressed_since: None,
+            behind_since: BTreeMap::new(),
+            absent_since: BTreeMap::new(),
+            released: BTreeSet::new(),
+            awaited: None,
+            detaching: None,
+        }
+    }
+}
+
+impl Supervisor {
+    /// Carries out the next change, and returns the verdicts by address.
+    pub(super) fn lead(
+        &mut self,
+        view: &MemberView,
+        step: &mut Step<'_>,
+    ) -> BTreeMap<String, Verdict> {
+        let now = step.now;
+        let term = view.consensus.term.get();
+        // A leader that was suspended itself blames no other member.
+        let goes_on = |it: &Leadership| it.term == term && now < it.last_step + FRESH;
+        let mut state =
+            self.leadership.take().filter(goes_on).unwrap_or(Leadership::new(term, now));
+        state.last_step = now;
+        state.awaited.take_if(|(after, until)| *after != view.members.changed() || now >= *until);
+        let report = view.consensus.survey.as_deref();
+        let health = report.map(|report| Liveness::of(report, view.now)).filter(Liveness::is_fresh);
+        let mut verdicts = BTreeMap::new();
+        if let Some(health) = health.filter(|_| view.members.are_kept()) {
+            let seats = self.seats(view, &health, &mut state, now);
+            let candidates = self.candidates(now);
+            let wish = self.wish(view.voters);
+            let is_pressed =
+                seats.iter().any(|it| it.is_voter && it.is_leaving && it.absent.is_none());
+            let pressed_since = state.pressed_since.unwrap_or(now);
+            state.pressed_since = is_pressed.then_some(pressed_since);
+            let is_informed = now >= state.since + REPORTS_WITHIN
+                && (self.listing.wanted.is_none() || now >= pressed_since + LISTING_WITHIN);
+            let situation = Situation {
+                seats: &seats,
+                candidates: &candidates,
+                wish: &wish,
+                is_informed,
+                is_new: now < pressed_since.max(state.since) + REPORT_INTERVAL,
+            };
+            if state.awaited.is_none() && is_settled(view) && self.diverged(now).is_none() {
+                self.decide(&situation, view, &mut state, step);
+            }
+            verdicts = self.verdicts(view, &state, situation.is_rebuilding(), now);
+        }
+        let is_busy = self.directory.fresh(now).any(|it| it.is_leaving) || self.own.is_leaving;
+        if is_busy || verdicts.is_empty() || !is_settled(view) {
+            step.host.request_health_report();
+        }
+        self.leadership = Some(state);
+        verdicts
+    }
+
+    fn decide(
+        &self,
+        situation: &Situation<'_>,
+        view: &MemberView,
+        state: &mut Leadership,
+        step: &mut Step<'_>,
+    ) {
+        let decision = situation.next_change();
+        let detaching = state.detaching.take();
+        match decision {
+            Some((RoleChange::Detach(id), reason)) => {
+                if detaching != Some(id) {
+                    info!(member = name_of(situation, id), reason, "detaching a stand-by");
+                }
+                state.detaching = Some(id);
+            }
+            Some(decision) => {
+                if let RoleChange::Remove(id) = decision.0 {
+                    state.detaching = detaching.filter(|detaching| *detaching == id);
+                }
+                self.carry_out(decision, situation, view, step);
+                let pause = self.settings.election_timeout * ATTEMPT_TIMEOUTS;
+                state.awaited = Some((view.members.changed(), step.now + pause));
+                return;
+            }
+            None => {}
+        }
+        // One at a time, because each changes what the next may do.
+        let is_due =
+            |seat: &&Seat| seat.is_leaving && seat.absent.is_none() && situation.may_stop(seat);
+        if let Some(seat) = situation.seats.iter().filter(is_due).min_by_key(|seat| seat.is_leader)
+        {
+            let nonce = self.report_of(seat.id, step.now).map_or(0, |report| report.nonce);
+            state.released.insert((seat.id, nonce));
+        }
+    }
+
+    fn carry_out(
+        &self,
+        (change, reason): Decision,
+        situation: &Situation<'_>,
+        view: &MemberView,
+        step: &mut Step<'_>,
+    ) {
+        use MemberChangeKind::{Add, Demote, Move, Promote, Remove};
+        let name = |id| name_of(situation, id);
+        let (text, changes) = match change {
+            RoleChange::Admit(id) => {
+                let Some(report) = self.report_of(id, step.now) else { return };
+                let peer_urls = address::each(&report.address).map(str::to_owned).collect();
+                let member =
+                    Member { id, name: report.name.clone(), peer_urls, ..Member::default() };
+                (format!("adding {} as a stand-by", report.name), vec![Add(member)])
+            }
+            RoleChange::Promote(id) => (format!("giving {} a vote", name(id)), vec![Promote(id)]),
+            RoleChange::Demote(id) => {
+                (format!("taking the vote of {}", name(id)), vec![Demote(id)])
+            }
+            RoleChange::Swap { learner, voter } => (
+                format!("giving the vote of {} to {}", name(voter), name(learner)),
+                vec![Promote(learner), Demote(voter)],
+            ),
+            RoleChange::Move(id) => {
+                let Some(report) = self.report_of(id, step.now) else { return };
+                let at = |id, address: &str| {
+                    let peer_urls = address::each(address).map(str::to_owned).collect();
+                    Move(Member { id, peer_urls, ..Member::default() })
+                };
+                // No two members may have the same address.
+                let former = self.own.members.iter().filter(|it| it.address == report.address);
+                let changes = former.map(|it| at(it.id, "")).chain([at(id, &report.address)]);
+                (format!("{} is now at {}", name(id), report.address), changes.collect())
+            }
+            RoleChange::Remove(id) => (format!("removing {}", name(id)), vec![Remove(id)]),
+            RoleChange::Transfer(id) => {
+                info!(reason, "transferring the leadership to {}", name(id));
+                return MemberId::from_u64(id).into_iter().for_each(|to| step.host.transfer(to));
+            }
+            RoleChange::Detach(_) => return,
+        };
+        info!(reason, "{text}");
+        let changes = changes.into_iter().map(Into::into).collect();
+        step.host.propose(MembersChangeRequest { after: view.members.changed(), changes }.into());
+    }
+
+    fn verdicts(
+        &self,
+        view: &MemberView,
+        state: &Leadership,
+        is_needed: bool,
+        now: Instant,
+    ) -> BTreeMap<String, Verdict> {
+        let reports: Vec<&Report> = self.askers(MEMORY, now).chain([&self.own]).collect();
+        let crowd_pause = PAUSE_PER_REPLICA * reports.len() as u32;
+        let rival = self.rival(now).unwrap_or_default();
+        let diverged = self.diverged(now).unwrap_or_default();
+        let members = &view.members;
+        let verdict = |report: &Report| {
+            let id = if report.member == 0 { report.nonce } else { report.member };
+            let is_own = report.cluster == self.own.cluster;
+            let is_outdated = report.changed != 0 && report.changed < members.changed();
+            let is_removed = is_own
+                && members.get(id).is_none()
+                && (is_outdated || members.removed().iter().any(|removed| removed.id == id));
+            let pause =
+                if report.member == 0 { REPORT_INTERVAL.max(crowd_pause) } else { REPORT_INTERVAL };
+            Verdict {
+                nonce: report.nonce,
+                admission: self.admission(report, view),
+                is_removed: is_removed && is_settled(view),
+                detaches: state.detaching == Some(id),
+                may_stop: members.get(id).is_none() || state.released.contains(&(id, report.nonce)),
+                is_needed: is_needed || self.own.members.iter().any(|it| report.supersedes(it)),
+                pause_ms: pause.min(MEMORY / 2).as_millis() as u32,
+                rival: rival.clone(),
+                diverged: diverged.clone(),
+            }
+        };
+        reports.into_iter().map(|report| (report.address.clone(), verdict(report))).collect()
+    }
+
+    /// Returns the member that an empty replica has to open, if one was added for it.
+    fn admission(&self, report: &Report, view: &MemberView) -> Option<JoinResponse> {
+        let is_it = |it: &KnownMember| it.id == report.nonce && it.address == report.address;
+        let is_due = report.member == 0 && self.own.members.iter().any(is_it);
+        let contact = |member: &KnownMember| {
+            let (address, more_addresses) = split(address::each(&member.address));
+            JoinContact { member: member.id, address, more_addresses }
+        };
+        is_due.then(|| JoinResponse {
+            cluster: self.own.cluster,
+            member: report.nonce,
+            bootstrap_ids: view.members.bootstrap_members().to_vec(),
+            contacts: self.own.members.iter().map(contact).collect(),
+        })
+    }
+
+    /// Returns the name of a replica of a second cluster. Each of the two must list the other,
+    /// because an outdated address may lead to the replicas of another service.
+    fn rival(&self, now: Instant) -> Option<String> {
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| now < at + RIVAL_MEMORY);
+        let others = || {
+            let heard = self.directory.within(RIVAL_MEMORY, now);
+            heard.filter(|it| it.report.cluster != self.own.cluster && !it.report.leader.is_empty())
+        };
+        let is_rival = |heard: &&Heard| {
+            is_recent(heard.responded)
+                && !self.note.predecessors.contains(&heard.report.cluster)
+                && others()
+                    .any(|it| it.report.cluster == heard.report.cluster && is_recent(it.asked))
+        };
+        others().find(is_rival).map(|heard| heard.report.name.clone())
+    }
+
+    /// Returns the name of a replica that has committed entries which this leader lacks.
+    fn diverged(&self, now: Instant) -> Option<String> {
+        let is_it =
+            |it: &&Report| it.cluster == self.own.cluster && it.state() == DataState::Diverged;
+        self.askers(RIVAL_MEMORY, now).find(is_it).map(|report| report.name.clone())
+    }
+}
+
+/// Returns whether the last change is complete and known to a quorum.
+fn is_settled(view: &MemberView) -> bool {
+    let consensus = &view.consensus;
+    let known = consensus.survey.as_ref().and_then(|report| report.known_change);
+    let voters = view.members.list().filter(|member| !member.is_learner).map(|member| member.id);
+    consensus.applied.term == consensus.term
+        && known.is_some_and(|known| known.get() >= view.members.changed())
+        && !consensus.membership.is_joint()
+        && consensus.membership.voters().map(MemberId::get).eq(voters)
+}
+
+fn name_of<'a>(situation: &Situation<'a>, id: u64) -> &'a str {
+    situation.seats.iter().find(|seat| seat.id == id).map_or("", |seat| &seat.name)
+}
+
+/// How often a replica reports to its leader while nothing changes.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A report costs the leader a connection. Replicas without data share 25 of them a second.
+const PAUSE_PER_REPLICA: Duration = Duration::from_millis(40);
+
+/// A change without effect after so many election timeouts is lost.
+const ATTEMPT_TIMEOUTS: u32 = 2;
+
+/// Longer than a leader takes to ask a few dozen replicas that do not report to it.
+const RIVAL_MEMORY: Duration = Duration::from_secs(15);
+
+/// The time within which the replicas find a new leader.
+const REPORTS_WITHIN: Duration = Duration::from_millis(2_500);
+
+/// The time within which a source states the count to which the platform is scaling down.
+const LISTING_WITHIN: Duration = Duration::from_secs(5);

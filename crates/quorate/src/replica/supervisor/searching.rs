@@ -1,0 +1,175 @@
+//! Which replicas to ask, and what their reports say about the cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_types::Instant;
+
+use super::directory::{FRESH, MEMORY};
+use super::leading::REPORT_INTERVAL;
+use super::{Step, Supervisor};
+use crate::config::cluster::Cluster;
+use crate::member::roles::rank;
+use crate::replica::readiness::WaitCause;
+use crate::replica::report::{DataState, KnownMember, Report, Verdict};
+
+impl Supervisor {
+    /// Reports to the leader. A replica that reaches none asks the members and the listed replicas.
+    pub(super) fn ask_others(&mut self, is_busy: bool, step: &mut Step<'_>) {
+        let now = step.now;
+        let verdict = self.verdict(now);
+        let pause = verdict.map(|verdict| Duration::from_millis(verdict.pause_ms.into()));
+        let leader = self.leader_address(now).filter(|leader| *leader != self.own.address);
+        let is_unreached = |leader: &String| matches!(self.directory.outcome(leader), Some(Err(_)));
+        let is_cut_off = self.own.state() == DataState::Running && self.own.leader.is_empty();
+        let searches = !self.own.leads()
+            && (verdict.is_none() || is_cut_off || leader.as_ref().is_none_or(is_unreached));
+        if !searches {
+            self.search_since = now;
+        }
+        // Waiting may take hours, and hundreds of replicas may wait.
+        let is_early = now < self.search_since + EAGER_TIME;
+        let interval = if is_early { EAGER_INTERVAL } else { REPORT_INTERVAL };
+        let mut due = Vec::new();
+        if let Some(leader) = leader {
+            let is_new = self.directory.at(&leader).is_none_or(|heard| !heard.report.leads());
+            let pause = pause.filter(|_| !is_busy && !is_new);
+            due.push((leader, pause.unwrap_or(interval)));
+        }
+        if searches {
+            let members = self.known_members(now).into_iter().chain(self.note.pact.clone());
+            let addresses = members.map(|member| member.address).chain(self.first_addresses());
+            due.extend(addresses.map(|address| (address, interval)));
+        }
+        if searches
+            && self.own.cluster == 0
+            && self.first_addresses().len() == self.wish(None).voters
+        {
+            let is_first = self.first_addresses().iter().any(|address| self.is_own(address));
+            let listed = self.listing.addresses.iter().filter(|_| is_first);
+            let has_responded = |it: &str| matches!(self.directory.outcome(it), Some(Ok(_)));
+            let pause = |it: &str| if has_responded(it) { REPORT_INTERVAL } else { interval };
+            due.extend(listed.map(|address| (address.clone(), pause(address))));
+        }
+        if searches || self.own.leads() {
+            due.extend(self.next_unheard(now).map(|address| (address, REPORT_INTERVAL)));
+        }
+        let request = self.own.to_bytes();
+        for (address, interval) in due {
+            if !address.is_empty()
+                && !self.is_own(&address)
+                && self.directory.begin(&address, interval, now)
+            {
+                step.host.ask(&address, request.clone());
+            }
+        }
+    }
+
+    fn is_own(&self, address: &str) -> bool {
+        let given = self.directory.outcome(address).and_then(|outcome| outcome.as_ref().ok());
+        address == self.own.address || given == Some(&self.own.address)
+    }
+
+    /// Returns the listed replicas in turn that have not reported in this cluster lately.
+    fn next_unheard(&mut self, now: Instant) -> Option<String> {
+        if now < self.next_turn {
+            return None;
+        }
+        self.next_turn = now + TURN_INTERVAL;
+        let age = if self.own.leads() { MEMORY / 2 } else { REPORT_INTERVAL };
+        let is_unheard = |address: &String| {
+            let heard =
+                self.directory.at(address).filter(|it| it.report.cluster == self.own.cluster);
+            !self.is_own(address) && heard.is_none_or(|heard| now >= heard.at + age)
+        };
+        let listed = &self.listing.addresses;
+        let mut turns =
+            (1..=listed.len()).map(|step| (self.turn % listed.len() + step) % listed.len());
+        self.turn = turns.find(|turn| is_unheard(&listed[*turn]))?;
+        Some(listed[self.turn].clone())
+    }
+
+    /// Returns the verdict of the leader, unless the next one is overdue.
+    pub(super) fn verdict(&self, now: Instant) -> Option<&Verdict> {
+        let (at, verdict) = self.directory.verdict.as_ref()?;
+        (now < *at + Duration::from_millis(verdict.pause_ms.into()) + FRESH).then_some(verdict)
+    }
+
+    /// Returns the reports of other replicas whose members hear a leader.
+    pub(super) fn led(&self, now: Instant) -> impl Iterator<Item = &Report> {
+        let pause = self.verdict(now).map_or(0, |verdict| verdict.pause_ms);
+        let heard = self.directory.within(FRESH + Duration::from_millis(pause.into()), now);
+        heard.map(|heard| &heard.report).filter(|report| !report.leader.is_empty())
+    }
+
+    /// Returns whether this replica's cluster has a leader.
+    pub(super) fn is_led(&self, now: Instant) -> bool {
+        !self.own.leader.is_empty() || self.led(now).any(|it| it.cluster == self.own.cluster)
+    }
+
+    fn leader_address(&self, now: Instant) -> Option<String> {
+        let led = self.led(now).filter(|report| report.cluster == self.own.cluster);
+        let newest = led.max_by_key(|report| (report.term, report.leads(), report.index));
+        let own = Some(&self.own).filter(|own| !own.leader.is_empty());
+        own.or(newest).map(|report| report.leader.clone())
+    }
+
+    /// Returns the reports of this replica's cluster, its own among them.
+    fn of_cluster(&self, age: Duration, now: Instant) -> impl Iterator<Item = &Report> {
+        let heard = self.directory.within(age, now).map(|heard| &heard.report);
+        heard.chain([&self.own]).filter(|report| report.cluster == self.own.cluster)
+    }
+
+    /// Returns the newest members that any replica has reported.
+    pub(super) fn known_members(&self, now: Instant) -> Vec<KnownMember> {
+        let knowing = self.of_cluster(MEMORY, now).filter(|report| !report.members.is_empty());
+        let newest = knowing.max_by_key(|report| report.changed);
+        newest.map_or_else(|| self.last_members.clone(), |report| report.members.clone())
+    }
+
+    /// Returns the addresses at which members have reported, by name, if the state has others.
+    pub(super) fn moved_members(&self, now: Instant) -> Cluster {
+        let mut moved = BTreeMap::new();
+        for report in self.of_cluster(FRESH, now).filter(|it| it.state() == DataState::Running) {
+            let is_moved =
+                |it: &&KnownMember| it.id == report.member && it.address != report.address;
+            let member =
+                self.own.members.iter().find(is_moved).filter(|it| it.id != self.own.member);
+            moved.extend(member.map(|member| (&member.name, &report.address)));
+        }
+        moved.into_iter().fold(Cluster::new(""), |all, (name, address)| all.member(name, address))
+    }
+
+    /// Returns the name of the replica with the newest usable data.
+    pub(super) fn survivor(&self, now: Instant) -> Option<&Report> {
+        let is_usable =
+            |it: &&Report| matches!(it.state(), DataState::Running | DataState::Diverged);
+        let usable = self.of_cluster(FRESH, now).filter(is_usable).filter(|it| it.proves_cluster());
+        usable.max_by_key(|it| (it.term, it.index, std::cmp::Reverse(rank(&it.name))))
+    }
+
+    /// Describes a cluster without a leader.
+    pub(super) fn no_quorum(&self, now: Instant) -> WaitCause {
+        let members = self.known_members(now);
+        let voters = || members.iter().filter(|member| member.is_voter);
+        let all = || self.directory.fresh(now).chain([&self.own]);
+        let runs = |voter: &KnownMember| {
+            all().any(|it| it.member == voter.id && it.state() == DataState::Running)
+        };
+        let missing = || voters().filter(|voter| !runs(voter));
+        let lost = missing().filter(|voter| all().any(|report| report.supersedes(voter))).count();
+        WaitCause::NoQuorum {
+            missing: missing().map(|voter| voter.name.clone()).collect(),
+            is_lost: lost > 0 && 2 * lost >= voters().count(),
+            survivor: self.survivor(now).map(|report| report.name.clone()),
+            order: self.settings.order.clone(),
+        }
+    }
+}
+
+/// For so long a replica that searches or waits for a change asks often.
+const EAGER_TIME: Duration = Duration::from_secs(10);
+const EAGER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time between two requests to replicas that are merely listed.
+const TURN_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,147 @@
+//! What the leader makes of its health report and of the reports of the replicas.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_types::{Instant, MemberId};
+
+use super::Supervisor;
+use super::directory::{FRESH, Heard, MEMORY};
+use super::leading::Leadership;
+use crate::client::liveness::Liveness;
+use crate::member::roles::{Candidate, Seat};
+use crate::replica::host::MemberView;
+use crate::replica::report::{DataState, KnownMember, Report};
+
+impl Supervisor {
+    pub(super) fn seats(
+        &self,
+        view: &MemberView,
+        health: &Liveness<'_>,
+        state: &mut Leadership,
+        now: Instant,
+    ) -> Vec<Seat> {
+        state.absent_since.retain(|id, _| view.members.get(*id).is_some());
+        state.behind_since.retain(|id, _| view.members.get(*id).is_some());
+        state.released.retain(|(id, nonce)| {
+            view.members.get(*id).is_some()
+                && self.report_of(*id, now).is_none_or(|it| it.nonce == *nonce)
+        });
+        let mut seats = Vec::new();
+        for known in &self.own.members {
+            let id = known.id;
+            let report = self.report_of(id, now);
+            let takers = || self.directory.fresh(now).filter(|it| self.takes_over(it, known));
+            let silence_max =
+                self.settings.election_timeout / if takers().next().is_some() { 4 } else { 1 };
+            let heard = view.consensus.survey.as_ref().zip(MemberId::from_u64(id));
+            let heard = heard.and_then(|(health, id)| health.get(id));
+            let is_alive = heard.is_some_and(|it| it.silent < silence_max)
+                && !state.released.iter().any(|(released, _)| *released == id);
+            let is_vouched = is_alive || self.is_vouched_for(id, now);
+            let absent = lasting(&mut state.absent_since, id, !is_vouched, now);
+            // A learner whose replica reports is about to be heard.
+            let is_coming = !known.is_voter
+                && self.is_fresh(id, now)
+                && report.is_some_and(|it| !it.is_leaving && it.state() != DataState::Closed);
+            // What a member said to an earlier leader, it may have revoked since.
+            let is_recent =
+                |it: &Heard| it.asked.is_some_and(|at| at >= state.since) && now < it.at + FRESH;
+            let has_reported =
+                id == self.own.member || self.heard_of(id, now).is_some_and(is_recent);
+            let record = view.members.get(id).filter(|_| is_alive);
+            let is_caught_up = record.is_some_and(|record| health.check_caught_up(record).is_ok());
+            let behind = lasting(&mut state.behind_since, id, !is_caught_up && is_coming, now);
+            seats.push(Seat {
+                id,
+                name: known.name.clone(),
+                zone: report.filter(|_| has_reported).map(|report| report.zone.clone()),
+                is_voter: known.is_voter,
+                is_leader: id == self.own.member,
+                replaces: view.members.get(id).map_or(0, |member| member.replaces),
+                absent: (!is_alive && !is_coming).then_some(absent),
+                is_superseded: !is_vouched && !is_coming && takers().next().is_some(),
+                is_in_the_way: takers().any(|it| it.address == known.address),
+                has_moved: self.has_moved(known, now),
+                is_caught_up,
+                is_slow: behind >= self.settings.wish.replace_after,
+                is_leaving: report.is_some_and(|report| report.is_leaving),
+                is_detached: report.is_some_and(|report| report.is_detached),
+            });
+        }
+        seats
+    }
+
+    /// Returns whether the replica of a member has come back empty, or is another member by now.
+    fn takes_over(&self, report: &Report, known: &KnownMember) -> bool {
+        let is_other =
+            report.member != known.id && self.own.members.iter().any(|it| it.id == report.member);
+        report.supersedes(known) || is_other && report.name == known.name
+    }
+
+    pub(super) fn candidates(&self, now: Instant) -> Vec<Candidate> {
+        let is_free = |report: &&Report| {
+            report.state() == DataState::Empty
+                && !report.is_leaving
+                && report.pact.is_empty()
+                && report.cluster == self.own.cluster
+                && !self.own.members.iter().any(|member| member.id == report.nonce)
+        };
+        let candidate = |report: &Report| Candidate {
+            id: report.nonce,
+            name: report.name.clone(),
+            zone: report.zone.clone(),
+            is_blocked: self.own.members.iter().any(|member| member.address == report.address),
+        };
+        self.askers(FRESH, now).filter(is_free).map(candidate).collect()
+    }
+
+    /// Returns the last reports of the replicas that have asked this one within `age`.
+    pub(super) fn askers(&self, age: Duration, now: Instant) -> impl Iterator<Item = &Report> {
+        let has_asked = move |heard: &&Heard| heard.asked.is_some_and(|at| now < at + age);
+        self.directory.within(age, now).filter(has_asked).map(|heard| &heard.report)
+    }
+
+    /// Returns the last report of the replica that is, or is about to be, member `id`.
+    pub(super) fn report_of(&self, id: u64, now: Instant) -> Option<&Report> {
+        if id == self.own.member {
+            return Some(&self.own);
+        }
+        self.heard_of(id, now).map(|heard| &heard.report)
+    }
+
+    fn heard_of(&self, id: u64, now: Instant) -> Option<&Heard> {
+        let is_it = |heard: &&Heard| match heard.report.state() {
+            DataState::Empty => heard.report.nonce == id,
+            DataState::Running | DataState::Closed => heard.report.member == id,
+            DataState::Rejected | DataState::Diverged => false,
+        };
+        self.directory.within(MEMORY, now).filter(is_it).max_by_key(|heard| heard.at)
+    }
+
+    fn is_fresh(&self, id: u64, now: Instant) -> bool {
+        self.heard_of(id, now).is_some_and(|heard| now < heard.at + FRESH)
+    }
+
+    /// A member publishes a new address itself, but not without the state, or if it moves back.
+    fn has_moved(&self, known: &KnownMember, now: Instant) -> bool {
+        let is_it = |it: &&Report| it.member == known.id && it.state() == DataState::Running;
+        let mut reports = self.directory.fresh(now).chain([&self.own]).filter(is_it).peekable();
+        reports.peek().is_some() && reports.all(|report| report.address != known.address)
+    }
+
+    /// Returns whether another replica hears a member. Then only a link is cut.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M413))]
+    fn is_vouched_for(&self, id: u64, now: Instant) -> bool {
+        self.directory.fresh(now).any(|report| report.heard.contains(&id))
+    }
+}
+
+/// Returns for how long something has held for a member without a break.
+fn lasting(since: &mut BTreeMap<u64, Instant>, id: u64, holds: bool, now: Instant) -> Duration {
+    if !holds {
+        since.remove(&id);
+        return Duration::ZERO;
+    }
+    now.saturating_since(*since.entry(id).or_insert(now))
+}

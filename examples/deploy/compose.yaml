@@ -1,0 +1,44 @@
+# The example `shop` with Compose. Name your image below; it needs `curl` for the health check. Then run:
+#
+#   echo "SHOP_SECRET=$(openssl rand -hex 32)" > .env
+#   docker compose up -d
+#
+# Each replica is a service with a named volume. The replicas of one scaled service could only have anonymous volumes,
+# and would all start empty after `docker compose down`.
+x-replica: &replica
+  image: registry.example/shop:1
+  restart: unless-stopped
+  stop_grace_period: 60s
+  environment:
+    SHOP_REPLICAS: dns=shop-peers:2380
+    SHOP_DATA: /data/shop
+    SHOP_HTTP: 0.0.0.0:8080
+    SHOP_SECRET: ${SHOP_SECRET:?the secret of the replicas}
+  networks:
+    default:
+      aliases: [shop-peers]
+  healthcheck:
+    test: [CMD, curl, --fail-with-body, --silent, "http://127.0.0.1:8080/ready"]
+    interval: 5s
+
+services:
+  shop-0:
+    <<: *replica
+    hostname: shop-0
+    volumes: ["shop-0:/data"]
+    ports: ["127.0.0.1:8080:8080"]
+  shop-1:
+    <<: *replica
+    hostname: shop-1
+    volumes: ["shop-1:/data"]
+    ports: ["127.0.0.1:8081:8080"]
+  shop-2:
+    <<: *replica
+    hostname: shop-2
+    volumes: ["shop-2:/data"]
+    ports: ["127.0.0.1:8082:8080"]
+
+volumes:
+  shop-0:
+  shop-1:
+  shop-2:

@@ -1,0 +1,122 @@
+"""Writers and readers of orders, and the record of their requests."""
+
+import itertools
+import random
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from balancer import Balancer
+from common import Failure, Response, request, timeline, until
+
+WRITER_COUNT = 2
+READER_COUNT = 2
+# The pause after each request leaves the processors to the pods.
+PAUSE_SECONDS = 0.02
+# One response lists all orders at the end. Writers slow down so that these last for a long run.
+ORDERS_MAX = 50_000
+BULK_ORDER_SIZE = 250_000
+
+
+@dataclass
+class Tally:
+    """The requests that have begun in one episode."""
+
+    in_flight_count: int = 0
+    success_count: int = 0
+    slowest_seconds: float = 0.0
+    failures: list[str] = field(default_factory=list)
+    # Reads that contradict an acknowledged write. No fault excuses them.
+    wrong_reads: list[str] = field(default_factory=list)
+
+    def check(self, episode: str, is_orderly: bool) -> None:
+        faults = self.wrong_reads + (self.failures if is_orderly else [])
+        if faults:
+            raise Failure(f"{episode}: {faults[0]}")
+
+
+class Load:
+    def __init__(self, balancer: Balancer, seconds: int) -> None:
+        self.balancer = balancer
+        self.write_pause_seconds = max(PAUSE_SECONDS, seconds * WRITER_COUNT / ORDERS_MAX)
+        self.numbers = itertools.count()
+        # The ids of the acknowledged orders. The value of an order is its id.
+        self.orders: list[str] = []
+        self.bulk_orders: list[str] = []
+        self.tally = Tally()
+        self.lock = threading.Lock()
+        self.stopped = threading.Event()
+
+    def start(self) -> None:
+        writers = [(self.write, self.write_pause_seconds)] * WRITER_COUNT
+        readers = [(self.read, PAUSE_SECONDS)] * READER_COUNT
+        for arguments in writers + readers:
+            threading.Thread(target=self.repeat, args=arguments, daemon=True).start()
+
+    def stop(self) -> None:
+        self.stopped.set()
+
+    def take_tally(self) -> Tally:
+        """Begins a new tally, and returns the last one when all its requests have ended."""
+        with self.lock:
+            tally = self.tally
+            self.tally = Tally()
+        until("the requests have ended", lambda: tally.in_flight_count == 0)
+        return tally
+
+    def store(self, megabytes: int) -> None:
+        """Stores data that cannot be compressed."""
+        for number in range(megabytes * 1_000_000 // BULK_ORDER_SIZE):
+            order = f"bulk-{number}"
+            value = random.randbytes(BULK_ORDER_SIZE)
+            with self.balancer.choose() as backend:
+                response = request(backend.address, "PUT", f"/orders/{order}", value)
+            if response.status != 200:
+                raise Failure(f"PUT {order} at {backend.name}: {response.text()}")
+            self.bulk_orders.append(order)
+
+    def repeat(self, step: Callable[[Tally], None], pause_seconds: float) -> None:
+        while not self.stopped.wait(pause_seconds):
+            with self.lock:
+                tally = self.tally
+                tally.in_flight_count += 1
+            try:
+                step(tally)
+            except Failure as failure:
+                tally.failures.append(str(failure))
+            with self.lock:
+                tally.in_flight_count -= 1
+
+    def write(self, tally: Tally) -> None:
+        if len(self.orders) >= ORDERS_MAX:
+            return
+        order = f"order-{next(self.numbers)}"
+        if self.send(tally, "PUT", order, order.encode()).status == 200:
+            self.orders.append(order)
+
+    def read(self, tally: Tally) -> None:
+        if not self.orders:
+            return
+        # The newest order shows a stale read, and the others show a loss.
+        order = random.choice([self.orders[-1], random.choice(self.orders)])
+        response = self.send(tally, "GET", order, None)
+        if response.status == 404 or response.status == 200 and response.text() != order:
+            tally.wrong_reads.append(f"the acknowledged {order} reads as {response.text()!r}")
+
+    def send(self, tally: Tally, method: str, order: str, body: bytes | None) -> Response:
+        started = time.monotonic()
+        with self.balancer.choose() as backend:
+            response = request(backend.address, method, f"/orders/{order}", body)
+        seconds = time.monotonic() - started
+        text = f"{method} {order} at {backend.name}: {response.status} after {seconds:.3f} s"
+        with self.lock:
+            if response.status != 200:
+                tally.failures.append(f"{text}: {response.text()}")
+                timeline.info("failed: %s", tally.failures[-1])
+                return response
+            tally.success_count += 1
+            if seconds > tally.slowest_seconds:
+                tally.slowest_seconds = seconds
+                timeline.info("slowest so far: %s", text)
+        return response
