@@ -30,7 +30,7 @@ STALE_SECONDS = (0.5, 2.0)
 
 
 def create_bridge() -> None:
-    if os.path.samefile("/proc/self/ns/net", f"/proc/{os.getppid()}/ns/net"):
+    if os.environ.get("OUTER_NETWORK") in (None, os.readlink("/proc/self/ns/net")):
         raise Failure("the test needs a network namespace of its own; start it with `run`")
     # Without a fixed hardware address, a bridge changes it as pods come and go.
     commands = f"""link set lo up

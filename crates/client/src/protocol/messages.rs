@@ -129,7 +129,7 @@ pub struct Heartbeat {
     pub applied: u64,
     /// The version of the cluster.
     pub cluster_version: u32,
-    /// Whether the member is shutting down.
+    /// Whether the client should use another member, for example because this one shuts down.
     pub is_leaving: bool,
     /// All members, if they have changed since the last heartbeat.
     pub members: Option<Vec<MemberContact>>,

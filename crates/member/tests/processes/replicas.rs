@@ -13,7 +13,7 @@ fn a_wiped_replica_rejoins_with_the_same_flags() {
     cluster.start(1);
     cluster.until_served(1);
     assert_eq!(get(&mut cluster.client(1), "k").as_deref(), Some("v"));
-    cluster.signal(1, "TERM");
+    cluster.signal(1, "-TERM");
     assert_eq!(cluster.wait(1), Some(0));
 }
 

@@ -55,6 +55,11 @@ impl ClientServer {
         Ok(Self { mailbox, ended: ended.into() })
     }
 
+    /// Sets whether clients are asked to use other members.
+    pub(crate) fn turn_away(&self, turns_away: bool) {
+        self.mailbox.turn_away(turns_away);
+    }
+
     /// Sends the clients away, and blocks until their requests have ended or a short time is over.
     pub(crate) fn drain(self) {
         self.mailbox.enter(Phase::Draining);

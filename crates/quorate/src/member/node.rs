@@ -310,6 +310,11 @@ impl Node {
         self.end(false);
     }
 
+    /// Sets whether remote clients are asked to use other members.
+    pub(crate) fn turn_clients_away(&self, turns_away: bool) {
+        self.clients.iter().for_each(|clients| clients.turn_away(turns_away));
+    }
+
     /// Stops the member, unless that has begun already.
     fn end(&mut self, flushes: bool) {
         let may_wait = flushes && Duty::of_this_thread() == Duty::None;

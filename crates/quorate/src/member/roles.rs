@@ -39,6 +39,8 @@ pub(crate) struct Seat {
     pub(crate) replaces: u64,
     /// For how long no replica has heard it; `None` while the leader hears it.
     pub(crate) absent: Option<Duration>,
+    /// Whether the leader is too new to know that it runs: the former one may have let it stop.
+    pub(crate) is_unconfirmed: bool,
     /// Whether it is absent, and its replica has come back without its data.
     pub(crate) is_superseded: bool,
     /// Whether a candidate has its address.
@@ -48,6 +50,8 @@ pub(crate) struct Seat {
     pub(crate) is_caught_up: bool,
     /// Whether it has been catching up for longer than a member may be absent.
     pub(crate) is_slow: bool,
+    /// For how long its disk has been full or stuck, while that of another member works.
+    pub(crate) impaired: Option<Duration>,
     pub(crate) is_leaving: bool,
     /// Whether no request of its replica goes through it.
     pub(crate) is_detached: bool,
@@ -127,9 +131,9 @@ impl Seat {
         self.absent.is_none()
     }
 
-    /// Returns whether it runs and will go on running.
+    /// Returns whether it runs well and will go on running.
     fn is_good(&self) -> bool {
-        self.is_alive() && !self.is_leaving
+        self.is_alive() && !self.is_leaving && self.impaired.is_none()
     }
 
     /// Returns whether it could take a vote or the leadership now.
@@ -193,8 +197,11 @@ impl Situation<'_> {
     }
 
     fn hand_over(&self) -> Option<Decision> {
-        self.voters().find(|seat| seat.is_leader && seat.is_leaving)?;
-        Some((RoleChange::Transfer(self.best_leader()?.id), "the leader is shutting down"))
+        let reason = match self.voters().find(|seat| seat.is_leader && !seat.is_good())? {
+            leader if leader.is_leaving => "the leader is shutting down",
+            _ => "the leader's disk is full or stuck",
+        };
+        Some((RoleChange::Transfer(self.best_leader()?.id), reason))
     }
 
     fn follow_move(&self) -> Option<Decision> {
@@ -227,13 +234,14 @@ impl Situation<'_> {
         let is_pressed = self.voters().any(|seat| seat.is_alive() && seat.is_leaving);
         let is_due = |seat: &&Seat| {
             self.is_gone(seat)
-                || seat.is_alive() && seat.is_leaving
-                || is_pressed && !seat.is_alive()
+                || seat.impaired.is_some()
+                || if seat.is_alive() { seat.is_leaving } else { is_pressed }
         };
         let due = self.voters().filter(is_due);
         let voter =
             due.max_by_key(|seat| (self.is_gone(seat), seat.is_alive(), !seat.is_leader))?;
         let reason = match voter.absent {
+            _ if voter.impaired.is_some() => "the voter's disk is full or stuck",
             None => "the voter is shutting down",
             Some(_) if voter.is_superseded => "the voter has lost its data",
             Some(_) => "the voter is absent",
@@ -310,7 +318,7 @@ impl Situation<'_> {
         };
         let votes = |seat: &&Seat| seat.id == added || seat.is_voter && seat.id != removed;
         let voters = || self.seats.iter().filter(votes);
-        voters().filter(|seat| seat.is_alive()).count() > voters().count() / 2
+        voters().filter(|it| it.is_alive() && !it.is_unconfirmed).count() > voters().count() / 2
     }
 
     /// Returns whether the wanted number of voters runs, and all zones of voters are known.
@@ -319,7 +327,8 @@ impl Situation<'_> {
     }
 
     fn is_gone(&self, seat: &Seat) -> bool {
-        seat.is_superseded || seat.absent.is_some_and(|absent| absent >= self.wish.replace_after)
+        let useless = seat.absent.max(seat.impaired);
+        seat.is_superseded || useless.is_some_and(|time| time >= self.wish.replace_after)
     }
 
     /// Returns the voter whose vote would be better in `zone`.
@@ -346,7 +355,7 @@ impl Situation<'_> {
 
     /// Orders voters from the one to keep to the one to do without.
     fn voter_cost<'s>(&self, seat: &'s Seat) -> impl Ord + use<'s> {
-        let state = (self.is_gone(seat), !seat.is_alive(), seat.is_leaving);
+        let state = (self.is_gone(seat), !seat.is_alive(), !seat.is_good());
         (state, self.crowding(seat), rank(&seat.name))
     }
 

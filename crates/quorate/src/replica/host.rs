@@ -69,7 +69,7 @@ pub trait ReplicaHost {
     /// The cause, for people.
     fn force_new_cluster(&mut self) -> Result<(), String>;
 
-    /// Sends a contact request. Its result must reach [`Exchange::complete`](super::Exchange).
+    /// Sends a contact request. Its result must reach `Exchange::complete`.
     fn ask(&mut self, address: &str, request: Bytes);
 
     /// Proposes a command through the open member.
@@ -146,11 +146,15 @@ pub struct MemberView {
     pub voters: Option<usize>,
     /// Whether none of the replica's requests goes through it.
     pub is_detached: bool,
+    /// Whether its own disk has no room for further writes.
+    pub lacks_room: bool,
 }
 
 /// Why a member does not run, with the cause for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DataFault {
+    /// The cluster has removed it.
+    Removed,
     /// Its data are damaged, or the cluster refuses them.
     Rejected(String),
     /// It has committed entries that the leader lacks.
@@ -167,7 +171,7 @@ impl From<StopCause> for DataFault {
         };
         let text = cause.to_string();
         match cause {
-            StopCause::Core(Removed) => Self::Rejected("the member was removed".to_owned()),
+            StopCause::Core(Removed) => Self::Removed,
             StopCause::Core(
                 HistoryContradicted { .. } | HistoryLost { .. } | LeaderLostData { .. },
             ) => Self::Diverged(text),

@@ -122,14 +122,11 @@ impl fmt::Display for WaitCause {
                 if missing.is_empty() && survivor.is_some() {
                     return f.write_str(": the voters run, and have not elected one yet");
                 }
-                if !missing.is_empty() {
-                    write!(f, " (missing: {})", missing.join(", "))?;
+                match &missing[..] {
+                    [] => f.write_str(" (no voter is found)")?,
+                    names => write!(f, " (missing: {})", names.join(", "))?,
                 }
-                f.write_str(if *is_lost {
-                    "; "
-                } else {
-                    "; only if the data are gone for good, "
-                })?;
+                f.write_str("; only if their data are gone for good, ")?;
                 match survivor {
                     Some(survivor) => write_advice(f, survivor, order),
                     None => write_new_start(f, order),

@@ -1,6 +1,8 @@
 //! What replicas send each other in contact requests, and what each records; see
 //! `docs/wire_format.md`.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -52,7 +54,7 @@ pub(crate) struct Report {
     pub(crate) heard: Vec<u64>,
     #[prost(bool, tag = "16")]
     pub(crate) is_leaving: bool,
-    /// Whether none of its requests goes through its member.
+    /// Whether none of its requests goes through its member, until the membership changes again.
     #[prost(bool, tag = "17")]
     pub(crate) is_detached: bool,
     /// What the leader says to the replica that has asked.
@@ -61,6 +63,12 @@ pub(crate) struct Report {
     /// The cluster from whose data or backup a tool has made its member; 0 for none.
     #[prost(fixed64, tag = "19")]
     pub(crate) origin: u64,
+    /// Whether the disk of its member is full or stuck.
+    #[prost(bool, tag = "20")]
+    pub(crate) is_impaired: bool,
+    /// The file by which the operator asks to continue from it; empty for none.
+    #[prost(string, tag = "21")]
+    pub(crate) order: String,
 }
 
 /// The state of a replica's data.
@@ -120,6 +128,12 @@ pub(crate) struct Verdict {
     /// A replica whose data have diverged; empty for none.
     #[prost(string, tag = "9")]
     pub(crate) diverged: String,
+    /// Its disk is full or stuck, and other members can serve its requests.
+    #[prost(bool, tag = "10")]
+    pub(crate) is_bypassed: bool,
+    /// The file by which the operator asks to continue from the diverged replica.
+    #[prost(string, tag = "11")]
+    pub(crate) diverged_order: String,
 }
 
 /// What a replica records beside its member's data.
@@ -176,6 +190,11 @@ impl Report {
             _ => false,
         }
     }
+}
+
+/// Returns the path in a field that is empty for none.
+pub(crate) fn path_of(field: &str) -> Option<PathBuf> {
+    (!field.is_empty()).then(|| field.into())
 }
 
 /// Returns the cluster that the replicas of a pact bootstrap.

@@ -24,7 +24,7 @@ use crate::member::roles::Wish;
 use crate::replica::exchange::Exchange;
 use crate::replica::host::{MemberView, ReplicaHost, StoredMember};
 use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
-use crate::replica::report::{DataState, KnownMember, ReplicaNote, Report};
+use crate::replica::report::{DataState, KnownMember, ReplicaNote, Report, path_of};
 use crate::replica::source::Listing;
 
 /// The settings of a [`Supervisor`].
@@ -94,6 +94,9 @@ pub struct Supervisor {
     cluster_led: Option<Instant>,
     /// Whether its member has caught up since it was opened.
     has_caught_up: bool,
+    /// The membership during which its requests avoid its member. The leader removes a detached
+    /// member only if the membership is still the same, so no removal meets a request.
+    detached_at: Option<u64>,
     /// Whether it has been ready since it started.
     was_ready: bool,
     started: Instant,
@@ -138,6 +141,7 @@ impl Supervisor {
             address: settings.address.clone(),
             zone: settings.zone.clone(),
             state: DataState::Closed.into(),
+            order: settings.order.iter().map(|path| path.to_string_lossy()).collect(),
             ..Report::default()
         };
         Self {
@@ -156,6 +160,7 @@ impl Supervisor {
             member_led: now,
             cluster_led: None,
             has_caught_up: false,
+            detached_at: None,
             was_ready: false,
             started: now,
             leaving_since: None,
@@ -192,6 +197,7 @@ impl Supervisor {
         if let Some(own) = verdicts.remove(&self.own.address) {
             self.directory.verdict = Some((now, own));
         }
+        self.follow_detachment(view.as_ref(), now);
         self.exchange.publish(self.own.clone(), verdicts);
         if self.is_led(now) {
             self.cluster_led = Some(now);
@@ -200,7 +206,9 @@ impl Supervisor {
         let readiness = self.readiness(wait, now);
         self.was_ready |= readiness.is_ready();
         let is_busy = !readiness.is_ready() || self.verdict(now).is_some_and(|it| it.detaches);
-        self.ask_others(is_busy, step);
+        if readiness != Readiness::Stopped {
+            self.ask_others(is_busy, step);
+        }
         StepOutput { readiness, route: self.route(now) }
     }
 
@@ -245,7 +253,8 @@ impl Supervisor {
         own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
         own.term = view.consensus.applied.term.get();
         own.index = view.consensus.log_last.get();
-        own.is_detached = view.is_detached;
+        let is_stuck = |time| time >= self.settings.election_timeout * STUCK_AFTER_TIMEOUTS;
+        own.is_impaired = view.lacks_room || view.consensus.writing_for.is_some_and(is_stuck);
         // A learner never forgets a leader that is gone, but its health reports end.
         let report = view.consensus.survey.as_deref();
         let report = report.filter(|report| view.now.saturating_since(report.taken) < ALIVE_WITHIN);
@@ -268,6 +277,20 @@ impl Supervisor {
         }
     }
 
+    /// Detaches a stand-by as the leader asks. It does not follow if the leader changes its mind.
+    fn follow_detachment(&mut self, view: Option<&MemberView>, now: Instant) {
+        // A removed member no longer knows the membership.
+        self.detached_at.take_if(|changed| ![*changed, 0].contains(&self.own.changed));
+        if self.verdict(now).is_some_and(|verdict| verdict.detaches) && !self.is_voter() {
+            self.detached_at.get_or_insert(self.own.changed);
+        }
+        self.own.is_detached = self.detached_at.is_some() && view.is_some_and(|it| it.is_detached);
+    }
+
+    fn is_voter(&self) -> bool {
+        self.own.members.iter().any(|it| it.id == self.own.member && it.is_voter)
+    }
+
     fn readiness(&self, wait: Option<WaitCause>, now: Instant) -> Readiness {
         if let Some(since) = self.leaving_since {
             return if self.may_stop(since, now) {
@@ -277,23 +300,26 @@ impl Supervisor {
             };
         }
         let verdict = self.verdict(now);
-        let order = self.settings.order.clone();
         let is_led = self.cluster_led.is_some_and(|at| now < at + self.election_time());
-        let is_voter = self.own.members.iter().any(|it| it.id == self.own.member && it.is_voter);
-        let role = if is_voter { ReplicaRole::Voter } else { ReplicaRole::Standby };
+        let role = if self.is_voter() { ReplicaRole::Voter } else { ReplicaRole::Standby };
         let cause = match (verdict, wait) {
-            _ if self.own.state() == DataState::Diverged => {
-                WaitCause::Diverged { survivor: self.own.name.clone(), order }
-            }
-            (Some(verdict), _) if !verdict.diverged.is_empty() => {
-                WaitCause::Diverged { survivor: verdict.diverged.clone(), order }
-            }
+            _ if self.own.state() == DataState::Diverged => WaitCause::Diverged {
+                survivor: self.own.name.clone(),
+                order: path_of(&self.own.order),
+            },
+            (Some(verdict), _) if !verdict.diverged.is_empty() => WaitCause::Diverged {
+                survivor: verdict.diverged.clone(),
+                order: path_of(&verdict.diverged_order),
+            },
             (Some(verdict), _) if !verdict.rival.is_empty() => {
                 WaitCause::TwoClusters { rival: verdict.rival.clone() }
             }
             (_, Some(cause)) => cause,
             _ if !is_led && now < self.started + self.election_time() => WaitCause::Joining,
             _ if !is_led => self.no_quorum(now),
+            (Some(verdict), _) if verdict.is_bypassed && !self.settings.has_remote_access => {
+                WaitCause::Folder { cause: "its disk is full or stuck".to_owned() }
+            }
             _ if self.is_member_serving(now) => return Readiness::Ready(role),
             _ if !self.settings.has_remote_access => match verdict {
                 Some(it) if !it.is_needed && self.own.member == 0 => WaitCause::NoRemoteAccess,
@@ -318,8 +344,7 @@ impl Supervisor {
             warn!("stopping although no other replica has taken over");
         }
         let voters = || self.own.members.iter().filter(|member| member.is_voter);
-        let is_away =
-            |it: &&KnownMember| matches!(self.directory.outcome(&it.address), Some(Err(_)));
+        let is_away = |it: &&KnownMember| self.directory.has_failed_since(&it.address, since);
         let is_hopeless =
             self.own.leader.is_empty() && 2 * voters().filter(is_away).count() >= voters().count();
         // A leader that is no replica gives no verdict.
@@ -340,10 +365,12 @@ impl Supervisor {
 
     fn route(&self, now: Instant) -> RouteChoice {
         let is_running = self.own.state() == DataState::Running;
-        let detaches = self.verdict(now).is_some_and(|verdict| verdict.detaches);
+        let is_bypassed =
+            self.own.is_impaired && self.verdict(now).is_some_and(|it| it.is_bypassed);
         let is_served_elsewhere = self.led(now).any(|report| report.cluster == self.own.cluster);
         let is_local = match self.is_member_serving(now) {
-            true => !detaches,
+            _ if self.detached_at.is_some() => false,
+            true => !is_bypassed,
             false => is_running && !is_served_elsewhere && self.own.index > 0,
         };
         let cluster = ClusterId::from_u64(self.own.cluster).filter(|_| self.cluster_led.is_some());
@@ -367,6 +394,9 @@ impl Supervisor {
 
 /// The time between two steps.
 pub const STEP_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A write to the log that takes so many election timeouts shows a disk that is stuck.
+const STUCK_AFTER_TIMEOUTS: u32 = 2;
 
 /// How long a shutdown waits for another replica to take over. Kubernetes kills after 30 s.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);

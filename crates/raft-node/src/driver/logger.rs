@@ -13,7 +13,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Level, debug, error, info, warn};
 
 use super::stop::StopCause;
-use crate::core::{Counters, RoleChange};
+use crate::core::{CoreError, Counters, RoleChange};
 use crate::membership::Membership;
 
 /// Reports the events of one member.
@@ -145,6 +145,7 @@ impl Logger {
         let cause = cause.clone();
         defer(Level::ERROR, move || match &cause {
             StopCause::Closed => info!(%member, "the member was closed"),
+            StopCause::Core(CoreError::Removed) => info!(%member, "the member was removed"),
             cause => error!(%member, cause = cause as &dyn Error, "the member has stopped"),
         });
     }

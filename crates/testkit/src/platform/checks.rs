@@ -29,6 +29,8 @@ pub(super) struct Ledger {
     write_count: u64,
     /// How many members have begun with empty data.
     pub(super) entries: u64,
+    /// The last pod that has closed the member through which its requests went, and when.
+    pub(super) closed_in_use: Option<(usize, Instant)>,
     /// The change of roles that a pod has just proposed.
     pub(super) proposal: Option<(usize, MembersChangeRequest)>,
 }
@@ -151,13 +153,15 @@ impl Platform {
     }
 
     /// Checks that the writes since `since` were acknowledged, unless their member has closed. A
-    /// real client waits for those, or repeats them.
+    /// real client repeats those, unless they went to its own member.
     pub(super) fn check_served(&self, since: Instant) -> Checked {
         let now = self.world.now;
         let is_failed = |(_, (boot_id, at)): &(&u64, &(u64, Instant))| {
             let stays = self.pods.iter().filter_map(Pod::member).any(|it| it.boot_id == *boot_id);
             *at >= since && now >= *at + ELECTION_TIMEOUT && stays
         };
+        let closed = self.world.ledger.closed_in_use.filter(|(_, at)| *at >= since);
+        Violation::unless(closed.is_none(), "platform-orderly", || format!("closed: {closed:?}"))?;
         let failed = self.world.ledger.open.iter().find(is_failed);
         Violation::unless(failed.is_none(), "platform-orderly", || format!("write {failed:?}"))
     }

@@ -2,25 +2,28 @@
 
 use std::time::Duration;
 
+use quorate::simulation::replica::RouteChoice;
 use quorate_kv_api::PutRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_storage::LogStore as _;
 use quorate_types::LogPosition;
 
 use super::host::VOTERS_KEY;
+use super::member::DiskFault;
 use super::{Checked, FORGET_AFTER, PODS_MAX, Platform, REPLACE_AFTER};
 use crate::sim::secs;
 use crate::violation::Violation;
 
 type Episode = fn(&mut Platform) -> Checked;
 
-const EPISODES: [(&str, Episode); 12] = [
+const EPISODES: [(&str, Episode); 13] = [
     ("scale", Platform::scale),
     ("scale", Platform::scale),
     ("roll", Platform::roll),
     ("roll onto new volumes", Platform::renew_volumes),
     ("change the voters", Platform::change_voters),
     ("cut a link", Platform::cut_link),
+    ("impair a disk", Platform::impair_disk),
     ("lose a zone", Platform::lose_zone),
     ("restart all", Platform::restart_all),
     ("clone a volume", Platform::clone_volume),
@@ -155,9 +158,13 @@ impl Platform {
     }
 
     fn change_voters(&mut self) -> Checked {
-        let voters = [1, 3, 5, 7][self.plan.index(4)].min((self.count - 1) | 1);
         let since = self.world.now;
-        self.store_voters(voters)?;
+        // A further wish may arrive before the roles have followed.
+        for _ in 0..self.plan.between(1, 3) {
+            let voters = [1, 3, 5, 7][self.plan.index(4)].min((self.count - 1) | 1);
+            self.store_voters(voters)?;
+            self.pause(secs(3))?;
+        }
         self.settle()?;
         self.check_served(since)
     }
@@ -172,6 +179,33 @@ impl Platform {
         self.run_for(REPLACE_AFTER * 2)?;
         let after = self.voter_ids();
         Violation::unless(after == voters, "platform-moved", || format!("{after:x?}, {voters:x?}"))
+    }
+
+    /// Fills or stalls the disk of a voter. Its requests, and its vote if possible, go elsewhere.
+    fn impair_disk(&mut self) -> Checked {
+        let voters = self.voter_ids();
+        let Some(&id) = voters.get(self.plan.index(voters.len().max(1))) else { return Ok(()) };
+        let Some(pod) = self.pod_of(id).filter(|_| voters.len() >= 3) else { return Ok(()) };
+        let fault = [DiskFault::Full, DiskFault::Stuck][self.plan.index(2)];
+        self.world.line(|| format!("the disk of pod {pod} is {fault:?}"));
+        self.set_disk_fault(pod, Some(fault));
+        let is_relieved = |it: &Self| {
+            let route = it.pods[pod].process.as_ref().map(|process| &process.output.route);
+            let has_vote = it.leader().is_none() || it.voter_ids().contains(&id);
+            matches!(route, Some(RouteChoice::Remote(..)))
+                && (!has_vote || it.count == voters.len())
+        };
+        let is_done = self.run_until(SETTLED_WITHIN, is_relieved)?;
+        Violation::unless(is_done, "platform-roles", || format!("pod {pod} is not relieved"))?;
+        self.pause(REPLACE_AFTER * 2)?;
+        self.set_disk_fault(pod, None);
+        Ok(())
+    }
+
+    fn set_disk_fault(&mut self, pod: usize, fault: Option<DiskFault>) {
+        if let Some(id) = self.pods[pod].process.as_ref().map(|process| process.id) {
+            self.with_member(id, |member, _| member.disk_fault = fault);
+        }
     }
 
     fn lose_zone(&mut self) -> Checked {

@@ -16,13 +16,14 @@ use quorate_storage::{HardState, LogBatch, LogStore as _};
 use quorate_types::{DataId, MemberId};
 
 use super::Surroundings;
-use super::member::{PodMember, stored_well};
+use super::member::{DiskFault, PodMember, stored_well};
 use super::network::{Event, Packet, ProcessId};
 use super::pods::Volume;
 
 pub(super) struct PodHost<'a> {
     pub(super) id: ProcessId,
     pub(super) address: &'a str,
+    pub(super) is_ready: bool,
     pub(super) is_detached: bool,
     pub(super) volume: &'a mut Volume,
     pub(super) member: &'a mut Option<PodMember>,
@@ -77,10 +78,14 @@ impl ReplicaHost for PodHost<'_> {
             now: world.now,
             voters: stored.map(|stored| stored.value[0].into()),
             is_detached,
+            lacks_room: member.disk_fault == Some(DiskFault::Full),
         })
     }
 
     fn close(&mut self) {
+        if self.is_ready && !self.is_detached {
+            self.world.ledger.closed_in_use = Some((self.id.0, self.world.now));
+        }
         *self.member = None;
         self.volume.log.reopen();
         self.volume.engine.reopen();

@@ -14,8 +14,8 @@ use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{COMMANDS_VERSION, KvError, Member as MemberRecord};
 use quorate_mvcc::{Reader, Store};
 use quorate_raft_node::core::{
-    Core, CoreConfig, CoreError, Input, OfferReply, Outbound, Outputs, OwnAddress, SnapshotEnd,
-    SnapshotOrder, Tuning,
+    Append, Core, CoreConfig, CoreError, Input, OfferReply, Outbound, Outputs, OwnAddress,
+    SnapshotEnd, SnapshotOrder, Tuning,
 };
 use quorate_raft_node::driver::Leadership;
 use quorate_raft_node::{Staged, StateMachine as _, begin, committed_entry, recover};
@@ -36,6 +36,14 @@ pub(super) type CoreInput = Input<WriteTicket, CommandResult>;
 /// All blocks of a snapshot.
 pub(super) type SnapshotCopy = Arc<Vec<Bytes>>;
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum DiskFault {
+    /// The member reports that it has no room.
+    Full,
+    /// No write to the log ends.
+    Stuck,
+}
+
 pub(super) struct PodMember {
     process: ProcessId,
     pub(super) cluster: ClusterId,
@@ -46,6 +54,9 @@ pub(super) struct PodMember {
     pub(super) given: Arc<GivenAddresses>,
     /// Why it has stopped.
     pub(super) failure: Option<CoreError>,
+    pub(super) disk_fault: Option<DiskFault>,
+    /// The writes to the log that wait for the disk.
+    appends: Vec<Append>,
     machine: StoreMachine,
     maintenance: Maintenance,
     log: MemoryLog,
@@ -115,6 +126,8 @@ impl PodMember {
             reader,
             given,
             failure: None,
+            disk_fault: None,
+            appends: Vec::new(),
             machine,
             maintenance,
             log,
@@ -229,7 +242,9 @@ impl PodMember {
                 Packet::Contact { boot_id: self.boot_id, to: contact.to, request: contact.request };
             world.send(Event::Packet { from: self.process, addresses: contact.address, packet });
         }
-        for append in outputs.appends {
+        self.appends.extend(outputs.appends);
+        let is_stuck = self.disk_fault == Some(DiskFault::Stuck);
+        for append in if is_stuck { Vec::new() } else { std::mem::take(&mut self.appends) } {
             stored_well(self.log.append(&append.batch, append.sync));
             self.send_messages(append.then_send, world);
             inputs.push(Input::Appended { number: append.number });

@@ -216,8 +216,9 @@ impl Platform {
             volume.advertised = member.given.take_published().unwrap_or(volume.advertised.clone());
         }
         let is_detached = process.output.route != RouteChoice::Local;
+        let is_ready = process.output.readiness.is_ready();
         let member = &mut process.member;
-        let mut host = PodHost { id, address, is_detached, volume, member, world };
+        let mut host = PodHost { id, address, is_ready, is_detached, volume, member, world };
         let output = process.supervisor.step(now, &mut host);
         if output.readiness != process.output.readiness {
             world.line(|| format!("pod {} is {}", id.0, output.readiness));

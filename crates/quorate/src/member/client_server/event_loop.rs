@@ -68,8 +68,9 @@ impl EventLoop {
             }
             if mail.phase == Phase::Draining && drain_end.is_none() {
                 drain_end = Some(now + DRAIN_TIMEOUT);
-                self.host.drain();
                 self.handshakes.clear();
+            }
+            if self.host.set_leaving(mail.turns_away || drain_end.is_some()) {
                 self.ready.extend(self.served.keys());
             }
             self.ready.extend(mail.woken);

@@ -20,6 +20,8 @@ pub(super) struct Mail {
     /// The connections that have work, each at most once.
     pub(super) woken: Vec<usize>,
     pub(super) phase: Phase,
+    /// Whether clients should use other members for the time being.
+    pub(super) turns_away: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,9 +51,15 @@ impl Mailbox {
         self.waker.notify();
     }
 
+    pub(super) fn turn_away(&self, turns_away: bool) {
+        if std::mem::replace(&mut self.mail.lock().turns_away, turns_away) != turns_away {
+            self.waker.notify();
+        }
+    }
+
     pub(super) fn take(&self) -> Mail {
         let mut mail = self.mail.lock();
-        let empty = Mail { phase: mail.phase, ..Mail::default() };
+        let empty = Mail { phase: mail.phase, turns_away: mail.turns_away, ..Mail::default() };
         std::mem::replace(&mut mail, empty)
     }
 }

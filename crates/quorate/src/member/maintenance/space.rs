@@ -220,6 +220,13 @@ impl Member {
         self.room.measured.lock().bytes().is_some_and(|bytes| bytes < FULL_BELOW)
     }
 
+    /// Returns whether this member's disk is too full for writes, or for the state of the others.
+    pub(crate) fn is_own_disk_full(&self) -> bool {
+        let measured = self.room.measured.lock();
+        measured.common.is_some() && measured.own.bytes < FULL_BELOW
+            || self.room.lacks_for_snapshot.load(Ordering::Relaxed)
+    }
+
     /// Returns the part of a state of `size` bytes that counts against the quota. History that the
     /// cluster compacts on its own does not, unless its removal is far behind.
     pub(crate) fn lasting_size(&self, size: u64) -> u64 {

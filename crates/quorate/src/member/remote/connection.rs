@@ -158,7 +158,7 @@ impl ClientConnection {
     /// Advances a connection that is not served yet.
     fn greet(&mut self) -> Result<(), Refusal> {
         if !self.is_welcomed() && self.host.is_leaving() {
-            return Err(for_now("the member is shutting down"));
+            return Err(for_now("the member is shutting down, or cannot serve at present"));
         }
         if let ConnectionPhase::AwaitingHello(identity) = &self.phase {
             let hello = match self.reader.read(0).map_err(for_now)? {

@@ -134,7 +134,12 @@ impl ClientHost {
 
     /// Asks all clients to leave. Advance every connection afterwards.
     pub fn drain(&self) {
-        self.is_leaving.store(true, Ordering::SeqCst);
+        self.set_leaving(true);
+    }
+
+    /// Sets whether clients are asked to leave. If it returns `true`, advance every connection.
+    pub(crate) fn set_leaving(&self, is_leaving: bool) -> bool {
+        self.is_leaving.swap(is_leaving, Ordering::SeqCst) != is_leaving
     }
 
     /// Returns whether no request is in flight, except watches.

@@ -1,8 +1,8 @@
 use super::*;
 
 /// Describes members by words: `L` leads, `V` votes and `S` stands by; the digit is the zone. Then
-/// come `-` for absent, `x` for absent for long, `!` for leaving and `d` for detached. Ids count
-/// from 1.
+/// come `-` for absent, `x` for absent for long, `!` for leaving, `d` for detached, `f` for a full
+/// disk, `F` for one that has long been full, and `?` for unconfirmed. Ids count from 1.
 fn seats(text: &str) -> Vec<Seat> {
     let seat = |(word, id): (&str, u64)| Seat {
         id,
@@ -11,7 +11,9 @@ fn seats(text: &str) -> Vec<Seat> {
         is_voter: !word.starts_with('S'),
         is_leader: word.starts_with('L'),
         absent: word.contains(['-', 'x']).then(|| MINUTE * u32::from(word.contains('x'))),
+        is_unconfirmed: word.contains('?'),
         is_caught_up: true,
+        impaired: word.contains(['f', 'F']).then(|| MINUTE * u32::from(word.contains('F'))),
         is_leaving: word.contains('!'),
         is_detached: word.contains('d'),
         ..Seat::default()
@@ -54,6 +56,13 @@ fn the_next_change_leads_to_the_wish() {
         (3, "L0! V0 V0 S0", "", Some(Transfer(2))),
         (1, "L0! S0", "", Some(Promote(2))),
         (3, "L0 V0! V0- S0-", "0", Some(Admit(11))),
+        (3, "L0 V0f V0 S0", "", Some(Swap { learner: 4, voter: 2 })),
+        (3, "L0f V0 V0 S0", "", Some(Transfer(2))),
+        (1, "L0f S0", "", Some(Promote(2))),
+        (3, "L0 V0! V0 S0f", "", None),
+        (3, "L0 V0 V0 S0f", "0", None),
+        (3, "L0 V0 V0 S0F", "0", Some(Admit(11))),
+        (3, "L0 V0 V0 S0F S0", "0", None),
         (3, "L0 V0 V0 S0 S0", "", Some(Detach(5))),
         (3, "L0 V0 V0 S0d S0", "", Some(Remove(4))),
         (3, "L0 V0 V1 S2", "", Some(Swap { learner: 4, voter: 2 })),
@@ -72,6 +81,7 @@ fn no_change_leaves_the_voters_without_a_living_quorum() {
     assert!(is_safe("L0 V0 V0-", RoleChange::Remove(3)));
     assert!(!is_safe("L0 V0 V0-", RoleChange::Demote(2)));
     assert!(!is_safe("L0 S0-", RoleChange::Promote(2)));
+    assert!(!is_safe("L0 V0! V0?", RoleChange::Demote(2)));
 }
 
 #[test]

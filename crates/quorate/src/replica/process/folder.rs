@@ -8,7 +8,7 @@ use quorate_storage::StorageError;
 use quorate_storage::files::{
     create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
 };
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::replica::report::ReplicaNote;
 
@@ -91,7 +91,10 @@ impl ReplicaFolder {
         let number = self.numbers(kind)?.into_iter().max().map_or(1, |last| last.saturating_add(1));
         let folder = self.path.join(format!("{kind}-{number}"));
         rename(&draft, &folder)?;
-        warn!(folder = %folder.display(), "put the data aside");
+        match kind {
+            KEPT => warn!(folder = %folder.display(), "put the data aside, and will keep them"),
+            _ => info!(folder = %folder.display(), "put the data aside"),
+        }
         sync_folder(&self.path)
     }
 

@@ -135,6 +135,7 @@ impl ReplicaHost for ProcessHost {
             now,
             voters: voters.filter(|voters| (1..=MEMBERS_MAX).contains(voters)),
             is_detached: self.routes.has_left_member(),
+            lacks_room: member.is_own_disk_full(),
         })
     }
 

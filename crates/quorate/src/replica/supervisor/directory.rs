@@ -32,6 +32,8 @@ struct Attempt {
     is_in_flight: bool,
     /// The address that the responding replica gave, or the cause of the failure.
     outcome: Option<Result<String, String>>,
+    /// When the request with that outcome was sent.
+    decided: Instant,
 }
 
 impl Directory {
@@ -48,6 +50,7 @@ impl Directory {
             let given = result.as_ref().map(|it| it.address.clone()).map_err(String::clone);
             attempt.outcome = Some(given);
             let sent = attempt.sent;
+            attempt.decided = sent;
             match result {
                 Ok(report) if report.address == own.address => {}
                 Ok(mut report) => {
@@ -97,6 +100,13 @@ impl Directory {
         self.attempts.get(address)?.outcome.as_ref()
     }
 
+    /// Returns whether the last request to `address` that has ended was sent from `since` on, and
+    /// has failed.
+    pub(super) fn has_failed_since(&self, address: &str, since: Instant) -> bool {
+        let attempt = self.attempts.get(address);
+        attempt.is_some_and(|it| it.decided >= since && matches!(it.outcome, Some(Err(_))))
+    }
+
     /// Returns what was last heard of the replica that is listed as `address`.
     pub(super) fn at(&self, address: &str) -> Option<&Heard> {
         let given = self.outcome(address).and_then(|outcome| outcome.as_ref().ok());
@@ -111,9 +121,10 @@ impl Directory {
         {
             return false;
         }
-        let outcome = self.attempts.remove(address).and_then(|attempt| attempt.outcome);
-        self.attempts
-            .insert(address.to_owned(), Attempt { sent: now, is_in_flight: true, outcome });
+        let first = Attempt { sent: now, is_in_flight: true, outcome: None, decided: now };
+        let attempt = self.attempts.entry(address.to_owned()).or_insert(first);
+        attempt.sent = now;
+        attempt.is_in_flight = true;
         true
     }
 }

@@ -63,6 +63,10 @@ impl Supervisor {
     /// Opens a member, whose data are created if the folder has none.
     pub(super) fn enter(&mut self, member: StoredMember, step: &mut Step<'_>) {
         let result = step.host.open(&member, &self.opened_with);
+        if self.stored.as_ref().map(StoredMember::ids) != Some(member.ids()) {
+            self.own.members.clear();
+            self.own.index = 0;
+        }
         self.stored = Some(member);
         if let Err(fault) = result {
             return self.note_fault(fault, step);
@@ -71,16 +75,16 @@ impl Supervisor {
         self.own.set_state(DataState::Running);
         self.member_led = step.now;
         self.has_caught_up = false;
+        self.detached_at = None;
         self.record(ReplicaNote { pact: Vec::new(), ..self.note.clone() }, step);
     }
 
     fn note_fault(&mut self, fault: DataFault, step: &mut Step<'_>) {
         match fault {
-            DataFault::Rejected(cause) => {
-                warn!(
-                    cause,
-                    "the data are of no more use, and are put aside once there is a leader"
-                );
+            DataFault::Removed | DataFault::Rejected(_) => {
+                if let DataFault::Rejected(cause) = fault {
+                    warn!(cause, "the data are useless, and are put aside once there is a leader");
+                }
                 self.fault = None;
                 self.own.set_state(DataState::Rejected);
             }
@@ -111,7 +115,7 @@ impl Supervisor {
         }
         if self.verdict(now).is_some_and(|verdict| verdict.is_removed) {
             self.close(step);
-            self.note_fault(DataFault::Rejected("the member was removed".to_owned()), step);
+            self.note_fault(DataFault::Removed, step);
         } else if self.is_stillborn(now) {
             info!("the other replicas have lost their data before the cluster had a leader");
             self.put_aside(false, step);
@@ -261,8 +265,8 @@ impl Supervisor {
             self.fail(cause, step);
             return false;
         }
-        let Report { address, zone, is_leaving, .. } = std::mem::take(&mut self.own);
-        self.own = Report { address, zone, is_leaving, ..Report::default() };
+        let Report { address, zone, is_leaving, order, .. } = std::mem::take(&mut self.own);
+        self.own = Report { address, zone, is_leaving, order, ..Report::default() };
         self.stored = None;
         self.opened_with.members.clear();
         self.draw_nonce(step);

@@ -27,6 +27,8 @@ pub(super) struct Leadership {
     pub(super) behind_since: BTreeMap<u64, Instant>,
     /// Since when no replica has heard each absent member.
     pub(super) absent_since: BTreeMap<u64, Instant>,
+    /// Since when the disk of each impaired member has been full or stuck.
+    pub(super) impaired_since: BTreeMap<u64, Instant>,
     /// The members that may stop, with the nonces of their replicas. They count as absent.
     pub(super) released: BTreeSet<(u64, u64)>,
     /// The membership on which the last change was based, and until when its effect is awaited.
@@ -44,6 +46,7 @@ impl Leadership {
             pressed_since: None,
             behind_since: BTreeMap::new(),
             absent_since: BTreeMap::new(),
+            impaired_since: BTreeMap::new(),
             released: BTreeSet::new(),
             awaited: None,
             detaching: None,
@@ -86,7 +89,8 @@ impl Supervisor {
                 is_informed,
                 is_new: now < pressed_since.max(state.since) + REPORT_INTERVAL,
             };
-            if state.awaited.is_none() && is_settled(view) && self.diverged(now).is_none() {
+            let is_free = is_settled(view) || is_stalled(view, &seats);
+            if state.awaited.is_none() && is_free && self.diverged(now).is_none() {
                 self.decide(&situation, view, &mut state, step);
             }
             verdicts = self.verdicts(view, &state, situation.is_rebuilding(), now);
@@ -194,7 +198,7 @@ impl Supervisor {
         let reports: Vec<&Report> = self.askers(MEMORY, now).chain([&self.own]).collect();
         let crowd_pause = PAUSE_PER_REPLICA * reports.len() as u32;
         let rival = self.rival(now).unwrap_or_default();
-        let diverged = self.diverged(now).unwrap_or_default();
+        let diverged = self.diverged(now);
         let members = &view.members;
         let verdict = |report: &Report| {
             let id = if report.member == 0 { report.nonce } else { report.member };
@@ -214,7 +218,9 @@ impl Supervisor {
                 is_needed: is_needed || self.own.members.iter().any(|it| report.supersedes(it)),
                 pause_ms: pause.min(MEMORY / 2).as_millis() as u32,
                 rival: rival.clone(),
-                diverged: diverged.clone(),
+                diverged: diverged.map(|it| it.name.clone()).unwrap_or_default(),
+                diverged_order: diverged.map(|it| it.order.clone()).unwrap_or_default(),
+                is_bypassed: state.impaired_since.contains_key(&id),
             }
         };
         reports.into_iter().map(|report| (report.address.clone(), verdict(report))).collect()
@@ -253,11 +259,11 @@ impl Supervisor {
         others().find(is_rival).map(|heard| heard.report.name.clone())
     }
 
-    /// Returns the name of a replica that has committed entries which this leader lacks.
-    fn diverged(&self, now: Instant) -> Option<String> {
+    /// Returns the report of a replica that has committed entries which this leader lacks.
+    fn diverged(&self, now: Instant) -> Option<&Report> {
         let is_it =
             |it: &&Report| it.cluster == self.own.cluster && it.state() == DataState::Diverged;
-        self.askers(RIVAL_MEMORY, now).find(is_it).map(|report| report.name.clone())
+        self.askers(RIVAL_MEMORY, now).find(is_it)
     }
 }
 
@@ -265,11 +271,25 @@ impl Supervisor {
 fn is_settled(view: &MemberView) -> bool {
     let consensus = &view.consensus;
     let known = consensus.survey.as_ref().and_then(|report| report.known_change);
-    let voters = view.members.list().filter(|member| !member.is_learner).map(|member| member.id);
     consensus.applied.term == consensus.term
         && known.is_some_and(|known| known.get() >= view.members.changed())
         && !consensus.membership.is_joint()
-        && consensus.membership.voters().map(MemberId::get).eq(voters)
+        && has_recorded_votes(view)
+}
+
+/// Returns whether the last change cannot take effect, because a voter that it needs has failed
+/// since. The former voters go on, and only a further change ends that.
+fn is_stalled(view: &MemberView, seats: &[Seat]) -> bool {
+    let voters = || seats.iter().filter(|seat| seat.is_voter);
+    view.consensus.applied.term == view.consensus.term
+        && !view.consensus.membership.is_joint()
+        && !has_recorded_votes(view)
+        && voters().filter(|seat| seat.absent.is_none()).count() <= voters().count() / 2
+}
+
+fn has_recorded_votes(view: &MemberView) -> bool {
+    let recorded = view.members.list().filter(|member| !member.is_learner).map(|member| member.id);
+    view.consensus.membership.voters().map(MemberId::get).eq(recorded)
 }
 
 fn name_of<'a>(situation: &Situation<'a>, id: u64) -> &'a str {

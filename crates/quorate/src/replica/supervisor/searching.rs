@@ -11,7 +11,7 @@ use super::{Step, Supervisor};
 use crate::config::cluster::Cluster;
 use crate::member::roles::rank;
 use crate::replica::readiness::WaitCause;
-use crate::replica::report::{DataState, KnownMember, Report, Verdict};
+use crate::replica::report::{DataState, KnownMember, Report, Verdict, path_of};
 
 impl Supervisor {
     /// Reports to the leader. A replica that reaches none asks the members and the listed replicas.
@@ -158,11 +158,16 @@ impl Supervisor {
         };
         let missing = || voters().filter(|voter| !runs(voter));
         let lost = missing().filter(|voter| all().any(|report| report.supersedes(voter))).count();
+        let survivor = self.survivor(now);
+        // The voters of a new cluster have no data until their first election.
+        if survivor.is_none() && !members.is_empty() && missing().next().is_none() {
+            return WaitCause::Joining;
+        }
         WaitCause::NoQuorum {
             missing: missing().map(|voter| voter.name.clone()).collect(),
             is_lost: lost > 0 && 2 * lost >= voters().count(),
-            survivor: self.survivor(now).map(|report| report.name.clone()),
-            order: self.settings.order.clone(),
+            survivor: survivor.map(|report| report.name.clone()),
+            order: path_of(&survivor.unwrap_or(&self.own).order),
         }
     }
 }

@@ -23,6 +23,7 @@ impl Supervisor {
     ) -> Vec<Seat> {
         state.absent_since.retain(|id, _| view.members.get(*id).is_some());
         state.behind_since.retain(|id, _| view.members.get(*id).is_some());
+        state.impaired_since.retain(|id, _| view.members.get(*id).is_some());
         state.released.retain(|(id, nonce)| {
             view.members.get(*id).is_some()
                 && self.report_of(*id, now).is_none_or(|it| it.nonce == *nonce)
@@ -39,7 +40,9 @@ impl Supervisor {
             let is_alive = heard.is_some_and(|it| it.silent < silence_max)
                 && !state.released.iter().any(|(released, _)| *released == id);
             let is_vouched = is_alive || self.is_vouched_for(id, now);
-            let absent = lasting(&mut state.absent_since, id, !is_vouched, now);
+            // If its replica reaches this one, no link is cut: the member is stuck.
+            let is_absent = !is_vouched || !is_alive && known.is_voter && self.is_fresh(id, now);
+            let absent = lasting(&mut state.absent_since, id, is_absent, now);
             // A learner whose replica reports is about to be heard.
             let is_coming = !known.is_voter
                 && self.is_fresh(id, now)
@@ -60,16 +63,32 @@ impl Supervisor {
                 is_leader: id == self.own.member,
                 replaces: view.members.get(id).map_or(0, |member| member.replaces),
                 absent: (!is_alive && !is_coming).then_some(absent),
+                is_unconfirmed: !has_reported && now < state.since + self.election_time() / 2,
                 is_superseded: !is_vouched && !is_coming && takers().next().is_some(),
                 is_in_the_way: takers().any(|it| it.address == known.address),
                 has_moved: self.has_moved(known, now),
                 is_caught_up,
                 is_slow: behind >= self.settings.wish.replace_after,
+                impaired: None,
                 is_leaving: report.is_some_and(|report| report.is_leaving),
-                is_detached: report.is_some_and(|report| report.is_detached),
+                is_detached: report
+                    .is_some_and(|it| it.is_detached && it.changed == view.members.changed()),
             });
         }
+        self.note_impaired(&mut seats, state, now);
         seats
+    }
+
+    /// Marks the members with a full or stuck disk, unless all have one: then no change helps.
+    fn note_impaired(&self, seats: &mut [Seat], state: &mut Leadership, now: Instant) {
+        let is_impaired = |seat: &Seat| self.report_of(seat.id, now).map(|it| it.is_impaired);
+        let has_sound = seats.iter().any(|it| it.is_caught_up && is_impaired(it) == Some(false));
+        for seat in seats {
+            let runs = seat.absent.is_none() || self.is_fresh(seat.id, now);
+            let holds = has_sound && runs && is_impaired(seat) == Some(true);
+            let time = lasting(&mut state.impaired_since, seat.id, holds, now);
+            seat.impaired = holds.then_some(time);
+        }
     }
 
     /// Returns whether the replica of a member has come back empty, or is another member by now.
