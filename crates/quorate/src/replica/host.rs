@@ -75,7 +75,7 @@ pub trait ReplicaHost {
     /// Proposes a command through the open member.
     fn propose(&mut self, command: Command);
 
-    /// Transfers the leadership of the open member.
+    /// Transfers the leadership of the open member, or begins the first election if it is `to`.
     fn transfer(&mut self, to: MemberId);
 
     /// Asks the leader for a health report.

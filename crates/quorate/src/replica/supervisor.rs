@@ -189,6 +189,7 @@ impl Supervisor {
         let wait = self.tend_folder(step);
         let view = self.look_at_member(step);
         self.describe(view.as_ref(), now);
+        view.iter().for_each(|view| self.hasten_start(view, step));
         let mut verdicts = BTreeMap::new();
         match view.as_ref().filter(|_| self.own.leads()) {
             Some(view) => verdicts = self.lead(view, step),

@@ -204,6 +204,18 @@ impl<T, R> Core<T, R> {
             self.transfer_to(to.get());
         } else if let Some(leader) = self.leader() {
             self.send(leader, PeerBody::TransferLeader(TransferLeader { to: to.get() }));
+        } else if to == self.member && self.awaits_first_election() {
+            // A campaign that is refused leaves the election to the timeout.
+            let _refused = self.raw.campaign();
+            self.after_raft();
         }
+    }
+
+    fn awaits_first_election(&self) -> bool {
+        let raft = &self.raw.raft;
+        raft.term == 0
+            && raft.state == raft::StateRole::Follower
+            && raft.promotable()
+            && self.may_campaign()
     }
 }

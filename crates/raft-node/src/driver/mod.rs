@@ -302,7 +302,7 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     /// Requests a leadership transfer to `to`. Nothing happens if that is impossible; the probe
-    /// shows the result.
+    /// shows the result. A voter of a new cluster that names itself begins the first election.
     pub fn transfer_leader(&self, to: MemberId) {
         self.mailbox.report(Input::TransferLeader { to });
     }

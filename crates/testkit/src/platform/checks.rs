@@ -33,6 +33,8 @@ pub(super) struct Ledger {
     pub(super) closed_in_use: Option<(usize, Instant)>,
     /// The change of roles that a pod has just proposed.
     pub(super) proposal: Option<(usize, MembersChangeRequest)>,
+    /// The last member whose promotion was proposed.
+    pub(super) promoted: Option<u64>,
 }
 
 impl Ledger {
@@ -177,7 +179,10 @@ impl Platform {
         let mut is_changed = false;
         for change in request.changes.into_iter().filter_map(|change| change.kind) {
             is_changed |= match change {
-                MemberChangeKind::Promote(id) => voters.insert(id),
+                MemberChangeKind::Promote(id) => {
+                    self.world.ledger.promoted = Some(id);
+                    voters.insert(id)
+                }
                 MemberChangeKind::Demote(id) | MemberChangeKind::Remove(id) => voters.remove(&id),
                 _ => false,
             };

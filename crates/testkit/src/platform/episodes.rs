@@ -16,12 +16,13 @@ use crate::violation::Violation;
 
 type Episode = fn(&mut Platform) -> Checked;
 
-const EPISODES: [(&str, Episode); 13] = [
+const EPISODES: [(&str, Episode); 14] = [
     ("scale", Platform::scale),
     ("scale", Platform::scale),
     ("roll", Platform::roll),
     ("roll onto new volumes", Platform::renew_volumes),
     ("change the voters", Platform::change_voters),
+    ("interrupt a promotion", Platform::interrupt_promotion),
     ("cut a link", Platform::cut_link),
     ("impair a disk", Platform::impair_disk),
     ("lose a zone", Platform::lose_zone),
@@ -167,6 +168,25 @@ impl Platform {
         }
         self.settle()?;
         self.check_served(since)
+    }
+
+    /// Stops a voter, and kills its successor at the moment of the promotion.
+    fn interrupt_promotion(&mut self) -> Checked {
+        let voters = self.voter_ids();
+        let voter = voters.get(self.plan.index(voters.len().max(1)));
+        let Some(pod) = voter.and_then(|id| self.pod_of(*id)) else { return Ok(()) };
+        self.world.ledger.promoted = None;
+        self.signal(pod);
+        let until = self.world.now + secs(5);
+        while self.world.ledger.promoted.is_none() && self.world.now < until {
+            self.run_for(Duration::from_millis(1))?;
+        }
+        match self.world.ledger.promoted.and_then(|id| self.pod_of(id)) {
+            Some(successor) if successor > 0 && self.plan.chance(500_000) => self.wipe(successor),
+            Some(successor) => self.kill(successor),
+            None => {}
+        }
+        self.pause(secs(20))
     }
 
     fn cut_link(&mut self) -> Checked {

@@ -15,13 +15,3 @@ fn replicas_keep_their_promises() {
 fn a_run_repeats_exactly() {
     assert_eq!(check(20), check(20));
 }
-
-#[test]
-fn a_promotion_whose_member_fails_is_taken_back() {
-    check(377);
-}
-
-#[test]
-fn a_new_leader_does_not_count_on_a_voter_that_has_just_stopped() {
-    check(1195);
-}

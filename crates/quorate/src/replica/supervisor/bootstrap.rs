@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_types::Instant;
+use quorate_types::{Instant, MemberId};
 use tracing::info;
 
 use super::directory::{FRESH, MEMORY};
 use super::{Step, Supervisor};
 use crate::config::identity::Identity;
-use crate::replica::host::StoredMember;
+use crate::replica::host::{MemberView, StoredMember};
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, KnownMember, Report, cluster_of};
 
@@ -169,6 +169,22 @@ impl Supervisor {
             self.pact_since = step.now;
         } else if step.now >= self.pact_since + FRESH {
             self.draw_nonce(step);
+        }
+    }
+
+    /// Spares a new cluster its first election timeout, and a new member the wait for the health
+    /// report which shows that it has caught up.
+    pub(super) fn hasten_start(&self, view: &MemberView, step: &mut Step<'_>) {
+        let Some((first, others)) = self.own.members.split_first() else { return };
+        let runs = |member: &KnownMember| {
+            let mut reports = self.directory.fresh(step.now);
+            reports.any(|it| it.member == member.id && it.state() == DataState::Running)
+        };
+        let is_first = view.consensus.term.get() == 0 && first.id == self.own.member;
+        if view.consensus.leader.is_some() && !self.has_caught_up {
+            step.host.request_health_report();
+        } else if is_first && others.iter().all(runs) {
+            MemberId::from_u64(first.id).into_iter().for_each(|own| step.host.transfer(own));
         }
     }
 
