@@ -31,6 +31,7 @@ seed! { in compact: mutant!(M366, self.history >= size / 16, false) }
 // member/roles.rs
 seed! { in add_voter: self.learners() added! { .take(mutant!(M154, usize::MAX, 1)) } }
 seed! { in may_stop: mutant!(M411, keeps_quorum || !has_help, keeps_quorum || has_help) }
+seed! { in keeps_quorum: mutant!(M416, it.is_alive() && !it.is_unconfirmed, it.id != 0) }
 seed! { in spread_voters: mutant!(M412, self.best_learner(), None) }
 
 // member/room.rs
@@ -48,6 +49,9 @@ seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now
 
 // replica/supervisor/folder.rs
 seed! { in rejoin_if_led: mutant!(M414, self.led(step.now).any(is_own), is_own(&self.own)) }
+
+// replica/supervisor/leading.rs
+seed! { in is_stalled: mutant!(M415, !has_recorded_votes(view), false) }
 
 // replica/supervisor/seats.rs
 seed! { in is_vouched_for: mutant!(M413, report.heard.contains(&id), false) }

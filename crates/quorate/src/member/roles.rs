@@ -307,6 +307,7 @@ impl Situation<'_> {
         Some((change(seat.id), "there are more stand-bys than wanted"))
     }
 
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M416))]
     fn keeps_quorum(&self, change: RoleChange) -> bool {
         let (added, removed) = match change {
             RoleChange::Promote(id) => {

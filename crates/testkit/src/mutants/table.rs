@@ -267,6 +267,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M412, M, "", "quorate/src/member/roles.rs", Platform),
     recipe(Mutant::M413, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
     recipe(Mutant::M414, M, "", "quorate/src/replica/supervisor/folder.rs", Platform),
+    recipe(Mutant::M415, M, "", "quorate/src/replica/supervisor/leading.rs", Platform),
+    recipe(Mutant::M416, L, "", "quorate/src/member/roles.rs", Platform),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

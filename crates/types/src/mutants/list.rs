@@ -511,4 +511,8 @@ mutants! {
     M413,
     /// Rejected data are put aside although no quorum works without them.
     M414,
+    /// A leader waits for ever for a promotion whose member has failed.
+    M415,
+    /// A leader changes the voters although no quorum of the new ones is alive.
+    M416,
 }

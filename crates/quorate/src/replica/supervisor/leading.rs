@@ -279,6 +279,7 @@ fn is_settled(view: &MemberView) -> bool {
 
 /// Returns whether the last change cannot take effect, because a voter that it needs has failed
 /// since. The former voters go on, and only a further change ends that.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M415))]
 fn is_stalled(view: &MemberView, seats: &[Seat]) -> bool {
     let voters = || seats.iter().filter(|seat| seat.is_voter);
     view.consensus.applied.term == view.consensus.term
