@@ -237,6 +237,7 @@ async fn check(operator: &Operator, name: &str) -> Result<(), String> {
             }
         }
         LINEARIZABLE_READ => read(operator, false).await,
+        NON_LEARNER if operator.is_of_replica() => Ok(()),
         NON_LEARNER => {
             let status = operator.status().await.map_err(|error| error.to_string())?;
             let consensus = status.consensus.map_err(|cause| cause.to_string())?;

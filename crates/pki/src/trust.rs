@@ -133,7 +133,7 @@ fn remedy(error: &Error) -> &'static str {
         Error::InvalidCertificate(error) => match error {
             CertificateError::UnknownIssuer => {
                 "add its issuer to the trusted authorities; each issuer needs CA:TRUE, keyCertSign \
-                 and a sufficient path length"
+                 and a sufficient path length. With a shared secret, give all members the same one"
             }
             CertificateError::Expired => "renew it, or its authority if that has expired",
             CertificateError::NotValidYet => "check the clocks",

@@ -72,6 +72,8 @@ pub(crate) struct Member {
     pub(crate) client_urls: Vec<String>,
     /// Whether the cluster has recorded these URLs since the member was opened.
     pub(crate) is_published: AtomicBool,
+    /// Whether a [`Replica`](crate::Replica) has opened it.
+    pub(crate) is_of_replica: bool,
     pub(crate) election_timeout: Duration,
     pub(crate) driver: Driver<CommandResult>,
     /// The transport, if it is TCP. The driver starts and stops it.

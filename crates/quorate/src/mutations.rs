@@ -47,6 +47,9 @@ seed! { in finish: mutant!(M393, reader.applied().index < position.index, false)
 // replica/supervisor/bootstrap.rs
 seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
 
+// replica/supervisor/divergence.rs
+seed! { in contradiction: mutant!(M417, it.leads(), it.leads() && it.life == 0) }
+
 // replica/supervisor/folder.rs
 seed! { in rejoin_if_led: mutant!(M414, self.led(step.now).any(is_own), is_own(&self.own)) }
 

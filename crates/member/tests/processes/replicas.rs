@@ -18,6 +18,18 @@ fn a_wiped_replica_rejoins_with_the_same_flags() {
 }
 
 #[test]
+fn a_replica_without_a_vote_is_ready() {
+    let mut cluster = Cluster::new(2, "http", &["--replicas-voters=1"]).of_replicas();
+    cluster.start_all();
+    cluster.until_logged(1, "the replica is ready: stand-by");
+    cluster.until_served(1);
+    let page = cluster.page(1, "/readyz/non_learner").expect("the gateway runs");
+    assert!(page.ends_with("ok\n"), "{page}");
+    assert!(put(&mut cluster.client(1), "/quorate/voters", "five"));
+    cluster.until_logged(0, "ignoring the key /quorate/voters");
+}
+
+#[test]
 fn flags_of_fixed_clusters_and_of_replicas_exclude_each_other() {
     let fixed = Cluster::new(1, "http", &["--replicas-voters=1"]);
     let replica = Cluster::new(1, "http", &["--initial-cluster-state=new"]).of_replicas();

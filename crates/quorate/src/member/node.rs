@@ -149,6 +149,7 @@ impl Node {
             limits: config.effective_limits(),
             client_urls: config.client_urls,
             is_published: AtomicBool::new(false),
+            is_of_replica: config.replica.is_some(),
             election_timeout: config.election_timeout,
             timers: driver.timers().clone(),
             housekeeping: foreign_tasks::beside(driver.timers()),

@@ -113,6 +113,12 @@ impl Operator {
         self.member.driver.leaderless_for()
     }
 
+    /// Returns whether a replica has opened the member, so that it is ready without a vote, too.
+    #[doc(hidden)]
+    pub fn is_of_replica(&self) -> bool {
+        self.member.is_of_replica
+    }
+
     /// Responds to HTTP `GET` requests at the TCP port for members, with the JSON text that `pages`
     /// returns for their path and the members. The gateway calls this.
     #[doc(hidden)]

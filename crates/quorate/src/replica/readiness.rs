@@ -126,6 +126,10 @@ impl fmt::Display for WaitCause {
                     [] => f.write_str(" (no voter is found)")?,
                     names => write!(f, " (missing: {})", names.join(", "))?,
                 }
+                // Voters that merely do not respond are no reason to give up all data.
+                if survivor.is_none() && !is_lost && !missing.is_empty() {
+                    return Ok(());
+                }
                 f.write_str("; only if their data are gone for good, ")?;
                 match survivor {
                     Some(survivor) => write_advice(f, survivor, order),

@@ -3,6 +3,7 @@
 
 mod bootstrap;
 mod directory;
+mod divergence;
 mod folder;
 mod leading;
 mod searching;
@@ -90,6 +91,8 @@ pub struct Supervisor {
     leadership: Option<Leadership>,
     /// When its member last heard a leader, or else was opened.
     member_led: Instant,
+    /// The last index that its member has applied, and since when.
+    applied: (u64, Instant),
     /// When any replica last knew a leader of its cluster.
     cluster_led: Option<Instant>,
     /// Whether its member has caught up since it was opened.
@@ -158,6 +161,7 @@ impl Supervisor {
             last_members: Vec::new(),
             leadership: None,
             member_led: now,
+            applied: (0, now),
             cluster_led: None,
             has_caught_up: false,
             detached_at: None,
@@ -227,6 +231,7 @@ impl Supervisor {
     /// Brings the replica's own report up to date.
     fn describe(&mut self, view: Option<&MemberView>, now: Instant) {
         let is_running = |it: &&Report| it.state() == DataState::Running && it.leader.is_empty();
+        self.own.voters = self.wish(None).voters as u32;
         self.own.heard = self.directory.fresh(now).filter(is_running).map(|it| it.member).collect();
         let own = &mut self.own;
         let ids = self.stored.as_ref().map(StoredMember::ids);
@@ -252,6 +257,8 @@ impl Supervisor {
             false => stored.bootstrap_members().iter().map(known).collect(),
         };
         own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
+        (own.life, own.birth) =
+            view.members.get(own.member).map_or((0, 0), |it| (it.life, it.birth));
         own.term = view.consensus.applied.term.get();
         own.index = view.consensus.log_last.get();
         let is_stuck = |time| time >= self.settings.election_timeout * STUCK_AFTER_TIMEOUTS;
@@ -304,13 +311,13 @@ impl Supervisor {
         let is_led = self.cluster_led.is_some_and(|at| now < at + self.election_time());
         let role = if self.is_voter() { ReplicaRole::Voter } else { ReplicaRole::Standby };
         let cause = match (verdict, wait) {
-            _ if self.own.state() == DataState::Diverged => WaitCause::Diverged {
-                survivor: self.own.name.clone(),
-                order: path_of(&self.own.order),
-            },
             (Some(verdict), _) if !verdict.diverged.is_empty() => WaitCause::Diverged {
                 survivor: verdict.diverged.clone(),
                 order: path_of(&verdict.diverged_order),
+            },
+            _ if self.own.state() == DataState::Diverged => WaitCause::Diverged {
+                survivor: self.own.name.clone(),
+                order: path_of(&self.own.order),
             },
             (Some(verdict), _) if !verdict.rival.is_empty() => {
                 WaitCause::TwoClusters { rival: verdict.rival.clone() }
@@ -365,6 +372,9 @@ impl Supervisor {
     }
 
     fn route(&self, now: Instant) -> RouteChoice {
+        if self.is_diverged(now) {
+            return RouteChoice::Nowhere;
+        }
         let is_running = self.own.state() == DataState::Running;
         let is_bypassed =
             self.own.is_impaired && self.verdict(now).is_some_and(|it| it.is_bypassed);

@@ -25,7 +25,7 @@ pub(super) struct Ledger {
     /// The writes without an acknowledgement: the boot id of each one's member, and its time.
     open: BTreeMap<u64, (u64, Instant)>,
     /// The writes that must exist, each with a position at which it was applied.
-    acknowledged: BTreeMap<u64, LogPosition>,
+    pub(super) acknowledged: BTreeMap<u64, LogPosition>,
     write_count: u64,
     /// How many members have begun with empty data.
     pub(super) entries: u64,
@@ -203,6 +203,19 @@ impl Platform {
         let mut members = self.pods.iter().filter_map(Pod::member).peekable();
         let is_lost = |member: &PodMember| !member.core.probe().membership.has_majority(exists);
         self.leader().is_none() && (members.peek().is_none() || members.any(is_lost))
+    }
+
+    /// Returns the pod that all replicas name as the one whose data the leader lacks.
+    pub(super) fn diverged_pod(&self) -> Option<usize> {
+        let advice = |pod: &Pod| match &pod.process.as_ref()?.output.readiness {
+            Readiness::Waiting(WaitCause::Diverged { survivor, .. }) => Some(survivor.clone()),
+            _ => None,
+        };
+        let mut all: BTreeSet<_> = self.pods[..self.count].iter().map(advice).collect();
+        let name = all.pop_first().flatten().filter(|_| all.is_empty())?;
+        self.pods
+            .iter()
+            .position(|pod| pod.volume.member.as_ref().is_some_and(|it| it.name() == name))
     }
 
     /// Returns the pod from which all replicas advise to continue, and checks that its data are the

@@ -16,7 +16,7 @@ use crate::violation::Violation;
 
 type Episode = fn(&mut Platform) -> Checked;
 
-const EPISODES: [(&str, Episode); 14] = [
+const EPISODES: [(&str, Episode); 16] = [
     ("scale", Platform::scale),
     ("scale", Platform::scale),
     ("roll", Platform::roll),
@@ -29,6 +29,8 @@ const EPISODES: [(&str, Episode); 14] = [
     ("restart all", Platform::restart_all),
     ("clone a volume", Platform::clone_volume),
     ("lose a quorum", Platform::lose_quorum),
+    ("set a quorum back", Platform::set_quorum_back),
+    ("damage a volume", Platform::damage_volume),
     ("mix faults", Platform::mix_faults),
     ("mix faults", Platform::mix_faults),
 ];
@@ -96,6 +98,10 @@ impl Platform {
             return Ok(());
         }
         let pod = self.advised_pod()?;
+        self.continue_from(pod)
+    }
+
+    fn continue_from(&mut self, pod: usize) -> Checked {
         self.world.line(|| format!("the operator continues from pod {pod}"));
         let index = self.pods[pod].volume.log.state().last;
         let term =
@@ -272,6 +278,49 @@ impl Platform {
         }
         lost.iter().for_each(|pod| self.start(*pod));
         self.pause(secs(15))
+    }
+
+    /// Gives a quorum the volumes that it had before its last start. Returns to the newer data.
+    fn set_quorum_back(&mut self) -> Checked {
+        let voters = self.voter_ids();
+        let pods = voters.iter().filter_map(|id| self.pod_of(*id)).take(voters.len() / 2 + 1);
+        let pods: Vec<usize> = pods.collect();
+        if voters.len() < 3 {
+            return Ok(());
+        }
+        pods.iter().for_each(|pod| self.kill(*pod));
+        let copies: Vec<_> = pods.iter().map(|pod| (*pod, self.pods[*pod].volume.copy())).collect();
+        self.settle()?;
+        if self.voter_ids() != voters {
+            return Ok(());
+        }
+        pods.iter().for_each(|pod| self.kill(*pod));
+        self.run_for(secs(3))?;
+        let acknowledged = self.world.ledger.acknowledged.clone();
+        for (pod, copy) in copies {
+            self.world.line(|| format!("pod {pod} gets an old copy of its volume"));
+            self.pods[pod].volume = copy;
+            self.start(pod);
+        }
+        self.run_for(secs(12))?;
+        self.run_until(secs(10), |it| it.diverged_pod().is_some())?;
+        // Otherwise a newer voter has won the election, or the copies were rejected.
+        let Some(pod) = self.diverged_pod() else { return self.check_writes() };
+        self.continue_from(pod)?;
+        self.world.ledger.acknowledged.extend(acknowledged);
+        Ok(())
+    }
+
+    /// Starts a voter whose data are beyond repair, while all others have long been down.
+    fn damage_volume(&mut self) -> Checked {
+        let voters = self.voter_ids();
+        let damaged = voters.first().and_then(|id| self.pod_of(*id));
+        let Some(damaged) = damaged.filter(|_| voters.len() >= 3) else { return Ok(()) };
+        (0..self.count).for_each(|pod| self.kill(pod));
+        self.run_for(secs(11))?;
+        self.pods[damaged].volume.is_rejected = true;
+        self.start(damaged);
+        self.pause(secs(3))
     }
 
     fn mix_faults(&mut self) -> Checked {

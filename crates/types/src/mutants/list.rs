@@ -515,4 +515,6 @@ mutants! {
     M415,
     /// A leader changes the voters although no quorum of the new ones is alive.
     M416,
+    /// A replica does not notice a leader that runs with an old copy of its data.
+    M417,
 }

@@ -9,6 +9,7 @@ use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
 use quorate_types::MemberId;
+use tracing::warn;
 
 use super::folder::ReplicaFolder;
 use super::routes::Routes;
@@ -39,6 +40,8 @@ pub(super) struct ProcessHost {
     pub(super) node: Option<Node>,
     /// The transport that responds to other replicas while no member is open.
     listener: Option<Arc<dyn Transport>>,
+    /// The invalid number of voters that was last logged.
+    invalid_voters: Option<Bytes>,
 }
 
 impl ProcessHost {
@@ -49,7 +52,16 @@ impl ProcessHost {
         routes: Routes,
     ) -> Self {
         let contacts = ContactSender::new(&config);
-        Self { config, folder, shared, contacts, routes, node: None, listener: None }
+        Self {
+            config,
+            folder,
+            shared,
+            contacts,
+            routes,
+            node: None,
+            listener: None,
+            invalid_voters: None,
+        }
     }
 
     /// Responds to other replicas, unless a member does.
@@ -127,16 +139,25 @@ impl ReplicaHost for ProcessHost {
         }
         let reader = member.reader().map_err(|error| DataFault::Other(error.to_string()))?;
         let set = reader.range(&RangeRequest::key(VOTERS_KEY)).ok().and_then(|mut it| it.kvs.pop());
-        let voters = set.and_then(|set| str::from_utf8(&set.value).ok()?.trim().parse().ok());
+        let voters =
+            set.as_ref().and_then(|it| str::from_utf8(&it.value).ok()?.trim().parse().ok());
+        let voters = voters.filter(|voters| (1..=MEMBERS_MAX).contains(voters));
         let now = member.driver.now();
-        Ok(MemberView {
+        let view = MemberView {
             members: reader.members(),
             consensus: Consensus::seen(member.driver.probe(), now),
             now,
-            voters: voters.filter(|voters| (1..=MEMBERS_MAX).contains(voters)),
+            voters,
             is_detached: self.routes.has_left_member(),
             lacks_room: member.is_own_disk_full(),
-        })
+        };
+        drop(reader);
+        let invalid = set.filter(|_| voters.is_none()).map(|set| set.value);
+        if invalid.is_some() && invalid != self.invalid_voters {
+            warn!("ignoring the key {VOTERS_KEY}: expected a number from 1 to {MEMBERS_MAX}");
+        }
+        self.invalid_voters = invalid;
+        Ok(view)
     }
 
     fn close(&mut self) {

@@ -29,8 +29,7 @@ impl Routes {
 
     pub(super) fn follow(&mut self, choice: RouteChoice, node: Option<&Node>) {
         // A member that does not serve its own replica would not serve others well either.
-        let is_avoided = matches!(choice, RouteChoice::Remote(..));
-        node.into_iter().for_each(|node| node.turn_clients_away(is_avoided));
+        node.into_iter().for_each(|node| node.turn_clients_away(choice != RouteChoice::Local));
         if choice == self.choice {
             return;
         }

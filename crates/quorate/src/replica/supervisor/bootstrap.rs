@@ -20,6 +20,18 @@ use crate::replica::report::{DataState, KnownMember, Report, cluster_of};
 impl Supervisor {
     /// Takes a step towards a new cluster. The replica is empty, and knows of none or has a pact.
     pub(super) fn bootstrap(&mut self, step: &mut Step<'_>) -> WaitCause {
+        let mut cause = self.try_to_create(step);
+        if let WaitCause::Bootstrap { missing } = &mut cause {
+            let own = self.own.voters;
+            let others = self.directory.fresh(step.now).filter(|report| report.voters != own);
+            let describe =
+                |it: &Report| format!("{} wants {} voters, not {own}", it.name, it.voters);
+            missing.extend(others.take(1).map(describe));
+        }
+        cause
+    }
+
+    fn try_to_create(&mut self, step: &mut Step<'_>) -> WaitCause {
         if !self.note.pact.is_empty() {
             return self.complete_pact(step);
         }

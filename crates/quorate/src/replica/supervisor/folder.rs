@@ -39,7 +39,17 @@ impl Supervisor {
             return None;
         }
         let view = step.host.view().inspect_err(|_| step.host.close());
-        view.map_err(|fault| self.note_fault(fault, step)).ok()
+        let view = view.map_err(|fault| self.note_fault(fault, step)).ok()?;
+        let applied = view.consensus.applied.index.get();
+        if applied != self.applied.0 {
+            self.applied = (applied, step.now);
+        }
+        if let Some(cause) = self.contradiction(&view, step.now) {
+            self.close(step);
+            self.note_fault(DataFault::Diverged(cause), step);
+            return None;
+        }
+        Some(view)
     }
 
     fn open_stored(&mut self, step: &mut Step<'_>) {

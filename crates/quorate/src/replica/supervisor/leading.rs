@@ -259,11 +259,15 @@ impl Supervisor {
         others().find(is_rival).map(|heard| heard.report.name.clone())
     }
 
-    /// Returns the report of a replica that has committed entries which this leader lacks.
+    /// Returns the newest of the replicas that have committed entries which this leader lacks, or
+    /// one that is about to continue from them.
     fn diverged(&self, now: Instant) -> Option<&Report> {
-        let is_it =
-            |it: &&Report| it.cluster == self.own.cluster && it.state() == DataState::Diverged;
-        self.askers(RIVAL_MEMORY, now).find(is_it)
+        let is_it = |it: &&Report| {
+            it.cluster == self.own.cluster && it.state() == DataState::Diverged
+                || it.predecessors.contains(&self.own.cluster)
+        };
+        let heard = self.directory.within(RIVAL_MEMORY, now).map(|heard| &heard.report);
+        heard.filter(is_it).max_by_key(|report| (report.term, report.index))
     }
 }
 
@@ -301,7 +305,7 @@ fn name_of<'a>(situation: &Situation<'a>, id: u64) -> &'a str {
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report costs the leader a connection. Replicas without data share 25 of them a second.
-const PAUSE_PER_REPLICA: Duration = Duration::from_millis(40);
+pub(super) const PAUSE_PER_REPLICA: Duration = Duration::from_millis(40);
 
 /// A change without effect after so many election timeouts is lost.
 const ATTEMPT_TIMEOUTS: u32 = 2;

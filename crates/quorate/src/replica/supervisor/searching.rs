@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use super::directory::{FRESH, MEMORY};
-use super::leading::REPORT_INTERVAL;
+use super::leading::{PAUSE_PER_REPLICA, REPORT_INTERVAL};
 use super::{Step, Supervisor};
 use crate::config::cluster::Cluster;
 use crate::member::roles::rank;
@@ -30,6 +30,7 @@ impl Supervisor {
         // Waiting may take hours, and hundreds of replicas may wait.
         let is_early = now < self.search_since + EAGER_TIME;
         let interval = if is_early { EAGER_INTERVAL } else { REPORT_INTERVAL };
+        let interval = interval.max(self.crowd_interval());
         let mut due = Vec::new();
         if let Some(leader) = leader {
             let is_new = self.directory.at(&leader).is_none_or(|heard| !heard.report.leads());
@@ -62,6 +63,17 @@ impl Supervisor {
             {
                 step.host.ask(&address, request.clone());
             }
+        }
+    }
+
+    /// Returns the shortest interval for a replica that nothing waits for. Each request costs a
+    /// handshake, and a crowd would keep the members from electing a leader.
+    fn crowd_interval(&self) -> Duration {
+        let is_first = self.first_addresses().iter().any(|address| self.is_own(address));
+        let crowd = self.listing.addresses.len().saturating_sub(FEW_REPLICAS);
+        match self.own.member != 0 || is_first {
+            true => Duration::ZERO,
+            false => (PAUSE_PER_REPLICA * crowd as u32).min(CROWD_INTERVAL_MAX),
         }
     }
 
@@ -175,6 +187,10 @@ impl Supervisor {
 /// For so long a replica that searches or waits for a change asks often.
 const EAGER_TIME: Duration = Duration::from_secs(10);
 const EAGER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Beyond so many replicas, those without data ask less often, but so that reports stay fresh.
+const FEW_REPLICAS: usize = 6;
+const CROWD_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// The time between two requests to replicas that are merely listed.
 const TURN_INTERVAL: Duration = Duration::from_millis(250);
