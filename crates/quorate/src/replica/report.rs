@@ -77,6 +77,9 @@ pub(crate) struct Report {
     /// The number of voters with which it would create a cluster.
     #[prost(uint32, tag = "24")]
     pub(crate) voters: u32,
+    /// Whether it has recorded that its cluster exists, even if it has none of the data.
+    #[prost(bool, tag = "25")]
+    pub(crate) is_witness: bool,
 }
 
 /// The state of a replica's data.

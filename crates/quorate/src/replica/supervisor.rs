@@ -237,6 +237,7 @@ impl Supervisor {
         let ids = self.stored.as_ref().map(StoredMember::ids);
         own.name = self.stored.as_ref().map_or(&*self.settings.name, StoredMember::name).to_owned();
         own.cluster = ids.map_or(self.note.cluster, |(cluster, _)| cluster.get());
+        own.is_witness = own.cluster != 0 && own.cluster == self.note.cluster;
         own.member = ids.map_or(0, |(_, member)| member.get());
         own.predecessors.clone_from(&self.note.predecessors);
         own.origin = self.stored.as_ref().and_then(StoredMember::predecessor).unwrap_or(0);

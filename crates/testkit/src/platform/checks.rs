@@ -237,7 +237,7 @@ impl Platform {
         let is_advised = |pod: &usize| match all.first() {
             Some(Some(Some(survivor))) => name(*pod) == *survivor && is_newest(*pod),
             Some(Some(None)) => {
-                self.pods[*pod].volume.member.is_none() && !(0..self.count).any(has_data)
+                !self.pods[*pod].volume.is_rejected && !(0..self.count).any(has_data)
             }
             _ => false,
         };

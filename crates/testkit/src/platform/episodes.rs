@@ -304,8 +304,13 @@ impl Platform {
         }
         self.run_for(secs(12))?;
         self.run_until(secs(10), |it| it.diverged_pod().is_some())?;
-        // Otherwise a newer voter has won the election, or the copies were rejected.
-        let Some(pod) = self.diverged_pod() else { return self.check_writes() };
+        let pod = match self.diverged_pod() {
+            Some(pod) => pod,
+            // The others have rejected the copies.
+            None if self.leader().is_none() => self.advised_pod()?,
+            // A newer voter has won the election.
+            None => return self.check_writes(),
+        };
         self.continue_from(pod)?;
         self.world.ledger.acknowledged.extend(acknowledged);
         Ok(())

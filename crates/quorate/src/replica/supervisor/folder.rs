@@ -182,7 +182,7 @@ impl Supervisor {
         if !self.is_led(now) {
             let is_alive = |it: &&Report| !self.note.predecessors.contains(&it.cluster);
             let led = self.led(now).find(is_alive);
-            let is_proof = |it: &&Report| it.proves_cluster() || it.member == 0 && it.cluster != 0;
+            let is_proof = |it: &&Report| it.proves_cluster() || it.is_witness;
             let proof = self.directory.fresh(now).find(is_proof);
             let own = super::bootstrap::id_of(&self.note.pact);
             let other = led.or(proof.filter(|_| self.note.cluster == 0));
@@ -243,7 +243,9 @@ impl Supervisor {
         self.last_members.clear();
         self.cluster_led = None;
         self.directory.verdict = None;
-        if state == DataState::Empty {
+        // A member that has never received anything has nothing to continue from.
+        let is_blank = state == DataState::Running && self.own.index == 0;
+        if state == DataState::Empty || is_blank && self.put_aside(false, step) {
             if self.record(note, step) {
                 let own = &self.settings;
                 self.enter(StoredMember::alone(&own.name, &own.address, step.host.draw()), step);
