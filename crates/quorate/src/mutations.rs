@@ -48,7 +48,7 @@ seed! { in finish: mutant!(M393, reader.applied().index < position.index, false)
 seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
 
 // replica/supervisor/divergence.rs
-seed! { in contradiction: mutant!(M417, it.leads(), it.leads() && it.life == 0) }
+seed! { in contradiction: mutant!(M417, it.leads(), it.leads() && it.incarnation == 0) }
 
 // replica/supervisor/folder.rs
 seed! { in rejoin_if_led: mutant!(M414, self.led(step.now).any(is_own), is_own(&self.own)) }

@@ -69,11 +69,11 @@ pub(crate) struct Report {
     /// The file by which the operator asks to continue from it; empty for none.
     #[prost(string, tag = "21")]
     pub(crate) order: String,
-    /// The number and the boot id of its member's start, as its own state has recorded them.
+    /// The incarnation and the boot id of its member, as its own state has recorded them.
     #[prost(uint64, tag = "22")]
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     #[prost(fixed64, tag = "23")]
-    pub(crate) birth: u64,
+    pub(crate) boot_id: u64,
     /// The number of voters with which it would create a cluster.
     #[prost(uint32, tag = "24")]
     pub(crate) voters: u32,

@@ -258,8 +258,8 @@ impl Supervisor {
             false => stored.bootstrap_members().iter().map(known).collect(),
         };
         own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
-        (own.life, own.birth) =
-            view.members.get(own.member).map_or((0, 0), |it| (it.life, it.birth));
+        (own.incarnation, own.boot_id) =
+            view.members.get(own.member).map_or((0, 0), |it| (it.life, it.boot_id()));
         own.term = view.consensus.applied.term.get();
         own.index = view.consensus.log_last.get();
         let is_stuck = |time| time >= self.settings.election_timeout * STUCK_AFTER_TIMEOUTS;

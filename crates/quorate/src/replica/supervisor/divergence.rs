@@ -27,7 +27,8 @@ impl Supervisor {
         };
         let leader = later().filter(|it| it.leads()).find(is_followed)?;
         let is_earlier_start = view.members.get(leader.member).is_some_and(|known| {
-            leader.life < known.life || leader.life == known.life && leader.birth != known.birth
+            leader.incarnation < known.life
+                || leader.incarnation == known.life && leader.boot_id != known.boot_id()
         });
         let lacks_entries = leader.index < self.applied.0 || is_earlier_start;
         lacks_entries.then(|| format!("{} leads with an old copy of its data", leader.name))
