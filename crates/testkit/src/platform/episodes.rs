@@ -63,7 +63,9 @@ impl Platform {
             self.pause(Duration::from_millis(400))?;
             let pod = self.plan.index(self.count);
             self.kill(pod);
-            if pod > 0 && self.plan.chance(300_000) {
+            // No replica could know of a cluster whose only member is wiped at once.
+            let holders = (0..self.count).filter(|it| self.pods[*it].volume.member.is_some());
+            if pod > 0 && self.plan.chance(300_000) && holders.ne([pod]) {
                 self.wipe(pod);
             }
             self.pause(secs(1))?;
