@@ -3,7 +3,7 @@
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use quorate::replicas::Readiness;
+use quorate::replicas::{Readiness, WaitCause};
 use quorate::settings::Limits;
 use quorate::{Config, Operator, Replica, Replicas};
 use quorate_gateway::Gateway;
@@ -55,10 +55,12 @@ pub(crate) fn run(
     let mut served: Option<(Operator, Gateway)> = None;
     let mut was_ready = false;
     while events.recv_timeout(LOOK_INTERVAL).is_err() && replica.readiness() != Readiness::Stopped {
-        if let Some((_, gateway)) = served.take_if(|(operator, _)| has_stopped(operator)) {
+        let is_split = is_split(&replica.readiness());
+        if let Some((_, gateway)) = served.take_if(|(it, _)| is_split || has_stopped(it)) {
             gateway.close();
         }
-        let operator = replica.operator().filter(|it| served.is_none() && !has_stopped(it));
+        let operator =
+            replica.operator().filter(|it| served.is_none() && !is_split && !has_stopped(it));
         if let Some(operator) = operator {
             served = Some((operator.clone(), clients.serve(operator)?));
         }
@@ -72,6 +74,12 @@ pub(crate) fn run(
     info!("shutting the replica down; another signal ends it at once");
     served.into_iter().for_each(|(_, gateway)| gateway.close());
     replica.shutdown().wait().map_err(ExitError::Replica)
+}
+
+/// Returns whether there are two sets of data, one of which the operator will give up.
+fn is_split(readiness: &Readiness) -> bool {
+    use WaitCause::{Diverged, TwoClusters};
+    matches!(readiness, Readiness::Waiting(Diverged { .. } | TwoClusters { .. }))
 }
 
 fn has_stopped(operator: &Operator) -> bool {

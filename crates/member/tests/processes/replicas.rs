@@ -1,6 +1,9 @@
 //! Tests of members that are identical replicas.
 
-use crate::cluster::{Cluster, get, put};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use crate::cluster::{Cluster, TIMEOUT, get, put};
 
 #[test]
 fn a_wiped_replica_rejoins_with_the_same_flags() {
@@ -30,6 +33,40 @@ fn a_replica_without_a_vote_is_ready() {
 }
 
 #[test]
+fn a_quorum_of_old_copies_stops_serving() {
+    let mut cluster = Cluster::new(3, "http", &[]).of_replicas();
+    cluster.start_all();
+    (0..3).for_each(|slot| cluster.until_logged(slot, "the member is ready"));
+    let copy = |cluster: &Cluster, slot| cluster.data(slot).with_extension("old");
+    (1..3).for_each(|slot| cluster.kill(slot));
+    for slot in [1, 2] {
+        let folders = [cluster.data(slot), copy(&cluster, slot)];
+        let copied = Command::new("cp").arg("-a").args(folders).status();
+        assert!(copied.expect("there is a program `cp`").success());
+        cluster.start(slot);
+    }
+    let is_published = |slot| cluster.page(slot, "/readyz").is_some_and(|it| it.ends_with("ok\n"));
+    until(|| is_published(1) && is_published(2) && put(&mut cluster.client(0), "k", "new"));
+    cluster.signal(0, "-TERM");
+    assert_eq!(cluster.wait(0), Some(0));
+    (1..3).for_each(|slot| cluster.kill(slot));
+    for slot in [1, 2] {
+        std::fs::remove_dir_all(cluster.data(slot)).expect("the folder is there");
+        std::fs::rename(copy(&cluster, slot), cluster.data(slot)).expect("the copy is there");
+        cluster.start(slot);
+    }
+    (1..3).for_each(|slot| cluster.until_served(slot));
+    cluster.start(0);
+    (0..3).for_each(|slot| cluster.until_logged(slot, "a quorum was set back"));
+    until(|| cluster.page(1, "/livez").is_none());
+    std::fs::write(cluster.data(0).join("CONTINUE"), "").expect("there is room");
+    cluster.until_logged(0, "continuing from the data of this replica");
+    cluster.until_logged(1, "the cluster continues from other data");
+    cluster.until_served(1);
+    assert_eq!(get(&mut cluster.client(1), "k").as_deref(), Some("new"));
+}
+
+#[test]
 fn flags_of_fixed_clusters_and_of_replicas_exclude_each_other() {
     let fixed = Cluster::new(1, "http", &["--replicas-voters=1"]);
     let replica = Cluster::new(1, "http", &["--initial-cluster-state=new"]).of_replicas();
@@ -37,5 +74,13 @@ fn flags_of_fixed_clusters_and_of_replicas_exclude_each_other() {
         cluster.start(0);
         assert_eq!(cluster.wait(0), Some(2));
         cluster.until_logged(0, cause);
+    }
+}
+
+fn until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "the condition does not come true");
+        std::thread::sleep(Duration::from_millis(20));
     }
 }

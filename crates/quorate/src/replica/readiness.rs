@@ -149,7 +149,8 @@ impl fmt::Display for WaitCause {
             ),
             Self::Diverged { survivor, order } => {
                 write!(f, "a quorum was set back to older data; to go on with those, wipe ")?;
-                write!(f, "{survivor}, or else ")?;
+                write!(f, "{survivor} and each replica that is named next; or else give up ")?;
+                f.write_str("all writes since, and ")?;
                 write_advice(f, survivor, order)
             }
         }

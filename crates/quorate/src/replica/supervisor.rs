@@ -88,6 +88,8 @@ pub struct Supervisor {
     next_attempt: Instant,
     /// The members as last known. They outlast the reports.
     last_members: Vec<KnownMember>,
+    /// The replicas of its cluster whose data have diverged, by name, with their last reports.
+    diverged: BTreeMap<String, (Instant, Report)>,
     leadership: Option<Leadership>,
     /// When its member last heard a leader, or else was opened.
     member_led: Instant,
@@ -159,6 +161,7 @@ impl Supervisor {
             fault: None,
             next_attempt: now,
             last_members: Vec::new(),
+            diverged: BTreeMap::new(),
             leadership: None,
             member_led: now,
             applied: (0, now),
@@ -190,6 +193,7 @@ impl Supervisor {
     pub fn step(&mut self, now: Instant, host: &mut dyn ReplicaHost) -> StepOutput {
         let step = &mut Step { now, host };
         self.directory.take(self.exchange.take_arrivals(), &self.own, now);
+        self.note_diverged(now);
         let wait = self.tend_folder(step);
         let view = self.look_at_member(step);
         self.describe(view.as_ref(), now);

@@ -307,7 +307,7 @@ impl Platform {
         self.run_for(secs(12))?;
         self.run_until(secs(10), |it| it.diverged_pod().is_some())?;
         let pod = match self.diverged_pod() {
-            Some(pod) => pod,
+            Some(pod) => self.restart_diverged(pod)?,
             // The others have rejected the copies.
             None if self.leader().is_none() => self.advised_pod()?,
             // A newer voter has won the election.
@@ -316,6 +316,16 @@ impl Platform {
         self.continue_from(pod)?;
         self.world.ledger.acknowledged.extend(acknowledged);
         Ok(())
+    }
+
+    /// Checks that the others do not serve while that pod is away. Returns the pod that they name.
+    fn restart_diverged(&mut self, pod: usize) -> Result<usize, Violation> {
+        self.kill(pod);
+        let serves = self.run_until(secs(16), |it| it.pods.iter().any(|pod| pod.is_ready()))?;
+        Violation::unless(!serves, "platform-advice", || "the old data are served".to_owned())?;
+        self.start(pod);
+        self.run_for(secs(5))?;
+        self.diverged_pod().ok_or_else(|| Violation::new("platform-advice", "they disagree"))
     }
 
     /// Starts a voter whose data are beyond repair, while all others have long been down.

@@ -3,7 +3,10 @@
 //! The member notices that itself if it follows that leader. But it refuses a leader of which it
 //! knows a later start, and a leader does not contact a member that joined after the copy.
 
+use std::time::Duration;
+
 use quorate_types::Instant;
+use tracing::warn;
 
 use super::Supervisor;
 use super::directory::FRESH;
@@ -34,9 +37,46 @@ impl Supervisor {
         lacks_entries.then(|| format!("{} leads with an old copy of its data", leader.name))
     }
 
+    /// Remembers the diverged replicas, so that a restart or a move of one makes no choice.
+    pub(super) fn note_diverged(&mut self, now: Instant) {
+        let cluster = self.own.cluster;
+        for heard in self.directory.within(FRESH, now) {
+            let report = &heard.report;
+            let is_newer = self.diverged.get(&report.name).is_none_or(|(at, _)| *at < heard.at);
+            match report.state() {
+                DataState::Diverged if is_newer => {
+                    self.diverged.insert(report.name.clone(), (heard.at, report.clone()));
+                }
+                DataState::Empty | DataState::Running if is_newer => {
+                    self.diverged.remove(&report.name);
+                }
+                _ => {}
+            }
+        }
+        self.diverged.retain(|replica, (at, report)| {
+            let is_gone = now >= *at + self.settings.wish.forget_after;
+            if is_gone {
+                warn!(replica, "going on with older data, because the newer ones stay away");
+            }
+            report.cluster == cluster && !is_gone
+        });
+    }
+
+    /// Returns the newest of the replicas that have committed entries which this leader lacks, or
+    /// one that is about to continue from them.
+    pub(super) fn diverged(&self, now: Instant) -> Option<&Report> {
+        let heard = self.directory.within(SUCCESSOR_MEMORY, now).map(|heard| &heard.report);
+        let successors = heard.filter(|it| it.predecessors.contains(&self.own.cluster));
+        let all = self.diverged.values().map(|(_, report)| report).chain(successors);
+        all.max_by_key(|report| (report.term, report.index))
+    }
+
     /// Returns whether the cluster waits for the operator to choose between two sets of data.
     pub(super) fn is_diverged(&self, now: Instant) -> bool {
         self.own.state() == DataState::Diverged
             || self.verdict(now).is_some_and(|verdict| !verdict.diverged.is_empty())
     }
 }
+
+/// The time within which a replica that continues from its data has a leader.
+const SUCCESSOR_MEMORY: Duration = Duration::from_secs(15);

@@ -14,7 +14,7 @@ use crate::client::liveness::Liveness;
 use crate::data::join::{JoinContact, JoinResponse, split};
 use crate::member::roles::{Decision, RoleChange, Seat, Situation};
 use crate::replica::host::MemberView;
-use crate::replica::report::{DataState, KnownMember, Report, Verdict};
+use crate::replica::report::{KnownMember, Report, Verdict};
 
 /// What a leader has observed and decided in its term.
 pub(super) struct Leadership {
@@ -257,17 +257,6 @@ impl Supervisor {
                     .any(|it| it.report.cluster == heard.report.cluster && is_recent(it.asked))
         };
         others().find(is_rival).map(|heard| heard.report.name.clone())
-    }
-
-    /// Returns the newest of the replicas that have committed entries which this leader lacks, or
-    /// one that is about to continue from them.
-    fn diverged(&self, now: Instant) -> Option<&Report> {
-        let is_it = |it: &&Report| {
-            it.cluster == self.own.cluster && it.state() == DataState::Diverged
-                || it.predecessors.contains(&self.own.cluster)
-        };
-        let heard = self.directory.within(RIVAL_MEMORY, now).map(|heard| &heard.report);
-        heard.filter(is_it).max_by_key(|report| (report.term, report.index))
     }
 }
 
