@@ -57,6 +57,7 @@ pub(crate) fn run(
     while events.recv_timeout(LOOK_INTERVAL).is_err() && replica.readiness() != Readiness::Stopped {
         let is_split = is_split(&replica.readiness());
         if let Some((_, gateway)) = served.take_if(|(it, _)| is_split || has_stopped(it)) {
+            info!("no longer serving clients; the replica is {}", replica.readiness());
             gateway.close();
         }
         let operator =

@@ -45,8 +45,8 @@ fn a_quorum_of_old_copies_stops_serving() {
         assert!(copied.expect("there is a program `cp`").success());
         cluster.start(slot);
     }
-    let is_published = |slot| cluster.page(slot, "/readyz").is_some_and(|it| it.ends_with("ok\n"));
-    until(|| is_published(1) && is_published(2) && put(&mut cluster.client(0), "k", "new"));
+    let is_ready = |slot| cluster.page(slot, "/readyz").is_some_and(|it| it.ends_with("ok\n"));
+    until(|| is_ready(1) && is_ready(2) && put(&mut cluster.client(0), "k", "new"));
     cluster.signal(0, "-TERM");
     assert_eq!(cluster.wait(0), Some(0));
     (1..3).for_each(|slot| cluster.kill(slot));

@@ -54,7 +54,9 @@ impl Directory {
             match result {
                 Ok(report) if report.address == own.address => {}
                 Ok(mut report) => {
-                    if let Some(verdict) = report.verdict.take() {
+                    // The leader of another cluster has no say.
+                    let is_own = [report.cluster, 0].contains(&own.cluster);
+                    if let Some(verdict) = report.verdict.take().filter(|_| is_own) {
                         self.verdict = Some((now, *verdict));
                     }
                     self.note(report, now, |heard| heard.responded = Some(now));
