@@ -47,14 +47,16 @@ seed! { in finish: mutant!(M393, reader.applied().index < position.index, false)
 // replica/supervisor/bootstrap.rs
 seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
 
-// replica/supervisor/divergence.rs
-seed! { in contradiction: mutant!(M417, it.leads(), it.leads() && it.incarnation == 0) }
-
 // replica/supervisor/folder.rs
 seed! { in rejoin_if_led: mutant!(M414, self.led(step.now).any(is_own), is_own(&self.own)) }
 
 // replica/supervisor/leading.rs
 seed! { in is_stalled: mutant!(M415, !has_recorded_votes(view), false) }
 
+// replica/supervisor/old_copy.rs
+seed! { in record_start: mutant!(M417, STARTS_MAX, 1) }
+seed! { in newer_start: mutant!(M418, known.acknowledged > self.own.index, false) }
+
 // replica/supervisor/seats.rs
+seed! { in note_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }
 seed! { in is_vouched_for: mutant!(M413, report.heard.contains(&id), false) }

@@ -30,7 +30,7 @@ pub mod replica {
     pub use crate::member::roles::Wish;
     pub use crate::replica::exchange::Exchange;
     pub use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
-    pub use crate::replica::report::ReplicaNote;
+    pub use crate::replica::report::{MemberStart, ReplicaNote};
     pub use crate::replica::supervisor::{
         RouteChoice, STEP_INTERVAL, StepOutput, Supervisor, SupervisorSettings,
     };

@@ -1,8 +1,8 @@
 //! Identical replicas on a platform that scales, rolls, kills, wipes, clones and moves them.
 //! Applications must not use this module.
 //!
-//! Each replica runs the real supervisor, consensus, state machine and maintenance. Disks take no
-//! time, and lose what was not flushed in a crash. The network delays, drops and cuts.
+//! Each replica runs the real supervisor, consensus, state machine and maintenance. Disks may be
+//! slow, and lose what was not flushed in a crash. The network delays, drops and cuts.
 
 mod checks;
 mod episodes;
@@ -30,8 +30,26 @@ use crate::violation::Violation;
 ///
 /// The first promise that is broken.
 pub fn run(seed: u64, lines_max: usize) -> Result<Report, Box<Failure>> {
+    run_episode(seed, None, lines_max)
+}
+
+/// Returns the number of the episode with this name, as a trace shows it.
+pub fn episode(name: &str) -> Option<usize> {
+    episodes::EPISODES.iter().position(|(known, _)| *known == name)
+}
+
+/// Runs a platform like [`run`], but with `only` one [`episode`] if that is given.
+///
+/// # Errors
+///
+/// The first promise that is broken.
+pub fn run_episode(
+    seed: u64,
+    only: Option<usize>,
+    lines_max: usize,
+) -> Result<Report, Box<Failure>> {
     let mut platform = Platform::new(seed, lines_max);
-    let result = platform.play();
+    let result = platform.play(only);
     let Surroundings { now, mut trace, .. } = platform.world;
     let lines = trace.take_lines();
     match result {
@@ -84,6 +102,8 @@ struct Surroundings {
     now: Instant,
     noise: Stream,
     network: Network,
+    /// A write to a log takes between half of this and all of it.
+    write_time_max: Duration,
     ledger: Ledger,
     trace: Trace,
 }
@@ -106,6 +126,7 @@ impl Platform {
             network: Network::new(
                 plan.duration(Duration::from_millis(1), Duration::from_millis(20)),
             ),
+            write_time_max: Duration::ZERO,
             ledger: Ledger::default(),
             trace: Trace::new(lines_max),
         };

@@ -16,7 +16,7 @@ use crate::client::status::Consensus;
 use crate::config::cluster::Cluster;
 use crate::config::identity::{Identity, MemberOrigin, Predecessor};
 use crate::error::OpenError;
-use crate::replica::report::ReplicaNote;
+use crate::replica::report::{MemberStart, ReplicaNote};
 
 /// The folder, the member and the network of a replica.
 pub trait ReplicaHost {
@@ -138,6 +138,8 @@ impl StoredMember {
 pub struct MemberView {
     /// The members in its state.
     pub members: Arc<Members>,
+    /// Its present start.
+    pub start: MemberStart,
     /// Its consensus.
     pub consensus: Consensus,
     /// The time by its clock.

@@ -1,6 +1,7 @@
 //! What replicas send each other in contact requests, and what each records; see
 //! `docs/wire_format.md`.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use prost::Message as _;
 
 use crate::config::cluster::Cluster;
 use crate::data::join::JoinResponse;
+use crate::member::roles::rank;
 
 /// What a replica says about itself, in its requests and in its responses.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -69,17 +71,42 @@ pub(crate) struct Report {
     /// The file by which the operator asks to continue from it; empty for none.
     #[prost(string, tag = "21")]
     pub(crate) order: String,
-    /// The incarnation and the boot id of its member, as its own state has recorded them.
-    #[prost(uint64, tag = "22")]
-    pub(crate) incarnation: u64,
-    #[prost(fixed64, tag = "23")]
-    pub(crate) boot_id: u64,
     /// The number of voters with which it would create a cluster.
     #[prost(uint32, tag = "24")]
     pub(crate) voters: u32,
     /// Whether it has recorded that its cluster exists, even if it has none of the data.
     #[prost(bool, tag = "25")]
     pub(crate) is_witness: bool,
+    /// The replica which has shown that its data are an old copy.
+    #[prost(message, optional, tag = "26")]
+    pub(crate) newer: Option<NewerReplica>,
+    /// The longest recent write to its log, in milliseconds; the largest number for a full disk.
+    #[prost(uint32, tag = "27")]
+    pub(crate) write_ms: u32,
+}
+
+/// A replica with newer data than an old copy.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct NewerReplica {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    /// The file by which the operator asks to continue from it; empty for none.
+    #[prost(string, tag = "2")]
+    pub(crate) order: String,
+    /// The start of the old copy's member that it has recorded.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) start: Option<MemberStart>,
+}
+
+/// One start of a member.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct MemberStart {
+    /// Its incarnation, which a copy of the folder repeats.
+    #[prost(uint64, tag = "1")]
+    pub incarnation: u64,
+    /// Its random boot id.
+    #[prost(fixed64, tag = "2")]
+    pub boot_id: u64,
 }
 
 /// The state of a replica's data.
@@ -90,7 +117,7 @@ pub(crate) enum DataState {
     /// Its member is not open at present.
     Closed = 1,
     Running = 2,
-    /// They are damaged, or the cluster refuses them.
+    /// They are damaged or an old copy, or the cluster refuses them.
     Rejected = 3,
     /// They have committed entries that the leader lacks.
     Diverged = 4,
@@ -107,6 +134,12 @@ pub(crate) struct KnownMember {
     pub(crate) address: String,
     #[prost(bool, tag = "4")]
     pub(crate) is_voter: bool,
+    /// Its last start that the state has recorded.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) start: Option<MemberStart>,
+    /// The last committed entry that it is known to have had; 0 while a leader checks that.
+    #[prost(uint64, tag = "6")]
+    pub(crate) acknowledged: u64,
 }
 
 /// What the leader wants of one replica.
@@ -160,6 +193,14 @@ pub struct ReplicaNote {
     /// Whether its data have diverged. They are then never deleted.
     #[prost(bool, tag = "4")]
     pub(crate) is_diverged: bool,
+    /// The last starts of its member, from the oldest.
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) starts: Vec<MemberStart>,
+    /// [`Report::term`] and [`Report::index`] of diverged data, which are not opened again.
+    #[prost(uint64, tag = "6")]
+    pub(crate) term: u64,
+    #[prost(uint64, tag = "7")]
+    pub(crate) index: u64,
 }
 
 impl Report {
@@ -188,6 +229,31 @@ impl Report {
     /// Returns whether its cluster has ever had a leader, as far as it knows.
     pub(crate) fn proves_cluster(&self) -> bool {
         self.member != 0 && self.index > 0
+    }
+
+    /// Orders the data of one history from the oldest, in the same way on all replicas.
+    pub(crate) fn recency(&self) -> impl Ord + use<'_> {
+        (self.term, self.index, Reverse(rank(&self.name)))
+    }
+
+    /// Returns whether it has data that could be opened.
+    pub(crate) fn has_data(&self) -> bool {
+        match self.state() {
+            DataState::Diverged => true,
+            DataState::Rejected => self.newer.is_some(),
+            _ => self.proves_cluster(),
+        }
+    }
+
+    /// Returns the last start of a member that its state has recorded.
+    pub(crate) fn start_of(&self, id: u64) -> Option<MemberStart> {
+        self.members.iter().find(|member| member.id == id)?.start
+    }
+
+    /// Returns whether `holds` is true for the ids of a quorum of the voters that it knows.
+    pub(crate) fn is_quorum(&self, holds: impl Fn(u64) -> bool) -> bool {
+        let voters = || self.members.iter().filter(|member| member.is_voter);
+        voters().filter(|voter| holds(voter.id)).count() > voters().count() / 2
     }
 
     /// Returns whether it has taken over from `member` without that member's data.

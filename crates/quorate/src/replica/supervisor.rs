@@ -6,6 +6,8 @@ mod directory;
 mod divergence;
 mod folder;
 mod leading;
+mod old_copy;
+mod own_report;
 mod searching;
 mod seats;
 
@@ -14,12 +16,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::{ClusterId, Instant, MemberId};
+use quorate_types::{ClusterId, Instant};
 use tracing::warn;
 
 use self::directory::{Directory, FRESH};
 use self::leading::Leadership;
-use crate::client::liveness::{ALIVE_WITHIN, Liveness};
+use self::old_copy::{Acknowledgements, OldCopy};
 use crate::config::cluster::Cluster;
 use crate::member::roles::Wish;
 use crate::replica::exchange::Exchange;
@@ -90,6 +92,11 @@ pub struct Supervisor {
     last_members: Vec<KnownMember>,
     /// The replicas of its cluster whose data have diverged, by name, with their last reports.
     diverged: BTreeMap<String, (Instant, Report)>,
+    /// Is set while its data are rejected as an old copy.
+    old_copy: Option<OldCopy>,
+    acknowledgements: Acknowledgements,
+    /// How long recent writes to the log had taken, and when; from the longest to the latest.
+    slow_writes: Vec<(Duration, Instant)>,
     leadership: Option<Leadership>,
     /// When its member last heard a leader, or else was opened.
     member_led: Instant,
@@ -162,6 +169,9 @@ impl Supervisor {
             next_attempt: now,
             last_members: Vec::new(),
             diverged: BTreeMap::new(),
+            old_copy: None,
+            acknowledgements: Acknowledgements::default(),
+            slow_writes: Vec::new(),
             leadership: None,
             member_led: now,
             applied: (0, now),
@@ -197,6 +207,7 @@ impl Supervisor {
         let wait = self.tend_folder(step);
         let view = self.look_at_member(step);
         self.describe(view.as_ref(), now);
+        let view = view.filter(|view| !self.close_if_old_copy(view, step));
         view.iter().for_each(|view| self.hasten_start(view, step));
         let mut verdicts = BTreeMap::new();
         match view.as_ref().filter(|_| self.own.leads()) {
@@ -232,64 +243,6 @@ impl Supervisor {
         wish
     }
 
-    /// Brings the replica's own report up to date.
-    fn describe(&mut self, view: Option<&MemberView>, now: Instant) {
-        let is_running = |it: &&Report| it.state() == DataState::Running && it.leader.is_empty();
-        self.own.voters = self.wish(None).voters as u32;
-        self.own.heard = self.directory.fresh(now).filter(is_running).map(|it| it.member).collect();
-        let own = &mut self.own;
-        let ids = self.stored.as_ref().map(StoredMember::ids);
-        own.name = self.stored.as_ref().map_or(&*self.settings.name, StoredMember::name).to_owned();
-        own.cluster = ids.map_or(self.note.cluster, |(cluster, _)| cluster.get());
-        own.is_witness = own.cluster != 0 && own.cluster == self.note.cluster;
-        own.member = ids.map_or(0, |(_, member)| member.get());
-        own.predecessors.clone_from(&self.note.predecessors);
-        own.origin = self.stored.as_ref().and_then(StoredMember::predecessor).unwrap_or(0);
-        own.pact.clone_from(&self.note.pact);
-        own.leader.clear();
-        if self.stored.is_none() {
-            own.members.clone_from(&self.last_members);
-        }
-        let (Some(view), Some(stored)) = (view, &self.stored) else { return };
-        let known = |member: &quorate_kv_api::Member| KnownMember {
-            id: member.id,
-            name: member.name.clone(),
-            address: member.peer_urls.join(","),
-            is_voter: !member.is_learner,
-        };
-        own.members = match view.members.are_kept() {
-            true => view.members.list().map(known).collect(),
-            false => stored.bootstrap_members().iter().map(known).collect(),
-        };
-        own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
-        (own.incarnation, own.boot_id) =
-            view.members.get(own.member).map_or((0, 0), |it| (it.life, it.boot_id()));
-        own.term = view.consensus.applied.term.get();
-        own.index = view.consensus.log_last.get();
-        let is_stuck = |time| time >= self.settings.election_timeout * STUCK_AFTER_TIMEOUTS;
-        own.is_impaired = view.lacks_room || view.consensus.writing_for.is_some_and(is_stuck);
-        // A learner never forgets a leader that is gone, but its health reports end.
-        let report = view.consensus.survey.as_deref();
-        let report = report.filter(|report| view.now.saturating_since(report.taken) < ALIVE_WITHIN);
-        match view.consensus.leader.map(MemberId::get) {
-            Some(leader) if leader == own.member => own.leader.clone_from(&own.address),
-            Some(leader) if report.is_some() => {
-                let heard = self.directory.fresh(now).find(|it| it.member == leader && it.leads());
-                let known = own.members.iter().find(|member| member.id == leader);
-                let address = heard.map(|it| &it.address).or(known.map(|it| &it.address));
-                own.leader = address.filter(|it| **it != own.address).cloned().unwrap_or_default();
-            }
-            _ => {}
-        }
-        if !own.leader.is_empty() {
-            self.member_led = now;
-            let health = report.map(|report| Liveness::of(report, view.now));
-            let member = view.members.get(own.member).zip(health);
-            self.has_caught_up |=
-                member.is_some_and(|(it, health)| health.check_caught_up(it).is_ok());
-        }
-    }
-
     /// Detaches a stand-by as the leader asks. It does not follow if the leader changes its mind.
     fn follow_detachment(&mut self, view: Option<&MemberView>, now: Instant) {
         // A removed member no longer knows the membership.
@@ -320,16 +273,21 @@ impl Supervisor {
                 survivor: verdict.diverged.clone(),
                 order: path_of(&verdict.diverged_order),
             },
-            _ if self.own.state() == DataState::Diverged => WaitCause::Diverged {
-                survivor: self.own.name.clone(),
-                order: path_of(&self.own.order),
-            },
+            _ if self.own.state() == DataState::Diverged => {
+                self.set_back(now).unwrap_or_else(|| {
+                    let newest = self.diverged(now).unwrap_or(&self.own);
+                    WaitCause::Diverged {
+                        survivor: newest.name.clone(),
+                        order: path_of(&newest.order),
+                    }
+                })
+            }
             (Some(verdict), _) if !verdict.rival.is_empty() => {
                 WaitCause::TwoClusters { rival: verdict.rival.clone() }
             }
             (_, Some(cause)) => cause,
             _ if !is_led && now < self.started + self.election_time() => WaitCause::Joining,
-            _ if !is_led => self.no_quorum(now),
+            _ if !is_led => self.set_back(now).unwrap_or_else(|| self.no_quorum(now)),
             (Some(verdict), _) if verdict.is_bypassed && !self.settings.has_remote_access => {
                 WaitCause::Folder { cause: "its disk is full or stuck".to_owned() }
             }
@@ -410,9 +368,6 @@ impl Supervisor {
 
 /// The time between two steps.
 pub const STEP_INTERVAL: Duration = Duration::from_millis(50);
-
-/// A write to the log that takes so many election timeouts shows a disk that is stuck.
-const STUCK_AFTER_TIMEOUTS: u32 = 2;
 
 /// How long a shutdown waits for another replica to take over. Kubernetes kills after 30 s.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);

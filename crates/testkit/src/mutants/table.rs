@@ -269,7 +269,9 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M414, M, "", "quorate/src/replica/supervisor/folder.rs", Platform),
     recipe(Mutant::M415, M, "", "quorate/src/replica/supervisor/leading.rs", Platform),
     recipe(Mutant::M416, L, "", "quorate/src/member/roles.rs", Platform),
-    recipe(Mutant::M417, M, "", "quorate/src/replica/supervisor/divergence.rs", Platform),
+    recipe(Mutant::M417, M, "", "quorate/src/replica/supervisor/old_copy.rs", Platform),
+    recipe(Mutant::M418, M, "", "quorate/src/replica/supervisor/old_copy.rs", Platform),
+    recipe(Mutant::M419, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

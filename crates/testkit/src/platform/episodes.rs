@@ -1,22 +1,23 @@
 //! What a platform does to its replicas. After each episode they must reach their roles.
 
+mod disks;
+mod set_back;
+
 use std::time::Duration;
 
-use quorate::simulation::replica::RouteChoice;
 use quorate_kv_api::PutRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_storage::LogStore as _;
 use quorate_types::LogPosition;
 
 use super::host::VOTERS_KEY;
-use super::member::DiskFault;
 use super::{Checked, FORGET_AFTER, PODS_MAX, Platform, REPLACE_AFTER};
 use crate::sim::secs;
 use crate::violation::Violation;
 
 type Episode = fn(&mut Platform) -> Checked;
 
-const EPISODES: [(&str, Episode); 16] = [
+pub(super) const EPISODES: [(&str, Episode); 17] = [
     ("scale", Platform::scale),
     ("scale", Platform::scale),
     ("roll", Platform::roll),
@@ -25,6 +26,7 @@ const EPISODES: [(&str, Episode); 16] = [
     ("interrupt a promotion", Platform::interrupt_promotion),
     ("cut a link", Platform::cut_link),
     ("impair a disk", Platform::impair_disk),
+    ("slow all down", Platform::slow_all_down),
     ("lose a zone", Platform::lose_zone),
     ("restart all", Platform::restart_all),
     ("clone a volume", Platform::clone_volume),
@@ -36,11 +38,12 @@ const EPISODES: [(&str, Episode); 16] = [
 ];
 
 impl Platform {
-    pub(super) fn play(&mut self) -> Checked {
+    /// Plays random episodes, or `only` the one at that position.
+    pub(super) fn play(&mut self, only: Option<usize>) -> Checked {
         self.begin()?;
         for _ in 0..self.plan.between(2, 5) {
             self.settle()?;
-            let (name, episode) = EPISODES[self.plan.index(EPISODES.len())];
+            let (name, episode) = EPISODES[only.unwrap_or(self.plan.index(EPISODES.len()))];
             self.world.line(|| format!("== {name}"));
             episode(self)?;
         }
@@ -209,33 +212,6 @@ impl Platform {
         Violation::unless(after == voters, "platform-moved", || format!("{after:x?}, {voters:x?}"))
     }
 
-    /// Fills or stalls the disk of a voter. Its requests, and its vote if possible, go elsewhere.
-    fn impair_disk(&mut self) -> Checked {
-        let voters = self.voter_ids();
-        let Some(&id) = voters.get(self.plan.index(voters.len().max(1))) else { return Ok(()) };
-        let Some(pod) = self.pod_of(id).filter(|_| voters.len() >= 3) else { return Ok(()) };
-        let fault = [DiskFault::Full, DiskFault::Stuck][self.plan.index(2)];
-        self.world.line(|| format!("the disk of pod {pod} is {fault:?}"));
-        self.set_disk_fault(pod, Some(fault));
-        let is_relieved = |it: &Self| {
-            let route = it.pods[pod].process.as_ref().map(|process| &process.output.route);
-            let has_vote = it.leader().is_none() || it.voter_ids().contains(&id);
-            matches!(route, Some(RouteChoice::Remote(..)))
-                && (!has_vote || it.count == voters.len())
-        };
-        let is_done = self.run_until(SETTLED_WITHIN, is_relieved)?;
-        Violation::unless(is_done, "platform-roles", || format!("pod {pod} is not relieved"))?;
-        self.pause(REPLACE_AFTER * 2)?;
-        self.set_disk_fault(pod, None);
-        Ok(())
-    }
-
-    fn set_disk_fault(&mut self, pod: usize, fault: Option<DiskFault>) {
-        if let Some(id) = self.pods[pod].process.as_ref().map(|process| process.id) {
-            self.with_member(id, |member, _| member.disk_fault = fault);
-        }
-    }
-
     fn lose_zone(&mut self) -> Checked {
         let zone = self.plan.index(self.shape.zones);
         (zone..self.count).step_by(self.shape.zones).for_each(|pod| self.kill(pod));
@@ -282,52 +258,6 @@ impl Platform {
         self.pause(secs(15))
     }
 
-    /// Gives a quorum the volumes that it had before its last start. Returns to the newer data.
-    fn set_quorum_back(&mut self) -> Checked {
-        let voters = self.voter_ids();
-        let pods = voters.iter().filter_map(|id| self.pod_of(*id)).take(voters.len() / 2 + 1);
-        let pods: Vec<usize> = pods.collect();
-        if voters.len() < 3 {
-            return Ok(());
-        }
-        pods.iter().for_each(|pod| self.kill(*pod));
-        let copies: Vec<_> = pods.iter().map(|pod| (*pod, self.pods[*pod].volume.copy())).collect();
-        self.settle()?;
-        if self.voter_ids() != voters {
-            return Ok(());
-        }
-        pods.iter().for_each(|pod| self.kill(*pod));
-        self.run_for(secs(3))?;
-        let acknowledged = self.world.ledger.acknowledged.clone();
-        for (pod, copy) in copies {
-            self.world.line(|| format!("pod {pod} gets an old copy of its volume"));
-            self.pods[pod].volume = copy;
-            self.start(pod);
-        }
-        self.run_for(secs(12))?;
-        self.run_until(secs(10), |it| it.diverged_pod().is_some())?;
-        let pod = match self.diverged_pod() {
-            Some(pod) => self.restart_diverged(pod)?,
-            // The others have rejected the copies.
-            None if self.leader().is_none() => self.advised_pod()?,
-            // A newer voter has won the election.
-            None => return self.check_writes(),
-        };
-        self.continue_from(pod)?;
-        self.world.ledger.acknowledged.extend(acknowledged);
-        Ok(())
-    }
-
-    /// Checks that the others do not serve while that pod is away. Returns the pod that they name.
-    fn restart_diverged(&mut self, pod: usize) -> Result<usize, Violation> {
-        self.kill(pod);
-        let serves = self.run_until(secs(16), |it| it.pods.iter().any(|pod| pod.is_ready()))?;
-        Violation::unless(!serves, "platform-advice", || "the old data are served".to_owned())?;
-        self.start(pod);
-        self.run_for(secs(5))?;
-        self.diverged_pod().ok_or_else(|| Violation::new("platform-advice", "they disagree"))
-    }
-
     /// Starts a voter whose data are beyond repair, while all others have long been down.
     fn damage_volume(&mut self) -> Checked {
         let voters = self.voter_ids();
@@ -350,11 +280,7 @@ impl Platform {
                 2 if pod > 0 => self.wipe(pod),
                 3 => self.signal(pod),
                 4 => drop(self.world.network.cuts.insert((pod, other))),
-                5 => self
-                    .world
-                    .network
-                    .cuts
-                    .extend((0..PODS_MAX).flat_map(|it| [(pod, it), (it, pod)])),
+                5 => self.world.network.isolate(pod),
                 6 => self.world.network.cuts.clear(),
                 7 => {
                     let until = self.world.now + self.plan.duration(secs(1), secs(8));

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use quorate::Cluster;
 use quorate::error::StopCause;
 use quorate::monitoring::Consensus;
-use quorate::simulation::replica::{DataFault, MemberView, ReplicaHost, ReplicaNote, StoredMember};
+use quorate::simulation::replica::{
+    DataFault, MemberStart, MemberView, ReplicaHost, ReplicaNote, StoredMember,
+};
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_mvcc::{NewCluster, Store};
@@ -74,6 +76,7 @@ impl ReplicaHost for PodHost<'_> {
         let stored = stored_well(member.reader.range(&RangeRequest::key(VOTERS_KEY))).kvs.pop();
         Ok(MemberView {
             members: member.reader.members(),
+            start: MemberStart { incarnation: member.incarnation, boot_id: member.boot_id },
             consensus: Consensus::seen(member.core.probe(), world.now),
             now: world.now,
             voters: stored.map(|stored| stored.value[0].into()),

@@ -1,4 +1,4 @@
-//! The member of a simulated replica. Its disk and its threads take no time.
+//! The member of a simulated replica. Only the writes to its log take time.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -48,6 +48,7 @@ pub(super) struct PodMember {
     process: ProcessId,
     pub(super) cluster: ClusterId,
     pub(super) id: MemberId,
+    pub(super) incarnation: u64,
     pub(super) boot_id: u64,
     pub(super) core: Core<WriteTicket, CommandResult>,
     pub(super) reader: Reader,
@@ -57,6 +58,8 @@ pub(super) struct PodMember {
     pub(super) disk_fault: Option<DiskFault>,
     /// The writes to the log that wait for the disk.
     appends: Vec<Append>,
+    /// How many of them the disk is writing, and until when.
+    writing: Option<(usize, Instant)>,
     machine: StoreMachine,
     maintenance: Maintenance,
     log: MemoryLog,
@@ -121,6 +124,7 @@ impl PodMember {
             process,
             cluster,
             id,
+            incarnation,
             boot_id,
             core,
             reader,
@@ -128,6 +132,7 @@ impl PodMember {
             failure: None,
             disk_fault: None,
             appends: Vec::new(),
+            writing: None,
             machine,
             maintenance,
             log,
@@ -243,12 +248,7 @@ impl PodMember {
             world.send(Event::Packet { from: self.process, addresses: contact.address, packet });
         }
         self.appends.extend(outputs.appends);
-        let is_stuck = self.disk_fault == Some(DiskFault::Stuck);
-        for append in if is_stuck { Vec::new() } else { std::mem::take(&mut self.appends) } {
-            stored_well(self.log.append(&append.batch, append.sync));
-            self.send_messages(append.then_send, world);
-            inputs.push(Input::Appended { number: append.number });
-        }
+        inputs.extend(self.write_log(world));
         let entries: Vec<_> =
             outputs.apply.into_iter().map(committed_entry).map(stored_well).collect();
         if let Some(position) = entries.last().map(|entry| entry.position) {
@@ -287,9 +287,32 @@ impl PodMember {
                 world.ledger.acknowledge(number, self.cluster, self.machine.applied());
             }
         }
-        if let Some(deadline) = outputs.deadline.filter(|deadline| *deadline < self.wakes_at) {
+        let written = self.writing.map(|(_, end)| end).filter(|end| *end > world.now);
+        let deadline = outputs.deadline.into_iter().chain(written).min();
+        if let Some(deadline) = deadline.filter(|deadline| *deadline < self.wakes_at) {
             self.wakes_at = deadline.max(world.now);
             world.network.schedule(self.wakes_at, Event::Wake(self.process));
+        }
+        inputs
+    }
+
+    /// Begins a write of all waiting appends, or completes the one in flight.
+    fn write_log(&mut self, world: &mut Surroundings) -> Vec<CoreInput> {
+        if self.writing.is_none() && !self.appends.is_empty() {
+            let time = match world.write_time_max {
+                Duration::ZERO => Duration::ZERO,
+                longest => world.noise.duration(longest / 2, longest),
+            };
+            self.writing = Some((self.appends.len(), world.now + time));
+        }
+        let is_stuck = self.disk_fault == Some(DiskFault::Stuck);
+        let written = self.writing.take_if(|(_, end)| *end <= world.now && !is_stuck);
+        let count = written.map_or(0, |(count, _)| count);
+        let mut inputs = Vec::new();
+        for append in self.appends.drain(..count).collect::<Vec<_>>() {
+            stored_well(self.log.append(&append.batch, append.sync));
+            self.send_messages(append.then_send, world);
+            inputs.push(Input::Appended { number: append.number });
         }
         inputs
     }

@@ -8,7 +8,7 @@ use quorate_raft_node::core::{Input, SnapshotEnd};
 use quorate_types::{ClusterId, Instant, MemberId};
 
 use super::member::{CoreInput, SnapshotCopy};
-use super::{Checked, ELECTION_TIMEOUT, Platform, Surroundings};
+use super::{Checked, ELECTION_TIMEOUT, PODS_MAX, Platform, Surroundings};
 
 /// A pod and one of its starts.
 pub(super) type ProcessId = (usize, u64);
@@ -55,7 +55,7 @@ pub(super) struct MemberRoute {
 pub(super) struct Network {
     events: BTreeMap<(Instant, u64), Event>,
     event_count: u64,
-    delay_max: Duration,
+    pub(super) delay_max: Duration,
     /// Pairs of pods, in the direction that is cut.
     pub(super) cuts: BTreeSet<(usize, usize)>,
     pub(super) lost_ppm: u64,
@@ -80,6 +80,11 @@ impl Network {
     pub(super) fn next_until(&mut self, until: Instant) -> Option<(Instant, Event)> {
         let first = self.events.first_entry().filter(|first| first.key().0 <= until)?;
         Some((first.key().0, first.remove()))
+    }
+
+    /// Cuts all links of a pod.
+    pub(super) fn isolate(&mut self, pod: usize) {
+        self.cuts.extend((0..PODS_MAX).flat_map(|other| [(pod, other), (other, pod)]));
     }
 
     pub(super) fn is_cut_either_way(&self, one: usize, other: usize) -> bool {

@@ -6,6 +6,14 @@ fn check(seed: u64) -> u64 {
     platform::run(seed, 0).unwrap_or_else(|failure| panic!("{}", failure.report())).trace_hash
 }
 
+fn check_episode(name: &str, seeds: impl IntoIterator<Item = u64>) {
+    let episode = platform::episode(name).expect("the episode exists");
+    for seed in seeds {
+        let result = platform::run_episode(seed, Some(episode), 0);
+        result.unwrap_or_else(|failure| panic!("{}", failure.report()));
+    }
+}
+
 #[test]
 fn replicas_keep_their_promises() {
     (0..20).for_each(|seed| _ = check(seed));
@@ -14,4 +22,24 @@ fn replicas_keep_their_promises() {
 #[test]
 fn a_run_repeats_exactly() {
     assert_eq!(check(20), check(20));
+}
+
+#[test]
+fn old_copies_are_recognized_after_further_starts() {
+    check_episode("set a quorum back", 0..6);
+}
+
+#[test]
+fn a_crowd_agrees_on_old_copies_with_new_addresses() {
+    check_episode("set a quorum back", [115]);
+}
+
+#[test]
+fn diverged_replicas_name_the_same_survivor() {
+    check_episode("set a quorum back", [269, 286]);
+}
+
+#[test]
+fn slow_disks_and_links_move_no_role() {
+    check_episode("slow all down", 0..6);
 }

@@ -515,6 +515,10 @@ mutants! {
     M415,
     /// A leader changes the voters although no quorum of the new ones is alive.
     M416,
-    /// A replica does not notice a leader that runs with an old copy of its data.
+    /// An old copy of a replica's data passes for the original after further starts.
     M417,
+    /// A replica does not notice that its log lacks entries which it has acknowledged.
+    M418,
+    /// A voter with a slow disk loses its vote although all other disks are as slow.
+    M419,
 }

@@ -26,7 +26,7 @@ use crate::ids::draw_number;
 use crate::member::node::{Node, open_transport};
 use crate::replica::exchange::Exchange;
 use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
-use crate::replica::report::ReplicaNote;
+use crate::replica::report::{MemberStart, ReplicaNote};
 use crate::tools::repair;
 
 pub(super) struct ProcessHost {
@@ -145,6 +145,10 @@ impl ReplicaHost for ProcessHost {
         let now = member.driver.now();
         let view = MemberView {
             members: reader.members(),
+            start: MemberStart {
+                incarnation: member.driver.incarnation(),
+                boot_id: member.boot_id,
+            },
             consensus: Consensus::seen(member.driver.probe(), now),
             now,
             voters,

@@ -79,6 +79,7 @@ impl Supervisor {
             name: report.name.clone(),
             address: report.address.clone(),
             is_voter: true,
+            ..KnownMember::default()
         };
         let mut pact: Vec<KnownMember> = reports.iter().map(seat).collect();
         pact.sort_by_key(|seat| seat.id);

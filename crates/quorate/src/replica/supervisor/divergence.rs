@@ -1,7 +1,8 @@
 //! Notices a quorum that was set back to old copies of its volumes, and has elected a leader.
 //!
-//! The member notices that itself if it follows that leader. But it refuses a leader of which it
-//! knows a later start, and a leader does not contact a member that joined after the copy.
+//! That happens if no replica could show them to be [old copies](super::old_copy). The member
+//! notices it itself if it follows that leader. But a leader does not contact a member that joined
+//! after the copy.
 
 use std::time::Duration;
 
@@ -10,13 +11,11 @@ use tracing::warn;
 
 use super::Supervisor;
 use super::directory::FRESH;
-use crate::replica::host::MemberView;
 use crate::replica::report::{DataState, Report};
 
 impl Supervisor {
     /// Returns how a leader that a quorum follows contradicts what this member has applied.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M417))]
-    pub(super) fn contradiction(&self, view: &MemberView, now: Instant) -> Option<String> {
+    pub(super) fn contradiction(&self, now: Instant) -> Option<String> {
         // Earlier reports may be older than the last entry that was applied.
         let from = self.applied.1.max(self.member_led) + FRESH + self.election_time() / 2;
         let later = || {
@@ -24,16 +23,10 @@ impl Supervisor {
             heard.map(|heard| &heard.report).filter(|it| it.cluster == self.own.cluster)
         };
         let is_followed = |leader: &&Report| {
-            let voters = || leader.members.iter().filter(|member| member.is_voter);
-            let follows = |id| later().any(|it| it.member == id && it.leader == leader.address);
-            voters().filter(|voter| follows(voter.id)).count() > voters().count() / 2
+            leader.is_quorum(|id| later().any(|it| it.member == id && it.leader == leader.address))
         };
         let leader = later().filter(|it| it.leads()).find(is_followed)?;
-        let is_earlier_start = view.members.get(leader.member).is_some_and(|known| {
-            leader.incarnation < known.life
-                || leader.incarnation == known.life && leader.boot_id != known.boot_id()
-        });
-        let lacks_entries = leader.index < self.applied.0 || is_earlier_start;
+        let lacks_entries = leader.index < self.applied.0;
         lacks_entries.then(|| format!("{} leads with an old copy of its data", leader.name))
     }
 
@@ -62,13 +55,14 @@ impl Supervisor {
         });
     }
 
-    /// Returns the newest of the replicas that have committed entries which this leader lacks, or
+    /// Returns the newest of the replicas that have committed entries which the leader lacks, or
     /// one that is about to continue from them.
     pub(super) fn diverged(&self, now: Instant) -> Option<&Report> {
         let heard = self.directory.within(SUCCESSOR_MEMORY, now).map(|heard| &heard.report);
         let successors = heard.filter(|it| it.predecessors.contains(&self.own.cluster));
         let all = self.diverged.values().map(|(_, report)| report).chain(successors);
-        all.max_by_key(|report| (report.term, report.index))
+        let own = Some(&self.own).filter(|own| own.state() == DataState::Diverged);
+        all.chain(own).max_by_key(|report| report.recency())
     }
 
     /// Returns whether the cluster waits for the operator to choose between two sets of data.

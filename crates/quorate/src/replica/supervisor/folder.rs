@@ -23,6 +23,7 @@ impl Supervisor {
             match self.own.state() {
                 DataState::Closed => self.open_stored(step),
                 DataState::Running => self.check_running(step),
+                DataState::Rejected if self.old_copy.is_some() => self.tend_old_copy(step),
                 DataState::Rejected => self.rejoin_if_led(step),
                 DataState::Diverged => {}
                 DataState::Empty => wait = self.fill(step),
@@ -40,11 +41,13 @@ impl Supervisor {
         }
         let view = step.host.view().inspect_err(|_| step.host.close());
         let view = view.map_err(|fault| self.note_fault(fault, step)).ok()?;
+        self.record_start(view.start, step);
+        self.acknowledgements.note(&view, self.applied.0);
         let applied = view.consensus.applied.index.get();
         if applied != self.applied.0 {
             self.applied = (applied, step.now);
         }
-        if let Some(cause) = self.contradiction(&view, step.now) {
+        if let Some(cause) = self.contradiction(step.now) {
             self.close(step);
             self.note_fault(DataFault::Diverged(cause), step);
             return None;
@@ -56,6 +59,8 @@ impl Supervisor {
         match step.host.stored() {
             Ok(Some(stored)) if self.note.is_diverged => {
                 self.stored = Some(stored);
+                self.own.term = self.note.term;
+                self.own.index = self.note.index;
                 self.own.set_state(DataState::Diverged);
             }
             Ok(Some(stored)) => self.enter(stored, step),
@@ -76,6 +81,8 @@ impl Supervisor {
         if self.stored.as_ref().map(StoredMember::ids) != Some(member.ids()) {
             self.own.members.clear();
             self.own.index = 0;
+            self.applied.0 = 0;
+            self.acknowledgements = Default::default();
         }
         self.stored = Some(member);
         if let Err(fault) = result {
@@ -101,7 +108,9 @@ impl Supervisor {
             DataFault::Diverged(cause) => {
                 error!(cause, "this replica has acknowledged writes that the leader lacks");
                 self.own.set_state(DataState::Diverged);
-                self.record(ReplicaNote { is_diverged: true, ..self.note.clone() }, step);
+                let Report { term, index, .. } = self.own;
+                let note = ReplicaNote { is_diverged: true, term, index, ..self.note.clone() };
+                self.record(note, step);
             }
             DataFault::Other(cause) => {
                 self.own.set_state(DataState::Closed);
@@ -223,12 +232,16 @@ impl Supervisor {
     fn continue_from_here(&mut self, step: &mut Step<'_>) {
         let state = self.own.state();
         let survivor = self.survivor(step.now).filter(|it| it.address != self.own.address);
-        let is_newer = |it: &&Report| (it.term, it.index) > (self.own.term, self.own.index);
+        let is_old = self.old_copy.is_some() || self.is_behind_set_back(&self.own, step.now);
+        let is_newer =
+            |it: &&Report| is_old || (it.term, it.index) > (self.own.term, self.own.index);
         let refusal = match survivor.filter(is_newer) {
             _ if state == DataState::Diverged => None,
             _ if self.is_led(step.now) => Some("the cluster has a leader".to_owned()),
             Some(survivor) => Some(format!("{} has newer data", survivor.name)),
-            None if state == DataState::Rejected => Some("its data are of no use".to_owned()),
+            None if state == DataState::Rejected && self.old_copy.is_none() => {
+                Some("its data are of no use".to_owned())
+            }
             None => None,
         };
         if let Some(cause) = refusal {
@@ -258,10 +271,12 @@ impl Supervisor {
         self.describe(None, step.now);
     }
 
-    fn close(&mut self, step: &mut Step<'_>) {
+    pub(super) fn close(&mut self, step: &mut Step<'_>) {
         let was_running = self.own.state() == DataState::Running;
         self.own.set_state(DataState::Closed);
         self.own.leader.clear();
+        self.own.newer = None;
+        self.old_copy = None;
         if was_running {
             self.exchange.publish(self.own.clone(), Default::default());
             step.host.close();
@@ -269,21 +284,22 @@ impl Supervisor {
     }
 
     /// Returns whether the replica is empty afterwards.
-    fn put_aside(&mut self, is_kept: bool, step: &mut Step<'_>) -> bool {
-        let was_rejected = self.own.state() == DataState::Rejected;
-        self.close(step);
+    pub(super) fn put_aside(&mut self, is_kept: bool, step: &mut Step<'_>) -> bool {
+        if self.own.state() != DataState::Rejected {
+            self.close(step);
+        }
         if let Err(cause) = step.host.put_aside(is_kept) {
-            self.own.set_state(if was_rejected { DataState::Rejected } else { DataState::Closed });
             self.fail(cause, step);
             return false;
         }
         let Report { address, zone, is_leaving, order, .. } = std::mem::take(&mut self.own);
         self.own = Report { address, zone, is_leaving, order, ..Report::default() };
         self.stored = None;
+        self.old_copy = None;
         self.opened_with.members.clear();
         self.draw_nonce(step);
-        let note = ReplicaNote { pact: Vec::new(), is_diverged: false, ..self.note.clone() };
-        self.record(note, step);
+        let ReplicaNote { cluster, predecessors, .. } = self.note.clone();
+        self.record(ReplicaNote { cluster, predecessors, ..ReplicaNote::default() }, step);
         self.describe(None, step.now);
         true
     }

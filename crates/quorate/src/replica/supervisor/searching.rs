@@ -9,7 +9,6 @@ use super::directory::{FRESH, MEMORY};
 use super::leading::{PAUSE_PER_REPLICA, REPORT_INTERVAL};
 use super::{Step, Supervisor};
 use crate::config::cluster::Cluster;
-use crate::member::roles::rank;
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, KnownMember, Report, Verdict, path_of};
 
@@ -40,6 +39,9 @@ impl Supervisor {
         if searches {
             let members = self.known_members(now).into_iter().chain(self.note.pact.clone());
             let addresses = members.map(|member| member.address).chain(self.first_addresses());
+            // Without a leader, the new addresses of members are in their own reports alone.
+            let holders = self.of_cluster(MEMORY, now).filter(|report| report.member != 0);
+            let addresses = addresses.chain(holders.map(|report| report.address.clone()));
             due.extend(addresses.map(|address| (address, interval)));
         }
         if searches
@@ -127,7 +129,7 @@ impl Supervisor {
     }
 
     /// Returns the reports of this replica's cluster, its own among them.
-    fn of_cluster(&self, age: Duration, now: Instant) -> impl Iterator<Item = &Report> {
+    pub(super) fn of_cluster(&self, age: Duration, now: Instant) -> impl Iterator<Item = &Report> {
         let heard = self.directory.within(age, now).map(|heard| &heard.report);
         heard.chain([&self.own]).filter(|report| report.cluster == self.own.cluster)
     }
@@ -157,7 +159,8 @@ impl Supervisor {
         let is_usable =
             |it: &&Report| matches!(it.state(), DataState::Running | DataState::Diverged);
         let usable = self.of_cluster(FRESH, now).filter(is_usable).filter(|it| it.proves_cluster());
-        usable.max_by_key(|it| (it.term, it.index, std::cmp::Reverse(rank(&it.name))))
+        let usable = usable.filter(|report| !self.is_behind_set_back(report, now));
+        usable.max_by_key(|it| it.recency())
     }
 
     /// Describes a cluster without a leader.

@@ -79,13 +79,22 @@ impl Supervisor {
         seats
     }
 
-    /// Marks the members with a full or stuck disk, unless all have one: then no change helps.
+    /// Marks the members with a full or stuck disk, if another one is far better. Otherwise no
+    /// change helps.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M419))]
     fn note_impaired(&self, seats: &mut [Seat], state: &mut Leadership, now: Instant) {
-        let is_impaired = |seat: &Seat| self.report_of(seat.id, now).map(|it| it.is_impaired);
-        let has_sound = seats.iter().any(|it| it.is_caught_up && is_impaired(it) == Some(false));
+        let reports =
+            seats.iter().filter(|it| it.is_caught_up).filter_map(|it| self.report_of(it.id, now));
+        let fastest_ms = reports.filter(|it| !it.is_impaired).map(|it| it.write_ms).min();
+        // A replica that reports no time is judged by its flag alone.
+        let is_worse = |report: &Report| {
+            let is_slower =
+                |fastest_ms| report.write_ms == 0 || report.write_ms / SLOWER_BY > fastest_ms;
+            report.is_impaired && fastest_ms.is_some_and(is_slower)
+        };
         for seat in seats {
             let runs = seat.absent.is_none() || self.is_fresh(seat.id, now);
-            let holds = has_sound && runs && is_impaired(seat) == Some(true);
+            let holds = runs && self.report_of(seat.id, now).is_some_and(is_worse);
             let time = lasting(&mut state.impaired_since, seat.id, holds, now);
             seat.impaired = holds.then_some(time);
         }
@@ -164,3 +173,6 @@ fn lasting(since: &mut BTreeMap<u64, Instant>, id: u64, holds: bool, now: Instan
     }
     now.saturating_since(*since.entry(id).or_insert(now))
 }
+
+/// A disk gives way to one whose writes are so many times as fast.
+const SLOWER_BY: u32 = 4;

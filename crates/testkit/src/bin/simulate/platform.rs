@@ -16,18 +16,25 @@ pub(crate) fn main(mut words: ArgList) -> Result<io::Result<ExitCode>, String> {
     let mut seeds = 0..200;
     let mut threads = 1;
     let mut lines_max = 0;
+    let mut only = None;
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => seeds = words.parse(&word, arguments::seeds)?,
             "--threads" => threads = words.parse(&word, arguments::positive)?,
+            "--episode" => only = Some(words.parse(&word, platform::episode)?),
             "--trace" => lines_max = usize::MAX,
             _ => return Err(format!("{word} is unknown")),
         }
     }
-    Ok(run(seeds, threads, lines_max))
+    Ok(run(seeds, only, threads, lines_max))
 }
 
-fn run(seeds: Range<u64>, threads: usize, lines_max: usize) -> io::Result<ExitCode> {
+fn run(
+    seeds: Range<u64>,
+    only: Option<usize>,
+    threads: usize,
+    lines_max: usize,
+) -> io::Result<ExitCode> {
     let begun = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let failed = AtomicU64::new(0);
@@ -44,7 +51,7 @@ fn run(seeds: Range<u64>, threads: usize, lines_max: usize) -> io::Result<ExitCo
                 break;
             }
             count += 1;
-            match platform::run(seed, lines_max) {
+            match platform::run_episode(seed, only, lines_max) {
                 Ok(report) => report.lines.iter().try_for_each(|line| say(line))?,
                 Err(failure) => present(&failure)?,
             }

@@ -1,0 +1,93 @@
+//! What a replica reports about itself.
+
+use std::time::Duration;
+
+use quorate_types::{Instant, MemberId};
+
+use super::Supervisor;
+use crate::client::liveness::{ALIVE_WITHIN, Liveness};
+use crate::replica::host::{MemberView, StoredMember};
+use crate::replica::report::{DataState, KnownMember, MemberStart, Report};
+
+impl Supervisor {
+    /// Brings the replica's own report up to date.
+    pub(super) fn describe(&mut self, view: Option<&MemberView>, now: Instant) {
+        let is_running = |it: &&Report| it.state() == DataState::Running && it.leader.is_empty();
+        self.own.voters = self.wish(None).voters as u32;
+        self.own.heard = self.directory.fresh(now).filter(is_running).map(|it| it.member).collect();
+        let own = &mut self.own;
+        let ids = self.stored.as_ref().map(StoredMember::ids);
+        own.name = self.stored.as_ref().map_or(&*self.settings.name, StoredMember::name).to_owned();
+        own.cluster = ids.map_or(self.note.cluster, |(cluster, _)| cluster.get());
+        own.is_witness = own.cluster != 0 && own.cluster == self.note.cluster;
+        own.member = ids.map_or(0, |(_, member)| member.get());
+        own.predecessors.clone_from(&self.note.predecessors);
+        own.origin = self.stored.as_ref().and_then(StoredMember::predecessor).unwrap_or(0);
+        own.pact.clone_from(&self.note.pact);
+        own.leader.clear();
+        if self.stored.is_none() {
+            own.members.clone_from(&self.last_members);
+        }
+        let (Some(view), Some(stored)) = (view, &self.stored) else { return };
+        let known = |member: &quorate_kv_api::Member| KnownMember {
+            id: member.id,
+            name: member.name.clone(),
+            address: member.peer_urls.join(","),
+            is_voter: !member.is_learner,
+            start: (member.data_id != 0)
+                .then(|| MemberStart { incarnation: member.life, boot_id: member.boot_id() }),
+            acknowledged: 0,
+        };
+        own.members = match view.members.are_kept() {
+            true => view.members.list().map(known).collect(),
+            false => stored.bootstrap_members().iter().map(known).collect(),
+        };
+        own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
+        own.term = view.consensus.applied.term.get();
+        own.index = view.consensus.log_last.get();
+        // A learner never forgets a leader that is gone, but its health reports end.
+        let report = view.consensus.survey.as_deref();
+        let report = report.filter(|report| view.now.saturating_since(report.taken) < ALIVE_WITHIN);
+        match view.consensus.leader.map(MemberId::get) {
+            Some(leader) if leader == own.member => own.leader.clone_from(&own.address),
+            Some(leader) if report.is_some() => {
+                let heard = self.directory.fresh(now).find(|it| it.member == leader && it.leads());
+                let known = own.members.iter().find(|member| member.id == leader);
+                let address = heard.map(|it| &it.address).or(known.map(|it| &it.address));
+                own.leader = address.filter(|it| **it != own.address).cloned().unwrap_or_default();
+            }
+            _ => {}
+        }
+        if !own.leader.is_empty() {
+            self.member_led = now;
+            let health = report.map(|report| Liveness::of(report, view.now));
+            let member = view.members.get(own.member).zip(health);
+            self.has_caught_up |=
+                member.is_some_and(|(it, health)| health.check_caught_up(it).is_ok());
+        } else {
+            for member in &mut own.members {
+                let last = self.acknowledgements.last_by_member.get(&member.id);
+                member.acknowledged = last.copied().unwrap_or(0);
+            }
+        }
+        self.describe_disk(view, now);
+    }
+
+    fn describe_disk(&mut self, view: &MemberView, now: Instant) {
+        let timeout = self.settings.election_timeout;
+        let writing = view.consensus.writing_for.unwrap_or_default();
+        // Only longer writes stay before this one, so the first is the longest.
+        self.slow_writes
+            .retain(|(time, at)| *time > writing && now < *at + timeout * SLOW_FOR_TIMEOUTS);
+        self.slow_writes.push((writing, now));
+        let longest = if view.lacks_room { Duration::MAX } else { self.slow_writes[0].0 };
+        self.own.write_ms = longest.as_millis().try_into().unwrap_or(u32::MAX);
+        self.own.is_impaired = view.lacks_room || writing >= timeout * STUCK_AFTER_TIMEOUTS;
+    }
+}
+
+/// A write to the log that takes so many election timeouts shows a disk that is stuck.
+const STUCK_AFTER_TIMEOUTS: u32 = 2;
+
+/// A disk counts as slow for so many election timeouts after a slow write.
+const SLOW_FOR_TIMEOUTS: u32 = 30;
