@@ -20,6 +20,7 @@ use quorate_kv_api::{Caller, Constraint, Limits};
 use quorate_types::Instant;
 
 use self::backend::{Handle, RemoteBackend};
+pub(crate) use self::replies::shows_lost_history;
 use self::session::Session;
 pub(crate) use self::session::in_own_time;
 use crate::client::Client;

@@ -130,6 +130,10 @@ seed! { in expire:
 }
 seed! { in expire: let error = if mutant!(M56, ever_sent, false) }
 
+// core/membership/ancestry.rs
+seed! { in has_missed: mutant!(M420, sent != 0, false) }
+seed! { in skip_terms: mutant!(M421, raft.state != StateRole::Candidate, true) }
+
 // core/membership/quorum_check.rs
 seed! { in quorum_responds: mutant!(M128, target.has_majority(is_alive), true) }
 

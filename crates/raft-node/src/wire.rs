@@ -45,6 +45,12 @@ pub(crate) struct Sender {
     /// The last membership change that it has applied.
     #[prost(uint64, tag = "5")]
     pub(crate) changed: u64,
+    /// A byte of the boot id of each of its last eight incarnations, the latest in the lowest.
+    #[prost(fixed64, tag = "6")]
+    pub(crate) ancestry_near: u64,
+    /// The same for the eight before those.
+    #[prost(fixed64, tag = "7")]
+    pub(crate) ancestry_far: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]

@@ -1,6 +1,7 @@
 //! Identical replicas on real disks and sockets.
 
 mod fleet;
+mod old_copies;
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};

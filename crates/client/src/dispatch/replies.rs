@@ -5,14 +5,16 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::protocol::{CommandResponse, Query, Response};
 use quorate_kv_api::receipts::ReceiptFault;
 use quorate_kv_api::{AuthError, KvError};
 use quorate_types::Instant;
+use tracing::warn;
 
 use super::LinkId;
 use super::requests::{Body, RequestTable, TaggedWrite};
 use crate::client::error::Error;
+use crate::client::remote_error::RemoteError;
 use crate::client::status::Status;
 
 enum ReplyVerdict {
@@ -37,6 +39,10 @@ impl RequestTable {
         let Some(request) = self.open.get_mut(&id) else { return };
         if request.link != Some(link) || request.wire_id(id) != wire_id {
             return;
+        }
+        let query = if let Body::Query(query) = &request.body { Some(query) } else { None };
+        if shows_lost_history(query, &result, request.revision_before) {
+            return self.lose_history();
         }
         let has_time = now < request.deadline;
         let verdict = match (&mut request.body, result) {
@@ -63,6 +69,33 @@ impl RequestTable {
             ReplyVerdict::Repeat(Duration::ZERO) => self.queue(id, None),
             ReplyVerdict::Repeat(pause) => self.queue(id, Some(now + pause)),
         }
+    }
+
+    /// Ends the client, because its revisions, locks and watches have lost their meaning.
+    pub(super) fn lose_history(&mut self) {
+        warn!("{}", RemoteError::HistoryLost);
+        let error = Error::from(RemoteError::HistoryLost);
+        self.end_all(&error);
+        self.failure = Some(error);
+    }
+}
+
+/// Returns whether a quorum has confirmed a lower revision than the client had `seen` before the
+/// request. `query` is `None` for a write.
+pub(crate) fn shows_lost_history(
+    query: Option<&Query>,
+    result: &Result<Response, Error>,
+    seen: i64,
+) -> bool {
+    use CommandResponse::{DeleteRange, Put, Txn};
+    match (query, result) {
+        (Some(Query::Range(read)), Ok(Response::Range(found))) => {
+            !read.range.serializable && !read.by_clock && found.header.revision < seen
+        }
+        (None, Ok(Response::Command(written @ (Put(_) | DeleteRange(_) | Txn(_))))) => {
+            written.header().revision < seen
+        }
+        _ => false,
     }
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Request {
     pub(super) body: Body,
     caller: Option<Caller>,
     pub(super) deadline: Instant,
+    /// The highest revision that the client had seen before this request.
+    pub(super) revision_before: i64,
     promise: ResponsePromise,
     /// The link that owes a reply.
     pub(super) link: Option<LinkId>,
@@ -97,7 +99,16 @@ impl Request {
         deadline: Instant,
         promise: ResponsePromise,
     ) -> Self {
-        Self { body, caller, deadline, promise, link: None, copies: 0, paused_until: None }
+        Self {
+            body,
+            caller,
+            deadline,
+            revision_before: 0,
+            promise,
+            link: None,
+            copies: 0,
+            paused_until: None,
+        }
     }
 
     /// Returns the number of its latest copy on the wire.
@@ -184,6 +195,7 @@ impl RequestTable {
             self.ended.push((request.promise, Err(error)));
             return id;
         }
+        request.revision_before = self.revision_seen;
         self.count += usize::from(request.body.is_limited());
         if let Body::Write(write) = &mut request.body {
             self.sequence_last += 1;

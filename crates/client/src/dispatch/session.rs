@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_kv_api::Limits;
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
+use quorate_kv_api::{Limits, RangeRequest};
 use quorate_types::Instant;
-use tracing::warn;
 
 use super::addresses::AddressBook;
 use super::replies::ends_link;
-use super::requests::RequestTable;
+use super::requests::{Body, Request, RequestTable};
 use super::router::Router;
 use super::{DispatchOptions, LinkAction, LinkFailure, LinkId};
 use crate::client::backend::ResponsePromise;
@@ -36,6 +36,8 @@ pub(super) struct Session {
     pub(super) cluster_version: u32,
     /// Whether a member has said that the password is no longer that of the user.
     is_login_stale: bool,
+    /// Whether the last welcome had no revision that a quorum has confirmed.
+    is_unconfirmed: bool,
     hello: Hello,
     cluster: Option<u64>,
     /// The data folder of each member.
@@ -61,6 +63,7 @@ impl Session {
             cluster_version: RECEIPTS_VERSION,
             hello: Hello { version: PROTOCOL_VERSION, client, login: options.login },
             is_login_stale: false,
+            is_unconfirmed: false,
             cluster: None,
             data_ids: BTreeMap::new(),
             revisions_at_hello: BTreeMap::new(),
@@ -159,7 +162,12 @@ impl Session {
                 return Err(LinkFailure::Broken(refusal.reason));
             }
             (MemberMessage::Welcome(welcome), false) => self.welcomed(link, *welcome)?,
-            (MemberMessage::Heartbeat(heartbeat), true) => self.note(link, heartbeat),
+            (MemberMessage::Heartbeat(heartbeat), true) => {
+                if heartbeat.leader.is_some() {
+                    self.confirm_history(now);
+                }
+                self.note(link, heartbeat);
+            }
             (MemberMessage::Reply(id, result), true) => {
                 let end = result.as_ref().err().filter(|it| ends_link(it)).map(Error::to_string);
                 self.is_login_stale |= end.is_some() && matches!(result, Err(Error::Refused(_)));
@@ -178,6 +186,7 @@ impl Session {
     fn welcomed(&mut self, id: LinkId, welcome: Welcome) -> Result<(), LinkFailure> {
         self.check_history(id, &welcome)?;
         self.limits.get_or_insert(welcome.limits);
+        self.is_unconfirmed = welcome.confirmed_revision.is_none();
         self.user = welcome.user;
         self.is_login_stale = false;
         self.requests.count_max = welcome.requests_max as usize;
@@ -216,12 +225,18 @@ impl Session {
             return Ok(());
         }
         if welcome.confirmed_revision.is_some() {
-            warn!("{}", RemoteError::HistoryLost);
-            let error = Error::from(RemoteError::HistoryLost);
-            self.requests.end_all(&error);
-            self.requests.failure = Some(error);
+            self.requests.lose_history();
         }
         Err(LinkFailure::Broken(RemoteError::HistoryLost.to_string()))
+    }
+
+    /// Reads the revision that a member without a leader could not confirm in its welcome.
+    fn confirm_history(&mut self, now: Instant) {
+        if std::mem::take(&mut self.is_unconfirmed) && self.requests.revision_seen > 0 {
+            let read = Body::Query(Query::Range(RangeRequest::header_only().into()));
+            let request = Request::new(read, None, now + CONFIRMATION_TIMEOUT, Box::new(drop));
+            self.requests.add(request, None);
+        }
     }
 
     fn note(&mut self, id: LinkId, mut heartbeat: Heartbeat) {
@@ -253,3 +268,6 @@ pub(crate) fn in_own_time(mut status: Status, member_now: Instant, now: Instant)
 
 /// The largest response, with room for its encoding.
 const REPLY_SIZE_MAX: usize = Limits::RESPONSE_BYTES_MAX as usize + (64 << 20);
+
+/// If it passes, the next read or write of a caller confirms the revision.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(7);

@@ -120,6 +120,13 @@ impl Switch {
         self.runtime.stop();
     }
 
+    /// Ends the switch if its callers have seen any revision.
+    pub fn lose_history(&self) {
+        if self.revision_seen.load(Ordering::Relaxed) > 0 {
+            self.end(RemoteError::HistoryLost.into());
+        }
+    }
+
     /// Returns the error with which the switch has ended.
     pub fn failure(&self) -> Option<Error> {
         self.state.lock().failure.clone()

@@ -138,7 +138,8 @@ impl Node {
             tuning: config.tuning_on(room.disk.as_deref()),
         };
         let address = given.own(&config, &identity, &folder, &*transport);
-        let driver = Driver::start_at(address, driver_config, log, machine, transport)?
+        let starts = config.replica.as_ref().map_or(&[][..], |replica| &replica.starts);
+        let driver = Driver::start_at(address, starts, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());

@@ -28,12 +28,17 @@ pub trait ReplicaHost {
     fn stored(&mut self) -> Result<Option<StoredMember>, DataFault>;
 
     /// Opens `member`, and creates its data if the folder has none. `others` has the present
-    /// addresses of members.
+    /// addresses of members, and `note` the earlier starts.
     ///
     /// # Errors
     ///
     /// If no member runs afterwards.
-    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault>;
+    fn open(
+        &mut self,
+        member: &StoredMember,
+        others: &Cluster,
+        note: &ReplicaNote,
+    ) -> Result<(), DataFault>;
 
     /// Returns the state of the open member.
     ///

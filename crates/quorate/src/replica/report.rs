@@ -83,6 +83,9 @@ pub(crate) struct Report {
     /// The longest recent write to its log, in milliseconds; the largest number for a full disk.
     #[prost(uint32, tag = "27")]
     pub(crate) write_ms: u32,
+    /// The last starts of its member, from the oldest.
+    #[prost(message, repeated, tag = "28")]
+    pub(crate) starts: Vec<MemberStart>,
 }
 
 /// A replica with newer data than an old copy.
@@ -203,6 +206,13 @@ pub struct ReplicaNote {
     pub(crate) index: u64,
 }
 
+impl ReplicaNote {
+    /// Returns the incarnation and the boot id of each recorded start.
+    pub fn starts(&self) -> Vec<(u64, u64)> {
+        self.starts.iter().map(|start| (start.incarnation, start.boot_id)).collect()
+    }
+}
+
 impl Report {
     /// Returns the bytes of a request or response.
     pub(crate) fn to_bytes(&self) -> Bytes {
@@ -248,6 +258,13 @@ impl Report {
     /// Returns the last start of a member that its state has recorded.
     pub(crate) fn start_of(&self, id: u64) -> Option<MemberStart> {
         self.members.iter().find(|member| member.id == id)?.start
+    }
+
+    /// Returns whether its member had a start that its folder has not made.
+    pub(crate) fn has_missed(&self, start: MemberStart) -> bool {
+        let is_twin = |own: &MemberStart| own.incarnation == start.incarnation && *own != start;
+        self.starts.last().is_some_and(|last| last.incarnation < start.incarnation)
+            || self.starts.iter().any(is_twin)
     }
 
     /// Returns whether `holds` is true for the ids of a quorum of the voters that it knows.

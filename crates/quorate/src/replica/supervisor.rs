@@ -69,6 +69,8 @@ pub struct StepOutput {
     pub readiness: Readiness,
     /// Where requests go.
     pub route: RouteChoice,
+    /// Whether one of two sets of data has just been given up. Callers may have seen that one.
+    pub is_history_lost: bool,
 }
 
 /// The state of one replica.
@@ -92,8 +94,12 @@ pub struct Supervisor {
     last_members: Vec<KnownMember>,
     /// The replicas of its cluster whose data have diverged, by name, with their last reports.
     diverged: BTreeMap<String, (Instant, Report)>,
+    /// When its data were last rejected; `None` if a quorum has removed its member.
+    rejected: Option<Instant>,
     /// Is set while its data are rejected as an old copy.
     old_copy: Option<OldCopy>,
+    /// Whether it has not been ready since it learned of two sets of data.
+    awaits_choice: bool,
     acknowledgements: Acknowledgements,
     /// How long recent writes to the log had taken, and when; from the longest to the latest.
     slow_writes: Vec<(Duration, Instant)>,
@@ -169,7 +175,9 @@ impl Supervisor {
             next_attempt: now,
             last_members: Vec::new(),
             diverged: BTreeMap::new(),
+            rejected: None,
             old_copy: None,
+            awaits_choice: false,
             acknowledgements: Acknowledgements::default(),
             slow_writes: Vec::new(),
             leadership: None,
@@ -229,7 +237,9 @@ impl Supervisor {
         if readiness != Readiness::Stopped {
             self.ask_others(is_busy, step);
         }
-        StepOutput { readiness, route: self.route(now) }
+        self.awaits_choice |= matches!(readiness, Readiness::Waiting(WaitCause::Diverged { .. }));
+        let is_history_lost = readiness.is_ready() && std::mem::take(&mut self.awaits_choice);
+        StepOutput { readiness, route: self.route(now), is_history_lost }
     }
 
     /// Returns the wish, with the number of voters that was set at run time.
@@ -267,7 +277,10 @@ impl Supervisor {
         }
         let verdict = self.verdict(now);
         let is_led = self.cluster_led.is_some_and(|at| now < at + self.election_time());
-        let role = if self.is_voter() { ReplicaRole::Voter } else { ReplicaRole::Standby };
+        // A member with a stuck disk does not learn that it has lost its vote.
+        let members = if self.own.is_impaired { &self.last_members } else { &self.own.members };
+        let is_voter = members.iter().any(|it| it.id == self.own.member && it.is_voter);
+        let role = if is_voter { ReplicaRole::Voter } else { ReplicaRole::Standby };
         let cause = match (verdict, wait) {
             (Some(verdict), _) if !verdict.diverged.is_empty() => WaitCause::Diverged {
                 survivor: verdict.diverged.clone(),
@@ -335,7 +348,7 @@ impl Supervisor {
     }
 
     fn route(&self, now: Instant) -> RouteChoice {
-        if self.is_diverged(now) {
+        if self.awaits_choice || self.is_diverged(now) {
             return RouteChoice::Nowhere;
         }
         let is_running = self.own.state() == DataState::Running;

@@ -53,7 +53,7 @@ impl CoreConfig {
             incarnation: self.incarnation,
             boot_id: self.seed,
             version: self.version,
-            changed: 0,
+            ..Sender::default()
         })
     }
 }

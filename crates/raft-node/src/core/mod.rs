@@ -141,6 +141,8 @@ pub struct Core<T, R> {
     resources: Resources,
     peers: Peers,
     refused_leader: Option<RefusedLeader>,
+    /// Whether its next candidacy skips terms; see `membership/ancestry.rs`.
+    skips_terms: bool,
     contacting: ContactState,
     copies: CopyDetector,
     rivals: Rivals,
@@ -217,6 +219,7 @@ impl<T, R> Core<T, R> {
             resources: Resources::default(),
             peers: Peers::new(member, sender, target, contacts, is_new),
             refused_leader: None,
+            skips_terms: false,
             contacting: ContactState::new(cluster, via, is_new, now, &tuning),
             copies: CopyDetector::default(),
             rivals: Rivals::new(is_new && membership.has_voter(member), now),
@@ -450,6 +453,7 @@ impl<T, R> Core<T, R> {
         if self.raw.raft.randomized_election_timeout() >= 2 * self.tuning.election_ticks() {
             self.draw_election_timeout();
         }
+        self.skip_terms();
         self.election.note_state(self.raw.raft.state, self.raw.raft.term);
         self.repair_progress();
     }

@@ -88,10 +88,11 @@ impl<R: Send + 'static> Driver<R> {
         machine: M,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
-        Self::start_at(OwnAddress::default(), config, log, machine, transport)
+        Self::start_at(OwnAddress::default(), &[], config, log, machine, transport)
     }
 
-    /// Does the same for a member that knows its addresses; see [`Core::set_own_address`].
+    /// Does the same for a member that knows its addresses and its earlier starts; see
+    /// [`Core::set_own_address`] and [`Core::set_earlier_starts`].
     ///
     /// # Errors
     ///
@@ -99,6 +100,7 @@ impl<R: Send + 'static> Driver<R> {
     #[doc(hidden)]
     pub fn start_at<M: StateMachine<Response = R>>(
         address: OwnAddress,
+        earlier_starts: &[(u64, u64)],
         config: DriverConfig,
         mut log: Box<dyn LogStore>,
         machine: M,
@@ -141,6 +143,7 @@ impl<R: Send + 'static> Driver<R> {
         let is_urgent = machine.is_urgent();
         core.set_urgent(is_urgent);
         core.set_own_address(address, clock.now());
+        core.set_earlier_starts(earlier_starts);
         let driver = Self {
             mailbox: mailbox.clone(),
             signal,

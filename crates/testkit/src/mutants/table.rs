@@ -272,6 +272,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M417, M, "", "quorate/src/replica/supervisor/old_copy.rs", Platform),
     recipe(Mutant::M418, M, "", "quorate/src/replica/supervisor/old_copy.rs", Platform),
     recipe(Mutant::M419, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
+    recipe(Mutant::M420, L, "", "raft-node/src/core/membership/ancestry.rs", Platform),
+    recipe(Mutant::M421, L, "", "raft-node/src/core/membership/ancestry.rs", Platform),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -48,7 +48,12 @@ impl ReplicaHost for PodHost<'_> {
         Ok(self.volume.member.clone())
     }
 
-    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault> {
+    fn open(
+        &mut self,
+        member: &StoredMember,
+        others: &Cluster,
+        note: &ReplicaNote,
+    ) -> Result<(), DataFault> {
         assert!(self.member.is_none(), "a volume is opened once");
         if self.volume.member.is_none() {
             self.volume.member = Some(member.clone());
@@ -61,7 +66,10 @@ impl ReplicaHost for PodHost<'_> {
             return Err(DataFault::Rejected("the data were rejected before".to_owned()));
         }
         let opened = PodMember::open((self.id, self.address), self.volume, others, self.world);
-        *self.member = Some(opened.map_err(StopCause::Core)?);
+        self.member
+            .insert(opened.map_err(StopCause::Core)?)
+            .core
+            .set_earlier_starts(&note.starts());
         Ok(())
     }
 

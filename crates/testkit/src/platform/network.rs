@@ -59,6 +59,8 @@ pub(super) struct Network {
     /// Pairs of pods, in the direction that is cut.
     pub(super) cuts: BTreeSet<(usize, usize)>,
     pub(super) lost_ppm: u64,
+    /// Until then only members reach each other.
+    pub(super) reports_lost_until: Instant,
 }
 
 impl Network {
@@ -69,6 +71,7 @@ impl Network {
             delay_max,
             cuts: BTreeSet::new(),
             lost_ppm: 0,
+            reports_lost_until: Instant::ZERO,
         }
     }
 
@@ -136,6 +139,7 @@ impl Platform {
         let is_lost = world.noise.chance(world.network.lost_ppm);
         let is_carried = |(to, is_paused): &(ProcessId, bool)| match packet {
             _ if is_lost || *is_paused => false,
+            Packet::Report(_) if world.now < world.network.reports_lost_until => false,
             Packet::Message { .. } => !world.network.cuts.contains(&(from.0, to.0)),
             _ => !world.network.is_cut_either_way(from.0, to.0),
         };

@@ -114,7 +114,11 @@ impl Platform {
         let nonce = self.world.noise.draw();
         let supervisor =
             Supervisor::new(settings, pod.volume.note.clone(), exchange.clone(), nonce, now);
-        let output = StepOutput { readiness: Readiness::Stopped, route: RouteChoice::Nowhere };
+        let output = StepOutput {
+            readiness: Readiness::Stopped,
+            route: RouteChoice::Nowhere,
+            is_history_lost: false,
+        };
         pod.process = Some(Process {
             id,
             supervisor,

@@ -43,3 +43,8 @@ fn diverged_replicas_name_the_same_survivor() {
 fn slow_disks_and_links_move_no_role() {
     check_episode("slow all down", 0..6);
 }
+
+#[test]
+fn a_heartbeat_of_old_copies_does_not_reject_the_newer_data() {
+    check_episode("set a quorum back", [1, 120]);
+}

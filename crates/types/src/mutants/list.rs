@@ -521,4 +521,8 @@ mutants! {
     M418,
     /// A voter with a slow disk loses its vote although all other disks are as slow.
     M419,
+    /// A member follows a leader that was started several times on an old copy of its folder.
+    M420,
+    /// A quorum of old copies repeats the terms that it has missed.
+    M421,
 }

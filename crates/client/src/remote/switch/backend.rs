@@ -14,7 +14,7 @@ use crate::client::backend::{Backend, Runtime as _, WatchPermit};
 use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
 use crate::client::status::{Consensus, Status};
-use crate::dispatch::in_own_time;
+use crate::dispatch::{in_own_time, shows_lost_history};
 
 #[derive(Clone)]
 pub(super) struct SwitchBackend {
@@ -69,15 +69,22 @@ impl Backend for SwitchBackend {
                 Ok(response)
             })
         };
+        let seen = self.switch.revision_seen.load(Ordering::Relaxed);
         let pending = self.switch.send(timeout, submit);
-        Pending::waiting(Box::new(RoutedRequest { backend: self.clone(), pending, query: None }))
+        Pending::waiting(Box::new(RoutedRequest {
+            backend: self.clone(),
+            pending,
+            query: None,
+            seen,
+        }))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
         let deadline = self.switch.runtime.now() + timeout;
+        let seen = self.switch.revision_seen.load(Ordering::Relaxed);
         let pending = self.start_query(query.clone(), timeout);
         let query = Some((query, deadline));
-        Pending::waiting(Box::new(RoutedRequest { backend: self.clone(), pending, query }))
+        Pending::waiting(Box::new(RoutedRequest { backend: self.clone(), pending, query, seen }))
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
@@ -129,6 +136,8 @@ struct RoutedRequest {
     pending: Pending<Response>,
     /// The query and its deadline; `None` for a write.
     query: Option<(Query, Instant)>,
+    /// The highest revision of any response before this request.
+    seen: i64,
 }
 
 impl RoutedRequest {
@@ -136,7 +145,11 @@ impl RoutedRequest {
     fn finish(&mut self, result: Result<Response, Error>) -> Option<Result<Response, Error>> {
         let switch = &self.backend.switch;
         switch.note(&result);
-        let is_stopped = matches!(result, Err(Error::Stopped(_)));
+        let is_lost = shows_lost_history(self.query.as_ref().map(|it| &it.0), &result, self.seen);
+        if is_lost {
+            switch.lose_history();
+        }
+        let is_stopped = is_lost || matches!(result, Err(Error::Stopped(_)));
         if let Some(failure) = is_stopped.then(|| switch.failure()).flatten() {
             let is_in_doubt = self.query.is_none() && !failure.is_outcome_unknown();
             return Some(Err(if is_in_doubt { Error::OutcomeUnknown } else { failure }));

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use quorate_client::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, LinkId};
 use quorate_client::error::RemoteError;
-use quorate_kv_api::{KvError, PrefixLimits, VersionRequest};
+use quorate_client::protocol::{FrameQueue, Lane, MemberMessage};
+use quorate_client::remote::switch::{Route, Switch};
+use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::{KvError, PrefixLimits, ResponseHeader, VersionRequest};
 
 use super::{ClientConnection, ClientHost, ClientIdentity, ClientLimits};
 use crate::client::Client;
@@ -204,4 +207,33 @@ fn a_cluster_that_was_created_again_ends_the_client() {
             assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
         }
     }
+}
+
+#[test]
+fn a_switch_ends_when_its_cluster_goes_back_in_time() {
+    let nodes = [open(), open()];
+    let route = |node: &Node| Some(Route { cluster: node.cluster_id(), client: node.client() });
+    assert_eq!(nodes[0].cluster_id(), nodes[1].cluster_id());
+    let switch = Switch::start(Default::default()).unwrap();
+    let client = switch.client(Duration::from_secs(60));
+    switch.set_route(route(&nodes[0]));
+    client.put("k", "v").wait().unwrap();
+    switch.set_route(route(&nodes[1]));
+    let result = client.get("k").wait();
+    assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+}
+
+#[test]
+fn a_confirmed_revision_below_a_seen_one_ends_the_client() {
+    let mut network = Network::new(ClientLimits::default());
+    // The reply to a request that has ended shows the client a revision that the member lacks.
+    let header = CommandResponse::Header(ResponseHeader::at(9));
+    let mut queue = FrameQueue::default();
+    queue.push(Lane::Quick, &MemberMessage::Reply(0, Ok(header.into())));
+    let mut bytes = Vec::new();
+    queue.drain(&mut bytes, usize::MAX);
+    network.dispatcher.received(*network.connections.keys().next().unwrap(), &bytes);
+    assert!(matches!(network.finish(network.client.put("k", "v")), Err(Error::OutcomeUnknown)));
+    let result = network.finish(network.client.get("k"));
+    assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
 }

@@ -118,12 +118,18 @@ impl ReplicaHost for ProcessHost {
         }
     }
 
-    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault> {
+    fn open(
+        &mut self,
+        member: &StoredMember,
+        others: &Cluster,
+        note: &ReplicaNote,
+    ) -> Result<(), DataFault> {
         self.stop_listening();
         let exchange = self.shared.exchange.clone();
         let mut config = self.config.clone().named(member.name()).members_at(others.clone());
         let respond = Arc::new(move |request: &[u8]| exchange.respond(request));
-        config.replica = Some(ReplicaLink { identity: member.0.clone(), respond });
+        config.replica =
+            Some(ReplicaLink { identity: member.0.clone(), starts: note.starts(), respond });
         let node = Node::open(config)?;
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tracing::{error, info, warn};
 
+use super::directory::FRESH;
 use super::{Step, Supervisor};
 use crate::replica::host::{DataFault, MemberView, StoredMember};
 use crate::replica::readiness::WaitCause;
@@ -77,7 +78,7 @@ impl Supervisor {
 
     /// Opens a member, whose data are created if the folder has none.
     pub(super) fn enter(&mut self, member: StoredMember, step: &mut Step<'_>) {
-        let result = step.host.open(&member, &self.opened_with);
+        let result = step.host.open(&member, &self.opened_with, &self.note);
         if self.stored.as_ref().map(StoredMember::ids) != Some(member.ids()) {
             self.own.members.clear();
             self.own.index = 0;
@@ -99,6 +100,7 @@ impl Supervisor {
     fn note_fault(&mut self, fault: DataFault, step: &mut Step<'_>) {
         match fault {
             DataFault::Removed | DataFault::Rejected(_) => {
+                self.rejected = (fault != DataFault::Removed).then_some(step.now);
                 if let DataFault::Rejected(cause) = fault {
                     warn!(cause, "the data are useless, and are put aside once there is a leader");
                 }
@@ -160,8 +162,14 @@ impl Supervisor {
     fn rejoin_if_led(&mut self, step: &mut Step<'_>) {
         let is_known = self.own.cluster != 0;
         let is_own = |report: &Report| report.cluster == self.own.cluster || !is_known;
-        if self.led(step.now).any(is_own) {
-            self.put_aside(self.stored.is_none(), step);
+        let is_kept = self.stored.is_none() || self.knows_lost_start(step.now);
+        // A leader that needed these data for its quorum goes on for a moment.
+        let is_proven =
+            self.rejected.is_none_or(|at| step.now >= at + self.election_time() + FRESH)
+                || self.verdict(step.now).is_some_and(|verdict| verdict.is_removed)
+                || is_kept;
+        if is_proven && self.led(step.now).any(is_own) {
+            self.put_aside(is_kept, step);
         }
     }
 

@@ -1,9 +1,8 @@
 //! Notices that the replica's own data are an old copy, before they take part in an election.
 //!
 //! Another replica has *newer data* if it knows a start of this member that the folder has not
-//! recorded, or that the member has acknowledged more than its log holds. Consensus refuses such a
-//! member only until its incarnation has passed the known one, and cannot keep a quorum of old
-//! copies from electing a leader.
+//! recorded, or that the member has acknowledged more than its log holds. The member of that replica
+//! refuses the copy, but cannot keep a quorum of old copies from electing a leader.
 
 use std::collections::BTreeMap;
 
@@ -147,12 +146,15 @@ impl Supervisor {
         let is_peer = report.cluster == self.own.cluster && report.member != self.own.member;
         let known = report.members.iter().find(|member| member.id == self.own.member)?;
         let start = known.start.filter(|_| is_peer && report.has_data())?;
-        let present = self.note.starts.last().filter(|present| **present != start)?;
-        let is_twin = |own: &MemberStart| own.incarnation == start.incarnation && *own != start;
-        let is_newer = start.incarnation > present.incarnation
-            || self.note.starts.iter().any(is_twin)
-            || known.acknowledged > self.own.index;
-        is_newer.then_some(start)
+        let is_newer = self.own.has_missed(start) || known.acknowledged > self.own.index;
+        (is_newer && self.own.starts.last() != Some(&start)).then_some(start)
+    }
+
+    /// Returns whether the cluster has gone on from an old copy, so that these data may have the
+    /// only copy of some writes.
+    pub(super) fn knows_lost_start(&self, now: Instant) -> bool {
+        let mut others = self.led(now).filter(|report| report.cluster == self.own.cluster);
+        others.any(|it| self.own.start_of(it.member).is_some_and(|start| it.has_missed(start)))
     }
 
     /// Returns whether the data of a replica are from before a set-back, or continue old copies.

@@ -43,6 +43,7 @@ impl Supervisor {
             false => stored.bootstrap_members().iter().map(known).collect(),
         };
         own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
+        own.starts.clone_from(&self.note.starts);
         own.term = view.consensus.applied.term.get();
         own.index = view.consensus.log_last.get();
         // A learner never forgets a leader that is gone, but its health reports end.

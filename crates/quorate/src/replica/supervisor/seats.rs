@@ -174,5 +174,6 @@ fn lasting(since: &mut BTreeMap<u64, Instant>, id: u64, holds: bool, now: Instan
     now.saturating_since(*since.entry(id).or_insert(now))
 }
 
-/// A disk gives way to one whose writes are so many times as fast.
-const SLOWER_BY: u32 = 4;
+/// A disk gives way to one whose writes are so many times as fast. Equal disks differ by less,
+/// although a write may have waited for the one before.
+const SLOWER_BY: u32 = 8;

@@ -105,6 +105,10 @@ impl Peers {
         self.sender
     }
 
+    pub(super) fn sender_mut(&mut self) -> Option<&mut Sender> {
+        self.sender.as_mut()
+    }
+
     pub(crate) fn target(&self) -> Option<&Arc<TargetMembership>> {
         self.target.as_ref()
     }
@@ -248,13 +252,17 @@ impl Peers {
         };
         let Sender { version, boot_id, changed, .. } = sender;
         let refusal = self.refusal(from, sender, is_needed);
+        let is_old_copy = self.known_origin(from).is_some_and(|known| sender.has_missed(known));
         // It must not count as alive for membership changes, because it cannot contribute to a
         // quorum.
-        let is_refused = refusal.is_some();
+        let is_refused = is_old_copy || refusal.is_some();
         let origin = origin_of(sender);
         self.heard.insert(from, LastMessage { at: now, version, boot_id, origin, is_refused });
         if let Some(reason) = refusal {
             return PeerVerdict::No(reason);
+        }
+        if is_old_copy {
+            return PeerVerdict::OldCopy;
         }
         let known = self.target.as_ref().map_or(0, |target| target.changed.get());
         let is_behind = changed < known && !self.was_notified(from, now);
@@ -401,6 +409,8 @@ enum PeerVerdict {
     Yes,
     /// It is accepted, and its sender gets the contact list.
     Behind,
+    /// It is dropped without a notice, because the operator may prefer the data of its sender.
+    OldCopy,
     No(RemovalReason),
 }
 
@@ -423,6 +433,10 @@ impl<T, R> Core<T, R> {
             PeerVerdict::Behind => {
                 self.send_contacts(from, now);
                 true
+            }
+            PeerVerdict::OldCopy => {
+                self.refuse("sender runs on an old copy of its data");
+                false
             }
             PeerVerdict::No(reason) => {
                 self.refuse(match reason {

@@ -163,6 +163,10 @@ fn check_heartbeat(message: &Message, raw: &RawNode<Tail>) -> Result<Verdict, Co
     };
     let last = match message.commit {
         commit if commit > log.last_index() => log.last_index(),
+        // This member responds to an earlier probe with its commit index, whatever the leader has.
+        commit if commit <= log.committed && is_other() => {
+            return Err(CoreError::HistoryContradicted { index: LogIndex::new(commit) });
+        }
         commit if is_other() => commit - 1,
         _ => return Ok(Accept),
     };

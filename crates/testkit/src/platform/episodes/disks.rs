@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate::replicas::{Readiness, ReplicaRole};
 use quorate::simulation::replica::RouteChoice;
 
 use super::SETTLED_WITHIN;
@@ -20,9 +21,12 @@ impl Platform {
         self.world.line(|| format!("the disk of pod {pod} is {fault:?}"));
         self.set_disk_fault(pod, Some(fault));
         let is_relieved = |it: &Self| {
-            let route = it.pods[pod].process.as_ref().map(|process| &process.output.route);
+            let Some(output) = it.pods[pod].process.as_ref().map(|process| &process.output) else {
+                return false;
+            };
             let has_vote = it.leader().is_none() || it.voter_ids().contains(&id);
-            matches!(route, Some(RouteChoice::Remote(..)))
+            matches!(output.route, RouteChoice::Remote(..))
+                && has_vote == (output.readiness == Readiness::Ready(ReplicaRole::Voter))
                 && (!has_vote || it.count == voters.len())
         };
         let is_done = self.run_until(SETTLED_WITHIN, is_relieved)?;

@@ -21,6 +21,9 @@ impl Platform {
         }
         let copies: Vec<_> = pods.iter().map(|pod| (*pod, self.pods[*pod].volume.copy())).collect();
         let copied = self.world.ledger.acknowledged.clone();
+        if !is_restarted && self.plan.chance(500_000) {
+            self.depose_leader()?;
+        }
         self.settle()?;
         if self.voter_ids() != voters {
             return Ok(());
@@ -28,8 +31,7 @@ impl Platform {
         pods.iter().for_each(|pod| self.kill(*pod));
         self.run_for(secs(3))?;
         let acknowledged = self.world.ledger.acknowledged.clone();
-        // Starts are recorded, but acknowledgements are known only to replicas that run.
-        let is_unobserved = is_restarted && self.plan.chance(400_000);
+        let is_unobserved = self.plan.chance(400_000);
         if is_unobserved {
             (0..self.count).for_each(|pod| self.kill(pod));
         }
@@ -39,7 +41,11 @@ impl Platform {
             self.start_repeatedly(pod)?;
         }
         if is_unobserved {
-            self.pause(secs(9))?;
+            // Without a missed start, only a log that is not purged yet shows the set-back.
+            self.pause(secs(if is_restarted { 9 } else { 6 }))?;
+            if self.world.noise.chance(500_000) {
+                self.world.network.reports_lost_until = self.world.now + secs(1);
+            }
             (0..self.count).for_each(|pod| self.start(pod));
         }
         self.run_for(secs(12))?;
@@ -62,6 +68,11 @@ impl Platform {
         self.continue_from(pod)?;
         self.world.ledger.acknowledged.extend(acknowledged);
         Ok(())
+    }
+
+    fn depose_leader(&mut self) -> Checked {
+        self.leader().map(|(pod, _)| pod).into_iter().for_each(|it| self.world.network.isolate(it));
+        self.run_for(secs(3))
     }
 
     /// Starts a pod, at times after further starts during which it reaches no other one.

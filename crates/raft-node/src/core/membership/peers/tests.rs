@@ -7,7 +7,8 @@ use crate::membership::target::{RemovedPeer, TargetMember};
 fn a_member_detects_lost_data_from_its_state() {
     let own = MemberId::new(1);
     for (data, incarnation, is_lost) in [(7, 3, false), (7, 4, false), (7, 2, true), (8, 4, true)] {
-        let sender = Sender { data, incarnation, boot_id: 33, version: 1, changed: 0 };
+        let sender =
+            Sender { data, incarnation, boot_id: 33, version: 1, changed: 0, ..Sender::default() };
         let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
         let listed = TargetMember { id: own, address: String::new(), votes: true, origin };
         let members = vec![listed];
@@ -29,7 +30,14 @@ fn a_rejected_peer_does_not_count_as_heard() {
     let target =
         TargetMembership { changed: LogIndex::new(5), members: vec![listed], removed: Vec::new() };
     let mut peers = Peers::new(own, None, Some(Arc::new(target)), Vec::new(), false);
-    let sender = |data| Sender { data, incarnation: 4, boot_id: 44, version: 1, changed: 5 };
+    let sender = |data| Sender {
+        data,
+        incarnation: 4,
+        boot_id: 44,
+        version: 1,
+        changed: 5,
+        ..Sender::default()
+    };
     let now = Instant::ZERO;
     assert!(matches!(peers.hear(other, Some(sender(7)), true, now), PeerVerdict::Yes));
     assert!(peers.silence(other, now).is_some());
@@ -47,8 +55,14 @@ fn a_member_without_its_data_is_rejected_even_after_its_removal() {
     let removed = vec![RemovedPeer { id: gone, address: None, origin }];
     let target = TargetMembership { changed: LogIndex::new(5), members: Vec::new(), removed };
     let peers = Peers::new(own, None, Some(Arc::new(target)), Vec::new(), false);
-    let sender =
-        |incarnation, boot_id| Sender { data: 7, incarnation, boot_id, version: 1, changed: 5 };
+    let sender = |incarnation, boot_id| Sender {
+        data: 7,
+        incarnation,
+        boot_id,
+        version: 1,
+        changed: 5,
+        ..Sender::default()
+    };
     assert_eq!(peers.refusal(gone, sender(3, 33), true), None);
     assert_eq!(peers.refusal(gone, sender(3, 34), true), Some(RemovalReason::DataLost));
     assert_eq!(peers.refusal(gone, sender(3, 33), false), Some(RemovalReason::Removed));
