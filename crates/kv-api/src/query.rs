@@ -115,7 +115,7 @@ pub enum Response {
     /// The response to a watch.
     Watch(WatchUpdate),
     /// The response to a wait for an event of the v2 store.
-    V2Update(V2Update),
+    V2Update(Box<V2Update>),
     /// Users and roles.
     Auth(AuthInfo),
     /// A page of changes.

@@ -14,6 +14,8 @@ macro_rules! responses {
         #[derive(Clone, PartialEq, Debug)]
         pub enum CommandResponse {
             $($(#[$doc])* $kind($response),)*
+            /// To a change of the v2 store.
+            V2(Box<V2Response>),
             /// To a command that returns nothing else.
             Header(ResponseHeader),
         }
@@ -23,6 +25,7 @@ macro_rules! responses {
             pub fn header(&self) -> &ResponseHeader {
                 match self {
                     $(Self::$kind(response) => &response.header,)*
+                    Self::V2(response) => &response.header,
                     Self::Header(header) => header,
                 }
             }
@@ -31,6 +34,7 @@ macro_rules! responses {
             pub fn header_mut(&mut self) -> &mut ResponseHeader {
                 match self {
                     $(Self::$kind(response) => &mut response.header,)*
+                    Self::V2(response) => &mut response.header,
                     Self::Header(header) => header,
                 }
             }
@@ -77,8 +81,6 @@ responses! {
     Alarm(AlarmResponse),
     /// To a membership change.
     Members(MembersResponse),
-    /// To a change of the v2 store.
-    V2(V2Response),
     /// To a restore.
     Restore(RestoreResponse),
 }
@@ -109,3 +111,23 @@ impl From<ResponseHeader> for CommandResponse {
         Self::Header(header)
     }
 }
+
+impl From<V2Response> for CommandResponse {
+    fn from(response: V2Response) -> Self {
+        Self::V2(Box::new(response))
+    }
+}
+
+impl TryFrom<CommandResponse> for V2Response {
+    type Error = CommandResponse;
+
+    fn try_from(response: CommandResponse) -> Result<Self, CommandResponse> {
+        match response {
+            CommandResponse::V2(response) => Ok(*response),
+            other => Err(other),
+        }
+    }
+}
+
+// A response is moved many times on its way, so rare large ones are boxed.
+const _: () = assert!(size_of::<crate::protocol::Response>() <= size_of::<PutResponse>() + 16);

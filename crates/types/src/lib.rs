@@ -15,6 +15,7 @@ mod mutant;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 mod random;
+mod sequence_map;
 mod size;
 mod snapshot;
 pub mod status;
@@ -28,6 +29,8 @@ pub use log::{CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};
 #[cfg(feature = "mutants")]
 pub use quorate_mutate::{seed, seeded};
 pub use random::SplitMix64;
+#[doc(hidden)]
+pub use sequence_map::SequenceMap;
 pub use size::{ByteSize, ParseByteSizeError};
 pub use snapshot::SnapshotPart;
 pub use task::Task;

@@ -344,7 +344,7 @@ impl V2Store {
         }
         let client = self.client.with_timeout(Duration::ZERO);
         client.query(Query::V2Wait(wait), |response| match response {
-            Response::V2Update(news) => Some(news),
+            Response::V2Update(news) => Some(*news),
             _ => None,
         })
     }

@@ -362,7 +362,7 @@ impl Response {
             protocol::Response::LeaseTimeToLive(found) => Self::LeaseTimeToLive(found),
             protocol::Response::Leases(leases) => Self::Leases(leases),
             protocol::Response::Watch(batch) => Self::Watch(batch),
-            protocol::Response::V2Update(news) => Self::TreeNews(news),
+            protocol::Response::V2Update(news) => Self::TreeNews(*news),
             _ => Self::Done,
         }
     }
@@ -375,7 +375,7 @@ impl Response {
             Self::LeaseTimeToLive(found) => protocol::Response::LeaseTimeToLive(found),
             Self::Leases(leases) => protocol::Response::Leases(leases),
             Self::Watch(batch) => protocol::Response::Watch(batch),
-            Self::TreeNews(news) => protocol::Response::V2Update(news),
+            Self::TreeNews(news) => protocol::Response::V2Update(news.into()),
             Self::Done => protocol::Response::Done,
         }
     }

@@ -36,7 +36,7 @@ impl RequestTable {
             self.revision_seen = self.revision_seen.max(header.revision);
         }
         let id = wire_id >> 8;
-        let Some(request) = self.open.get_mut(&id) else { return };
+        let Some(request) = self.open.get_mut(id) else { return };
         if request.link != Some(link) || request.wire_id(id) != wire_id {
             return;
         }

@@ -1,6 +1,6 @@
 //! The requests in flight, and their way to a link.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, WithdrawRequest};
 use quorate_kv_api::{Caller, KeySpan};
-use quorate_types::Instant;
+use quorate_types::{Instant, SequenceMap};
 
 use super::LinkId;
 use super::router::Router;
@@ -142,7 +142,7 @@ impl Request {
 }
 
 pub(super) struct RequestTable {
-    pub(super) open: BTreeMap<u64, Request>,
+    pub(super) open: SequenceMap<Request>,
     /// Results that are delivered once the lock is released.
     pub(super) ended: Vec<(ResponsePromise, Result<Response, Error>)>,
     /// The error of all further requests.
@@ -156,7 +156,7 @@ pub(super) struct RequestTable {
     unsent_writes: BTreeSet<u64>,
     unsent_others: VecDeque<u64>,
     /// The sequences of the open writes.
-    sequences: BTreeSet<u64>,
+    sequences: SequenceMap<()>,
     sequence_last: u64,
     id_last: u64,
     count: usize,
@@ -168,7 +168,7 @@ pub(super) struct RequestTable {
 impl RequestTable {
     pub(super) fn new() -> Self {
         Self {
-            open: BTreeMap::new(),
+            open: SequenceMap::default(),
             ended: Vec::new(),
             failure: None,
             count_max: REQUESTS_MAX as usize,
@@ -177,7 +177,7 @@ impl RequestTable {
             index_seen: 0,
             unsent_writes: BTreeSet::new(),
             unsent_others: VecDeque::new(),
-            sequences: BTreeSet::new(),
+            sequences: SequenceMap::default(),
             sequence_last: 0,
             id_last: 0,
             count: 0,
@@ -200,10 +200,10 @@ impl RequestTable {
         if let Body::Write(write) = &mut request.body {
             self.sequence_last += 1;
             write.sequence = self.sequence_last;
-            self.sequences.insert(write.sequence);
+            self.sequences.push(write.sequence, ());
             self.size += write.payload.len();
         }
-        self.open.insert(id, request);
+        self.open.push(id, request);
         self.queue(id, paused_until);
         id
     }
@@ -212,7 +212,7 @@ impl RequestTable {
         let Body::Write(write) = body else {
             return !body.is_limited() || self.count < self.count_max;
         };
-        let Some(floor) = self.sequences.first() else { return self.count < self.count_max };
+        let Some(floor) = self.sequences.first_key() else { return self.count < self.count_max };
         self.count < self.count_max
             && self.size + write.payload.len() <= self.size_max
             && self.sequence_last + 1 - floor < RECEIPTS_PER_CLIENT_MAX
@@ -220,10 +220,10 @@ impl RequestTable {
 
     /// Ends a request, if it is open.
     pub(super) fn end(&mut self, id: u64, result: Result<Response, Error>) {
-        let Some(request) = self.open.remove(&id) else { return };
+        let Some(request) = self.open.remove(id) else { return };
         self.count -= usize::from(request.body.is_limited());
         if let Body::Write(write) = &request.body {
-            self.sequences.remove(&write.sequence);
+            self.sequences.remove(write.sequence);
             self.unsent_writes.remove(&id);
             self.size -= write.payload.len();
         }
@@ -232,15 +232,16 @@ impl RequestTable {
 
     /// Ends all requests with `error`, except that a write in doubt has an unknown outcome.
     pub(super) fn end_all(&mut self, error: &Error) {
-        while let Some((id, request)) = self.open.first_key_value() {
-            let error = if request.is_in_doubt() { Error::OutcomeUnknown } else { error.clone() };
-            self.end(*id, Err(error));
+        while let Some(id) = self.open.first_key() {
+            let is_in_doubt = self.open.get(id).is_some_and(Request::is_in_doubt);
+            let error = if is_in_doubt { Error::OutcomeUnknown } else { error.clone() };
+            self.end(id, Err(error));
         }
     }
 
     /// Lets an open request wait for a link, now or after a pause.
     pub(super) fn queue(&mut self, id: u64, paused_until: Option<Instant>) {
-        let request = self.open.get_mut(&id).expect("the request is open");
+        let request = self.open.get_mut(id).expect("the request is open");
         request.link = None;
         request.paused_until = paused_until;
         self.next_look = self.next_look.min(request.expiry());
@@ -255,16 +256,16 @@ impl RequestTable {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M401))]
     pub(super) fn reroute(&mut self, router: &mut Router) {
         let mut moved = Vec::new();
-        for (id, request) in &mut self.open {
+        for (id, request) in self.open.iter_mut() {
             let target = router.target(request.body.is_local());
             let Some(link) = request.link.filter(|link| Some(*link) != target) else { continue };
             if let Some(link) = router.links.get_mut(&link) {
-                link.queue.push(Lane::Quick, &ClientMessage::Cancel(request.wire_id(*id)));
+                link.queue.push(Lane::Quick, &ClientMessage::Cancel(request.wire_id(id)));
             }
             if let Body::Write(write) = &mut request.body {
                 write.is_in_doubt = true;
             }
-            moved.push(*id);
+            moved.push(id);
         }
         moved.into_iter().for_each(|id| self.queue(id, None));
     }
@@ -275,18 +276,17 @@ impl RequestTable {
             return;
         }
         let due = |it: &Request| it.paused_until.unwrap_or(Instant::MAX).min(it.expiry());
-        let ids: Vec<u64> =
-            self.open.iter().filter(|it| due(it.1) <= now).map(|it| *it.0).collect();
+        let ids: Vec<u64> = self.open.iter().filter(|it| due(it.1) <= now).map(|it| it.0).collect();
         for id in ids {
-            let request = &self.open[&id];
+            let request = self.open.get(id).expect("the request is open");
             match request.expiry() <= now {
                 true if request.is_in_doubt() => self.end(id, Err(Error::OutcomeUnknown)),
                 true => self.end(id, Err(error())),
                 false => self.queue(id, None),
             }
         }
-        self.unsent_others.retain(|id| self.open.contains_key(id));
-        let next = self.open.values().map(due).min().unwrap_or(Instant::MAX);
+        self.unsent_others.retain(|id| self.open.get(*id).is_some());
+        let next = self.open.iter().map(|it| due(it.1)).min().unwrap_or(Instant::MAX);
         self.next_look = next.max(now + LOOK_INTERVAL_MIN);
     }
 
@@ -313,7 +313,7 @@ impl RequestTable {
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M400, M403))]
     fn send_one(&mut self, id: u64, router: &mut Router, now: Instant) {
-        let Some(request) = self.open.get_mut(&id) else { return };
+        let Some(request) = self.open.get_mut(id) else { return };
         let (link_id, link) = router.route(request.body.is_local()).expect("a link serves");
         request.link = Some(link_id);
         request.copies = request.copies.checked_add(1).unwrap_or(1);
@@ -328,7 +328,7 @@ impl RequestTable {
         let lane = if matches!(request.body, Body::Write(_)) { Lane::Ordered } else { Lane::Quick };
         let message = match &mut request.body {
             Body::Write(write) => {
-                let floor = *self.sequences.first().expect("this write is open");
+                let floor = self.sequences.first_key().expect("this write is open");
                 let after_index = *write.after_index.get_or_insert(self.index_seen);
                 let payload = match write.refusal {
                     Some(_) => Command::from(WithdrawRequest {}).to_payload(),

@@ -114,7 +114,7 @@ impl Session {
 
     /// Ends a query. Returns whether it was still open.
     pub(super) fn cancel(&mut self, id: u64) -> bool {
-        let Some(request) = self.requests.open.get(&id) else { return false };
+        let Some(request) = self.requests.open.get(id) else { return false };
         if let Some(link) = request.link.and_then(|link| self.router.links.get_mut(&link)) {
             link.queue.push(Lane::Quick, &ClientMessage::Cancel(request.wire_id(id)));
         }

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf as _, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
 use quorate_types::codec::Wire;
 use thiserror::Error;
@@ -167,6 +167,8 @@ pub struct MessageReader {
     frame_end: usize,
     /// The parts so far of a long message.
     long: Vec<u8>,
+    /// The memory of the last tiny message, which serves again unless a part of that is kept.
+    reused: BytesMut,
     last_size: usize,
     /// The payload that has arrived, and that was acknowledged, since [`FrameQueue::follow`].
     received_size: usize,
@@ -240,7 +242,14 @@ impl MessageReader {
         let split = size.and_then(|size| rest.split_at_checked(size));
         let (message, rest) = split.ok_or(FrameError::Malformed)?;
         self.position = self.frame_end - rest.len();
-        Ok(Some(Bytes::copy_from_slice(message)))
+        if message.len() > REUSED_SIZE_MAX {
+            return Ok(Some(Bytes::copy_from_slice(message)));
+        }
+        if !self.reused.try_reclaim(message.len()) {
+            self.reused = BytesMut::with_capacity(message.len());
+        }
+        self.reused.extend_from_slice(message);
+        Ok(Some(self.reused.split().freeze()))
     }
 }
 
@@ -260,6 +269,9 @@ fn first_frame(input: &[u8]) -> Result<Option<(u8, &[u8])>, FrameError> {
         payload => Ok(payload.map(|payload| (kind, payload))),
     }
 }
+
+/// A key or value that its receiver keeps holds at most so much memory of other messages.
+const REUSED_SIZE_MAX: usize = 512;
 
 const MESSAGES: u8 = 0;
 const PART: u8 = 1;

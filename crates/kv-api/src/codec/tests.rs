@@ -75,7 +75,7 @@ fn responses() -> Vec<Response> {
         Response::Range(RangeResponse { header, kvs: vec![kv()], more: false, count: 1 }),
         Response::Hash(StoreHash { hash: 1, revision: 2, compact_revision: 3 }),
         Response::Watch(WatchUpdate { header, batch }),
-        Response::V2Update(V2Update { index: 1, event: Some(nested(1)), next: 2 }),
+        Response::V2Update(V2Update { index: 1, event: Some(nested(1)), next: 2 }.into()),
         Response::Auth(AuthInfo { permissions, revision: 2, ..AuthInfo::default() }),
         Response::History(HistoryPage { changes: vec![change], next: Some(CURSOR) }),
         Response::Diff(DiffPage { differences: vec![difference], next: Some("n".into()) }),

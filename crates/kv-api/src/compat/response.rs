@@ -7,13 +7,23 @@ use crate::{
     RangeResponse, ResponseHeader, Restored, TxnResponse, V2Response,
 };
 
-/// Expands to the present response for a released kind, as a pattern or as a value.
+/// Expands to the present response for a released kind, as a pattern.
 macro_rules! present_form {
     (Tree, $response:ident) => {
         protocol::CommandResponse::V2($response)
     };
     ($kind:ident, $response:ident) => {
         protocol::CommandResponse::$kind($response)
+    };
+}
+
+/// Expands to the content of such a response.
+macro_rules! unboxed {
+    (Tree, $response:ident) => {
+        *$response
+    };
+    ($kind:ident, $response:ident) => {
+        $response
     };
 }
 
@@ -51,7 +61,7 @@ macro_rules! responses {
         impl From<protocol::CommandResponse> for CommandResponse {
             fn from(response: protocol::CommandResponse) -> Self {
                 match response {
-                    $(present_form!($kind, response) => Self::$kind(response),)*
+                    $(present_form!($kind, response) => unboxed!($kind, response).into(),)*
                     protocol::CommandResponse::Restore(RestoreResponse { header, restored }) => {
                         Self::Txn(TxnResponse { header, ..restored.into() })
                     }
@@ -63,7 +73,7 @@ macro_rules! responses {
         impl From<CommandResponse> for protocol::CommandResponse {
             fn from(response: CommandResponse) -> Self {
                 match response {
-                    $(CommandResponse::$kind(response) => present_form!($kind, response),)*
+                    $(CommandResponse::$kind(response) => response.into(),)*
                     CommandResponse::Chore(header) => Self::Header(header),
                 }
             }

@@ -10,8 +10,6 @@
 //! is enough to undo the change. A command that fails after some of its changes is rolled back in
 //! the same way.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use quorate_storage::{Direction, KeyRange, StorageError, WriteBatch};
 use quorate_types::ByteSize;
@@ -56,10 +54,7 @@ impl Changeset<'_> {
 
     /// Returns the events to publish at the end of a run, for revisions without a written part. The
     /// remaining changes of the other revisions are announced now.
-    pub(crate) fn moments(
-        &self,
-        mut changes: Vec<(Revision, HistoryRecord)>,
-    ) -> Vec<Arc<EventSet>> {
+    pub(crate) fn moments(&self, mut changes: Vec<(Revision, HistoryRecord)>) -> Vec<EventSet> {
         if let Some(parted) = self.parted() {
             let rest = changes.partition_point(|(at, _)| at.main <= parted);
             self.shared.announcer().announce(&changes[..rest]);

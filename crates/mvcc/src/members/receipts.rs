@@ -32,6 +32,8 @@ pub(crate) struct ReceiptTable {
     /// The sum of [`ClientReceipts::size`].
     size: usize,
     touched: BTreeSet<u128>,
+    /// The memory of short results that have ended, for the next ones.
+    spare: Vec<Vec<u8>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -95,8 +97,9 @@ impl ReceiptTable {
             ClientReceipts { forgotten: self.forgotten, ..ClientReceipts::default() }
         });
         self.size -= client.size();
-        client.raise_floor(tag.floor);
-        let mut encoded = Vec::with_capacity(RECEIPT_SIZE / 2);
+        client.raise_floor(tag.floor, &mut self.spare);
+        let mut encoded = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(SPARE_SIZE));
+        encoded.clear();
         result.put(&mut encoded);
         if encoded.len() > RECEIPT_SIZE && client.results_size + encoded.len() > RESULTS_SIZE_MAX {
             encoded = Vec::new();
@@ -158,10 +161,14 @@ impl ClientReceipts {
         CLIENT_SIZE + self.results.len() * RECEIPT_SIZE + self.results_size
     }
 
-    fn raise_floor(&mut self, floor: u64) {
+    fn raise_floor(&mut self, floor: u64, spare: &mut Vec<Vec<u8>>) {
         self.floor = self.floor.max(floor);
         while let Some(first) = self.results.first_entry().filter(|first| *first.key() < floor) {
-            self.results_size -= first.remove().len();
+            let result = first.remove();
+            self.results_size -= result.len();
+            if result.capacity() == SPARE_SIZE && spare.len() < SPARE_COUNT_MAX {
+                spare.push(result);
+            }
         }
     }
 
@@ -205,6 +212,10 @@ impl ClientReceipts {
 /// The memory of a client's record and of a receipt, without the results.
 const CLIENT_SIZE: usize = 1024;
 const RECEIPT_SIZE: usize = 64;
+
+/// Room for the result of a put, and for all results of a large batch.
+const SPARE_SIZE: usize = RECEIPT_SIZE / 2;
+const SPARE_COUNT_MAX: usize = 1_024;
 
 /// The results of one client, except those no larger than a receipt itself. Its row is written
 /// again with each of its writes.

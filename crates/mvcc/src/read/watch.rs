@@ -164,7 +164,7 @@ impl Reader {
         &self,
         query: &WatchQuery,
         from: WatchPosition,
-        moments: &[Arc<EventSet>],
+        moments: &[EventSet],
         revision: i64,
     ) -> Result<WatchBatch, RequestError> {
         let view: OnceCell<Arc<WatchView>> = OnceCell::new();

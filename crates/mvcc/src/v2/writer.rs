@@ -1,7 +1,6 @@
 //! The writer's state of the v2 store, with the uncommitted changes of a run of commands.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -31,7 +30,7 @@ pub(crate) struct V2Writer {
     /// Indexes of written events that must be deleted.
     forgotten: Vec<u64>,
     /// The changes to publish to watchers.
-    moments: Vec<Arc<EventSet>>,
+    moments: Vec<EventSet>,
     /// Whether events were written before the rest of their run.
     is_parted: bool,
 }
@@ -39,7 +38,7 @@ pub(crate) struct V2Writer {
 /// The written changes of the v2 store, to be published.
 pub(crate) struct V2Changes {
     pub(crate) index: u64,
-    pub(crate) moments: Vec<Arc<EventSet>>,
+    pub(crate) moments: Vec<EventSet>,
     pub(crate) timers: Vec<(i64, Option<Lease>)>,
     pub(crate) is_parted: bool,
 }
@@ -104,7 +103,7 @@ impl V2Writer {
         // Watchers are not notified when only the time to live changes.
         let reported =
             (!event.is_refresh).then(|| (node_key(&event.node.path), event.action().removes()));
-        self.moments.push(Arc::new(EventSet::of_node(index as i64, reported)));
+        self.moments.push(EventSet::of_node(index as i64, reported));
         self.forget(tables.engine().as_ref())?;
         if self.events_size >= PART_SIZE.bytes() {
             self.relieve(tables)?;

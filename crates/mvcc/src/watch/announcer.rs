@@ -54,7 +54,7 @@ pub(crate) enum EventSource {
     /// There are no events yet.
     Nothing,
     /// These events, which start at the revision of the position.
-    Recent(Vec<Arc<EventSet>>),
+    Recent(Vec<EventSet>),
     /// The table `history`, up to the announcer's revision.
     History,
 }
@@ -116,7 +116,7 @@ impl Announcer {
     /// # Panics
     ///
     /// If the moments do not lead up to the head.
-    pub(crate) fn publish(&self, head: &Head, parted: Option<i64>, moments: Vec<Arc<EventSet>>) {
+    pub(crate) fn publish(&self, head: &Head, parted: Option<i64>, moments: Vec<EventSet>) {
         let mut wakes = Vec::new();
         let mut state = self.state.lock();
         if let Some(parted) = parted {

@@ -1,6 +1,7 @@
 //! The in-memory buffer of the newest events.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,34 +16,28 @@ pub(crate) const RECENT_SIZE: ByteSize = ByteSize::mib(16);
 const EVENT_SIZE: u64 = 256;
 
 /// All events of one revision.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct EventSet {
     pub(crate) revision: i64,
-    /// The first event, stored inline because most revisions have only one.
-    first: Option<(Revision, HistoryRecord)>,
-    others: Vec<(Revision, HistoryRecord)>,
+    /// The events of all revisions that were applied together. They are freed with the last one.
+    run: Arc<[(Revision, HistoryRecord)]>,
+    /// The positions of its own events in the run.
+    own: Range<usize>,
     /// The approximate memory in bytes.
     size: u64,
 }
 
 impl EventSet {
     /// Groups changes, which must be in order, by main revision.
-    pub(crate) fn split(changes: Vec<(Revision, HistoryRecord)>) -> Vec<Arc<Self>> {
-        let mut moments = Vec::with_capacity(changes.len());
-        let mut changes = changes.into_iter().peekable();
-        while let Some(first) = changes.next() {
-            let revision = first.0.main;
-            let mut moment = Self {
-                revision,
-                size: event_size(&first.1),
-                first: Some(first),
-                others: Vec::new(),
-            };
-            while let Some(other) = changes.next_if(|(at, _)| at.main == revision) {
-                moment.size += event_size(&other.1);
-                moment.others.push(other);
-            }
-            moments.push(Arc::new(moment));
+    pub(crate) fn split(changes: Vec<(Revision, HistoryRecord)>) -> Vec<Self> {
+        let run: Arc<[_]> = changes.into();
+        let mut moments = Vec::with_capacity(run.len());
+        let mut start = 0;
+        for events in run.chunk_by(|a, b| a.0.main == b.0.main) {
+            let size = events.iter().map(|(_, record)| event_size(record)).sum();
+            let own = start..start + events.len();
+            start = own.end;
+            moments.push(Self { revision: events[0].0.main, run: run.clone(), own, size });
         }
         moments
     }
@@ -58,12 +53,13 @@ impl EventSet {
             };
             (Revision::new(index, 0), record)
         });
-        Self { revision: index, first, others: Vec::new(), size: EVENT_SIZE }
+        let run: Arc<[_]> = first.into_iter().collect();
+        Self { revision: index, own: 0..run.len(), run, size: EVENT_SIZE }
     }
 
     /// Returns the events in order.
     pub(crate) fn events(&self) -> impl Iterator<Item = &(Revision, HistoryRecord)> {
-        self.first.iter().chain(&self.others)
+        self.run[self.own.clone()].iter()
     }
 }
 
@@ -74,7 +70,7 @@ fn event_size(record: &HistoryRecord) -> u64 {
 /// The events of the newest revisions without a gap, up to a size limit.
 #[derive(Debug)]
 pub(crate) struct RecentEvents {
-    moments: VecDeque<Arc<EventSet>>,
+    moments: VecDeque<EventSet>,
     size: u64,
     size_max: u64,
 }
@@ -95,7 +91,7 @@ impl RecentEvents {
     /// # Panics
     ///
     /// If a revision is skipped.
-    pub(crate) fn push(&mut self, moment: Arc<EventSet>) {
+    pub(crate) fn push(&mut self, moment: EventSet) {
         if let Some(last) = self.moments.back() {
             let last = last.revision;
             let next = moment.revision;
@@ -113,7 +109,7 @@ impl RecentEvents {
 
     /// Returns at most `count_max` revisions from `revision` on; `None` if that revision is not in
     /// the buffer.
-    pub(crate) fn since(&self, revision: i64, count_max: usize) -> Option<Vec<Arc<EventSet>>> {
+    pub(crate) fn since(&self, revision: i64, count_max: usize) -> Option<Vec<EventSet>> {
         let first = self.moments.front()?.revision;
         let skipped = usize::try_from(revision.checked_sub(first)?).ok()?;
         if skipped >= self.moments.len() {
@@ -135,7 +131,7 @@ impl RecentEvents {
 mod tests {
     use super::*;
 
-    fn moments(revisions: &[(i64, i64)]) -> Vec<Arc<EventSet>> {
+    fn moments(revisions: &[(i64, i64)]) -> Vec<EventSet> {
         let record = HistoryRecord::delete(b"k", Revision::new(1, 0));
         let at = |&(main, sub)| (Revision::new(main, sub), record.clone());
         EventSet::split(revisions.iter().map(at).collect())

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{CommandId, Instant, LoggedCommand, MemberId};
+use quorate_types::{CommandId, Instant, LoggedCommand, MemberId, SequenceMap};
 
 use super::config::Tuning;
 use super::outputs::ProposeError;
@@ -27,7 +27,7 @@ pub(super) struct Proposals<T> {
     next_sequence: u64,
     pub(super) is_urgent: IsUrgent,
     /// The commands without a response, by sequence.
-    pending: BTreeMap<u64, OpenProposal<T>>,
+    pending: SequenceMap<OpenProposal<T>>,
     /// Number and size of the urgent commands in `pending`, and of the others. Each kind has limits
     /// of its own, so that neither takes the room of the other.
     urgent_load: ProposalLoad,
@@ -80,7 +80,7 @@ impl<T> Proposals<T> {
             incarnation,
             next_sequence: first_sequence,
             is_urgent: |_| false,
-            pending: BTreeMap::new(),
+            pending: SequenceMap::default(),
             urgent_load: ProposalLoad::default(),
             load: ProposalLoad::default(),
             urgent_queue: BTreeSet::new(),
@@ -120,13 +120,13 @@ impl<T> Proposals<T> {
         let logged = false;
         let pending =
             OpenProposal { ticket, payload, is_urgent, deadline, sent, sent_count, logged };
-        self.pending.insert(sequence, pending);
+        self.pending.push(sequence, pending);
         Ok(())
     }
 
     /// Removes a command from all queues.
     fn remove(&mut self, sequence: u64) -> Option<OpenProposal<T>> {
-        let removed = self.pending.remove(&sequence)?;
+        let removed = self.pending.remove(sequence)?;
         let (load, queue) = match removed.is_urgent {
             true => (&mut self.urgent_load, &mut self.urgent_queue),
             false => (&mut self.load, &mut self.queue),
@@ -140,7 +140,7 @@ impl<T> Proposals<T> {
 
     /// Returns the lowest sequence without a response.
     fn floor(&self) -> u64 {
-        self.pending.first_key_value().map_or(self.next_sequence, |(sequence, _)| *sequence)
+        self.pending.first_key().unwrap_or(self.next_sequence)
     }
 
     /// Assigns an id to a command of this member itself, which needs no response and is proposed at
@@ -166,7 +166,8 @@ impl<T> Proposals<T> {
         choose: fn(&[u8]) -> bool,
         now: Instant,
     ) -> Vec<WireCommand> {
-        let is_chosen = |sequence: &u64| choose(&self.pending[sequence].payload);
+        let is_chosen =
+            |sequence: &u64| self.pending.get(*sequence).is_some_and(|it| choose(&it.payload));
         let chosen: Vec<_> = self.urgent_queue.extract_if(.., is_chosen).collect();
         chosen.into_iter().map(|sequence| self.send(sequence, now)).collect()
     }
@@ -174,7 +175,7 @@ impl<T> Proposals<T> {
     /// Returns the payload of a command that was sent and has no response yet.
     pub(super) fn sent_payload(&self, id: CommandId) -> Option<&[u8]> {
         let is_own = id.origin == self.member && id.incarnation == self.incarnation;
-        let pending = self.pending.get(&id.sequence)?;
+        let pending = self.pending.get(id.sequence)?;
         (is_own && pending.sent_count > 0).then_some(&pending.payload[..])
     }
 
@@ -186,7 +187,7 @@ impl<T> Proposals<T> {
 
     fn send(&mut self, sequence: u64, now: Instant) -> WireCommand {
         let floor = self.floor();
-        let pending = self.pending.get_mut(&sequence).expect("what is queued is pending");
+        let pending = self.pending.get_mut(sequence).expect("what is queued is pending");
         pending.sent = Some(now);
         pending.sent_count += 1;
         self.sent_size += pending.sent_size();
@@ -222,11 +223,11 @@ impl<T> Proposals<T> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M21))]
     fn queue_again(&mut self, choose: impl Fn(&OpenProposal<T>) -> bool) {
         let mut again = Vec::new();
-        for (sequence, pending) in &mut self.pending {
+        for (sequence, pending) in self.pending.iter_mut() {
             if pending.sent.is_some() && choose(pending) {
                 self.sent_size -= pending.sent_size();
                 (pending.sent, pending.logged) = (None, false);
-                again.push((*sequence, pending.is_urgent));
+                again.push((sequence, pending.is_urgent));
             }
         }
         for (sequence, is_urgent) in again {
@@ -239,7 +240,7 @@ impl<T> Proposals<T> {
     pub(super) fn note_logged(&mut self, id: CommandId) {
         if id.origin == self.member
             && id.incarnation == self.incarnation
-            && let Some(pending) = self.pending.get_mut(&id.sequence)
+            && let Some(pending) = self.pending.get_mut(id.sequence)
         {
             self.sent_size -= pending.sent_size();
             pending.logged = true;
@@ -300,7 +301,7 @@ impl<T> Proposals<T> {
         let sent = self.pending.iter().filter(|(_, pending)| pending.sent_count > 0);
         let origin = self.member;
         let incarnation = self.incarnation;
-        sent.map(|(sequence, _)| CommandId { origin, incarnation, sequence: *sequence }).collect()
+        sent.map(|(sequence, _)| CommandId { origin, incarnation, sequence }).collect()
     }
 
     /// Returns when the next command expires.
@@ -324,6 +325,9 @@ const CHEAP_SIZE_MAX: usize = 1_024;
 
 /// Splits commands into batches of at most `size_max` bytes, but at least one command each.
 pub(super) fn split(commands: Vec<WireCommand>, size_max: u64) -> Vec<CommandBatch> {
+    if !commands.is_empty() && commands.iter().map(|it| it.size() as u64).sum::<u64>() <= size_max {
+        return vec![CommandBatch { commands }];
+    }
     let mut batches: Vec<CommandBatch> = Vec::new();
     let mut size = 0;
     for command in commands {

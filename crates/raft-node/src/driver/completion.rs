@@ -47,29 +47,33 @@ pub fn completion<T>() -> (Completer<T>, Completion<T>) {
 
 impl<T> Completer<T> {
     /// Sends the response.
-    pub fn complete(mut self, value: T) {
-        if let Some(shared) = self.0.take() {
-            shared.finish(Ok(value));
-        }
+    pub fn complete(self, value: T) {
+        self.complete_without_waking(value).into_iter().for_each(wake);
+    }
+
+    /// Sends the response, and returns the waker of the task that waits for it.
+    pub(super) fn complete_without_waking(mut self, value: T) -> Option<Waker> {
+        self.0.take()?.finish(Ok(value))
     }
 }
 
 impl<T> Drop for Completer<T> {
     fn drop(&mut self) {
         if let Some(shared) = self.0.take() {
-            shared.finish(Err(Abandoned));
+            shared.finish(Err(Abandoned)).into_iter().for_each(wake);
         }
     }
 }
 
 impl<T> CompletionCell<T> {
-    fn finish(&self, result: Result<T, Abandoned>) {
+    fn finish(&self, result: Result<T, Abandoned>) -> Option<Waker> {
         let mut state = self.state.lock();
         let before = std::mem::replace(&mut *state, HandoffState::Done(result));
         drop(state);
         self.changed.notify_one();
-        if let HandoffState::Waiting(Some(waker)) = before {
-            wake(waker);
+        match before {
+            HandoffState::Waiting(waker) => waker,
+            HandoffState::Done(_) | HandoffState::Taken => None,
         }
     }
 }

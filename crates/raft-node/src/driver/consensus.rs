@@ -149,6 +149,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
                 return Ok(());
             }
             CoreEvent::Input(input) => input,
+            CoreEvent::Requests(all) => return all.into_iter().try_for_each(|it| self.take(it)),
             CoreEvent::RequestHealthReport => {
                 self.core.request_health_report(self.monitor.clock.now());
                 return Ok(());
@@ -254,8 +255,11 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         if !outputs.answers.is_empty() || !outputs.readable.is_empty() {
             let monitor = &self.monitor;
             let now = self.monitor.clock.now();
-            outputs.answers.into_iter().for_each(|(to, result)| to.respond(result, monitor, now));
-            outputs.readable.into_iter().for_each(|ticket| ticket.permit(monitor, now));
+            let responded =
+                outputs.answers.into_iter().map(|(to, it)| to.respond(it, monitor, now));
+            let permitted = outputs.readable.into_iter().map(|ticket| ticket.permit(monitor, now));
+            // A caller that is woken finds all of its responses.
+            monitor.relay.wake_all(responded.chain(permitted).flatten().collect());
         }
         // Observers come last, so that a slow one does not delay other work.
         outputs.role_changes.iter().for_each(|change| self.monitor.role_changed(change));

@@ -1,6 +1,7 @@
 //! The mailbox of the consensus thread.
 
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +28,8 @@ pub(super) enum CoreEvent<R> {
     },
     /// Everything that goes to the core as it is.
     Input(Input<Ticket<R>, R>),
+    /// Requests that are taken in one step.
+    Requests(Vec<Self>),
     /// Asks the leader for a new health report.
     RequestHealthReport,
     /// The size of the state and the memory of the process.
@@ -84,23 +87,27 @@ impl<R> Ticket<R> {
         Self { permit, reply: Responder::Read(completer), begun }
     }
 
-    /// Sends the result of a command, or the error of a read.
-    pub(super) fn respond(self, result: Result<R, ProposeError>, monitor: &Monitor, now: Instant) {
+    /// Sends the result of a command, or the error of a read. Returns the waker to call.
+    pub(super) fn respond(
+        self,
+        result: Result<R, ProposeError>,
+        monitor: &Monitor,
+        now: Instant,
+    ) -> Option<Waker> {
         monitor.command_ended(&self.begun, result.is_ok(), now);
         drop(self.permit);
         match self.reply {
-            Responder::Command(completer) => completer.complete(result),
-            Responder::Read(completer) => completer.complete(result.map(|_| ())),
+            Responder::Command(completer) => completer.complete_without_waking(result),
+            Responder::Read(completer) => completer.complete_without_waking(result.map(|_| ())),
         }
     }
 
-    /// Notifies the caller that its read may be served.
-    pub(super) fn permit(self, monitor: &Monitor, now: Instant) {
+    /// Notifies the caller that its read may be served. Returns the waker to call.
+    pub(super) fn permit(self, monitor: &Monitor, now: Instant) -> Option<Waker> {
         monitor.read_permitted(&self.begun, now);
         drop(self.permit);
-        if let Responder::Read(completer) = self.reply {
-            completer.complete(Ok(()));
-        }
+        let Responder::Read(completer) = self.reply else { return None };
+        completer.complete_without_waking(Ok(()))
     }
 }
 

@@ -23,6 +23,7 @@ mod completion;
 mod consensus;
 mod damage;
 mod durations;
+mod gathering;
 mod inbox;
 mod leadership;
 mod log;
@@ -82,6 +83,8 @@ use crate::machine::Flusher;
 /// A running member. Dropping it stops the member.
 pub struct Driver<R: Send + 'static> {
     mailbox: Mailbox<R>,
+    /// The requests that wait for the end of [`Self::gather`].
+    gathered: Mutex<Vec<CoreEvent<R>>>,
     signal: StopSignal,
     clock: Clock,
     callers: Arc<CallerLimit>,
@@ -186,12 +189,8 @@ impl<R: Send + 'static> Driver<R> {
         match permit {
             Some(permit) => {
                 let event = event(ticket(completer, permit, begun));
-                // With many callers, each would run consensus for its own request only.
-                let is_alone = || self.monitor.decides_alone.load(Ordering::Relaxed);
-                if self.callers.are_few() && self.on_callers.unwrap_or_else(is_alone) {
-                    self.mailbox.hand_over(event);
-                } else {
-                    self.mailbox.send(event);
+                if let Some(event) = self.hold_back(event) {
+                    self.pass_on(event, false);
                 }
             }
             None => {
@@ -200,6 +199,17 @@ impl<R: Send + 'static> Driver<R> {
             }
         }
         completion
+    }
+
+    fn pass_on(&self, event: CoreEvent<R>, has_many_requests: bool) {
+        // With many callers, each would run consensus for its own request only.
+        let is_worthwhile = has_many_requests || self.callers.are_few();
+        let is_alone = || self.monitor.decides_alone.load(Ordering::Relaxed);
+        if is_worthwhile && self.on_callers.unwrap_or_else(is_alone) {
+            self.mailbox.hand_over(event);
+        } else {
+            self.mailbox.send(event);
+        }
     }
 
     /// Returns the status of consensus. It includes everything that was reported to any caller.

@@ -20,7 +20,7 @@ thread_local! {
 /// The queue of a member's wakers. It holds at most one for each wait.
 pub(super) struct WakeRelay {
     /// `None` while the thread does not run.
-    sender: Mutex<Option<Sender<Waker>>>,
+    sender: Mutex<Option<Sender<Vec<Waker>>>>,
     decides_alone: Arc<AtomicBool>,
 }
 
@@ -36,7 +36,7 @@ impl WakeRelay {
     }
 
     /// Returns the wakers for [`run`], which arrive until the first result is dropped.
-    pub(super) fn open(self: &Arc<Self>) -> (OpenRelay, Receiver<Waker>) {
+    pub(super) fn open(self: &Arc<Self>) -> (OpenRelay, Receiver<Vec<Waker>>) {
         let (sender, wakers) = channel::unbounded();
         *self.sender.lock() = Some(sender);
         (OpenRelay(self.clone()), wakers)
@@ -47,15 +47,24 @@ impl WakeRelay {
         RelayGuard(RELAY.with(|relay| relay.replace(Some(self.clone()))))
     }
 
-    /// Queues a waker, or returns it if it must be called directly.
-    fn queue(&self, waker: Waker) -> Option<Waker> {
-        if self.decides_alone.load(Ordering::Relaxed) {
-            return Some(waker);
+    /// Wakes tasks with at most one switch of threads.
+    pub(super) fn wake_all(&self, wakers: Vec<Waker>) {
+        self.queue(wakers).into_iter().for_each(call);
+    }
+
+    /// Queues wakers, or returns them if they must be called directly.
+    fn queue(&self, wakers: Vec<Waker>) -> Vec<Waker> {
+        if wakers.is_empty() || self.is_direct() {
+            return wakers;
         }
         match &*self.sender.lock() {
-            Some(sender) => sender.send(waker).err().map(|refused| refused.0),
-            None => Some(waker),
+            Some(sender) => sender.send(wakers).err().map(|refused| refused.0).unwrap_or_default(),
+            None => wakers,
         }
+    }
+
+    fn is_direct(&self) -> bool {
+        self.decides_alone.load(Ordering::Relaxed)
     }
 }
 
@@ -75,16 +84,19 @@ impl Drop for OpenRelay {
 /// are caught.
 pub fn wake(waker: Waker) {
     // Destructors of other thread-local values may get here after this one is gone.
-    let direct = match RELAY.try_with(|relay| relay.borrow().clone()).ok().flatten() {
-        Some(relay) => relay.queue(waker),
-        None => Some(waker),
-    };
-    let _panicked = direct.map(|waker| contain(|| waker.wake()));
+    match RELAY.try_with(|relay| relay.borrow().clone()).ok().flatten() {
+        Some(relay) if !relay.is_direct() => relay.wake_all(vec![waker]),
+        _ => call(waker),
+    }
+}
+
+fn call(waker: Waker) {
+    let _panicked = contain(|| waker.wake());
 }
 
 /// Calls wakers until the relay is closed.
-pub(super) fn run(wakers: &Receiver<Waker>) {
-    while let Ok(waker) = wakers.recv() {
-        wake(waker);
+pub(super) fn run(wakers: &Receiver<Vec<Waker>>) {
+    while let Ok(batch) = wakers.recv() {
+        batch.into_iter().for_each(call);
     }
 }

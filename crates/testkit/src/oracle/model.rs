@@ -264,7 +264,7 @@ impl Model {
                 self.member_publish(reported, id.origin.get())?;
                 CommandResponse::Header(ResponseHeader::at(self.revision))
             }
-            Command::V2(request) => CommandResponse::V2(self.v2_change(request)?),
+            Command::V2(request) => self.v2_change(request)?.into(),
             Command::Auth(change) => self.change_users(change)?,
             Command::Restore(request) => {
                 let request =

@@ -424,7 +424,7 @@ pub(super) fn result_of(ending: Option<&CallEnd>) -> Result<Response, Error> {
             }
             ReadData::Collected => Response::Done,
             ReadData::V2(found) => found.into(),
-            ReadData::V2Update(news) => Response::V2Update(news),
+            ReadData::V2Update(news) => Response::V2Update(news.into()),
         }),
         Some(CallEnd::Read(Err(refused)) | CallEnd::Refused(refused)) => {
             Err(Error::Refused(refused.clone()))

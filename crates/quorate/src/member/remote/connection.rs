@@ -104,9 +104,11 @@ impl ClientConnection {
         }
         // Drained first, so that requests which have waited for room go on.
         self.queue.drain(output, OUTPUT_SIZE_MAX);
-        if let Err(refusal) = self.work(now) {
-            self.refuse(refusal);
-        }
+        self.host.clone().writes.gather(&mut || {
+            if let Err(refusal) = self.work(now) {
+                self.refuse(refusal);
+            }
+        });
         self.queue.follow(&mut self.reader);
         self.queue.drain(output, OUTPUT_SIZE_MAX);
         if matches!(self.phase, ConnectionPhase::Closed) {
@@ -201,8 +203,8 @@ const OUTPUT_SIZE_MAX: usize = 128 * 1024;
 /// The size of a message besides its request: the constraints, and a change of users.
 const ENVELOPE_SIZE_MAX: usize = 4 * Limits::AUTH_CHANGE_SIZE_MAX as usize;
 
-/// After so many messages, other connections have their turn.
-const MESSAGES_PER_TURN_MAX: usize = 512;
+/// After so many messages, other connections have their turn, and the next stage can begin.
+const MESSAGES_PER_TURN_MAX: usize = 64;
 
 /// A client that sends hears from the member this often, whatever its requests wait for.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);

@@ -45,6 +45,11 @@ pub trait Authenticator: Send + Sync {
 
 /// Proposes the commands of remote clients.
 pub trait TaggedWrites: Send + Sync {
+    /// Runs `work`, and passes its requests to consensus together.
+    fn gather(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+
     /// Proposes a valid command. Nothing but the log may refuse a withdrawal for good.
     ///
     /// # Errors

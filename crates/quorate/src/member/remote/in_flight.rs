@@ -54,7 +54,7 @@ enum RequestStage {
     /// The query has not begun. It may wait for the member to reach a revision.
     Waiting(Box<WaitingQuery>),
     Query(Pending<Response>),
-    Status(Pending<Status>),
+    Status(Box<Pending<Status>>),
 }
 
 struct WaitingQuery {
@@ -134,11 +134,11 @@ impl InFlight {
             }
             ClientMessage::Write(head, body) => (head.id, self.write(head, &body)),
             ClientMessage::Query(head, revision, query) => {
-                (head.id, self.query(head, (revision, query), size))
+                (head.id, self.query(head, (revision, query), size, queue))
             }
             ClientMessage::Status(id) => {
                 let admitted = self.admit(RequestClass::Ordinary, 0);
-                let stage = admitted.map(|()| RequestStage::Status(self.client.status()));
+                let stage = admitted.map(|()| RequestStage::Status(self.client.status().into()));
                 (id, stage.map(|stage| self.request(id, stage, RequestClass::Ordinary, 0)))
             }
         };
@@ -220,6 +220,7 @@ impl InFlight {
         head: RequestHead,
         (revision, query): (i64, Query),
         size: usize,
+        queue: &FrameQueue,
     ) -> Result<OpenRequest, Error> {
         let is_long_poll = matches!(query, Query::Watch(_) | Query::V2Wait(_));
         let class = if is_long_poll { RequestClass::LongPoll } else { RequestClass::Ordinary };
@@ -239,9 +240,14 @@ impl InFlight {
             let read = Read { at_least: Some(revision), ..range.into() };
             self.host.client.backend().query(Query::Range(read), timeout)
         });
-        let deadline = self.client.now() + timeout;
-        let waiting = WaitingQuery { barrier, backend, query: Some(query), deadline };
-        let request = self.request(head.id, RequestStage::Waiting(Box::new(waiting)), class, size);
+        let stage = if barrier.is_none() && queue.backlog() < QUERY_BACKLOG_MAX {
+            RequestStage::Query(backend.query(query, timeout))
+        } else {
+            let deadline = self.client.now() + timeout;
+            let waiting = WaitingQuery { barrier, backend, query: Some(query), deadline };
+            RequestStage::Waiting(Box::new(waiting))
+        };
+        let request = self.request(head.id, stage, class, size);
         Ok(OpenRequest { _permit: permit, ..request })
     }
 

@@ -56,6 +56,10 @@ impl Operator {
 }
 
 impl TaggedWrites for LocalMember {
+    fn gather(&self, work: &mut dyn FnMut()) {
+        self.member.driver.gather(work);
+    }
+
     fn submit(
         &self,
         caller: &Caller,

@@ -99,7 +99,7 @@ impl MemberBackend {
                 Ok((news, is_ready, waiting))
             };
             match member.reader().map(|reader| guard.pass(&reader, || look(&reader))) {
-                Ok(Ok((news, true, _))) => PollResult::Ended(Ok(Response::V2Update(news))),
+                Ok(Ok((news, true, _))) => PollResult::Ended(Ok(Response::V2Update(news.into()))),
                 Ok(Ok((news, false, waiting))) => {
                     wait.index = news.next;
                     subscription = waiting;

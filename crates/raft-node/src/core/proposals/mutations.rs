@@ -7,10 +7,10 @@ impl<T> Proposals<T> {
     pub(super) fn rename(&mut self, sequences: Vec<(u64, bool)>) -> Vec<(u64, bool)> {
         let mut renamed = Vec::new();
         for (sequence, is_urgent) in sequences {
-            let Some(pending) = self.pending.remove(&sequence) else { continue };
+            let Some(pending) = self.pending.remove(sequence) else { continue };
             self.deadlines.remove(&(pending.deadline, sequence));
             self.deadlines.insert((pending.deadline, self.next_sequence), ());
-            self.pending.insert(self.next_sequence, pending);
+            self.pending.push(self.next_sequence, pending);
             renamed.push((self.next_sequence, is_urgent));
             self.next_sequence += 1;
         }
@@ -19,7 +19,7 @@ impl<T> Proposals<T> {
 
     /// M101: exchanges the tickets of two callers with equal commands.
     pub(super) fn exchange(&mut self, completed: OpenProposal<T>) -> T {
-        let mut waiting = self.pending.values_mut().rev();
+        let mut waiting = self.pending.iter_mut().rev().map(|(_, other)| other);
         match waiting.find(|other| other.payload == completed.payload) {
             Some(newest) => std::mem::replace(&mut newest.ticket, completed.ticket),
             None => completed.ticket,
