@@ -48,7 +48,9 @@ seed! { in finish: mutant!(M393, reader.applied().index < position.index, false)
 seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
 
 // replica/supervisor/folder.rs
-seed! { in rejoin_if_led: mutant!(M414, is_proven && self.led(step.now).any(is_own), is_own(&self.own)) }
+seed! { in rejoin_if_led:
+    mutant!(M414, is_proven && self.led(step.now).any(is_own), is_own(&self.own))
+}
 
 // replica/supervisor/leading.rs
 seed! { in is_stalled: mutant!(M415, !has_recorded_votes(view), false) }

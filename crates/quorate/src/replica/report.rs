@@ -80,7 +80,8 @@ pub(crate) struct Report {
     /// The replica which has shown that its data are an old copy.
     #[prost(message, optional, tag = "26")]
     pub(crate) newer: Option<NewerReplica>,
-    /// The longest recent write to its log, in milliseconds; the largest number for a full disk.
+    /// The milliseconds of the write to its log that is stuck, or else of the longest recent one;
+    /// the largest number for a full disk.
     #[prost(uint32, tag = "27")]
     pub(crate) write_ms: u32,
     /// The last starts of its member, from the oldest.
@@ -99,6 +100,11 @@ pub(crate) struct NewerReplica {
     /// The start of the old copy's member that it has recorded.
     #[prost(message, optional, tag = "3")]
     pub(crate) start: Option<MemberStart>,
+    /// Its [`Report::term`] and [`Report::index`].
+    #[prost(uint64, tag = "4")]
+    pub(crate) term: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) index: u64,
 }
 
 /// One start of a member.
@@ -206,6 +212,16 @@ pub struct ReplicaNote {
     pub(crate) index: u64,
 }
 
+/// The term, the index, and the name, which decides between equal data.
+type Recency<'a> = (u64, u64, Reverse<(usize, &'a str)>);
+
+impl NewerReplica {
+    /// Returns its [`Report::recency`].
+    pub(crate) fn recency(&self) -> Recency<'_> {
+        (self.term, self.index, Reverse(rank(&self.name)))
+    }
+}
+
 impl ReplicaNote {
     /// Returns the incarnation and the boot id of each recorded start.
     pub fn starts(&self) -> Vec<(u64, u64)> {
@@ -242,7 +258,7 @@ impl Report {
     }
 
     /// Orders the data of one history from the oldest, in the same way on all replicas.
-    pub(crate) fn recency(&self) -> impl Ord + use<'_> {
+    pub(crate) fn recency(&self) -> Recency<'_> {
         (self.term, self.index, Reverse(rank(&self.name)))
     }
 

@@ -117,7 +117,9 @@ pub struct Supervisor {
     detached_at: Option<u64>,
     /// Whether it has been ready since it started.
     was_ready: bool,
+    /// When it started, or went on after a suspension. It then knows nothing of the others.
     started: Instant,
+    last_step: Instant,
     leaving_since: Option<Instant>,
     pact_since: Instant,
     search_since: Instant,
@@ -188,6 +190,7 @@ impl Supervisor {
             detached_at: None,
             was_ready: false,
             started: now,
+            last_step: now,
             leaving_since: None,
             pact_since: now,
             search_since: now,
@@ -210,6 +213,9 @@ impl Supervisor {
     /// Does what is due. Call it every [`STEP_INTERVAL`].
     pub fn step(&mut self, now: Instant, host: &mut dyn ReplicaHost) -> StepOutput {
         let step = &mut Step { now, host };
+        if now >= std::mem::replace(&mut self.last_step, now) + FRESH {
+            self.started = now;
+        }
         self.directory.take(self.exchange.take_arrivals(), &self.own, now);
         self.note_diverged(now);
         let wait = self.tend_folder(step);

@@ -21,7 +21,9 @@ use super::stop::{StopCause, StopSignal};
 use super::sync::Mutex;
 use super::sync::atomic::{AtomicU64, Ordering};
 use super::sync::channel::Sender;
-use crate::core::{Core, Fetch, Input, OutboundContact, Outputs, Probe, SnapshotOrder};
+use crate::core::{
+    Core, Fetch, Input, OutboundContact, Outputs, Probe, ProposeError, SnapshotOrder,
+};
 
 /// The core, with connections to all threads that work for it.
 pub(super) struct ConsensusLoop<R> {
@@ -200,6 +202,15 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         self.core.handle(input, self.monitor.clock.now()).map_err(StopCause::Core)
     }
 
+    fn respond(&self, results: Vec<(Ticket<R>, Result<R, ProposeError>)>, reads: Vec<Ticket<R>>) {
+        let monitor = &self.monitor;
+        let now = monitor.clock.now();
+        let responded = results.into_iter().map(|(to, result)| to.respond(result, monitor, now));
+        let permitted = reads.into_iter().map(|ticket| ticket.permit(monitor, now));
+        // A caller that is woken finds all of its responses.
+        monitor.relay.wake_all(responded.chain(permitted).flatten().collect());
+    }
+
     fn carry_out(&mut self, outputs: Outputs<Ticket<R>, R>) -> Result<(), ThreadGone> {
         if let Some(peers) = outputs.peers {
             self.transport.set_peers(&peers);
@@ -253,13 +264,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
             jobs.to_log.send(LogJob::Purge(through)).map_err(|_| ThreadGone)?;
         }
         if !outputs.answers.is_empty() || !outputs.readable.is_empty() {
-            let monitor = &self.monitor;
-            let now = self.monitor.clock.now();
-            let responded =
-                outputs.answers.into_iter().map(|(to, it)| to.respond(it, monitor, now));
-            let permitted = outputs.readable.into_iter().map(|ticket| ticket.permit(monitor, now));
-            // A caller that is woken finds all of its responses.
-            monitor.relay.wake_all(responded.chain(permitted).flatten().collect());
+            self.respond(outputs.answers, outputs.readable);
         }
         // Observers come last, so that a slow one does not delay other work.
         outputs.role_changes.iter().for_each(|change| self.monitor.role_changed(change));

@@ -29,6 +29,8 @@ pub(super) struct Ledger {
     write_count: u64,
     /// How many members have begun with empty data.
     pub(super) entries: u64,
+    /// The pods that have put data aside that were not refused, and whether they keep them.
+    pub(super) removed: Vec<(usize, bool)>,
     /// The last pod that has closed the member through which its requests went, and when.
     pub(super) closed_in_use: Option<(usize, Instant)>,
     /// The change of roles that a pod has just proposed.

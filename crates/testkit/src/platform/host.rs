@@ -104,6 +104,10 @@ impl ReplicaHost for PodHost<'_> {
 
     fn put_aside(&mut self, is_kept: bool) -> Result<(), String> {
         self.line(|| format!("puts its data aside, kept: {is_kept}"));
+        self.world
+            .ledger
+            .removed
+            .extend((!self.volume.is_rejected).then_some((self.id.0, is_kept)));
         if let Some(member) = self.volume.member.as_ref().filter(|_| !is_kept) {
             let last = self.volume.log.state().last;
             self.world.ledger.check_put_aside(member.ids().0, last, self.world.now);

@@ -31,7 +31,7 @@ fn old_copies_are_recognized_after_further_starts() {
 
 #[test]
 fn a_crowd_agrees_on_old_copies_with_new_addresses() {
-    check_episode("set a quorum back", [115]);
+    check_episode("set a quorum back", [115, 868]);
 }
 
 #[test]
@@ -47,4 +47,17 @@ fn slow_disks_and_links_move_no_role() {
 #[test]
 fn a_heartbeat_of_old_copies_does_not_reject_the_newer_data() {
     check_episode("set a quorum back", [1, 120]);
+}
+
+#[test]
+fn an_earlier_stall_does_not_make_a_slow_disk_the_worst() {
+    check(1_996);
+}
+
+#[test]
+fn a_suspended_replica_gives_no_advice_before_it_has_asked() {
+    let lines = platform::run(1_629, usize::MAX).expect("it passes").lines;
+    let is_of_pod = |line: &&String| line.contains("pod 5 is waiting");
+    let last = lines.iter().rfind(is_of_pod).expect("it has waited");
+    assert!(last.contains("joining"), "{last}");
 }

@@ -4,7 +4,6 @@ use std::fs;
 use std::process::Command;
 
 use quorate::Error;
-use quorate::api::Member;
 use quorate::error::RemoteError;
 use quorate::replicas::WaitCause;
 
@@ -54,7 +53,7 @@ fn restart(fleet: &mut Fleet, incarnation: u64) {
     let operator = fleet.replica(0).operator().expect("it has a member");
     let recorded = || {
         let members = operator.members().wait().expect("it serves").members;
-        members.iter().find(|member| member.name == "shop-0").map(Member::incarnation)
+        members.iter().find(|member| member.name == "shop-0").map(|it| it.incarnation())
     };
     eventually(recorded, |recorded| *recorded == Some(incarnation));
 }

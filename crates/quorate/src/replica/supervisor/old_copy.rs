@@ -1,8 +1,8 @@
 //! Notices that the replica's own data are an old copy, before they take part in an election.
 //!
 //! Another replica has *newer data* if it knows a start of this member that the folder has not
-//! recorded, or that the member has acknowledged more than its log holds. The member of that replica
-//! refuses the copy, but cannot keep a quorum of old copies from electing a leader.
+//! recorded, or that the member has acknowledged more than its log holds. The member of that
+//! replica refuses the copy, but cannot keep a quorum of old copies from electing a leader.
 
 use std::collections::BTreeMap;
 
@@ -103,8 +103,8 @@ impl Supervisor {
             warn!("going on with older data, because no replica has the newer ones");
             return self.close(step);
         };
-        let Report { name, order, .. } = newest.report.clone();
-        self.own.newer = Some(NewerReplica { name, order, start: Some(newest.start) });
+        let Report { name, order, term, index, .. } = newest.report.clone();
+        self.own.newer = Some(NewerReplica { name, order, start: Some(newest.start), term, index });
         // Earlier reports may name the leader from before the set-back.
         let from = copy.since + self.election_time();
         let is_led = copy.newer.values().any(|it| it.at >= from && !it.report.leader.is_empty());
@@ -174,8 +174,9 @@ impl Supervisor {
             copy.newer.is_some()
                 && copy.is_quorum(|id| all().any(|it| it.member == id && is_old(it)))
         };
-        let newer = all().filter(has_quorum).min_by_key(|copy| copy.member)?.newer.as_ref()?;
-        let (name, order) = match self.survivor(now) {
+        let named = all().filter(has_quorum).filter_map(|copy| copy.newer.as_ref());
+        let newer = named.max_by_key(|newer| newer.recency())?;
+        let (name, order) = match self.survivor(now).filter(|it| it.recency() > newer.recency()) {
             Some(survivor) => (&survivor.name, &survivor.order),
             None => (&newer.name, &newer.order),
         };

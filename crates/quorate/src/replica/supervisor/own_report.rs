@@ -81,9 +81,13 @@ impl Supervisor {
         self.slow_writes
             .retain(|(time, at)| *time > writing && now < *at + timeout * SLOW_FOR_TIMEOUTS);
         self.slow_writes.push((writing, now));
-        let longest = if view.lacks_room { Duration::MAX } else { self.slow_writes[0].0 };
-        self.own.write_ms = longest.as_millis().try_into().unwrap_or(u32::MAX);
         self.own.is_impaired = view.lacks_room || writing >= timeout * STUCK_AFTER_TIMEOUTS;
+        let time = match self.own.is_impaired {
+            true if view.lacks_room => Duration::MAX,
+            true => writing,
+            false => self.slow_writes[0].0,
+        };
+        self.own.write_ms = time.as_millis().try_into().unwrap_or(u32::MAX);
     }
 }
 

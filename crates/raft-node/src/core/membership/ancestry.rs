@@ -1,8 +1,8 @@
 //! Tells a later incarnation of a member from one that began on an old copy of its folder.
 //!
 //! The copy repeats the numbers of the incarnations that it has missed, with other boot ids. So a
-//! member that knows its earlier boot ids sends a byte of each. A peer that has recorded another one
-//! ignores it: their logs may have different entries with the same index and term.
+//! member that knows its earlier boot ids sends a byte of each. A peer that has recorded another
+//! one ignores it: their logs may have different entries with the same index and term.
 //!
 //! A copy of a running member may have missed no incarnation. A quorum of such copies would repeat
 //! the terms that it has missed. So the first election after the start of a quorum skips terms, and

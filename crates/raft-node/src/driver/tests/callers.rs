@@ -162,6 +162,24 @@ fn a_running_member_serves_writes_and_reads() {
 }
 
 #[test]
+fn gathered_requests_share_an_entry_and_hold_up_no_other_thread() {
+    check(|| {
+        let driver = Arc::new(open());
+        let write = |driver: &Driver<usize>| driver.propose("test", "four".into(), TIMEOUT);
+        let mut gathered = Vec::new();
+        let mut before = 0;
+        driver.gather(|| {
+            gathered.extend([write(&driver), write(&driver), write(&driver)]);
+            let other = driver.clone();
+            assert_eq!(thread::spawn(move || write(&other).wait()).join().unwrap(), Ok(Ok(4)));
+            before = driver.probe().applied.index.get();
+        });
+        assert!(gathered.iter_mut().all(|written| written.wait() == Ok(Ok(4))));
+        assert_eq!(driver.probe().applied.index.get(), before + 1);
+    });
+}
+
+#[test]
 fn a_caller_can_make_its_next_request_right_after_a_response() {
     check(|| {
         let driver = open_for(1);

@@ -44,6 +44,13 @@ impl Platform {
 
     /// Makes all disks and links slow. No role may change for that, and a wiped voter is replaced.
     pub(super) fn slow_all_down(&mut self) -> Checked {
+        // A pause from the last episode may not have ended.
+        let pauses = self.pods.iter().filter_map(|pod| Some(pod.process.as_ref()?.paused_until));
+        let resumed = pauses.max().unwrap_or_default() + secs(2);
+        if self.world.now < resumed {
+            self.run_for(resumed - self.world.now)?;
+            self.settle()?;
+        }
         let write = Duration::from_millis([0, 300, 1_200, 3_000][self.plan.index(4)]);
         let link = Duration::from_millis([10, 100, 300][self.plan.index(3)]);
         self.world.line(|| format!("writes take up to {write:?}, and links {link:?}"));

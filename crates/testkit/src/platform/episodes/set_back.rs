@@ -30,7 +30,8 @@ impl Platform {
         }
         pods.iter().for_each(|pod| self.kill(*pod));
         self.run_for(secs(3))?;
-        let acknowledged = self.world.ledger.acknowledged.clone();
+        let mut acknowledged = self.world.ledger.acknowledged.clone();
+        self.world.ledger.removed.clear();
         let is_unobserved = self.plan.chance(400_000);
         if is_unobserved {
             (0..self.count).for_each(|pod| self.kill(pod));
@@ -51,6 +52,10 @@ impl Platform {
         self.run_for(secs(12))?;
         self.run_until(secs(10), |it| it.diverged_pod().is_some())?;
         let has_served = self.world.ledger.acknowledged != acknowledged;
+        if is_unobserved && self.has_removed_newer_data(&pods, is_restarted)? {
+            acknowledged.clone_from(&copied);
+            self.world.ledger.acknowledged.clone_from(&copied);
+        }
         let pod = match self.diverged_pod() {
             Some(_) if has_served && !is_unobserved => return Err(served()),
             Some(_) if self.plan.chance(300_000) => {
@@ -68,6 +73,15 @@ impl Platform {
         self.continue_from(pod)?;
         self.world.ledger.acknowledged.extend(acknowledged);
         Ok(())
+    }
+
+    /// Returns whether the `old` pods have removed a member before they heard it, because another
+    /// pod had its address. Checks that it keeps its data if they have missed a start.
+    fn has_removed_newer_data(&self, old: &[usize], is_restarted: bool) -> Result<bool, Violation> {
+        let newer = || self.world.ledger.removed.iter().filter(|(pod, _)| !old.contains(pod));
+        let is_kept = !is_restarted || newer().all(|(_, is_kept)| *is_kept);
+        Violation::unless(is_kept, "platform-aside", || "the newer data are not kept".to_owned())?;
+        Ok(newer().next().is_some())
     }
 
     fn depose_leader(&mut self) -> Checked {
