@@ -79,6 +79,10 @@ struct Platform {
     count: usize,
     /// The number of voters, as configured or as last stored.
     voters: usize,
+    /// Until when the replicas remember that all disks were slow.
+    slow_until: Instant,
+    /// When the last pause of a process ends.
+    paused_until: Instant,
     /// The random numbers of the episodes.
     plan: Stream,
     world: Surroundings,
@@ -133,7 +137,16 @@ impl Platform {
         world.trace.line(Instant::ZERO, || format!("{shape:?}"));
         world.network.schedule(Instant::ZERO, Event::Write);
         let pods = (0..PODS_MAX).map(Pod::new).collect();
-        Self { voters: shape.voters, shape, pods, count: 0, plan, world }
+        Self {
+            voters: shape.voters,
+            shape,
+            pods,
+            count: 0,
+            slow_until: Instant::ZERO,
+            paused_until: Instant::ZERO,
+            plan,
+            world,
+        }
     }
 
     fn run_for(&mut self, duration: Duration) -> Checked {

@@ -160,6 +160,8 @@ impl Platform {
     /// real client repeats those, unless they went to its own member.
     pub(super) fn check_served(&self, since: Instant) -> Checked {
         let now = self.world.now;
+        // A change is not orderly while a pause from the last episode lasts.
+        let since = since.max(self.paused_until);
         let is_failed = |(_, (boot_id, at)): &(&u64, &(u64, Instant))| {
             let stays = self.pods.iter().filter_map(Pod::member).any(|it| it.boot_id == *boot_id);
             *at >= since && now >= *at + ELECTION_TIMEOUT && stays

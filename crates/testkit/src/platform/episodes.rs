@@ -285,6 +285,8 @@ impl Platform {
                 7 => {
                     let until = self.world.now + self.plan.duration(secs(1), secs(8));
                     self.pods[pod].process.iter_mut().for_each(|it| it.paused_until = until);
+                    self.paused_until = self.paused_until.max(until);
+                    self.world.line(|| format!("pod {pod} is paused until {until:?}"));
                 }
                 _ => (0..self.count).for_each(|pod| self.start(pod)),
             }

@@ -26,7 +26,7 @@ pub(super) struct Pod {
     /// Its present or last address.
     pub(super) address: String,
     pub(super) process: Option<Process>,
-    /// When its last process ended.
+    /// When its last process ended, or closed its member.
     pub(super) ended: Instant,
     starts: u64,
 }
@@ -221,6 +221,7 @@ impl Platform {
         }
         let is_detached = process.output.route != RouteChoice::Local;
         let is_ready = process.output.readiness.is_ready();
+        let had_member = process.member.is_some();
         let member = &mut process.member;
         let mut host = PodHost { id, address, is_ready, is_detached, volume, member, world };
         let output = process.supervisor.step(now, &mut host);
@@ -228,6 +229,9 @@ impl Platform {
             world.line(|| format!("pod {} is {}", id.0, output.readiness));
         }
         process.output = output;
+        if had_member && process.member.is_none() {
+            *ended = now;
+        }
         if process.output.readiness == Readiness::Stopped {
             volume.log.reopen();
             volume.engine.reopen();

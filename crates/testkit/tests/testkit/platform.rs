@@ -61,3 +61,8 @@ fn a_suspended_replica_gives_no_advice_before_it_has_asked() {
     let last = lines.iter().rfind(is_of_pod).expect("it has waited");
     assert!(last.contains("joining"), "{last}");
 }
+
+#[test]
+fn a_stuck_disk_is_relieved_after_all_were_slow() {
+    check(10_628);
+}

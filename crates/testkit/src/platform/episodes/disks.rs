@@ -29,7 +29,8 @@ impl Platform {
                 && has_vote == (output.readiness == Readiness::Ready(ReplicaRole::Voter))
                 && (!has_vote || it.count == voters.len())
         };
-        let is_done = self.run_until(SETTLED_WITHIN, is_relieved)?;
+        let limit = SETTLED_WITHIN + self.slow_until.saturating_since(self.world.now);
+        let is_done = self.run_until(limit, is_relieved)?;
         Violation::unless(is_done, "platform-roles", || format!("pod {pod} is not relieved"))?;
         self.pause(REPLACE_AFTER * 2)?;
         self.set_disk_fault(pod, None);
@@ -75,9 +76,13 @@ impl Platform {
         }
         self.world.write_time_max = Duration::ZERO;
         self.world.network.delay_max = usual;
+        self.slow_until = self.world.now + write + SLOW_FOR;
         self.run_for(write + link * 2)
     }
 }
 
 /// The writes and round trips of an election and of the changes that replace a voter.
 const REPLACEMENT_ROUNDS: u32 = 60;
+
+/// For so long after a slow write, a disk does not count as better than a stuck one.
+const SLOW_FOR: Duration = Duration::from_secs(30);
