@@ -83,8 +83,8 @@ use crate::machine::Flusher;
 /// A running member. Dropping it stops the member.
 pub struct Driver<R: Send + 'static> {
     mailbox: Mailbox<R>,
-    /// The requests that wait for the end of [`Self::gather`].
-    gathered: Mutex<Vec<CoreEvent<R>>>,
+    /// The requests that wait for the end of [`Self::gather`]. The box keeps the driver `Unpin`.
+    gathered: Box<Mutex<Vec<CoreEvent<R>>>>,
     signal: StopSignal,
     clock: Clock,
     callers: Arc<CallerLimit>,

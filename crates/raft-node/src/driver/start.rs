@@ -160,7 +160,7 @@ impl<R: Send + 'static> Driver<R> {
             incarnation,
             threads: Mutex::default(),
             on_callers: None,
-            gathered: Mutex::default(),
+            gathered: Box::default(),
         };
         let metrics = driver.monitor.metrics.clone();
         let transport = Arc::new(MeteredTransport { transport, metrics });
