@@ -14,6 +14,8 @@ mod contents;
 mod folders;
 #[path = "../tests/cluster/golden/history.rs"]
 mod history;
+#[path = "../tests/cluster/golden/services.rs"]
+mod services;
 #[path = "../tests/cluster/golden/users.rs"]
 mod users;
 
@@ -38,7 +40,26 @@ fn main() -> Outcome {
     write(&format!("{stem}-rocksdb"), one_member, &[Engine::RocksDb])?;
     write(&format!("{stem}-checkpoint"), one_member, &[Engine::Checkpoint])?;
     write(&stem, three_members, &[Engine::RocksDb, Engine::Checkpoint, Engine::RocksDb])?;
+    write_services(Path::new(&format!("{stem}-services")))?;
     write_backup(&stem)
+}
+
+/// Writes a member whose timers are about to end.
+fn write_services(golden: &Path) -> Outcome {
+    let live = TempDir::new()?;
+    for part in services::PARTS {
+        let node = Node::open(one_member(live.path()).remove(0).engine(Engine::Checkpoint))?;
+        let db = node.namespaced(part);
+        services::pay(&db)?;
+        db.put_with_ttl("brief", "", Duration::from_secs(2)).wait()?;
+        let _abandoned = services::jobs(&db).claim().wait()?;
+        db.sleep(Duration::from_millis(400));
+        if part == services::PARTS[1] {
+            copy(live.path(), golden);
+        }
+        node.close().wait()?;
+    }
+    trim(golden)
 }
 
 /// Writes data in two runs of the members, and keeps their folders as a kill would leave them.

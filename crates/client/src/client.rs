@@ -9,6 +9,8 @@ pub(crate) mod recipe_error;
 pub(crate) mod remote_error;
 pub mod status;
 
+pub(crate) mod computed;
+
 pub(crate) mod scan;
 
 pub(crate) mod range_parts;
@@ -47,6 +49,7 @@ pub mod members;
 pub mod backend;
 pub(crate) mod background;
 mod conversions;
+pub(crate) mod lazy_call;
 pub mod lazy_request;
 pub mod liveness;
 pub mod pending;
@@ -55,11 +58,11 @@ mod staleness;
 pub mod streamed;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
 use quorate_kv_api::{KvError, V2_VERSION};
-use quorate_types::{Instant, Task};
+use quorate_types::{Instant, SplitMix64, Task};
 
 use crate::client::backend::{Backend, ResponsePromise, Runtime, TaskKind};
 use crate::client::error::Error;
@@ -111,6 +114,9 @@ pub struct Client {
     runtime: Arc<dyn Runtime>,
     timeout: Duration,
     confirmed: Arc<LastQuorumRead>,
+    local: Arc<recipes::LocalQueues>,
+    /// The prefix that the backend adds to all keys.
+    namespace: Option<Arc<[u8]>>,
     /// Whether the member is in another process.
     pub(crate) is_remote: bool,
 }
@@ -126,7 +132,15 @@ impl Client {
     /// `Node::client` instead.
     #[doc(hidden)]
     pub fn over(backend: Arc<dyn Backend>, runtime: Arc<dyn Runtime>, timeout: Duration) -> Self {
-        Self { backend, runtime, timeout, confirmed: Arc::default(), is_remote: false }
+        Self {
+            backend,
+            runtime,
+            timeout,
+            confirmed: Arc::default(),
+            local: Arc::default(),
+            namespace: None,
+            is_remote: false,
+        }
     }
 
     /// Returns where the requests of this handle go. Applications must not use it.
@@ -187,7 +201,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Stopped`] if the member stops before that.
-    #[doc(hidden)]
     pub fn after(&self, duration: Duration) -> Pending<()> {
         let (promise, pending) = self.runtime.promise();
         let alarm = Delay { at: self.now() + duration, promise: Some(promise) };
@@ -226,7 +239,6 @@ impl Client {
     /// assert!(node.now() <= node.now());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[doc(hidden)]
     pub fn now(&self) -> Instant {
         self.runtime.now()
     }
@@ -239,9 +251,28 @@ impl Client {
     /// node.sleep(Duration::from_millis(1));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[doc(hidden)]
     pub fn sleep(&self, duration: Duration) {
         self.runtime.sleep(duration);
+    }
+
+    /// Returns the time of day of the member. If that differs from most members' by more than ten
+    /// seconds, it returns theirs. In a simulation it is the virtual time, counted from 1970.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](Self#errors).
+    pub fn time_of_day(&self) -> Pending<SystemTime> {
+        self.query(Query::TimeOfDay, |response| match response {
+            Response::TimeOfDay(time) => Some(time),
+            _ => None,
+        })
+    }
+
+    /// Returns a number that looks random, and that a simulation repeats.
+    pub(crate) fn random(&self) -> u64 {
+        let name = self.runtime.unique();
+        let parts = [name.member, name.boot_id(), name.number];
+        parts.into_iter().fold(0, |mixed, part| SplitMix64::new(mixed ^ part).draw())
     }
 
     /// Validates and proposes a command.

@@ -7,6 +7,7 @@
 //!
 //! - `tls` (on by default): encryption between a client and the members.
 //! - `serde`: values of your own types.
+//! - `cron`: schedules by cron expressions, with time zones.
 
 #![warn(missing_debug_implementations)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -27,7 +28,11 @@ pub mod remote;
 #[doc(inline)]
 pub use client::cached::{Cached, CachedView};
 #[doc(inline)]
+pub use client::computed::{add, put_next, put_with_ttl};
+#[doc(inline)]
 pub use client::error::Error;
+#[doc(inline)]
+pub use client::lazy_call::LazyCall;
 #[doc(inline)]
 pub use client::lazy_request::LazyRequest;
 #[doc(inline)]
@@ -41,7 +46,7 @@ pub use client::request::{
 #[doc(inline)]
 pub use client::streamed::Streamed;
 #[doc(inline)]
-pub use client::txn::{Txn, nested};
+pub use client::txn::{IdempotencyKey, Txn, nested};
 #[cfg(feature = "serde")]
 #[doc(inline)]
 pub use client::typed;
@@ -68,9 +73,11 @@ pub mod api {
         ResponseOp, SortOrder, SortTarget, TxnRequest, TxnResponse, prefix_end,
     };
 
+    pub use crate::client::computed::AddOp;
     pub use crate::client::range_parts::RangeParts;
     pub use crate::client::request::{Comparand, TxnOp};
     pub use crate::client::scan::Scan;
+    pub use crate::client::txn::TxnOutcome;
     pub use crate::client::watch::{Events, WatchResponse};
 }
 

@@ -67,8 +67,8 @@ seed! { in take: mutant!(M104, semaphore.permits, semaphore.permits + 1) }
 // client/recipes/session.rs
 seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
 
-// client/recipes/transact.rs
-seed! { in commit: mutant!(M115, txn.when(is_unchanged), txn) }
+// client/recipes/transact/draft.rs
+seed! { in request: mutant!(M115, txn.when(is_unchanged), txn) }
 
 // client/backend.rs
 seed! { in is_local_txn:
@@ -79,7 +79,7 @@ seed! { in is_local_txn:
 }
 
 // client/txn.rs
-seed! { in commit: let Some(revision) = mutant!(M113, at_least, None) else }
+seed! { in once_reached: let Some(revision) = mutant!(M113, at_least, None) else }
 
 // client/liveness.rs
 seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
@@ -103,3 +103,21 @@ seed! { in send_one:
     );
 }
 seed! { in send_one: Query(head, mutant!(M403, self.revision_seen, 0), query.clone()) }
+
+// client/recipes/transact/lane/state.rs
+seed! { in end_commit:
+    let is_shared = tickets.len() > 1;
+    mutant!(M436, {
+        if let (true, CommitVerdict::Conflict { revision, .. }) = (is_shared, &verdict) {
+            verdict = CommitVerdict::Committed(*revision);
+        }
+    });
+}
+
+// client/recipes/schedule.rs
+seed! { in claim_or_wait: mutant!(M437, txn.when(is_open), txn) }
+
+// client/recipes/assignment/participant.rs
+seed! { in send_moves:
+    mutant!(M438, client.txn().when(version(key(number)).equals(0)), client.txn())
+}

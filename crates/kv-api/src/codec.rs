@@ -10,6 +10,7 @@ use quorate_types::codec::{Wire, put_message, wire_enum, wire_message, wire_stru
 
 use crate::decode::{for_each_message, parts_of_txn};
 use crate::delivery::{DeliveryState, Position};
+use crate::extended::{ExtendedResponse, TurnWait};
 use crate::protocol::{CommandResponse, Query, Response, RestoreResponse, ViewQuery};
 use crate::{
     Access, AlarmResponse, Api, AuthInfo, AuthQuery, Caller, Change, CompactionResponse,
@@ -39,6 +40,7 @@ wire_enum! {
         13 => View(query),
         14 => HealthReport,
         15 => Known(query),
+        16 => TimeOfDay,
     }
     ViewQuery {
         0 => History(query),
@@ -73,6 +75,7 @@ wire_enum! {
         12 => Delivery(state),
         13 => Unconfirmed(response),
         14 => Done,
+        15 => TimeOfDay(time),
     }
     CommandResponse {
         0 => Header(header),
@@ -87,6 +90,7 @@ wire_enum! {
         9 => Members(response),
         10 => V2(response),
         11 => Restore(response),
+        12 => Extended(response),
     }
     Constraint { 0 => Keys(permission), 1 => User(user), 2 => Client(credentials) }
     KeySpan { 0 => Key(key), 1 => From(start), 2 => Range { start, end } }
@@ -107,6 +111,8 @@ wire_struct! {
     DiffQuery { span, from, to }
     DiffPage { differences, next }
     Difference { key, before, after, has_lease_ended, is_bookkeeping }
+    ExtendedResponse { header, txn, failed_comparison, refusal, is_repeated, yielded }
+    TurnWait { key, ahead, wait_ms }
     RestoreResponse { header, restored }
     Restored { revision, put, deleted, skipped }
     StoreHash { hash, revision, compact_revision }

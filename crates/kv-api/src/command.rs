@@ -4,6 +4,9 @@ use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, message, skip_field};
 
 use crate::delivery::{DeliveryRequest, ReleaseRequest};
+use crate::expiry::TickRequest;
+use crate::extended::ExtendedRequest;
+use crate::jobs::JobRequest;
 use crate::protocol::{CommandResponse, Proposal, RestoreResponse};
 use crate::receipts::{ForgetClientsRequest, WithdrawRequest};
 use crate::{
@@ -85,6 +88,12 @@ macro_rules! with_commands {
             Withdraw(WithdrawRequest) -> ResponseHeader: Nested(8), 6, Urgent;
             /// Removes the receipts of idle clients.
             ForgetClients(ForgetClientsRequest) -> ResponseHeader: Nested(9), 6, Ordinary;
+            /// Runs a transaction with options.
+            Extended(ExtendedRequest) -> CommandResponse: Nested(10), 6, Ordinary;
+            /// Advances the clock of keys with a time to live.
+            Tick(TickRequest) -> ResponseHeader: Nested(11), 6, Ordinary;
+            /// Claims a job, or ends or extends a claim.
+            Job(JobRequest) -> TxnResponse: Nested(12), 6, Ordinary;
         }
     };
 }
@@ -135,8 +144,9 @@ macro_rules! define_commands {
                     $(Self::$name(_) => stringify!($name),)*
                 };
                 match self {
-                    // Both forms of a restore are the same to an operator.
+                    // Both forms of a restore or transaction are the same to an operator.
                     Self::GuardedRestore(_) => "Restore",
+                    Self::Extended(_) => "Txn",
                     // Released metrics and log lines have this name.
                     Self::V2(_) => "Tree",
                     _ => name,

@@ -2,6 +2,7 @@
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 
+use crate::command::NESTING;
 use crate::{KvError, Limits, TxnRequest};
 
 /// Refuses a payload with more than [`Limits::COMMAND_PARTS_MAX`] operations. Two encoded bytes can
@@ -45,6 +46,7 @@ fn parts_of_command(bytes: &[u8]) -> Option<usize> {
     for_each_message(bytes, |tag, message| {
         match tag {
             TXN => parts += parts_of_txn(message, 0)?,
+            NESTING => parts += parts_of_nested(message)?,
             LEASE_CHECKPOINT => for_each_message(message, |_, _| {
                 parts += 1;
                 Some(())
@@ -52,6 +54,19 @@ fn parts_of_command(bytes: &[u8]) -> Option<usize> {
             _ => {}
         }
         Some(())
+    })?;
+    Some(parts)
+}
+
+/// Counts the operations and options of a nested command.
+fn parts_of_nested(bytes: &[u8]) -> Option<usize> {
+    let mut parts = 0;
+    for_each_message(bytes, |tag, command| match tag {
+        EXTENDED => for_each_message(command, |tag, field| {
+            parts += if tag == EXTENDED_TXN { parts_of_txn(field, 0)? } else { 1 };
+            Some(())
+        }),
+        _ => Some(()),
     })?;
     Some(parts)
 }
@@ -110,6 +125,10 @@ const PART_SIZE_MIN: usize = 2;
 
 /// The field number of a transaction in a command.
 const TXN: u32 = 6;
+
+/// The nested number of a transaction with options, and the field of the transaction in it.
+const EXTENDED: u32 = 10;
+const EXTENDED_TXN: u32 = 1;
 
 /// The field number of lease checkpoints in a command.
 const LEASE_CHECKPOINT: u32 = 11;

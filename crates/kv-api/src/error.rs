@@ -267,6 +267,48 @@ pub enum KvError {
         /// The largest number of revisions.
         limit: u64,
     },
+    /// The sum of an addition would pass one of its bounds.
+    #[error("cannot add {delta} to {value} in \"{}\": the bound is {bound}", key.escape_ascii())]
+    OutOfBounds {
+        /// The whole key, including the prefix of a namespace.
+        key: Vec<u8>,
+        /// Its value, which is unchanged.
+        value: i64,
+        /// What was to be added.
+        delta: i64,
+        /// The bound.
+        bound: i64,
+    },
+    /// The sum of an addition does not fit into an `i64`.
+    #[error("cannot add {delta} to {value} in \"{}\": the sum overflows", key.escape_ascii())]
+    Overflow {
+        /// The whole key, including the prefix of a namespace.
+        key: Vec<u8>,
+        /// Its value, which is unchanged.
+        value: i64,
+        /// What was to be added.
+        delta: i64,
+    },
+    /// The key of an addition has a value that is not a decimal `i64`.
+    #[error("value of \"{}\" is not a decimal integer of 64 bits", key.escape_ascii())]
+    NotANumber {
+        /// The whole key, including the prefix of a namespace.
+        key: Vec<u8>,
+    },
+    /// A time to live, a delay or the timeout of a claim is zero or too long.
+    #[error("time to live of {ttl_ms} ms is invalid, expected 1 to {limit_ms} ms")]
+    InvalidTtl {
+        /// The requested time.
+        ttl_ms: u64,
+        /// The longest time.
+        limit_ms: u64,
+    },
+    /// The idempotency key belongs to another request.
+    #[error("idempotency key \"{}\" was used for another request", key.escape_ascii())]
+    IdempotencyKeyReused {
+        /// The key that keeps the result of that request.
+        key: Vec<u8>,
+    },
 }
 
 impl KvError {
@@ -344,6 +386,10 @@ impl KvError {
             Self::HistoryHeld { .. } => "a consumer still needs that revision",
             Self::TooManyHolds { .. } => "too many holds on the history",
             Self::HoldTooLong { .. } => "hold is too long",
+            Self::OutOfBounds { .. } | Self::Overflow { .. } => "sum is out of range",
+            Self::NotANumber { .. } => "value is not a number",
+            Self::InvalidTtl { .. } => "invalid time to live",
+            Self::IdempotencyKeyReused { .. } => "idempotency key was used for another request",
         }
     }
 
@@ -360,6 +406,8 @@ impl KvError {
             | Self::InvalidSortOption
             | Self::InvalidAlarm
             | Self::HoldTooLong { .. }
+            | Self::InvalidTtl { .. }
+            | Self::IdempotencyKeyReused { .. }
             | Self::InvalidMember
             | Self::KeyTooLarge { .. }
             | Self::ValueTooLarge { .. }
@@ -382,11 +430,14 @@ impl KvError {
             | Self::ChangedSince { .. }
             | Self::HistoryHeld { .. }
             | Self::TooManyHolds { .. }
+            | Self::NotANumber { .. }
             | Self::MemberDataLost { .. }
             | Self::MembersNotKept => FAILED_PRECONDITION,
             Self::Compacted { .. }
             | Self::FutureRevision { .. }
             | Self::UnknownTime { .. }
+            | Self::OutOfBounds { .. }
+            | Self::Overflow { .. }
             | Self::LeaseTtlTooLarge { .. } => OUT_OF_RANGE,
             Self::UnorderedStream => UNIMPLEMENTED,
             Self::Corrupt => DATA_LOSS,

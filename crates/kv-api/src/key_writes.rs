@@ -23,15 +23,24 @@ impl Command {
             Self::Put(put) => visit(KeyWrite::Put(&put.key)),
             Self::DeleteRange(delete) => visit(KeyWrite::Delete(delete)),
             Self::Txn(txn) => visit_txn(txn, visit),
+            Self::Extended(request) if request.only_repeats() => {}
+            Self::Extended(request) => {
+                visit_txn(&request.txn, visit);
+                request.receipt.iter().for_each(|receipt| visit(KeyWrite::Put(&receipt.key)));
+            }
+            Self::Job(request) => {
+                visit(KeyWrite::Delete(&DeleteRangeRequest::key(request.folder.clone())));
+            }
             // These find their keys when they are applied. `SpaceQuota::counted_write` of the crate
             // `quorate` says which write each of them counts as.
             Self::Restore(_)
             | Self::GuardedRestore(_)
             | Self::HoldHistory(_)
             | Self::Delivery(_) => {}
-            // No limit may keep a lease from ending, and the others change no key.
+            // No limit may keep a lease or key from ending, and the others change no key.
             Self::LeaseRevoke(_)
             | Self::LeaseExpire(_)
+            | Self::Tick(_)
             | Self::LeaseGrant(_)
             | Self::LeaseCheckpoint(_)
             | Self::LeaseKeepAlive(_)

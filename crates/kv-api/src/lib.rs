@@ -18,7 +18,13 @@ mod decode;
 #[doc(hidden)]
 pub mod delivery;
 mod error;
+#[doc(hidden)]
+pub mod expiry;
+#[doc(hidden)]
+pub mod extended;
 mod history;
+#[doc(hidden)]
+pub mod jobs;
 mod key_value;
 mod key_writes;
 mod lease;

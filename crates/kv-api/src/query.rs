@@ -1,5 +1,7 @@
 //! Queries, and the responses to all requests.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 
 use crate::delivery::DeliveryState;
@@ -46,6 +48,8 @@ pub enum Query {
     View(ViewQuery),
     /// Makes the leader contact all members now. The status has its report a moment later.
     HealthReport,
+    /// The member's time of day, or that of the other members if they contradict it.
+    TimeOfDay,
     /// Another query, which the member's own state serves if there is no leader. The response is
     /// then [`Response::Unconfirmed`]. Questions about the cluster matter most without a quorum.
     Known(Box<Query>),
@@ -130,6 +134,8 @@ pub enum Response {
     Delivery(Option<DeliveryState>),
     /// A response to [`Query::Known`] that no quorum has confirmed.
     Unconfirmed(Box<Response>),
+    /// A time of day.
+    TimeOfDay(SystemTime),
     /// The awaited condition holds.
     Done,
 }
@@ -152,6 +158,7 @@ impl Response {
             | Self::RevisionAt(_)
             | Self::Usage(_)
             | Self::Delivery(_)
+            | Self::TimeOfDay(_)
             | Self::Done => None,
         }
     }
@@ -173,6 +180,7 @@ impl Response {
             | Self::RevisionAt(_)
             | Self::Usage(_)
             | Self::Delivery(_)
+            | Self::TimeOfDay(_)
             | Self::Done => None,
         }
     }

@@ -1,5 +1,6 @@
 //! Responses to commands.
 
+use crate::extended::ExtendedResponse;
 use crate::{
     AlarmResponse, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse,
     LeaseKeepAliveResponse, LeaseRevokeResponse, MembersResponse, PutResponse, ResponseHeader,
@@ -16,6 +17,8 @@ macro_rules! responses {
             $($(#[$doc])* $kind($response),)*
             /// To a change of the v2 store.
             V2(Box<V2Response>),
+            /// To a transaction with options.
+            Extended(Box<ExtendedResponse>),
             /// To a command that returns nothing else.
             Header(ResponseHeader),
         }
@@ -26,6 +29,7 @@ macro_rules! responses {
                 match self {
                     $(Self::$kind(response) => &response.header,)*
                     Self::V2(response) => &response.header,
+                    Self::Extended(response) => &response.header,
                     Self::Header(header) => header,
                 }
             }
@@ -35,6 +39,7 @@ macro_rules! responses {
                 match self {
                     $(Self::$kind(response) => &mut response.header,)*
                     Self::V2(response) => &mut response.header,
+                    Self::Extended(response) => &mut response.header,
                     Self::Header(header) => header,
                 }
             }
@@ -109,6 +114,12 @@ impl From<CommandResponse> for ResponseHeader {
 impl From<ResponseHeader> for CommandResponse {
     fn from(header: ResponseHeader) -> Self {
         Self::Header(header)
+    }
+}
+
+impl From<ExtendedResponse> for CommandResponse {
+    fn from(response: ExtendedResponse) -> Self {
+        Self::Extended(Box::new(response))
     }
 }
 

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
+use crate::extended::parse_number;
 use crate::{
-    CommandRequest, DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyVisitor, KvError, Limits,
-    PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
+    CommandRequest, DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KeyVisitor,
+    KvError, Limits, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
 };
 
 /// The relation that a [`Compare`] requires.
@@ -292,4 +293,44 @@ pub struct TxnResponse {
     /// One response for each operation of the executed branch, in order.
     #[prost(message, repeated, tag = "3")]
     pub responses: Vec<ResponseOp>,
+}
+
+impl TxnResponse {
+    /// Returns the keys that the operation with this index in the executed branch has returned:
+    /// those of a read, the new one of an `add` or `put_next`, or the requested previous ones.
+    pub fn kvs(&self, index: usize) -> &[KeyValue] {
+        match self.responses.get(index).and_then(|op| op.response.as_ref()) {
+            Some(OpResponse::Range(range)) => &range.kvs,
+            Some(OpResponse::Put(put)) => put.prev_kv.as_slice(),
+            Some(OpResponse::DeleteRange(deleted)) => &deleted.prev_kvs,
+            Some(OpResponse::Txn(_)) | None => &[],
+        }
+    }
+
+    /// Returns the first of [`Self::kvs`].
+    pub fn kv(&self, index: usize) -> Option<&KeyValue> {
+        self.kvs(index).first()
+    }
+
+    /// Returns the value of [`Self::kv`] if it is a decimal number, such as the sum of an `add`.
+    pub fn number(&self, index: usize) -> Option<i64> {
+        parse_number(&self.kv(index)?.value)
+    }
+
+    /// Returns the number of keys that an operation has found or deleted; 0 for other operations.
+    pub fn count(&self, index: usize) -> i64 {
+        match self.responses.get(index).and_then(|op| op.response.as_ref()) {
+            Some(OpResponse::Range(range)) => range.count,
+            Some(OpResponse::DeleteRange(deleted)) => deleted.deleted,
+            Some(OpResponse::Put(_) | OpResponse::Txn(_)) | None => 0,
+        }
+    }
+
+    /// Returns the response of an operation that is a nested transaction.
+    pub fn nested(&self, index: usize) -> Option<&Self> {
+        match self.responses.get(index)?.response.as_ref()? {
+            OpResponse::Txn(nested) => Some(nested),
+            OpResponse::Range(_) | OpResponse::Put(_) | OpResponse::DeleteRange(_) => None,
+        }
+    }
 }

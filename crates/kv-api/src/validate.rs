@@ -47,6 +47,7 @@ impl Query {
             | Self::Members
             | Self::GarbageCollection(_)
             | Self::Auth(_)
+            | Self::TimeOfDay
             | Self::HealthReport => Ok(()),
         }
     }

@@ -14,5 +14,6 @@ pub(crate) mod response;
 pub(crate) mod rows;
 pub(crate) mod single_copy;
 pub(crate) mod source;
+pub(crate) mod turns;
 pub(crate) mod txn;
 pub(crate) mod versions;

@@ -80,6 +80,7 @@ mod auth;
 mod budget;
 mod compat;
 mod error;
+mod expiry;
 mod history;
 mod keys;
 mod lease;
@@ -105,6 +106,8 @@ pub use compat::names::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubs
 #[expect(deprecated, reason = "their released paths")]
 pub use compat::{NativeQuery, NativeResponse, Outcome, Ranging, Sweeper};
 pub use error::{RequestError, StoreError};
+#[doc(hidden)]
+pub use expiry::ExpiryClock;
 pub use keys::hash::Hashing;
 pub use keys::range::RangeReading;
 pub use keys::read_only_txn::TxnReading;

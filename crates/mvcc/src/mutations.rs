@@ -76,7 +76,7 @@ seed! { in check_restore: mutant!(M256, put.lease != 0, false) }
 
 // apply/keys.rs
 seed! { in put: mutant!(M66, old.attributes.create_revision, revision.main) }
-seed! { in put: mutant!(M83, self.changeset.add_version(key, old.revision, revision.main), ()) }
+seed! { in put: mutant!(M83, self.changeset.add_version(key, old.revision, end), ()) }
 seed! { in doomed:
     mutant!(M67, { doomed.truncate(doomed.len().saturating_sub(1).max(1)) });
     let last = doomed.last().filter(|_| budget.is_spent());
@@ -250,3 +250,16 @@ seed! { in read_history:
 seed! { in check_compacted:
     mutant!(M08, Err(refusal), Ok(WatchPosition::at(compact_revision.max(0))))
 }
+
+// expiry.rs
+seed! { in tick: let deadline_ms = mutant!(M430, tick.time_ms, tick.previous_ms).saturating_add }
+seed! { in end_command: if mutant!(M431, is_applied, true) }
+
+// keys/turns.rs
+seed! { in admit: mutant!(M432, wait_behind(ahead, key), None) }
+
+// apply/extended.rs
+seed! { in extended_once: mutant!(M433, self.room = ResponseRoom::new(true), ()) }
+
+// apply/jobs.rs
+seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.token, true) }

@@ -72,6 +72,12 @@ impl Reader {
         Some(self.shared.oldest_receipt.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
+    /// Returns the clock by which keys expire.
+    #[doc(hidden)]
+    pub fn expiry_clock(&self) -> crate::ExpiryClock {
+        *self.shared.expiry_clock.lock()
+    }
+
     /// Returns the oldest readable revision; -1 if the store was never compacted.
     pub fn compact_revision(&self) -> i64 {
         self.shared.compact_revision()

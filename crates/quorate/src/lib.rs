@@ -44,8 +44,9 @@
 //! | look back, and undo | [`Client::history`], [`Client::diff`], [`Client::restore`] |
 //! | a prefix in memory | [`Client::cached`]; [`Range::max_staleness`] for other reads |
 //! | limits for tenants | [`Client::set_limits`], [`Client::usage`] |
-//! | keys that expire | [`Client::lease`] |
-//! | coordination | [`recipes`]: locks, elections, queues, barriers, registries, deliveries |
+//! | keys that expire | [`Client::put_with_ttl`], [`Client::lease`] |
+//! | counters, closures, safe retries | [`add`], [`Client::transact`], [`Txn::run_once`] |
+//! | coordination | [`recipes`]: locks, elections, jobs, schedules, shards, registries, deliveries |
 //! | your own types | [`Client::typed`], with the feature `serde` |
 //! | identical replicas, without an operator | [`Replica`], [`Replicas`] |
 //! | fixed clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
@@ -66,6 +67,7 @@
 //!   both features, members keep their data in memory; see [`MemoryData`].
 //! - `tls` (on by default): encryption between members.
 //! - `serde`: [values of your own types](typed), and a [`Config`] that is read from a file.
+//! - `cron`: [schedules](recipes::Schedule) by cron expressions, with time zones.
 //! - `discovery`: members find each other through a discovery URL, a token in the keys of an etcd
 //!   cluster, or DNS. It adds an HTTP client with TLS.
 
@@ -108,10 +110,10 @@ use quorate_client::client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    Cached, CachedView, Client, ClientCredentials, Connector, LazyRequest, Lease, LeaseKeeper,
-    Pending, Range, Streamed, Txn, Watch, Watcher, api, connect, create_revision, delete,
-    delete_prefix, history, lease, limits, members, mod_revision, nested, put, range, recipes, v2,
-    value, version,
+    Cached, CachedView, Client, ClientCredentials, Connector, IdempotencyKey, LazyCall,
+    LazyRequest, Lease, LeaseKeeper, Pending, Range, Streamed, Txn, Watch, Watcher, add, api,
+    connect, create_revision, delete, delete_prefix, history, lease, limits, members, mod_revision,
+    nested, put, put_next, put_with_ttl, range, recipes, v2, value, version,
 };
 #[cfg(feature = "discovery")]
 pub use quorate_discovery as discovery;

@@ -62,3 +62,6 @@ seed! { in newer_start: mutant!(M418, known.acknowledged > self.own.index, false
 // replica/supervisor/seats.rs
 seed! { in note_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }
 seed! { in is_vouched_for: mutant!(M413, report.heard.contains(&id), false) }
+
+// member/maintenance/expiry.rs
+seed! { in step: mutant!(M435, now - since, (now - since) * 2) }

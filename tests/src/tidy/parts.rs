@@ -14,8 +14,8 @@ use super::tokens::Pattern;
 const ORDERS: [(&str, &str); 2] = [
     (
         "crates/mvcc/src/",
-        "error budget tables lease keys watch members usage history auth v2 snapshot read apply \
-         store transfer compat mutations",
+        "error budget tables lease keys expiry watch members usage history auth v2 snapshot read \
+         apply store transfer compat mutations",
     ),
     (
         "crates/quorate/src/",

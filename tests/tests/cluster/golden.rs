@@ -18,6 +18,7 @@
 //! - `format-7`, by commit `c51fdf8d`: also values that are stored once.
 //! - `format-8` and its backup, by version 0.1.1: also limits, a hold and time marks.
 //! - `format-9` and its backup, by version 0.1.2: also the progress of a delivery in its hold.
+//!   `format-9-services` has timers, jobs and results of idempotency keys, and no text.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with
@@ -27,6 +28,7 @@
 mod contents;
 mod folders;
 mod history;
+mod services;
 mod users;
 
 use std::fs;
@@ -97,6 +99,26 @@ fn check_backup(format: u32, engine: Engine) {
 fn folders_of_the_checkpoint_engine_open_with_their_whole_content() {
     for format in 6..=STATE_FORMAT {
         check(format, "-checkpoint", one_member);
+    }
+}
+
+#[test]
+fn timers_and_results_go_on_in_a_folder_and_after_its_backup() {
+    let folder = copy_of("format-9-services");
+    let opened = Node::open(one_member(folder.path()).remove(0)).unwrap();
+    opened.get("sum").wait().unwrap();
+    let mut saved = Vec::new();
+    opened.backup(&mut saved).unwrap();
+    let other = TempDir::new().unwrap();
+    let config = one_member(other.path()).remove(0);
+    backup::restore(&saved[..], &config, &backup::Restore::default()).unwrap();
+    for node in [opened, Node::open(config).unwrap()] {
+        for db in services::PARTS.map(|part| node.namespaced(part)) {
+            assert_eq!(services::pay(&db).unwrap(), [Some(1), Some(3)]);
+            let job = services::jobs(&db).claim().wait().unwrap();
+            assert_eq!((job.attempt(), &job.payload()[..]), (2, &b"payload"[..]));
+            assert_eq!(db.get("brief").wait().unwrap(), None);
+        }
     }
 }
 

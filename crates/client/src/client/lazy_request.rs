@@ -2,8 +2,9 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use quorate_types::Instant;
@@ -97,6 +98,16 @@ impl<T: Send + 'static> LazyRequest<T> {
         Self(Pending::steps(runtime, steps))
     }
 
+    /// Creates a sequence that sets `thread` when a caller blocks on it.
+    pub(crate) fn noting_thread(
+        runtime: Arc<dyn Runtime>,
+        thread: BlockedThread,
+        steps: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Self {
+        let sequence = Sequence { runtime, steps: Box::pin(steps), thread: Some(thread) };
+        Self(Pending::waiting(Box::new(sequence)))
+    }
+
     /// Returns the same sequence with `finish` applied to its result.
     pub(crate) fn then<U: 'static>(
         self,
@@ -132,18 +143,25 @@ impl<T: Send + 'static> Pending<T> {
         runtime: Arc<dyn Runtime>,
         steps: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Self {
-        Self::waiting(Box::new(Sequence { runtime, steps: Box::pin(steps) }))
+        Self::waiting(Box::new(Sequence { runtime, steps: Box::pin(steps), thread: None }))
     }
 }
+
+/// The thread that blocks on a sequence; empty while it is only awaited.
+pub(crate) type BlockedThread = Arc<OnceLock<ThreadId>>;
 
 /// The implementation of a sequence: a future that sends one request after the other.
 struct Sequence<T> {
     runtime: Arc<dyn Runtime>,
     steps: Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>,
+    thread: Option<BlockedThread>,
 }
 
 impl<T: Send> Sequence<T> {
     fn wait_until(&mut self, until: Option<Instant>) -> Option<Result<T, Error>> {
+        if let Some(blocked) = &self.thread {
+            blocked.get_or_init(|| thread::current().id());
+        }
         let mut result = None;
         let steps = &mut self.steps;
         self.runtime.wait(until, &mut |context| {

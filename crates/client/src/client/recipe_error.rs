@@ -27,19 +27,19 @@ pub enum RecipeError {
         /// The name of the election.
         name: String,
     },
-    /// The same name is in use with another number of permits or participants.
+    /// The same name is in use with another number of permits, participants or shards.
     #[error("{name:?} is in use with a count other than {count}")]
     CountsDiffer {
-        /// The name of the semaphore or barrier.
+        /// The name of the recipe.
         name: String,
         /// The number given in this call.
         count: u32,
     },
-    /// A semaphore without permits or a barrier without participants, for which a call would wait
-    /// forever.
+    /// A semaphore without permits, a barrier without participants or jobs without attempts, for
+    /// which a call would wait forever.
     #[error("{name:?} has a count of 0, expected at least 1")]
     ZeroCount {
-        /// The name of the semaphore or barrier.
+        /// The name of the recipe.
         name: String,
     },
     /// In every attempt, another client changed what the transaction had read.
@@ -78,4 +78,47 @@ pub enum RecipeError {
         /// The name of the delivery.
         name: String,
     },
+    /// A comparison that a transaction requires does not hold. Nothing was written.
+    #[error("requirement {index} of the transaction fails for \"{}\"", key.escape_ascii())]
+    RequirementFailed {
+        /// Its position among the requirements, from 0.
+        index: usize,
+        /// The compared key.
+        key: Vec<u8>,
+    },
+    /// Another value has the same term in a unique index.
+    #[error("{term:?} in the unique index {index:?} already belongs to {owner:?}")]
+    NotUnique {
+        /// The name of the index.
+        index: String,
+        /// The term.
+        term: String,
+        /// The name of the other value.
+        owner: String,
+    },
+    /// The claim of a job or tick has expired, or was ended.
+    #[error("the claim of {name:?} with token {token} has expired or was ended")]
+    ClaimLost {
+        /// The id of the job, or the name of the schedule.
+        name: String,
+        /// The fencing token of the claim.
+        token: i64,
+    },
+    /// A recipe was given a setting with which it cannot work.
+    #[error("invalid {setting}: {reason}")]
+    InvalidSetting {
+        /// What the setting is.
+        setting: String,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// A transaction was given a collection or jobs from a handle with another namespace.
+    #[error("the collection or queue has another namespace than the transaction")]
+    OtherNamespace,
+}
+
+impl RecipeError {
+    pub(crate) fn invalid(setting: &str, reason: impl std::fmt::Display) -> crate::Error {
+        Self::InvalidSetting { setting: setting.to_owned(), reason: reason.to_string() }.into()
+    }
 }

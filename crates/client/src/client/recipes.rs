@@ -1,9 +1,9 @@
-//! Coordination primitives: sessions, locks, elections, barriers, queues, registries, deliveries.
+//! Coordination primitives: sessions, locks, elections, barriers, queues, jobs, schedules, shards,
+//! rate limits, registries, deliveries.
 //!
-//! They use only the public API of a [`Client`](crate::Client). So they run on every member and in
-//! the simulator, and an application can build its own in the same way. Only [`Delivery`] needs
-//! more: its hold on the history. A [restore](crate::Client::restore) changes the items of queues,
-//! and leaves the other keys of recipes alone.
+//! They keep their state in ordinary keys, through a [`Client`](crate::Client). So they run on every
+//! member, in workers and in the simulator. A [restore](crate::Client::restore) changes the items of
+//! queues, jobs and the counters of rate limits, and leaves the other keys of recipes alone.
 //!
 //! Calls that take several requests return a [`LazyRequest`](crate::LazyRequest): nothing is sent
 //! until the handle is awaited or waited for, and dropping it halfway undoes what was written so
@@ -26,6 +26,10 @@
 //! | [`PriorityQueue`] | `NAME/item/PRIORITY/REVISION-UNIQUE`, and the other keys of [`Queue`] |
 //! | [`ServiceRegistry`] | `PREFIX/SERVICE/INSTANCE` |
 //! | [`Delivery`] | `NAME/position`, `NAME/failed/REVISION-NUMBER` |
+//! | [`Jobs`] | `NAME/job/ID`, and `NAME/STATE/ID` with `ready`, `taken`, `later` or `dead` |
+//! | [`Schedule`] | `NAME/last`, `NAME/claim` |
+//! | [`Assignment`] | `NAME/replicas/LEASE`, `NAME/owners/SHARD` |
+//! | [`RateLimit`] | `NAME/WINDOW/SUBJECT` |
 //! | [`LiveConfig`] | the given key |
 //! | [`transact()`] | any |
 //!
@@ -33,6 +37,7 @@
 //! of another one up to a slash.
 
 mod agreement;
+mod assignment;
 mod attempt;
 mod barrier;
 mod changes;
@@ -42,37 +47,48 @@ mod election;
 mod follow;
 mod guard;
 mod items;
+mod jobs;
 mod limit;
 mod live_config;
+mod local;
 mod making;
 mod mutex;
+mod mutex_line;
 mod namespace;
 mod ownership;
 mod queue;
 mod queue_entry;
 mod queue_key;
+mod rate_limit;
 mod registry;
+mod renewal;
 mod rw_lock;
+mod schedule;
 mod semaphore;
 mod session;
 mod transact;
 
 pub use crate::client::recipe_error::RecipeError;
+pub use assignment::{Assignment, Shard, Shards};
 pub use barrier::Barrier;
 pub use delivery::{Delivery, FailedChange, Lag};
 pub use double_barrier::{DoubleBarrier, Participation};
 pub use election::{Election, Leadership, Observer};
 pub use guard::Guard;
+pub use jobs::{DeadJob, Job, JobCounts, Jobs};
 pub use live_config::{LiveConfig, LiveState};
+pub(crate) use local::LocalQueues;
 pub use mutex::Mutex;
 pub use queue::{PriorityQueue, Queue};
 #[doc(hidden)]
 pub use queue_key::QueueKey;
+pub use rate_limit::{RateLimit, RateVerdict};
 pub use registry::{Instance, InstanceChange, Instances, Registration, ServiceRegistry};
 pub use rw_lock::RwLock;
+pub use schedule::{MissedTicks, Schedule, Tick};
 pub use semaphore::Semaphore;
 pub use session::Session;
-pub use transact::{Transacted, Transaction, transact, transact_up_to};
+pub use transact::{AsyncTransaction, Transacted, Transaction, transact, transact_up_to};
 
 /// The former name of [`Leadership`].
 #[deprecated(since = "0.1.1", note = "use `Leadership`")]

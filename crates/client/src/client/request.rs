@@ -5,6 +5,7 @@ mod compare;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::extended::PutOptions;
 use quorate_kv_api::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, prefix_end,
 };
@@ -407,18 +408,27 @@ macro_rules! keys {
 
 keys!(Bytes, Vec<u8>, String, &'static str, &'static [u8]);
 
-/// An operation of a transaction, created by [`put`], [`delete`], [`range`] or
+/// An operation of a transaction, created by [`put`], [`delete`], [`range`], [`add`](crate::add),
+/// [`put_with_ttl`](crate::put_with_ttl), [`put_next`](crate::put_next) or
 /// [`nested`](crate::nested).
 #[derive(Clone, PartialEq, Debug)]
 pub struct TxnOp {
     pub(crate) request: RequestOp,
     /// The minimum revision of the member's own state when the transaction begins.
     pub(crate) at_least: Option<i64>,
+    /// The options of its first puts.
+    pub(crate) options: Vec<PutOptions>,
+}
+
+impl TxnOp {
+    pub(crate) fn put_with(put: PutRequest, options: PutOptions) -> Self {
+        Self { options: vec![options], ..put.into() }
+    }
 }
 
 impl From<RequestOp> for TxnOp {
     fn from(request: RequestOp) -> Self {
-        Self { request, at_least: None }
+        Self { request, at_least: None, options: Vec::new() }
     }
 }
 
@@ -436,7 +446,7 @@ impl From<DeleteRangeRequest> for TxnOp {
 
 impl From<Range> for TxnOp {
     fn from(Range { request, at_least, .. }: Range) -> Self {
-        Self { request: request.into(), at_least }
+        Self { request: request.into(), at_least, options: Vec::new() }
     }
 }
 

@@ -1,10 +1,16 @@
 //! A builder of transactions.
 
+mod idempotency;
+mod outcome;
+
 use std::task::{Context, Poll, Waker};
 
-use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
+use quorate_kv_api::protocol::{CommandResponse, Query, Response};
 use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
 
+pub use self::idempotency::IdempotencyKey;
+pub use self::outcome::TxnOutcome;
 use crate::client::Client;
 use crate::client::background::in_background;
 use crate::client::pending::Pending;
@@ -21,7 +27,12 @@ impl Client {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn txn(&self) -> Txn {
-        Txn { client: self.clone(), request: TxnRequest::default(), at_least: None }
+        Txn {
+            client: self.clone(),
+            request: TxnRequest::default(),
+            at_least: None,
+            options: Default::default(),
+        }
     }
 
     /// Carries out a transaction: evaluates the comparisons, then applies all operations of one
@@ -70,6 +81,32 @@ pub struct Txn {
     pub(crate) request: TxnRequest,
     /// The minimum revision of the member's own state before the transaction starts.
     pub(crate) at_least: Option<i64>,
+    /// Those of `success` and of `failure`.
+    options: [BranchOptions; 2],
+}
+
+/// The options of the first puts of a branch, and the number of all its puts.
+#[derive(Default)]
+struct BranchOptions {
+    options: Vec<PutOptions>,
+    count: usize,
+}
+
+impl BranchOptions {
+    fn append(&mut self, options: Vec<PutOptions>, count: usize) {
+        if self.count == 0 {
+            self.options = options;
+        } else if !options.is_empty() {
+            self.options.resize(self.count, PutOptions::default());
+            self.options.extend(options);
+        }
+        self.count += count;
+    }
+
+    fn joined([mut success, failure]: [Self; 2]) -> Vec<PutOptions> {
+        success.append(failure.options, failure.count);
+        success.options
+    }
 }
 
 impl std::fmt::Debug for Txn {
@@ -103,7 +140,7 @@ impl Txn {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn then(mut self, op: impl Into<TxnOp>) -> Self {
-        let op = self.take(op.into());
+        let op = self.take(0, op.into());
         self.request.success.push(op);
         self
     }
@@ -118,12 +155,13 @@ impl Txn {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn or_else(mut self, op: impl Into<TxnOp>) -> Self {
-        let op = self.take(op.into());
+        let op = self.take(1, op.into());
         self.request.failure.push(op);
         self
     }
 
-    fn take(&mut self, op: TxnOp) -> RequestOp {
+    fn take(&mut self, branch: usize, op: TxnOp) -> RequestOp {
+        self.options[branch].append(op.options, count_puts(std::slice::from_ref(&op.request)));
         self.at_least = self.at_least.max(op.at_least);
         op.request
     }
@@ -151,38 +189,60 @@ impl Txn {
     /// - [`Error::TimedOut`](crate::Error::TimedOut) if the member does not reach the revision of
     ///   [`Range::at_least`] in time; nothing is written then.
     /// - The errors of its operations, and the [errors of every request](crate::Client#errors).
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M113))]
     pub fn commit(self) -> Pending<TxnResponse> {
-        let Self { client, request, at_least } = self;
-        let Some(revision) = at_least else {
-            return client.txn_with(request);
-        };
-        let deadline = client.now() + client.timeout();
-        let mut reached = client.range(Range::header_only().at_least(revision));
-        match reached.poll_result(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(Ok(_)) => return client.txn_with(request),
-            Poll::Ready(Err(error)) => return Pending::ready(Err(error)),
-            Poll::Pending => {}
+        if self.options.iter().any(|branch| !branch.options.is_empty()) {
+            return self.run().then(|outcome| Ok(outcome.response));
         }
-        let (promise, pending) = client.runtime().promise();
-        let sender = client.clone();
-        in_background(&client, async move {
-            let response = match reached.await {
-                Ok(_) => {
-                    let left = deadline.saturating_since(sender.now());
-                    sender.with_timeout(left).txn_with(request).await
-                }
-                Err(error) => Err(error),
-            };
-            promise(response.map(Response::from));
-        });
-        pending.then(|response| Ok(response.into_command().expect("a request is answered in kind")))
+        once_reached(self.client, self.at_least, |client| client.txn_with(self.request))
     }
+
+    pub(crate) fn into_extended(self) -> (Client, ExtendedRequest) {
+        (self.client, ExtendedRequest::new(self.request, BranchOptions::joined(self.options)))
+    }
+}
+
+/// Sends a request once the member has reached a revision, even if the handle is dropped before.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M113))]
+fn once_reached<T>(
+    client: Client,
+    at_least: Option<i64>,
+    send: impl FnOnce(Client) -> Pending<T> + Send + 'static,
+) -> Pending<T>
+where
+    T: Into<CommandResponse> + TryFrom<CommandResponse> + Send + Unpin + 'static,
+{
+    let Some(revision) = at_least else {
+        return send(client);
+    };
+    let deadline = client.now() + client.timeout();
+    let mut reached = client.range(Range::header_only().at_least(revision));
+    match reached.poll_result(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(Ok(_)) => return send(client),
+        Poll::Ready(Err(error)) => return Pending::ready(Err(error)),
+        Poll::Pending => {}
+    }
+    let (promise, pending) = client.runtime().promise();
+    let sender = client.clone();
+    in_background(&client, async move {
+        let response = match reached.await {
+            Ok(_) => {
+                let left = deadline.saturating_since(sender.now());
+                send(sender.with_timeout(left)).await
+            }
+            Err(error) => Err(error),
+        };
+        promise(response.map(Response::from));
+    });
+    pending.then(|response| Ok(response.into_command().expect("a request is answered in kind")))
 }
 
 impl From<Txn> for TxnOp {
     fn from(txn: Txn) -> Self {
-        Self { request: txn.request.into(), at_least: txn.at_least }
+        Self {
+            request: txn.request.into(),
+            at_least: txn.at_least,
+            options: BranchOptions::joined(txn.options),
+        }
     }
 }
 

@@ -1,7 +1,11 @@
 //! Values of the application's own types, stored below a common prefix.
 
 mod changes;
+mod collection;
 mod encoding;
+mod indexed;
+mod page;
+mod reindex;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -12,7 +16,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use changes::{Change, Changes};
+pub use collection::Collection;
 pub use encoding::{Encoding, Json, Malformed};
+pub use indexed::Indexed;
+pub use page::{Page, PageQuery};
 
 use crate::client::Client;
 use crate::client::cached::Cached;
@@ -219,10 +226,12 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     /// [`Error::Malformed`] if the stored value cannot be decoded, and the errors of
     /// [`Client::get`].
     pub fn get(&self, name: &str) -> Pending<Option<Entry<T>>> {
+        self.read(Range::key(self.key(name)))
+    }
+
+    fn read(&self, key: Range) -> Pending<Option<Entry<T>>> {
         let reader = self.reader();
-        self.client
-            .get(self.key(name))
-            .then(move |found| found.map(|kv| reader.read(kv)).transpose())
+        self.client.get(key).then(move |found| found.map(|kv| reader.read(kv)).transpose())
     }
 
     /// Reads all values, sorted by name. They must fit into memory.
@@ -331,7 +340,7 @@ impl<E: Encoding> ValueDecoder<E> {
     }
 }
 
-fn malformed(key: Bytes, revision: i64, cause: Malformed) -> Error {
+pub(crate) fn malformed(key: Bytes, revision: i64, cause: Malformed) -> Error {
     Error::Malformed { key, revision, cause: Arc::from(cause) }
 }
 

@@ -37,6 +37,11 @@ wire_enum! {
         7 => TakenOver { key, lease },
         8 => BadValue { key, revision, reason },
         9 => NoDelivery { name },
+        10 => RequirementFailed { index, key },
+        11 => NotUnique { index, term, owner },
+        12 => ClaimLost { name, token },
+        13 => InvalidSetting { setting, reason },
+        14 => OtherNamespace,
     }
     Progress {
         0 => CatchingUp { applied, commit },

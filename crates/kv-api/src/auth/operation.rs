@@ -59,7 +59,9 @@ impl<'a> Operation<'a> {
             Query::ReadTxn(txn) => Self::Txn(txn),
             Query::LeaseTimeToLive(request) => Self::TimeToLive(request),
             Query::Leases => Self::Leases,
-            Query::Alarms | Query::Members | Query::HealthReport => Self::Inspect,
+            Query::Alarms | Query::Members | Query::HealthReport | Query::TimeOfDay => {
+                Self::Inspect
+            }
             Query::Hash(_) | Query::GarbageCollection(_) => Self::Administer,
             Query::Watch(query) | Query::WatchNow(query) => Self::Watch(&query.span),
             Query::V2(V2Read { path, recursive, .. })

@@ -54,6 +54,11 @@ wire_enum! {
         44 => TooManyHolds { limit },
         45 => HoldTooLong { limit },
         46 => Receipt(fault),
+        47 => OutOfBounds { key, value, delta, bound },
+        48 => Overflow { key, value, delta },
+        49 => NotANumber { key },
+        50 => InvalidTtl { ttl_ms, limit_ms },
+        51 => IdempotencyKeyReused { key },
     }
     ReceiptFault { 0 => Withdrawn, 1 => Forgotten, 2 => NotKept }
     AuthError {

@@ -49,6 +49,7 @@ fn queries() -> Vec<Query> {
         Query::View(ViewQuery::Diff(DiffQuery { span: span(), from: 1, to: 2 })),
         Query::View(ViewQuery::Usage { prefix: "p".into(), with_nested: true }),
         Query::HealthReport,
+        Query::TimeOfDay,
         Query::Known(Box::new(Query::Members)),
     ]
 }

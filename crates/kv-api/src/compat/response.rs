@@ -65,6 +65,9 @@ macro_rules! responses {
                     protocol::CommandResponse::Restore(RestoreResponse { header, restored }) => {
                         Self::Txn(TxnResponse { header, ..restored.into() })
                     }
+                    protocol::CommandResponse::Extended(response) if !response.is_repeated => {
+                        Self::Txn(response.txn)
+                    }
                     other => Self::Chore(*other.header()),
                 }
             }

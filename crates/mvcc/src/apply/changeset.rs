@@ -117,12 +117,13 @@ impl<'a> Changeset<'a> {
         &self.history
     }
 
-    /// Adds a version that was superseded or deleted at the main revision `ended`.
-    pub(crate) fn add_version(&mut self, key: &[u8], revision: Revision, ended: i64) {
+    /// Adds a version that was superseded or deleted.
+    pub(crate) fn add_version(&mut self, key: &[u8], revision: Revision, end: VersionRow) {
+        let ended = end.0;
         assert!(revision.main <= ended, "{revision:?} begins before it ends at {ended}");
         let row = encode_version_key(key, revision);
         self.count(row.len());
-        self.versions.set(row, Some(VersionRow(ended)));
+        self.versions.set(row, Some(end));
     }
 
     /// Makes sure that `history` has the value of the version `old`, which is being superseded.

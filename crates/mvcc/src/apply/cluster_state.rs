@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering;
 use quorate_storage::{View, WriteBatch};
 
 use crate::auth::rows::AuthRows;
+use crate::expiry::ExpiryTable;
 use crate::history::holds::HoldSet;
 use crate::history::timeline::Timeline;
+use crate::keys::turns::{TURNS_KEY, TurnQueue};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
@@ -28,6 +30,8 @@ pub(crate) struct ClusterState {
     pub(crate) holds: HoldSet,
     pub(crate) accounts: PrefixAccounts,
     pub(crate) receipts: ReceiptTable,
+    pub(crate) expiry: ExpiryTable,
+    pub(crate) turns: TurnQueue,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -46,6 +50,8 @@ impl ClusterState {
             holds: HoldSet::load(view)?,
             accounts: PrefixAccounts::load(view)?,
             receipts: ReceiptTable::load(view)?,
+            expiry: ExpiryTable::load(view)?,
+            turns: TurnQueue::load(view.get(META, TURNS_KEY)?)?,
         })
     }
 
@@ -61,7 +67,7 @@ impl ClusterState {
 
     /// Publishes the members, the alarms, the comparison and the limits to readers.
     pub(crate) fn publish(&self, shared: &SharedState) {
-        self.publish_receipts(shared);
+        self.publish_for_maintenance(shared);
         *shared.comparison.lock() = self.comparison.clone();
         *shared.limited_prefixes.write() = self.accounts.prefixes.clone();
         shared.has_limits.store(self.accounts.prefixes.count() > 0, Ordering::Release);
@@ -76,10 +82,11 @@ impl ClusterState {
 
     /// Publishes what a run has changed; `has_changed` is the result of [`Self::write_changed`].
     pub(crate) fn publish_run(&self, shared: &SharedState, has_changed: bool) {
-        if has_changed { self.publish(shared) } else { self.publish_receipts(shared) }
+        if has_changed { self.publish(shared) } else { self.publish_for_maintenance(shared) }
     }
 
-    fn publish_receipts(&self, shared: &SharedState) {
+    fn publish_for_maintenance(&self, shared: &SharedState) {
+        *shared.expiry_clock.lock() = self.expiry.clock();
         shared.oldest_receipt.store(self.receipts.oldest_index().unwrap_or(0), Ordering::Relaxed);
     }
 
@@ -97,6 +104,8 @@ impl ClusterState {
         self.timeline.write_changed(batch);
         self.holds.write_changed(batch);
         self.receipts.write_changed(batch);
+        self.expiry.write_changed(batch);
+        self.turns.write_changed(batch);
         let limits = self.accounts.write_changed(batch);
         alarms || comparison || members || limits
     }

@@ -64,9 +64,10 @@ impl Execution<'_, '_> {
         Ok(result)
     }
 
-    /// Keeps what accounts and holds have counted for the changes so far, or undoes it.
+    /// Keeps what accounts, timers and holds have noted for the changes so far, or undoes it.
     pub(super) fn end_command(&mut self, is_applied: bool) {
         self.cluster.accounts.end_command(is_applied);
+        self.cluster.expiry.end_command(is_applied);
         self.cluster.holds.end_command(is_applied, self.head.revision + 1);
     }
 
@@ -90,8 +91,8 @@ impl Execution<'_, '_> {
         }
         let command = command.ok_or(KvError::MalformedCommand)?;
         self.authorize(&self.caller, Operation::Apply(command))?;
-        // The checks of earlier commands depend on limits that may differ between members.
-        if command.since() >= NATIVE_VERSION {
+        // The checks of transactions and of earlier commands depend on the limits of a member.
+        if command.since() >= NATIVE_VERSION && !matches!(command, Command::Extended(_)) {
             command.request().check(&Limits::default())?;
         }
         execute(command, self)

@@ -12,6 +12,7 @@ use crate::budget::Budget;
 use crate::keys::range::range;
 use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
 use crate::keys::response::{response_size, starting_at, visit_current};
+use crate::keys::rows::VersionRow;
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
 use crate::tables::meta::Head;
@@ -75,7 +76,8 @@ impl Execution<'_, '_> {
             if request.prev_kv {
                 prev_kv = self.reserve(old.key_value(key.clone(), &record))?;
             }
-            self.changeset.add_version(key, old.revision, revision.main);
+            let end = VersionRow(revision.main, self.end_timer(key, old)?);
+            self.changeset.add_version(key, old.revision, end);
             self.changeset.keep_value(key, old, &record);
         }
         if old.is_none() {
@@ -199,7 +201,8 @@ impl Execution<'_, '_> {
             header.revision
         );
         self.changeset.attach(key, header.attributes.lease, 0);
-        self.changeset.add_version(key, header.revision, revision.main);
+        let end = VersionRow(revision.main, self.end_timer(key, header)?);
+        self.changeset.add_version(key, header.revision, end);
         self.changeset.keep_value(key, header, record);
         self.changeset.add_history(revision, HistoryRecord::delete(key, header.revision));
         self.changeset.shared.key_counts.change(key, false, revision.main);
@@ -233,7 +236,7 @@ impl Execution<'_, '_> {
 
     /// Executes the selected branch. The header stays empty, as in etcd's responses to nested
     /// transactions.
-    fn branch(
+    pub(super) fn branch(
         &mut self,
         request: &TxnRequest,
         path: &mut Path,

@@ -108,7 +108,8 @@ impl Execution<'_, '_> {
 
     fn put_back(&mut self, wanted: Difference, counts: &mut Restored) -> Result<(), RequestError> {
         if let Some(old) = wanted.after {
-            self.put(&PutRequest::new(wanted.key, old.value).lease(old.lease))?;
+            let ttl = self.former_ttl(&old)?;
+            self.put_expiring(&PutRequest::new(wanted.key, old.value).lease(old.lease), ttl)?;
             counts.put += 1;
         } else if let (Some(header), record) = self.old(&wanted.key, false)? {
             self.delete(&wanted.key, &header, &record)?;

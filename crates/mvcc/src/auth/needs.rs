@@ -5,6 +5,7 @@
 
 use quorate_kv_api::Access::{Read, Write};
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POSITION};
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     Access, AlarmAction, Api, AuthQuery, DeleteRangeRequest, GuardedRestoreRequest, KeySpan,
@@ -87,6 +88,11 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
         Command::Put(put) => of_put(put, check),
         Command::DeleteRange(delete) => of_delete(delete, check),
         Command::Txn(txn) => of_txn(txn, check),
+        Command::Extended(request) => of_extended(request, check),
+        Command::Job(request) => {
+            of_prefix(Write, &request.folder, check)?;
+            of_prefix(Read, &request.folder, check)
+        }
         Command::LeaseGrant(_) => check(Need::AnyUser),
         Command::LeaseRevoke(request) => check(attached(Write, request.id)),
         Command::LeaseKeepAlive(request) => check(attached(Write, request.id)),
@@ -109,13 +115,13 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
                 check(keys(Write, &delivery::failed_key(folder, *position), b""))?;
             }
             // The position reveals when the prefix has changed.
-            let first = if prefix.is_empty() { &[0] } else { &prefix[..] };
-            check(keys(Read, first, &prefix_end(prefix)))
+            of_prefix(Read, prefix, check)
         }
         // Only its client knows the tag.
         Command::Withdraw(_) => Ok(()),
         Command::Alarm(_)
         | Command::ForgetClients(_)
+        | Command::Tick(_)
         | Command::MarkTime(_)
         | Command::SetLimits(_)
         | Command::ReleaseHistory(_)
@@ -169,6 +175,34 @@ fn of_txn(txn: &TxnRequest, check: &mut impl FnMut(Need<'_>) -> AuthTarget) -> A
         }
     }
     Ok(())
+}
+
+fn of_extended(
+    request: &ExtendedRequest,
+    check: &mut impl FnMut(Need<'_>) -> AuthTarget,
+) -> AuthTarget {
+    let ExtendedRequest { txn, receipt, options: _, turn: _ } = request;
+    of_txn(txn, check)?;
+    for (put, options) in request.puts() {
+        if options.addition.is_some() {
+            check(keys(Read, &put.key, b""))?;
+        }
+        if let Some(prefix) = options.written_prefix(&put.key) {
+            of_prefix(Write, prefix, check)?;
+        }
+    }
+    let Some(receipt) = receipt else { return Ok(()) };
+    check(keys(Write, &receipt.key, b""))?;
+    check(keys(Read, &receipt.key, b""))
+}
+
+fn of_prefix(
+    access: Access,
+    prefix: &[u8],
+    check: &mut impl FnMut(Need<'_>) -> AuthTarget,
+) -> AuthTarget {
+    let first = if prefix.is_empty() { &[0] } else { prefix };
+    check(keys(access, first, &prefix_end(prefix)))
 }
 
 fn of_query(query: &AuthQuery) -> Option<Need<'_>> {

@@ -15,7 +15,8 @@ use crate::{META, RequestError, StoreError};
 /// The key of the [`TimelineHead`].
 pub(crate) const TIMELINE_KEY: &[u8] = b"timeline";
 
-/// The start of the keys of all stretches. They sort before all other keys of the table.
+/// The start of the keys of all stretches, and of timers. These records may be too many for memory,
+/// and sort before all others of the table.
 pub(crate) const STRETCH_PREFIX: &[u8] = b"@";
 const TIMES: &[u8] = b"@time/";
 const USERS: &[u8] = b"@user/";

@@ -310,6 +310,16 @@ pub(crate) struct OldVersion {
     pub(crate) revision: Revision,
     /// The first main revision at which the version was no longer current.
     pub(crate) ended: i64,
+    /// What a restore of the version gives it again.
+    pub(crate) ttl: Option<KeyTtl>,
+}
+
+/// The time to live of a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct KeyTtl {
+    pub(crate) ttl_ms: u64,
+    /// Whether the key is the state of a job, which becomes ready when it expires.
+    pub(crate) is_job: bool,
 }
 
 impl OldVersion {
@@ -319,8 +329,12 @@ impl OldVersion {
         let mut decoder = Decoder::new(value);
         decoder.version(RECORD_VERSION)?;
         let ended = decoder.natural()?;
+        let ttl = match decoder.is_at_end() {
+            true => None,
+            false => Some(KeyTtl { ttl_ms: decoder.varint()?, is_job: decoder.byte()? != 0 }),
+        };
         decoder.end()?;
-        Ok(Self { revision, ended })
+        Ok(Self { revision, ended, ttl })
     }
 
     /// Returns whether the version was the key's current one at the main revision `at`.
@@ -344,9 +358,13 @@ pub(crate) fn encode_version_key(key: &[u8], revision: Revision) -> Bytes {
 }
 
 /// Appends the value in `versions`.
-pub(crate) fn put_version_value(out: &mut Vec<u8>, ended: i64) {
+pub(crate) fn put_version_value(out: &mut Vec<u8>, ended: i64, ttl: Option<KeyTtl>) {
     out.push(RECORD_VERSION);
     put_varint(out, ended as u64);
+    if let Some(KeyTtl { ttl_ms, is_job }) = ttl {
+        put_varint(out, ttl_ms);
+        out.push(is_job.into());
+    }
 }
 
 /// Returns a version as shown by the API.
@@ -453,9 +471,9 @@ mod tests {
             \xff\xff\xff\xff\xff\xff\xfe\xfd\xff\xff\xff\xff\xff\xff\xff\xfc";
         assert_eq!(key, &expected[..]);
         let mut value = Vec::new();
-        put_version_value(&mut value, 300);
+        put_version_value(&mut value, 300, None);
         assert_eq!(value, &b"\x01\xac\x02"[..]);
-        let expected = OldVersion { revision: Revision::new(0x0102, 3), ended: 300 };
+        let expected = OldVersion { revision: Revision::new(0x0102, 3), ended: 300, ttl: None };
         assert_eq!(OldVersion::decode(&key, &value), Ok(expected));
         assert_eq!(user_key(&key), Ok(Bytes::from_static(b"a\0b")));
     }

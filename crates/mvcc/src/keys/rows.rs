@@ -7,7 +7,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_storage::{KeyRange, Scan, StorageError, Table, WriteBatch};
 
-use crate::keys::record::put_version_value;
+use crate::keys::record::{KeyTtl, put_version_value};
 use crate::lease::attachment;
 
 /// The content of a row, which is encoded when it is written.
@@ -23,12 +23,13 @@ pub(crate) trait RowContent: Sync {
     }
 }
 
-/// A row of `versions`: the first main revision at which the version was no longer current.
-pub(crate) struct VersionRow(pub(crate) i64);
+/// A row of `versions`: the first main revision at which the version was no longer current,
+/// and its time to live.
+pub(crate) struct VersionRow(pub(crate) i64, pub(crate) Option<KeyTtl>);
 
 impl RowContent for VersionRow {
     fn append_to(&self, out: &mut Vec<u8>) {
-        put_version_value(out, self.0);
+        put_version_value(out, self.0, self.1);
     }
 }
 
@@ -41,7 +42,14 @@ impl RowContent for LeaseKeyRow {
     }
 }
 
+impl RowContent for Bytes {
+    fn append_to(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+}
+
 /// The changed rows of a table by key; `None` for deleted ones.
+#[derive(Debug, Default)]
 pub(crate) struct RowChanges<R>(BTreeMap<Bytes, Option<R>>);
 
 impl<R: RowContent> RowChanges<R> {

@@ -19,14 +19,16 @@ use crate::{RequestError, StoreError};
 pub(crate) struct Path {
     taken: Vec<bool>,
     next: usize,
+    /// The index of the first compare of the outermost transaction that does not hold.
+    pub(crate) failed_comparison: Option<usize>,
 }
 
 impl Path {
     /// Evaluates the compares of `txn` and of all transactions nested in the selected branches.
     pub(crate) fn evaluate(source: &dyn Source, txn: &TxnRequest) -> Result<Self, StoreError> {
         let mut taken = Vec::new();
-        evaluate(source, txn, &mut taken)?;
-        Ok(Self { taken, next: 0 })
+        let failed_comparison = evaluate(source, txn, &mut taken)?;
+        Ok(Self { taken, next: 0, failed_comparison })
     }
 
     /// Restarts at the outermost transaction.
@@ -54,21 +56,22 @@ fn evaluate(
     source: &dyn Source,
     txn: &TxnRequest,
     taken: &mut Vec<bool>,
-) -> Result<(), StoreError> {
-    let mut succeeded = true;
-    for compare in &txn.compare {
+) -> Result<Option<usize>, StoreError> {
+    let mut failed = None;
+    for (index, compare) in txn.compare.iter().enumerate() {
         if !holds(source, compare)? {
-            succeeded = false;
+            failed = Some(index);
             break;
         }
     }
+    let succeeded = failed.is_none();
     taken.push(succeeded);
     for op in branch(txn, succeeded) {
         if let Some(OpRequest::Txn(nested)) = &op.request {
             evaluate(source, nested, taken)?;
         }
     }
-    Ok(())
+    Ok(failed)
 }
 
 /// Returns whether every key of a compare satisfies its condition.

@@ -156,6 +156,7 @@ impl RenewalLookahead {
             }
             Command::Put(put) => self.note_put(at, put),
             Command::Txn(txn) => self.note_txn(at, txn),
+            Command::Extended(request) => self.note_txn(at, &request.txn),
             Command::Auth(_)
             | Command::GuardedRestore(_)
             | Command::LeaseExpire(_)
@@ -176,6 +177,8 @@ impl RenewalLookahead {
             | Command::SetLimits(_)
             | Command::HoldHistory(_)
             | Command::Delivery(_)
+            | Command::Tick(_)
+            | Command::Job(_)
             | Command::Withdraw(_)
             | Command::ForgetClients(_)
             | Command::ReleaseHistory(_) => {}

@@ -10,6 +10,7 @@ use quorate_types::LogPosition;
 
 use crate::LimitedPrefixes;
 use crate::auth::AuthState;
+use crate::expiry::ExpiryClock;
 use crate::history::timeline::TrimProgress;
 use crate::keys::counts::KeyCounts;
 use crate::keys::garbage_index::GarbageIndex;
@@ -36,6 +37,7 @@ pub(crate) struct SharedState {
     pub(crate) incarnation: AtomicU64,
     /// The last index of the client that has been idle for longest; 0 without receipts.
     pub(crate) oldest_receipt: AtomicU64,
+    pub(crate) expiry_clock: Mutex<ExpiryClock>,
     lessor: Lessor,
     /// The oldest readable revision; that of the engine may be newer.
     compact_revision: AtomicI64,
@@ -75,6 +77,7 @@ impl SharedState {
             applied: Mutex::new(head.applied),
             incarnation: AtomicU64::new(0),
             oldest_receipt: AtomicU64::new(0),
+            expiry_clock: Mutex::default(),
             lessor,
             compact_revision: AtomicI64::new(head.compact_revision),
             alarms: Mutex::default(),

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 
 use crate::auth::rows::{AUTH_PREFIX, AuthRows};
+use crate::expiry::{self, EXPIRY_PREFIX};
 use crate::history::holds::{HOLD_PREFIX, Hold};
 use crate::history::timeline::{STRETCH_PREFIX, TIMELINE_KEY, TimelineHead, check_stretch};
 use crate::keys::bump::{self, BUMP_KEY};
+use crate::keys::turns::{TURNS_KEY, TurnQueue};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
@@ -33,6 +35,8 @@ pub(crate) fn check_record(
         (MEMBERSHIP_KEY, _) => Ok(()),
         (V2_KEY, _) => V2Head::load(Some(record)).map(|_| ()),
         (TIMELINE_KEY, _) => TimelineHead::load(Some(record)).map(|_| ()),
+        (TURNS_KEY, _) => TurnQueue::load(Some(record)).map(|_| ()),
+        _ if key.starts_with(EXPIRY_PREFIX) => expiry::check_record(key, &record),
         _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),
         _ if key.starts_with(HOLD_PREFIX) => Hold::decode(key, &record).map(|_| ()),
         _ if key.starts_with(LIMIT_PREFIX) => without_usage(key, &record).map(|_| ()),
@@ -42,8 +46,8 @@ pub(crate) fn check_record(
     }
 }
 
-/// Returns whether a record belongs to the timeline, a hold or the limits of a prefix. These stay
-/// with the keys when the keys move to another cluster.
+/// Returns whether a record belongs to the timeline, a timer, a hold or the limits of a prefix.
+/// These stay with the keys when the keys move to another cluster.
 pub(crate) fn is_native_record(key: &[u8]) -> bool {
     let prefixes = [STRETCH_PREFIX, HOLD_PREFIX, LIMIT_PREFIX];
     key == TIMELINE_KEY || prefixes.iter().any(|prefix| key.starts_with(prefix))

@@ -284,7 +284,11 @@ impl Loader {
     ) -> Result<Option<Revision>, StoreError> {
         let Some(record) = self.engine.get(LIVE, key)? else { return Ok(None) };
         let old = decode_live(key, &record)?;
-        batch.put(VERSIONS, encode_version_key(key, old.revision), VersionRow(at.main).encode());
+        batch.put(
+            VERSIONS,
+            encode_version_key(key, old.revision),
+            VersionRow(at.main, None).encode(),
+        );
         if old.is_single_copy {
             let put = HistoryRecord::first_put(key, old.attributes, &old.value(&record));
             batch.put(HISTORY, old.revision.to_key(), put.encoded());

@@ -8,7 +8,7 @@ use prost::Message;
 use quorate_kv_api::AuthError;
 use quorate_mvcc::{AuditOutcome, AuditRecord};
 use quorate_raft_node::driver::Signal;
-use tracing::{Level, debug, enabled, info};
+use tracing::{Level, Span, debug, enabled, info};
 
 /// The subscribers of a member's audit.
 #[derive(Default)]
@@ -43,6 +43,11 @@ impl AuditLog {
 
     /// Delivers records without waiting for any subscriber.
     pub(crate) fn publish(&self, records: &[AuditRecord]) {
+        self.publish_in(&Span::none(), records);
+    }
+
+    /// Does the same for records whose events belong to the span of a caller.
+    pub(crate) fn publish_in(&self, span: &Span, records: &[AuditRecord]) {
         if records.is_empty() {
             return;
         }
@@ -50,7 +55,8 @@ impl AuditLog {
             let is_administrative = matches!(record.outcome, AuditOutcome::Administered(_));
             let level = if is_administrative { Level::INFO } else { Level::DEBUG };
             let record = record.clone();
-            quorate_transport::events::defer(level, move || trace(&record));
+            let span = span.clone();
+            quorate_transport::events::defer(level, move || span.in_scope(|| trace(&record)));
         }
         let queues: Vec<_> = self.queues.lock().iter().filter_map(Weak::upgrade).collect();
         for queue in queues {

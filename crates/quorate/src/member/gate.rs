@@ -51,7 +51,8 @@ impl AuthGate {
         {
             let denied = AuditOutcome::Denied(cause.clone());
             let name = operation.name();
-            audit.publish(&[AuditRecord::new(caller.clone(), name, reader.revision(), denied)]);
+            let record = AuditRecord::new(caller.clone(), name, reader.revision(), denied);
+            audit.publish_in(&tracing::Span::current(), &[record]);
         }
     }
 }

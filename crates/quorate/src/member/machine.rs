@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{KvError, Member, OpRequest, RequestOp};
 use quorate_mvcc::{CommandOutcome, Members, SnapshotReader, Store};
@@ -212,7 +213,7 @@ fn is_quick(command: &Command) -> bool {
         Command::Put(_) | Command::LeaseGrant(_) | Command::LeaseKeepAlive(_) => true,
         Command::DeleteRange(delete) => delete.range_end.is_empty(),
         Command::V2(request) => !request.recursive && !request.is_dir,
-        Command::Txn(txn) => {
+        Command::Txn(txn) | Command::Extended(ExtendedRequest { txn, .. }) => {
             txn.compare.len() + txn.success.len() + txn.failure.len() <= QUICK_PARTS_MAX
                 && txn.compare.iter().all(|compare| compare.range_end.is_empty())
                 && txn.success.iter().chain(&txn.failure).all(is_of_one_key)

@@ -4,6 +4,7 @@
 pub(crate) mod auto_compaction;
 pub(crate) mod certificate;
 pub(crate) mod damage_alarm;
+mod expiry;
 pub(crate) mod growth;
 pub(crate) mod hash_check;
 pub(crate) mod history;
@@ -57,6 +58,7 @@ pub struct Maintenance {
     comparer: HashChecker,
     damage_alarm: DamageAlarm,
     idle_clients: idle_clients::IdleClients,
+    expiry: expiry::ExpiryTicker,
     membership: Option<MembershipMaintenance>,
     replacement: Option<VoterReplacer>,
     /// It needs the time of day, so only the thread of a member calls it.
@@ -135,6 +137,7 @@ impl Maintenance {
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
             comparer: HashChecker::new(store.reader(), config.member, config.hash_check_interval),
             idle_clients: idle_clients::IdleClients::default(),
+            expiry: expiry::ExpiryTicker::new(config.member),
             membership: None,
             replacement: None,
             history: None,
@@ -245,6 +248,9 @@ impl Maintenance {
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
         };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
+        let (tick, next_tick) = self.expiry.step(now, leadership.leads, self.reader.expiry_clock());
+        commands.extend(tick.map(Command::from));
+        next = next.min(next_tick);
         if let Some(keeper) = &mut self.membership {
             next = next.min(keeper.step(now, leadership.leads, report, &mut commands));
         }

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
 use quorate_kv_api::{
@@ -28,6 +28,7 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::{AuthGate, GatedRequest};
 use crate::member::long_reads::{STEP_RECORDS, SteppedRead, YIELDING_PART};
+use crate::member::monitoring::clocks;
 use crate::member::open_store::Work;
 use crate::member::parked::{LongPoll, PollResult};
 
@@ -172,6 +173,10 @@ impl MemberBackend {
             Query::Known(query) => self.known(*query, timeout),
             Query::Auth(query) => Pending::ready(self.read_users(&query)),
             Query::View(query) => Pending::ready(self.read_view(&query)),
+            Query::TimeOfDay => {
+                let others: Vec<_> = self.member.other_clocks().iter().map(|it| it.1).collect();
+                Pending::ready(Ok(Response::TimeOfDay(clocks::agreed(SystemTime::now(), &others))))
+            }
             Query::HealthReport => {
                 self.member.driver.request_health_report();
                 Pending::ready(Ok(Response::Done))

@@ -1,9 +1,12 @@
 //! The public API of members with their data in memory.
 
+mod assignments;
 mod backups;
 mod barriers;
 mod cached;
 mod compat;
+mod computed;
+mod contention;
 mod data_model;
 mod dead_members;
 mod deliveries;
@@ -13,6 +16,8 @@ mod foreign_code;
 mod giving_up;
 mod history;
 mod hostile;
+mod indexes;
+mod jobs;
 mod late;
 mod live_config;
 mod locks;
@@ -79,6 +84,17 @@ fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
         std::thread::sleep(Duration::from_millis(10));
     }
     panic!("the awaited condition does not hold");
+}
+
+/// Polls work that does not end by itself until `is_done`.
+fn run_until(work: impl Future<Output = quorate::Error>, is_done: impl Fn() -> bool) {
+    let mut work = std::pin::pin!(work);
+    eventually(|| {
+        let polled =
+            work.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+        assert!(polled.is_pending(), "{polled:?}");
+        is_done().then_some(())
+    });
 }
 
 /// Returns attempts for two minutes, without a pause between them.

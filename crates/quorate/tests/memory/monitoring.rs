@@ -170,11 +170,13 @@ fn slow_requests_are_logged_with_their_phases() {
     let begun = Instant::now();
     let node = Node::open(config).expect("it opens");
     let secret = "nobody may see this value";
-    let is_put = |line: &String| line.contains("what=\"Put\"") && line.contains("applying=");
+    let _span = tracing::info_span!("checkout").entered();
+    let is_put = |line: &String| {
+        ["checkout", "what=\"Put\"", "applying="].iter().all(|it| line.contains(it))
+    };
     for () in attempts() {
-        for number in 0..5_000 {
-            drop(node.put(format!("k{number}"), vec![b'x'; 10_000]));
-        }
+        let _puts: Vec<_> =
+            (0..5_000).map(|number| node.put(format!("k{number}"), vec![b'x'; 10_000])).collect();
         node.put("k", secret).wait().expect("it is answered");
         if log_lines(&node, "slow request").iter().any(is_put) {
             break;

@@ -5,10 +5,16 @@
 
 #![expect(clippy::duplicate_mod, reason = "the same tests run with other clients")]
 
+#[path = "assignments.rs"]
+mod assignments;
 #[path = "barriers.rs"]
 mod barriers;
 #[path = "cached.rs"]
 mod cached;
+#[path = "computed.rs"]
+mod computed;
+#[path = "contention.rs"]
+mod contention;
 #[path = "data_model.rs"]
 mod data_model;
 #[path = "deliveries.rs"]
@@ -17,6 +23,10 @@ mod deliveries;
 mod giving_up;
 #[path = "history.rs"]
 mod history;
+#[path = "indexes.rs"]
+mod indexes;
+#[path = "jobs.rs"]
+mod jobs;
 #[path = "live_config.rs"]
 mod live_config;
 #[path = "locks.rs"]

@@ -36,13 +36,15 @@ pub struct Completer<T>(Option<Arc<CompletionCell<T>>>);
 pub struct Completion<T> {
     shared: Arc<CompletionCell<T>>,
     expectation: Option<CallerGuard>,
+    /// The caller's span, for events about the request.
+    span: Option<std::sync::Arc<tracing::Span>>,
 }
 
 /// Creates a connected pair.
 pub fn completion<T>() -> (Completer<T>, Completion<T>) {
     let state = Mutex::new(HandoffState::Waiting(None));
     let shared = Arc::new(CompletionCell { state, changed: Condvar::new() });
-    (Completer(Some(shared.clone())), Completion { shared, expectation: None })
+    (Completer(Some(shared.clone())), Completion { shared, expectation: None, span: None })
 }
 
 impl<T> Completer<T> {
@@ -79,6 +81,13 @@ impl<T> CompletionCell<T> {
 }
 
 impl<T> Completion<T> {
+    /// Keeps the span of the calling task open as long as this exists.
+    pub(super) fn keep_current_span(&mut self) -> std::sync::Weak<tracing::Span> {
+        self.span =
+            Some(tracing::Span::current()).filter(|span| !span.is_disabled()).map(Into::into);
+        self.span.as_ref().map(std::sync::Arc::downgrade).unwrap_or_default()
+    }
+
     /// Creates a completion that already has its response.
     pub fn ready(value: T) -> Self {
         let (completer, completion) = completion();

@@ -12,6 +12,7 @@ use slog::{Drain, KV as _, OwnedKVList, Record, Serializer};
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, debug, error, info, warn};
 
+use super::monitor::CallStart;
 use super::stop::StopCause;
 use crate::core::{CoreError, Counters, RoleChange};
 use crate::membership::Membership;
@@ -69,11 +70,14 @@ impl Logger {
         took >= self.slow
     }
 
-    pub(super) fn slow_request(&self, what: &'static str, spent: &TimeSpent, now: Instant) {
+    pub(super) fn slow_request(&self, begun: &CallStart, spent: &TimeSpent, now: Instant) {
         let Some(left_out) = self.requests.pass(now) else { return };
         let member = self.member;
         let TimeSpent { total, syncing, applying } = *spent;
+        let what = begun.what;
+        let span = begun.span.upgrade();
         defer(Level::WARN, move || {
+            let _entered = span.as_deref().map(tracing::Span::enter);
             warn!(%member, what, ?total, ?syncing, ?applying, left_out, "slow request");
         });
     }

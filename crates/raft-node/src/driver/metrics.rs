@@ -120,7 +120,7 @@ impl LiveMetrics {
 }
 
 /// The number of request names that are counted separately; more than there are.
-const KINDS_MAX: usize = 24;
+const KINDS_MAX: usize = 32;
 
 /// A snapshot transfer.
 pub(super) struct TransferMeter {

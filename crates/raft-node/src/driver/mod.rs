@@ -115,7 +115,7 @@ impl<R: Send + 'static> Driver<R> {
         payload: Bytes,
         timeout: Duration,
     ) -> Completion<Result<R, ProposeError>> {
-        let begun = CallStart { what, at: self.clock.now() };
+        let begun = CallStart { what, at: self.clock.now(), span: Default::default() };
         let deadline = begun.at + timeout;
         let callers = match (self.is_urgent)(&payload) {
             true => &self.urgent_callers,
@@ -161,7 +161,7 @@ impl<R: Send + 'static> Driver<R> {
         timeout: Duration,
         by_clock: bool,
     ) -> Completion<Result<(), ProposeError>> {
-        let begun = CallStart { what: "read", at: self.clock.now() };
+        let begun = CallStart { what: "read", at: self.clock.now(), span: Default::default() };
         let is_current = self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
         if is_current && self.on_callers != Some(false) && self.signal.cause().is_none() {
             self.monitor.read_permitted(&begun, begun.at);
@@ -179,13 +179,14 @@ impl<R: Send + 'static> Driver<R> {
 
     fn submit<A>(
         &self,
-        begun: CallStart,
+        mut begun: CallStart,
         permit: Option<CallPermit>,
         event: impl FnOnce(Ticket<R>) -> CoreEvent<R>,
         ticket: impl FnOnce(Completer<Result<A, ProposeError>>, CallPermit, CallStart) -> Ticket<R>,
     ) -> Completion<Result<A, ProposeError>> {
         let (completer, completion) = completion();
-        let completion = completion.with(self.callers.expect_response());
+        let mut completion = completion.with(self.callers.expect_response());
+        begun.span = completion.keep_current_span();
         match permit {
             Some(permit) => {
                 let event = event(ticket(completer, permit, begun));

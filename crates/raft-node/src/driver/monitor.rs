@@ -64,6 +64,8 @@ impl SignalList {
 /// A caller's request and its start time.
 pub(super) struct CallStart {
     pub(super) what: &'static str,
+    /// The caller owns its span, because closing one calls the subscriber, which may block.
+    pub(super) span: std::sync::Weak<tracing::Span>,
     pub(super) at: Instant,
 }
 
@@ -143,7 +145,7 @@ impl Monitor {
             let since = |nanos: u64, before: u64| Duration::from_nanos(nanos - before).min(total);
             let syncing = since(after.syncing, before.syncing);
             let applying = since(after.applying, before.applying);
-            self.logger.slow_request(begun.what, &TimeSpent { total, syncing, applying }, now);
+            self.logger.slow_request(begun, &TimeSpent { total, syncing, applying }, now);
         }
     }
 

@@ -103,6 +103,10 @@ impl Backend for SimulatedMember {
             Query::View(query) => {
                 self.ask(|completer| ActorOp::Query { slot, incarnation, caller, query, completer })
             }
+            Query::TimeOfDay => {
+                let time = std::time::UNIX_EPOCH + (self.now() - Instant::ZERO);
+                Pending::ready(Ok(Response::TimeOfDay(time)))
+            }
             Query::HealthReport => {
                 self.stage.ask(ActorOp::HealthReport { slot, incarnation });
                 Pending::ready(Ok(Response::Done))

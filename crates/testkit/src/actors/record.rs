@@ -12,6 +12,8 @@ use quorate::monitoring::{Consensus, Status};
 use quorate::seam::{Request, Response};
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
+use quorate_kv_api::TxnRequest;
+use quorate_kv_api::extended::{ExtendedRequest, PutOptions, visit_puts_mut};
 use quorate_kv_api::protocol::{self, Query};
 use quorate_kv_api::{Caller, Command, CommandKind, CommandResponse, Constraint, KeySpan};
 use quorate_types::Instant;
@@ -182,9 +184,23 @@ impl RecordingBackend {
     }
 }
 
+/// Returns a transaction with options in the form of a history. Puts with options are marked as
+/// keeping their values, because the request alone does not say what their keys contain.
+fn as_ordinary(request: &ExtendedRequest) -> TxnRequest {
+    let mut txn = request.txn.clone();
+    let mut options = request.options.iter();
+    visit_puts_mut(&mut txn, &mut |put| {
+        put.ignore_value |= options.next().is_some_and(|it| *it != PutOptions::default());
+    });
+    txn
+}
+
 impl Backend for RecordingBackend {
     fn submit(&self, command: protocol::Command, timeout: Duration) -> Pending<protocol::Response> {
-        let kind = CommandKind::try_from(command.clone()).ok();
+        let kind = match &command {
+            protocol::Command::Extended(request) => Some(CommandKind::Txn(as_ordinary(request))),
+            other => CommandKind::try_from(other.clone()).ok(),
+        };
         let request = kind.map(|kind| Request::Write(kind.into()));
         self.recorded(request, || self.backend.submit(command, timeout))
     }

@@ -20,7 +20,7 @@ use crate::linear::{self, Limits, Model, Operation, Step, Verdict};
 /// which each call observes the result of the previous one. Calls on several keys count for each of
 /// them.
 ///
-/// Checks only keys that no other clients write.
+/// Checks only keys that no other clients write, and none that are added to or have a time to live.
 pub fn linearizable() -> impl Checker {
     PerKeyCheck
 }

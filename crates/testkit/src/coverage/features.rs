@@ -96,6 +96,7 @@ impl FeatureNames {
             | Command::MemberPublish(_)
             | Command::Version(_)
             | Command::MarkTime(_)
+            | Command::Tick(_)
             | Command::Withdraw(_)
             | Command::ForgetClients(_)
             | Command::ReleaseHistory(_) => {}
@@ -104,6 +105,8 @@ impl FeatureNames {
             | Command::Restore(_)
             | Command::GuardedRestore(_)
             | Command::SetLimits(_)
+            | Command::Extended(_)
+            | Command::Job(_)
             | Command::HoldHistory(_)
             | Command::Delivery(_) => {}
         }

@@ -134,7 +134,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M112, M, "", "raft-node/src/core/reads/lease.rs"),
     recipe(Mutant::M113, M, "a user's case", "client/src/client/txn.rs", Transactions),
     recipe(Mutant::M114, S, "", "client/src/client/range_parts.rs", Transactions),
-    recipe(Mutant::M115, M, "", "client/src/client/recipes/transact.rs", Transactions),
+    recipe(Mutant::M115, M, "", "client/src/client/recipes/transact/draft.rs", Transactions),
     row(Mutant::M116, M, "", "quorate/src/member/space_quota.rs"),
     recipe(Mutant::M117, L, "", "client/src/client/recipes/items.rs", HalfWay),
     recipe(Mutant::M118, M, "", "client/src/client/recipes/registry.rs", HalfWay),
@@ -274,6 +274,15 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M419, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
     recipe(Mutant::M420, L, "", "raft-node/src/core/membership/ancestry.rs", Platform),
     recipe(Mutant::M421, L, "", "raft-node/src/core/membership/ancestry.rs", Platform),
+    recipe(Mutant::M430, M, "", "mvcc/src/expiry.rs", Together),
+    recipe(Mutant::M431, M, "", "mvcc/src/expiry.rs", Together),
+    recipe(Mutant::M432, M, "", "mvcc/src/keys/turns.rs", Together),
+    recipe(Mutant::M433, M, "", "mvcc/src/apply/extended.rs", Together),
+    recipe(Mutant::M434, M, "", "mvcc/src/apply/jobs.rs", Together),
+    recipe(Mutant::M435, M, "", "quorate/src/member/maintenance/expiry.rs", Together),
+    recipe(Mutant::M436, M, "", "client/src/client/recipes/transact/lane/state.rs", Together),
+    recipe(Mutant::M437, M, "", "client/src/client/recipes/schedule.rs", Together),
+    recipe(Mutant::M438, M, "", "client/src/client/recipes/assignment/participant.rs", Together),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -1,6 +1,7 @@
 //! What has really happened in a run, for checks of what its actors have noted.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_types::{Instant, LogIndex};
@@ -16,6 +17,7 @@ pub(crate) struct Facts<'a> {
     restores: BTreeSet<i64>,
     /// The compact revision after each entry, with the time when the entry was first applied.
     compactions: Vec<(Instant, i64)>,
+    expiries: Vec<(Duration, Duration)>,
 }
 
 impl<'a> Facts<'a> {
@@ -35,7 +37,16 @@ impl<'a> Facts<'a> {
             Some((progress.applied_at(index)?, compacted.next()?.1))
         };
         let compactions = (1..=applied.last()).filter_map(compaction).collect();
-        Self { changes: model.history(), restores, compactions }
+        let expiries = model.expired_timers().iter().filter_map(|(timer, ended)| {
+            let lasted = progress.applied_at(*ended)? - progress.applied_at(timer.index)?;
+            Some((Duration::from_millis(timer.ttl_ms), lasted))
+        });
+        Self { changes: model.history(), restores, compactions, expiries: expiries.collect() }
+    }
+
+    /// Returns the time to live of each key that has expired, and how long it has lasted.
+    pub(crate) fn expiries(&self) -> &[(Duration, Duration)] {
+        &self.expiries
     }
 
     /// Returns the changes of the keys with a prefix, in order.

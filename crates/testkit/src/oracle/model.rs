@@ -14,6 +14,8 @@ mod compact;
 mod compare;
 mod comparison;
 mod deliveries;
+mod expiry;
+mod extended;
 mod hash;
 mod leases;
 mod members;
@@ -73,6 +75,8 @@ pub(crate) struct Model {
     users: ValueHistory<users::Users>,
     native: native::Native,
     receipts: receipts::ModelReceipts,
+    timers: expiry::ModelTimers,
+    turns: Vec<extended::ModelWaiter>,
     comparison: HashRound,
     /// Members that differ according to comparisons of hashes.
     suspects: Vec<u64>,
@@ -116,6 +120,8 @@ impl Model {
             users: ValueHistory::new(users::Users::default()),
             native: native::Native::new(),
             receipts: receipts::ModelReceipts::default(),
+            timers: expiry::ModelTimers::default(),
+            turns: Vec::new(),
             comparison: HashRound::default(),
             suspects: Vec::new(),
             index: 0,
@@ -238,6 +244,9 @@ impl Model {
             }
             Command::DeleteRange(delete) => CommandResponse::DeleteRange(self.delete_range(delete)),
             Command::Txn(txn) => CommandResponse::Txn(self.txn(txn)?),
+            Command::Extended(request) => self.extended(request)?.into(),
+            Command::Tick(tick) => self.with_header(|model| model.tick(tick)),
+            Command::Job(request) => self.within_limits(|model| Ok(model.job(request)))?.into(),
             Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
             Command::LeaseGrant(request) => {
                 CommandResponse::LeaseGrant(self.lease_grant(request, id)?)

@@ -77,7 +77,7 @@ impl GarbageSet {
 
     fn contains(&mut self, table: Table, key: &Bytes, value: &Bytes) -> bool {
         match table {
-            META if key.starts_with(b"@") => {
+            META if key.starts_with(b"@time/") || key.starts_with(b"@user/") => {
                 key.get(6..).and_then(number).is_some_and(|last| last < self.compacted)
             }
             META => key == &b"swept"[..],
@@ -99,6 +99,9 @@ fn is_ended(record: &[u8], compacted: i64) -> bool {
     let mut ended = 0;
     for (position, byte) in record.iter().skip(1).take(10).enumerate() {
         ended |= i64::from(byte & 0x7f) << (7 * position);
+        if byte & 0x80 == 0 {
+            break;
+        }
     }
     ended <= compacted
 }

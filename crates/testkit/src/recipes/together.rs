@@ -5,14 +5,19 @@
 //! limits change, and its keys are restored, delivered, cached and compacted, while the store runs
 //! into its quota and members come and go.
 
+mod assigning;
+mod computing;
 mod delivering;
 mod holding;
 mod queueing;
 mod restoring;
 mod space;
 mod tenant;
+mod transacting;
+mod working;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate::error::KvError;
 use quorate::{ByteSize, Client, Error};
@@ -28,13 +33,17 @@ use crate::runner::{Options, run_script};
 use crate::sim::{Sim, millis, secs};
 
 /// The features. Setups and trials run in this order.
-const FEATURES: [Feature; 7] = [
+const FEATURES: [Feature; 11] = [
     tenant::FEATURE,
     restoring::FEATURE,
     holding::FEATURE,
     queueing::FEATURE,
     delivering::FEATURE,
     Feature { actors: &[|me| caches::read(me, "n/a/")], ..Feature::NONE },
+    computing::FEATURE,
+    transacting::FEATURE,
+    working::FEATURE,
+    assigning::FEATURE,
     space::FEATURE,
 ];
 
@@ -151,6 +160,21 @@ fn repeat(me: &Actor, pause_ms_max: u64, step: impl Fn(&Actor) -> Outcome) -> Ou
     while !me.faults_over() {
         step(me)?;
         me.sleep(millis(me.random(10..pause_ms_max)));
+    }
+    Ok(())
+}
+
+/// Checks that something comes about in time.
+fn within(
+    me: &Actor,
+    limit: Duration,
+    what: &str,
+    holds: impl Fn() -> Result<bool, ActorError>,
+) -> Outcome {
+    let deadline = me.now() + limit;
+    while !holds()? {
+        crate::ensure!(me.now() < deadline, "expected within {limit:?} that {what}");
+        me.sleep(millis(150));
     }
     Ok(())
 }

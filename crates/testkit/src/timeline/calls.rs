@@ -32,6 +32,7 @@ pub(crate) fn describe_call(call: &Call) -> String {
             Some(Command::Put(put)) => describe_put(&put),
             Some(Command::DeleteRange(delete)) => describe_delete(&delete),
             Some(Command::Txn(txn)) => describe_txn(&txn),
+            Some(Command::Extended(it)) if it.options.is_empty() => describe_txn(&it.txn),
             Some(Command::V2(request)) => {
                 let action = request.action().name();
                 let path = &request.path;

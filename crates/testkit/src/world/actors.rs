@@ -451,7 +451,7 @@ pub(crate) fn call_of(query: Query) -> Call {
         Query::V2(read) => Call::V2(read),
         Query::V2Wait(wait) => Call::V2Wait(wait),
         Query::Known(query) => call_of(*query),
-        Query::Auth(_) | Query::View(_) | Query::HealthReport => {
+        Query::Auth(_) | Query::View(_) | Query::HealthReport | Query::TimeOfDay => {
             unreachable!("{query:?} is answered at once, without a call")
         }
     }

@@ -80,9 +80,11 @@ impl HolderTable {
         let (Some(origin), Some(response)) = (self.calls.remove(&ticket), response) else { return };
         let (received, lease) = match response {
             Response::Range(_)
-            | Response::Command(CommandResponse::Txn(_) | CommandResponse::Restore(_)) => {
-                (ResponseKind::Read, None)
-            }
+            | Response::Command(
+                CommandResponse::Txn(_)
+                | CommandResponse::Extended(_)
+                | CommandResponse::Restore(_),
+            ) => (ResponseKind::Read, None),
             Response::Command(CommandResponse::LeaseGrant(it)) => {
                 (ResponseKind::Other, Some((it.id, it.ttl)))
             }

@@ -525,4 +525,22 @@ mutants! {
     M420,
     /// A quorum of old copies repeats the terms that it has missed.
     M421,
+    /// A timer counts from the tick before its put.
+    M430,
+    /// A refused command leaves its changes of timers.
+    M431,
+    /// A transaction does not yield to those that have conflicted before it.
+    M432,
+    /// Members without the caller keep an incomplete result for an idempotency key.
+    M433,
+    /// A worker takes a step of a job that another one has claimed since.
+    M434,
+    /// A leader counts the expiry clock twice as fast as the time passes.
+    M435,
+    /// Transactions that share a commit take a conflict for a success.
+    M436,
+    /// A replica runs a tick that another one has completed meanwhile.
+    M437,
+    /// A replica takes a shard without checking that it is still free.
+    M438,
 }

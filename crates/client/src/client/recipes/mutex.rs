@@ -6,13 +6,14 @@ use bytes::Bytes;
 
 use super::guard::Guard;
 use super::limit::TimeLimit;
+use super::mutex_line::MutexTurn;
 use super::queue_entry::QueueEntry;
 use super::session::Session;
-use crate::client::lazy_request::LazyRequest;
+use crate::client::lazy_request::{BlockedThread, LazyRequest};
 
 /// A lock that one session holds at a time. Waiting sessions acquire it in the order of their
 /// calls. Its keys are those of etcd's clients: the name, a slash, and the lease in hexadecimal
-/// digits.
+/// digits. Tasks that share a session queue within their process first.
 ///
 /// ```
 /// use quorate::recipes::{Mutex, Session};
@@ -66,8 +67,8 @@ impl Mutex {
     ///
     /// - [`RecipeError::SessionLost`](super::RecipeError::SessionLost) if the session has ended, or
     ///   if another caller has deleted the waiting key.
-    /// - [`RecipeError::AlreadyHeld`](super::RecipeError::AlreadyHeld) if the same session holds
-    ///   the lock or waits for it.
+    /// - [`RecipeError::AlreadyHeld`](super::RecipeError::AlreadyHeld) if a thread blocks for a
+    ///   lock that it has acquired by blocking with the same session, and so would wait for itself.
     /// - Otherwise the [errors of every request](crate::Client#errors).
     pub fn lock(&self) -> LazyRequest<Guard> {
         self.take(None).then(|guard| Ok(guard.expect("there is no time limit")))
@@ -113,10 +114,15 @@ impl Mutex {
 
     fn take(&self, timeout: Option<Duration>) -> LazyRequest<Option<Guard>> {
         let Self { session, name } = self.clone();
-        LazyRequest::new(session.client().runtime(), async move {
+        let thread = BlockedThread::default();
+        LazyRequest::noting_thread(session.client().runtime(), thread.clone(), async move {
             let limit = TimeLimit::new(session.client(), timeout);
+            let Some(turn) = MutexTurn::take(&session, &name, &thread, limit).await? else {
+                return Ok(None);
+            };
             let prefix = format!("{name}/");
-            let entry = QueueEntry::take_only(&session, &prefix, Bytes::new()).await?;
+            let mut entry = QueueEntry::take_only(&session, &prefix, Bytes::new()).await?;
+            entry.turn = Some(turn);
             Ok(entry.served(&prefix, 1, limit).await?.map(Guard::new))
         })
     }

@@ -54,10 +54,15 @@ impl Client {
     /// ```
     #[must_use]
     pub fn namespaced(&self, prefix: impl Into<Bytes>) -> Self {
-        self.with_backend(Arc::new(Namespace {
-            backend: self.backend.clone(),
-            prefix: prefix.into(),
-        }))
+        let prefix: Bytes = prefix.into();
+        let whole = [self.namespace.as_deref().unwrap_or_default(), &prefix].concat();
+        let backend = Arc::new(Namespace { backend: self.backend.clone(), prefix });
+        Self { namespace: (!whole.is_empty()).then(|| whole.into()), ..self.with_backend(backend) }
+    }
+
+    /// Checks that a key means the same to both handles.
+    pub(crate) fn check_same_namespace(&self, other: &Self) -> Result<(), super::RecipeError> {
+        (self.namespace == other.namespace).then_some(()).ok_or(super::RecipeError::OtherNamespace)
     }
 }
 

@@ -12,8 +12,7 @@ use crate::client::lazy_request::LazyRequest;
 /// the additions took effect.
 ///
 /// Taking an item removes it. If the consumer crashes before it has processed the item, the item is
-/// lost: this queue has no acknowledgements. To have them, keep each job under a key of its own
-/// that is attached to no lease, and process it while holding a [`Mutex`](super::Mutex).
+/// lost: this queue has no acknowledgements. [`Jobs`](super::Jobs) has them.
 ///
 /// When an item is added, all waiting consumers read the queue, and one of them takes the item. The
 /// others send no writes, unless they try at the same moment.

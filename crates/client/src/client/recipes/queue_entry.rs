@@ -6,6 +6,7 @@ use quorate_kv_api::{Compare, KvError, RequestOp, TxnResponse};
 
 use super::limit::TimeLimit;
 use super::making::{CreationWait, TakeBack};
+use super::mutex_line::MutexTurn;
 use super::ownership::{Ownership, ReleaseFlag};
 use super::queue_key::QueueKey;
 use super::session::{HoldGuard, Session};
@@ -24,6 +25,8 @@ pub(super) struct QueueEntry {
     is_kept: bool,
     released: ReleaseFlag,
     _held: Option<HoldGuard>,
+    /// Dropped last, because the next task of the session then takes an entry.
+    pub(super) turn: Option<MutexTurn>,
 }
 
 impl QueueEntry {
@@ -65,7 +68,14 @@ impl QueueEntry {
         let client = session.client().clone();
         let queued = QueueKey { client, key: key.into(), lease: session.lease(), revision: 0 };
         let session = session.clone();
-        Self { session, queued, is_kept: true, released: ReleaseFlag::default(), _held: held }
+        Self {
+            session,
+            queued,
+            is_kept: true,
+            released: ReleaseFlag::default(),
+            _held: held,
+            turn: None,
+        }
     }
 
     /// Creates the key, and returns whether it existed already. If this is dropped halfway, the key

@@ -8,7 +8,9 @@ use quorate_kv_api::LeaseGrantResponse;
 use quorate_types::Instant;
 
 use super::RecipeError;
+use super::local::WeakTable;
 use super::making::{CreationWait, TakeBack};
+use super::mutex_line::MutexLine;
 use super::queue_key::QueueKey;
 use crate::client::Client;
 use crate::client::background::{in_background, persist};
@@ -43,6 +45,8 @@ struct OpenSession {
     held: Mutex<BTreeSet<String>>,
     /// Keys with a deletion in flight, which may take effect at any time.
     doubtful: Arc<Mutex<BTreeSet<String>>>,
+    /// The tasks that hold or want each mutex.
+    mutexes: WeakTable<String, MutexLine>,
     /// Whether the lease is revoked at the end.
     revokes: bool,
 }
@@ -113,8 +117,9 @@ impl Session {
 
     fn of(client: Client, keeper: LeaseKeeper, revokes: bool) -> Self {
         let held = Mutex::default();
+        let mutexes = WeakTable::default();
         let doubtful = Arc::default();
-        Self { shared: Arc::new(OpenSession { client, keeper, held, doubtful, revokes }) }
+        Self { shared: Arc::new(OpenSession { client, keeper, held, doubtful, mutexes, revokes }) }
     }
 
     /// Returns the handle with which the session sends its requests.
@@ -205,6 +210,10 @@ impl Session {
             lease.spare();
             Ok(())
         })
+    }
+
+    pub(super) fn mutex_line(&self, name: &str) -> Arc<MutexLine> {
+        self.shared.mutexes.get(name.to_owned())
     }
 
     /// Returns the key of the session under a prefix.

@@ -345,7 +345,7 @@ impl OpenRequest {
 fn may_be_stale(query: &Query) -> bool {
     match query {
         Query::Range(read) => read.range.serializable,
-        Query::HealthReport => false,
+        Query::HealthReport | Query::TimeOfDay => false,
         _ => true,
     }
 }
@@ -356,6 +356,8 @@ fn is_for_clients(command: &Command) -> bool {
         Command::Put(_)
         | Command::DeleteRange(_)
         | Command::Txn(_)
+        | Command::Extended(_)
+        | Command::Job(_)
         | Command::Compaction(_)
         | Command::LeaseGrant(_)
         | Command::LeaseRevoke(_)
@@ -378,6 +380,7 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::MemberPublish(_)
         | Command::Version(_)
         | Command::MarkTime(_)
+        | Command::Tick(_)
         | Command::ReleaseHistory(_)
         | Command::ForgetClients(_) => false,
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_kv_api::jobs::JobStep;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{AlarmMember, AlarmRequest, AlarmResponse, KvError, OpRequest, TxnRequest};
 
@@ -93,6 +94,8 @@ impl Model {
 pub(crate) fn takes_space(command: &Command) -> bool {
     match command {
         Command::Txn(txn) => puts(txn),
+        Command::Extended(it) => it.receipt.as_ref().map_or(puts(&it.txn), |it| !it.only_repeats),
+        Command::Job(it) => matches!(&it.step, Some(JobStep::Bury(reason)) if !reason.is_empty()),
         Command::Put(_) | Command::LeaseGrant(_) => true,
         Command::V2(request) => !request.action().removes(),
         _ => false,

@@ -56,6 +56,12 @@ impl HashChain {
         }
     }
 
+    /// Forgets the changes after a revision.
+    pub(super) fn truncate(&mut self, revision: i64) {
+        self.hashes.truncate(revision as usize + 1);
+        self.changes.truncate(self.changes.partition_point(|change| change.main <= revision));
+    }
+
     /// Returns the hash up to and including a revision, which must exist; there is nothing before
     /// 1.
     pub(super) fn at(&self, revision: i64) -> u32 {

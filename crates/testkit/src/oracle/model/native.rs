@@ -52,9 +52,12 @@ impl Model {
             | Command::MarkTime(_)
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
-            Command::GuardedRestore(_) | Command::Delivery(_) | Command::ReleaseHistory(_) => {
-                GUARDED_SINCE
-            }
+            Command::Extended(_)
+            | Command::Tick(_)
+            | Command::Job(_)
+            | Command::GuardedRestore(_)
+            | Command::Delivery(_)
+            | Command::ReleaseHistory(_) => GUARDED_SINCE,
             _ => 0,
         };
         if self.cluster().version < since { Err(KvError::NotKnownToAll) } else { Ok(()) }
@@ -154,7 +157,10 @@ impl Model {
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
         for (key, _, old) in wanted {
             if let Some(old) = old {
-                self.put(&PutRequest::new(key, old.value).lease(old.lease));
+                self.put(&PutRequest::new(key.clone(), old.value.clone()).lease(old.lease));
+                if let Some(timer) = self.timer_of(&old) {
+                    self.start_timer(&key, timer.ttl_ms, timer.is_job);
+                }
                 restored.put += 1;
             } else {
                 self.record(&key, None);
@@ -217,7 +223,7 @@ impl Model {
         }
     }
 
-    fn check_limits(&self, writes: &WrittenSizes) -> Result<(), KvError> {
+    pub(super) fn check_limits(&self, writes: &WrittenSizes) -> Result<(), KvError> {
         for (prefix, limits) in self.native.limits.last() {
             let before = self.usage(prefix, self.revision, &WrittenSizes::new());
             let after = self.usage(prefix, self.revision, writes);

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use quorate_kv_api::Access::{Read, ReadWrite, Write};
 use quorate_kv_api::delivery::{self, DeliveryStep};
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::protocol::{Command, CommandResponse, Query, ViewQuery};
 use quorate_kv_api::{
     Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, Constraint, GuardedRestoreRequest,
@@ -170,6 +171,8 @@ impl AccessCheck<'_> {
             Command::Put(put) => self.op(&OpRequest::Put(put)),
             Command::DeleteRange(delete) => self.op(&OpRequest::DeleteRange(delete)),
             Command::Txn(txn) => self.op(&OpRequest::Txn(txn)),
+            Command::Extended(request) => self.extended(&request),
+            Command::Job(it) => self.prefix(Write, &it.folder).and(self.prefix(Read, &it.folder)),
             Command::LeaseRevoke(request) => self.lease(Write, request.id),
             Command::LeaseKeepAlive(request) => self.lease(Write, request.id),
             Command::LeaseGrant(_) => Ok(()),
@@ -186,10 +189,24 @@ impl AccessCheck<'_> {
                 {
                     self.range(Write, &delivery::failed_key(&it.folder, advance.position), b"")?;
                 }
-                self.range(Read, (&it.prefix).max(&Bytes::from("\0")), &prefix_end(&it.prefix))
+                self.prefix(Read, &it.prefix)
             }
             _ => Err(AuthError::NotRoot),
         }
+    }
+
+    fn extended(&self, request: &ExtendedRequest) -> Verdict {
+        self.op(&OpRequest::Txn(request.txn.clone()))?;
+        for (put, options) in request.puts() {
+            options.addition.map_or(Ok(()), |_| self.range(Read, &put.key, b""))?;
+            options.written_prefix(&put.key).map_or(Ok(()), |prefix| self.prefix(Write, prefix))?;
+        }
+        let Some(receipt) = &request.receipt else { return Ok(()) };
+        self.range(Write, &receipt.key, b"").and(self.range(Read, &receipt.key, b""))
+    }
+
+    fn prefix(&self, access: Access, prefix: &[u8]) -> Verdict {
+        self.range(access, &prefix.max(b"\0").to_vec().into(), &prefix_end(prefix))
     }
 
     fn op(&self, op: &OpRequest) -> Verdict {

@@ -25,6 +25,10 @@ impl Versions {
         self.0.entry(key.clone()).or_default().push(Version { revision, now });
     }
 
+    pub(super) fn remove_last(&mut self, key: &[u8]) {
+        self.0.get_mut(key).and_then(Vec::pop);
+    }
+
     /// Returns a key as it was at a revision.
     pub(super) fn get(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
         version_at(self.0.get(key)?, at)

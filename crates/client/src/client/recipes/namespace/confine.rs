@@ -32,6 +32,7 @@ pub(super) fn query(prefix: &Bytes, query: &mut Query) -> Result<(), KvError> {
         | Query::GarbageCollection(_)
         | Query::Auth(_)
         | Query::HealthReport
+        | Query::TimeOfDay
         | Query::View(ViewQuery::RevisionAt(_)) => {}
     }
     Ok(())

@@ -38,6 +38,7 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
         | Response::Auth(_)
         | Response::RevisionAt(_)
         | Response::Delivery(_)
+        | Response::TimeOfDay(_)
         | Response::Done => {}
     }
 }
@@ -47,6 +48,10 @@ fn command(prefix: &Bytes, response: &mut CommandResponse) {
         CommandResponse::Put(put) => values(prefix, &mut put.prev_kv),
         CommandResponse::DeleteRange(deleted) => values(prefix, &mut deleted.prev_kvs),
         CommandResponse::Txn(response) => txn(prefix, response),
+        CommandResponse::Extended(response) => {
+            txn(prefix, &mut response.txn);
+            response.yielded.iter_mut().for_each(|wait| key(prefix, &mut wait.key));
+        }
         // Only commands about keys have keys in their responses.
         CommandResponse::Compaction(_)
         | CommandResponse::LeaseGrant(_)
@@ -81,8 +86,10 @@ fn values<'a>(prefix: &Bytes, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
 }
 
 fn key(prefix: &Bytes, key: &mut Bytes) {
-    assert!(key.starts_with(prefix), "a confined request gives keys of its namespace");
-    *key = key.slice(prefix.len()..);
+    // The kept result of an idempotency key may have been copied from another namespace.
+    if key.starts_with(prefix) {
+        *key = key.slice(prefix.len()..);
+    }
 }
 
 /// Removes the keys outside of the namespace. A lease may have such keys, because it is not

@@ -1,0 +1,260 @@
+//! The background work of a replica in an assignment: it takes its share, and gives up the rest.
+//!
+//! What it owns follows from the keys with its lease, so requests with unknown outcomes do no harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::{pending, poll_fn};
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use parking_lot::Mutex;
+use quorate_kv_api::{KvError, TxnResponse};
+use quorate_types::errors::StopCause;
+
+use super::layout::ShardLayout;
+use super::{Assignment, OWNERS, REPLICAS, Shard};
+use crate::client::background::{RETRY_INTERVAL, in_background};
+use crate::client::error::Error;
+use crate::client::pending::Pending;
+use crate::client::recipes::Session;
+use crate::client::recipes::changes::ChangeFeed;
+use crate::client::recipes::local::WaitLine;
+use crate::client::request::{delete, put, version};
+use crate::client::watch::Watch;
+
+pub(super) struct Participant {
+    pub(super) assignment: Assignment,
+    replica: String,
+    state: Mutex<ParticipantState>,
+    waiters: WaitLine,
+}
+
+#[derive(Default)]
+struct ParticipantState {
+    session: Option<Session>,
+    owners: BTreeMap<u32, Arc<str>>,
+    owned: BTreeMap<u32, Shard>,
+    /// The shards that `next` has not returned.
+    unreported: BTreeSet<u32>,
+    /// The error of the last attempt to join or to take shards.
+    failure: Option<Error>,
+    is_leaving: bool,
+    left: Option<Result<(), Error>>,
+}
+
+impl Participant {
+    pub(super) async fn join(assignment: Assignment, replica: String) -> Result<Arc<Self>, Error> {
+        let waiters = WaitLine::default();
+        let participant = Arc::new(Self { assignment, replica, state: Mutex::default(), waiters });
+        let session = participant.enter().await?;
+        let running = RunningParticipant(participant.clone());
+        in_background(&participant.assignment.client, async move {
+            let left = running.0.take_part(session).await;
+            running.0.state.lock().left = Some(left);
+            drop(running);
+        });
+        Ok(participant)
+    }
+
+    pub(super) fn owner(&self, number: u32) -> Option<Arc<str>> {
+        self.state.lock().owners.get(&number).cloned()
+    }
+
+    pub(super) fn owned(&self, numbers: Range<u32>) -> Vec<Shard> {
+        let state = self.state.lock();
+        let shards = state.owned.range(numbers).map(|(_, shard)| shard);
+        shards.filter(|shard| !shard.is_revoked()).cloned().collect()
+    }
+
+    pub(super) fn failure(&self) -> Option<Error> {
+        self.state.lock().failure.clone()
+    }
+
+    pub(super) async fn next(&self) -> Option<Shard> {
+        let take = || {
+            let mut state = self.state.lock();
+            while let Some(number) = state.unreported.pop_first() {
+                if let Some(shard) = state.owned.get(&number).filter(|it| !it.is_revoked()) {
+                    return Some(Some(shard.clone()));
+                }
+            }
+            state.is_leaving.then_some(None)
+        };
+        self.waiters.join().until(take).await
+    }
+
+    /// Begins to leave. Without shards in use, the request is sent before this returns.
+    pub(super) fn leave(&self) {
+        self.state.lock().is_leaving = true;
+        self.revoke_all();
+        let session = self.state.lock().session.take();
+        if let Some(session) = session.filter(|_| self.may_all_move()) {
+            let _abandoned = session.close();
+        }
+    }
+
+    pub(super) async fn left(&self) -> Result<(), Error> {
+        self.waiters.join().until(|| self.state.lock().left.clone()).await
+    }
+
+    async fn enter(&self) -> Result<Session, Error> {
+        let Assignment { client, count, ttl_seconds, .. } = &self.assignment;
+        let session = Session::open(client, *ttl_seconds).await?;
+        let key = session.key_under(&self.assignment.key(REPLICAS, ""));
+        client.put_with(put(key, count.to_string()).lease(session.lease())).await?;
+        self.follow(&ShardLayout::read(&self.assignment).await?, &session);
+        self.state.lock().session = Some(session.clone());
+        Ok(session)
+    }
+
+    async fn take_part(&self, mut session: Session) -> Result<(), Error> {
+        let is_leaving = || self.state.lock().is_leaving;
+        loop {
+            unless(|| is_leaving() || session.is_lost(), self.keep_share(&session)).await;
+            self.revoke_all();
+            unless(|| self.may_all_move(), pending::<()>()).await;
+            self.forget_all();
+            let closed = match session.close().await {
+                Err(Error::Refused(KvError::LeaseNotFound { .. })) => Ok(()),
+                other => other,
+            };
+            session = loop {
+                match unless(is_leaving, self.enter()).await {
+                    Some(Ok(session)) => break session,
+                    Some(Err(error)) => self.pause_after(error).await,
+                    None => return closed,
+                }
+            };
+        }
+    }
+
+    /// Takes and gives up shards until the key of this replica is gone.
+    async fn keep_share(&self, session: &Session) {
+        loop {
+            let result = match ShardLayout::read(&self.assignment).await {
+                Ok(layout) if layout.replicas.contains(&session.lease()) => {
+                    self.act_or_wait(&layout, session).await
+                }
+                Ok(_) | Err(Error::Recipe(_)) => return,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = result {
+                self.pause_after(error).await;
+            }
+        }
+    }
+
+    async fn act_or_wait(&self, layout: &ShardLayout, session: &Session) -> Result<(), Error> {
+        self.follow(layout, session);
+        let requests = self.send_moves(layout, session.lease());
+        if requests.is_empty() {
+            self.state.lock().failure = None;
+            let watch =
+                Watch::prefix(self.assignment.key("", "")).from_revision(layout.revision + 1);
+            let mut changes = ChangeFeed::of(&self.assignment.client, watch).await?;
+            unless(|| !self.movable().is_empty(), changes.next()).await.transpose()?;
+        }
+        for request in requests {
+            request.await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the owners, and revokes the shards that are lost or beyond the share.
+    fn follow(&self, layout: &ShardLayout, session: &Session) {
+        let name = |value| Arc::from(String::from_utf8_lossy(value));
+        let owners = layout.owners.iter().map(|(number, kv)| (*number, name(&kv.value))).collect();
+        let mut state = self.state.lock();
+        state.owners = owners;
+        let is_lost = |number: &u32, shard: &mut Shard| {
+            let owner = layout.owners.get(number).map(|kv| (kv.create_revision, kv.lease));
+            owner != Some((shard.token(), session.lease()))
+        };
+        let mut ended: Vec<Shard> = state.owned.extract_if(.., is_lost).map(|it| it.1).collect();
+        for (number, owner) in &layout.owners {
+            if owner.lease == session.lease() && !state.owned.contains_key(number) {
+                state.owned.insert(*number, Shard::new(*number, owner, session.clone()));
+                state.unreported.insert(*number);
+            }
+        }
+        let kept = state.owned.values().filter(|shard| !shard.is_revoked());
+        ended.extend(kept.skip(layout.share(session.lease())).cloned());
+        drop(state);
+        ended.iter().for_each(Shard::revoke);
+        self.waiters.wake_all(&self.assignment.client);
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M438))]
+    fn send_moves(&self, layout: &ShardLayout, lease: i64) -> Vec<Pending<TxnResponse>> {
+        let client = &self.assignment.client;
+        let key = |number| self.assignment.key(OWNERS, number);
+        let give = |shard: Shard| client.txn().when(shard.held()).then(delete(key(shard.number())));
+        let take = |number| {
+            let txn = client.txn().when(version(key(number)).equals(0));
+            txn.then(put(key(number), self.replica.clone()).lease(lease))
+        };
+        let moves = self.movable().into_iter().map(give).chain(layout.wanted(lease).map(take));
+        moves.take(MOVES_MAX).map(|txn| txn.commit()).collect()
+    }
+
+    fn movable(&self) -> Vec<Shard> {
+        let timeout = self.assignment.handover_timeout;
+        self.state.lock().owned.values().filter(|shard| shard.may_move(timeout)).cloned().collect()
+    }
+
+    fn may_all_move(&self) -> bool {
+        let timeout = self.assignment.handover_timeout;
+        self.state.lock().owned.values().all(|shard| shard.may_move(timeout))
+    }
+
+    fn revoke_all(&self) {
+        let owned: Vec<Shard> = self.state.lock().owned.values().cloned().collect();
+        owned.iter().for_each(Shard::revoke);
+        self.waiters.wake_all(&self.assignment.client);
+    }
+
+    fn forget_all(&self) {
+        let mut state = self.state.lock();
+        state.owners.clear();
+        let _dropped_last = (std::mem::take(&mut state.owned), state.session.take());
+        drop(state);
+    }
+
+    async fn pause_after(&self, error: Error) {
+        let factor = if error.is_retryable() { 1 } else { 5 };
+        self.state.lock().failure = Some(error);
+        if self.assignment.client.after(RETRY_INTERVAL * factor).await.is_err() {
+            // The member has stopped, and drops this work.
+            pending::<()>().await;
+        }
+    }
+}
+
+/// Ends all waits when the background work ends, also because the member stops.
+struct RunningParticipant(Arc<Participant>);
+
+impl Drop for RunningParticipant {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.is_leaving = true;
+        state.left.get_or_insert(Err(Error::Stopped(StopCause::Closed)));
+        drop(state);
+        self.0.revoke_all();
+        self.0.forget_all();
+    }
+}
+
+/// Waits for `work`, or returns `None` once `is_over`. Background work is polled without a waker.
+async fn unless<T>(is_over: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    poll_fn(|context| match is_over() {
+        true => Poll::Ready(None),
+        false => work.as_mut().poll(context).map(Some),
+    })
+    .await
+}
+
+/// The requests of a replica that are in flight at once.
+const MOVES_MAX: usize = 256;

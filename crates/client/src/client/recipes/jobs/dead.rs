@@ -1,0 +1,64 @@
+//! Jobs that have used all their attempts.
+
+use bytes::Bytes;
+use quorate_kv_api::jobs::{DEAD, PAYLOAD, READY, decode_state, encode_state};
+use quorate_kv_api::{key_after, prefix_end};
+
+use super::{Jobs, id_in};
+use crate::client::lazy_request::LazyRequest;
+use crate::client::pending::Pending;
+use crate::client::request::{Range, delete, put, version};
+
+/// A dead letter. It stays until it is [revived](Jobs::revive) or [cancelled](Jobs::cancel).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DeadJob {
+    /// The id.
+    pub id: String,
+    /// The payload as it is stored, because it may be one that cannot be decoded.
+    pub payload: Bytes,
+    /// The number of its attempts.
+    pub attempts: u32,
+    /// The last error; empty if the last claim has expired.
+    pub reason: String,
+}
+
+impl<T> Jobs<T> {
+    /// Reads the oldest dead jobs whose ids follow `after`, which is empty for the first page. A
+    /// `limit` of 0 means all.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn dead(&self, after: &str, limit: u32) -> LazyRequest<Vec<DeadJob>> {
+        let queue = self.queue.clone();
+        let end = prefix_end(&queue.key(DEAD, ""));
+        let range = Range::between(key_after(&queue.key(DEAD, after)), end);
+        LazyRequest::new(queue.client.runtime(), async move {
+            let found = queue.client.range(range.limit(limit.into()).without_count()).await?;
+            let revision = found.header.revision;
+            let mut dead = Vec::new();
+            for state in found.kvs {
+                let id = id_in(&state.key);
+                let key = Range::key(queue.key(PAYLOAD, &id)).revision(revision).at_least(revision);
+                let payload = queue.client.get(key).await?.unwrap_or_default().value;
+                let (attempts, reason) = decode_state(&state.value);
+                let reason = String::from_utf8_lossy(reason).into_owned();
+                dead.push(DeadJob { id, payload, attempts, reason });
+            }
+            Ok(dead)
+        })
+    }
+
+    /// Makes a dead job ready, with all its attempts. Returns whether it was dead.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::put`](crate::Client::put).
+    pub fn revive(&self, id: &str) -> Pending<bool> {
+        let dead = self.queue.key(DEAD, id);
+        let txn = self.queue.client.txn().when(version(dead.clone()).greater(0)).then(delete(dead));
+        let ready = put(self.queue.key(READY, id), encode_state(0, ""));
+        txn.then(ready).commit().then(|txn| Ok(txn.succeeded))
+    }
+}

@@ -1,0 +1,120 @@
+//! What the tasks of one process share, so that they wait for each other instead of colliding.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+
+use super::jobs::WorkerPool;
+use super::transact::LaneTable;
+use crate::client::Client;
+
+/// The state of all handles that are derived from one.
+#[derive(Default)]
+pub(crate) struct LocalQueues {
+    pub(super) lanes: LaneTable,
+    pub(super) workers: WeakTable<ScopedKey, WorkerPool>,
+}
+
+/// A key with the namespace and the caller of a handle. Only equal handles act for each other.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ScopedKey {
+    pub(super) key: Bytes,
+    namespace: Option<Arc<[u8]>>,
+    caller: Vec<u8>,
+}
+
+impl ScopedKey {
+    pub(super) fn new(client: &Client, key: Bytes) -> Self {
+        let caller = client.backend.caller().encode_to_vec();
+        Self { key, namespace: client.namespace.clone(), caller }
+    }
+}
+
+/// Values by name, which exist while they are used.
+pub(super) struct WeakTable<K, V> {
+    /// The values, and their number after the unused ones were last removed.
+    entries: Mutex<(BTreeMap<K, Weak<V>>, usize)>,
+}
+
+impl<K, V> Default for WeakTable<K, V> {
+    fn default() -> Self {
+        Self { entries: Mutex::default() }
+    }
+}
+
+impl<K: Ord, V: Default> WeakTable<K, V> {
+    pub(super) fn get(&self, key: K) -> Arc<V> {
+        let (entries, used) = &mut *self.entries.lock();
+        if let Some(value) = entries.get(&key).and_then(Weak::upgrade) {
+            return value;
+        }
+        if entries.len() > 2 * *used {
+            entries.retain(|_, value| value.strong_count() > 0);
+            *used = entries.len();
+        }
+        let value = Arc::default();
+        entries.insert(key, Arc::downgrade(&value));
+        value
+    }
+}
+
+/// Waiting tasks in the order of their arrival. It reads no clock, so it runs in the simulator.
+#[derive(Clone, Default)]
+pub(super) struct WaitLine(Arc<Mutex<BTreeMap<u64, Option<Waker>>>>);
+
+/// A position in a [`WaitLine`]. Dropping it leaves the line.
+pub(super) struct LineTicket {
+    line: WaitLine,
+    number: u64,
+}
+
+impl WaitLine {
+    pub(super) fn join(&self) -> LineTicket {
+        let mut waiters = self.0.lock();
+        let number = waiters.last_key_value().map_or(0, |(last, _)| last + 1);
+        waiters.insert(number, None);
+        LineTicket { line: self.clone(), number }
+    }
+
+    /// Lets all waiters check their conditions again.
+    pub(super) fn wake_all(&self, client: &Client) {
+        let wakers: Vec<Waker> = self.0.lock().values_mut().filter_map(Option::take).collect();
+        wakers.into_iter().for_each(|waker| client.runtime.wake(waker));
+    }
+}
+
+impl LineTicket {
+    pub(super) fn is_first(&self) -> bool {
+        self.line.0.lock().keys().next() == Some(&self.number)
+    }
+
+    /// Waits until all earlier tickets are dropped.
+    pub(super) async fn first(&self) {
+        self.until(|| self.is_first().then_some(())).await;
+    }
+
+    /// Waits until `check` returns a value.
+    pub(super) async fn until<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
+        poll_fn(|context| {
+            let _earlier = self.line.0.lock().insert(self.number, Some(context.waker().clone()));
+            check().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
+
+impl Drop for LineTicket {
+    fn drop(&mut self) {
+        let mut waiters = self.line.0.lock();
+        let _own = waiters.remove(&self.number);
+        let next = waiters.first_entry().filter(|next| *next.key() > self.number);
+        let next = next.and_then(|next| next.into_mut().take());
+        drop(waiters);
+        next.into_iter().for_each(Waker::wake);
+    }
+}

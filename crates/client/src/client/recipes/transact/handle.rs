@@ -1,0 +1,158 @@
+//! What the closure of a transaction reads and writes through.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_kv_api::extended::PutOptions;
+use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError, OpRequest, prefix_end};
+
+use super::attempts::{AttemptState, TxnAttempts};
+use super::draft::TxnDraft;
+use crate::client::Client;
+use crate::client::computed::AddOp;
+use crate::client::error::Error;
+use crate::client::request::{Range, TxnOp, put};
+
+/// One attempt of [`Client::transact`]. All reads see one revision, and the earlier writes of the
+/// transaction. Return their errors from the closure, because it may have to run again.
+///
+/// Keys are those of the handle that began the transaction. So collections, jobs and fences must
+/// come from a handle with the same namespace.
+pub struct AsyncTransaction {
+    pub(crate) client: Client,
+    pub(super) draft: TxnDraft,
+    pub(super) attempt: AttemptState,
+    pub(super) attempts: TxnAttempts,
+}
+
+impl AsyncTransaction {
+    /// Reads the value of `key`; `None` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub async fn read(&mut self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
+        let key: Bytes = key.into();
+        self.queue_for(&key).await?;
+        self.note_read(&KeySpan::Key(key.clone()));
+        if let Some(value) = self.draft.value(&key) {
+            return Ok(value);
+        }
+        let found = self.fetch(Range::key(key.clone())).await?.pop();
+        let (revision, value) = found.map_or((0, None), |kv| (kv.mod_revision, Some(kv.value)));
+        self.draft.reads.insert(key, (revision, value.clone()));
+        Ok(value)
+    }
+
+    /// Reads all keys that start with `prefix`, in ascending order, with their values. A key that
+    /// is created or deleted in the meantime is a conflict, just as a changed one.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub async fn read_prefix(
+        &mut self,
+        prefix: impl Into<Bytes>,
+    ) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        let prefix: Bytes = prefix.into();
+        let end = prefix_end(&prefix);
+        self.read_between(if prefix.is_empty() { "\0".into() } else { prefix }, end).await
+    }
+
+    /// Reads the keys from `start` (included) to `end` (excluded), as [`Self::read_prefix`] does.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub async fn read_between(
+        &mut self,
+        start: impl Into<Bytes>,
+        end: impl Into<Bytes>,
+    ) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        let start: Bytes = start.into();
+        let end: Bytes = end.into();
+        let span = KeySpan::new(&start, &end);
+        self.note_read(&span);
+        let mut found = BTreeMap::new();
+        for kv in self.fetch(Range::between(start.clone(), end.clone())).await? {
+            self.draft.reads.insert(kv.key.clone(), (kv.mod_revision, Some(kv.value.clone())));
+            found.insert(kv.key, Some(kv.value));
+        }
+        self.draft.ranges.insert((start, end));
+        for key in self.draft.writes.keys().filter(|key| span.contains(key)) {
+            found.insert(key.clone(), self.draft.value(key).flatten());
+        }
+        Ok(found.into_iter().filter_map(|(key, value)| Some((key, value?))).collect())
+    }
+
+    /// Adds an operation to the commit.
+    ///
+    /// Later reads see a put of a given value and the deletion of one key, and the last of those
+    /// counts for each key. Other operations, such as [`add`](crate::add) or
+    /// [`put_next`](crate::put_next), are computed in the log after them. Reads do not see these,
+    /// and they must not write a key again.
+    pub fn write(&mut self, op: impl Into<TxnOp>) {
+        self.attempt.has_written = true;
+        self.attempt.cannot_share |= !self.draft.write(op.into());
+    }
+
+    /// Reads a number, adds to it, and returns the sum. Pass the addition to [`Self::write`]
+    /// instead if the closure does not need the sum: it then never conflicts.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::add_with`]; the number is unchanged then.
+    pub async fn add(&mut self, add: AddOp) -> Result<i64, Error> {
+        let AddOp { key, addition, ttl_ms } = add;
+        let sum = addition.apply(&key, self.read(key.clone()).await?.as_deref())?;
+        let mut request = put(key.clone(), sum.to_string());
+        let mut options = PutOptions { keeps_expiry: true, ..PutOptions::default() };
+        if let Some(earlier) = self.draft.writes.get(&key) {
+            options = earlier.options.first().copied().unwrap_or_default();
+            if let Some(OpRequest::Put(earlier)) = &earlier.request.request {
+                request.lease = earlier.lease;
+            }
+        }
+        options.ttl_ms = options.ttl_ms.or(ttl_ms);
+        self.write(TxnOp::put_with(request, options));
+        Ok(sum)
+    }
+
+    /// Commits only if a comparison holds for the state before this transaction, such as the fence
+    /// [`Guard::held`](crate::recipes::Guard::held). Otherwise the transaction fails with
+    /// [`RecipeError::RequirementFailed`](crate::recipes::RecipeError::RequirementFailed).
+    pub fn require(&mut self, compare: Compare) {
+        self.attempt.requirements.push(compare);
+    }
+
+    /// Returns the mod revision of a key that was read; 0 if there is none.
+    #[cfg(feature = "serde")]
+    pub(crate) fn revision_of(&self, key: &[u8]) -> i64 {
+        self.draft.reads.get(key).map_or(0, |(revision, _)| *revision)
+    }
+
+    fn note_read(&mut self, span: &KeySpan) {
+        let earlier = self.attempt.earlier.as_ref();
+        self.attempt.cannot_share |= earlier.is_some_and(|earlier| earlier.appends_to(span));
+    }
+
+    /// Reads at the pinned revision. The first read pins it.
+    pub(super) async fn fetch(&mut self, range: Range) -> Result<Vec<KeyValue>, Error> {
+        let range = match (self.draft.revision, self.draft.at_least) {
+            (Some(revision), _) => range.revision(revision).at_least(revision),
+            (None, Some(revision)) => range.at_least(revision),
+            (None, None) => range,
+        };
+        let found = self.client.range(range).await.inspect_err(|error| {
+            self.attempt.is_compacted |= matches!(error, Error::Refused(KvError::Compacted { .. }));
+        })?;
+        self.draft.revision.get_or_insert(found.header.revision);
+        Ok(found.kvs)
+    }
+}
+
+impl std::fmt::Debug for AsyncTransaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AsyncTransaction").field("draft", &self.draft).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,108 @@
+//! Pages of values.
+
+use bytes::Bytes;
+use quorate_kv_api::{RangeResponse, key_after, prefix_end};
+use serde::de::DeserializeOwned;
+
+use super::{Encoding, Entry, Typed};
+use crate::client::pending::Pending;
+use crate::client::request::Range;
+
+/// Selects a page of values, in the order of their names.
+///
+/// ```
+/// use quorate::typed::PageQuery;
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let sizes = node.typed::<u64>("sizes/");
+/// let mut next = Some(PageQuery::first(100));
+/// while let Some(query) = next {
+///     let page = sizes.page(query).wait()?;
+///     println!("{:?}", page.entries);
+///     next = page.next;
+/// }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[must_use]
+pub struct PageQuery {
+    limit: u32,
+    pub(super) after: Option<String>,
+    pub(super) revision: i64,
+}
+
+/// Some values at one revision.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Page<T> {
+    /// The values, sorted by name.
+    pub entries: Vec<Entry<T>>,
+    /// The revision that was read.
+    pub revision: i64,
+    /// The next page at the same revision; `None` after the last one.
+    pub next: Option<PageQuery>,
+}
+
+impl PageQuery {
+    /// Selects up to `limit` values at the newest revision; all with 0.
+    pub fn first(limit: u32) -> Self {
+        Self { limit, after: None, revision: 0 }
+    }
+
+    /// Begins after the value with this name.
+    pub fn after(self, name: impl Into<String>) -> Self {
+        Self { after: Some(name.into()), ..self }
+    }
+
+    /// Reads the values as they were at `revision`; 0 means the newest one.
+    pub fn revision(self, revision: i64) -> Self {
+        Self { revision, ..self }
+    }
+
+    /// Returns the range of the page among keys that consist of `prefix` and a name.
+    pub(super) fn range(&self, prefix: &str) -> Range {
+        let range = match &self.after {
+            Some(name) => {
+                let start: Bytes = key_after(format!("{prefix}{name}").as_bytes());
+                Range::between(start, prefix_end(prefix.as_bytes()))
+            }
+            None => Range::prefix(prefix.to_owned()),
+        };
+        range.limit(self.limit.into()).revision(self.revision).without_count()
+    }
+
+    /// Returns the page for the response to that range, still without entries.
+    pub(super) fn page<T>(self, prefix_size: usize, found: &RangeResponse) -> Page<T> {
+        let revision = if self.revision > 0 { self.revision } else { found.header.revision };
+        let last = found.kvs.last().filter(|_| found.more);
+        let name = last.map(|last| String::from_utf8_lossy(&last.key[prefix_size..]));
+        let next = name.map(|name| self.after(name).revision(revision));
+        Page { entries: Vec::new(), revision, next }
+    }
+}
+
+impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
+    /// Reads a page of the values.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::list`].
+    pub fn page(&self, query: PageQuery) -> Pending<Page<T>> {
+        let reader = self.reader();
+        self.client.range(query.range(&self.prefix)).then(move |found| {
+            let mut page = query.page(reader.prefix, &found);
+            for kv in found.kvs {
+                page.entries.push(reader.read(kv)?);
+            }
+            Ok(page)
+        })
+    }
+
+    /// Reads a value as it was at `revision`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::get`].
+    pub fn get_at(&self, name: &str, revision: i64) -> Pending<Option<Entry<T>>> {
+        self.read(Range::key(self.key(name)).revision(revision))
+    }
+}

@@ -1,0 +1,308 @@
+//! Transactions with what etcd's lack: puts that are computed in the log, an idempotency key, and
+//! turns under contention.
+//!
+//! For the crates of this workspace; applications must not use this module.
+
+use bytes::Bytes;
+
+use crate::expiry::check_ttl;
+use crate::{
+    CommandRequest, KeyVisitor, KvError, Limits, OpRequest, PutRequest, RequestOp, ResponseHeader,
+    TxnRequest, TxnResponse, jobs,
+};
+
+/// The size of the end of a next key: the revision, a hyphen, and a number within the transaction.
+pub const SEQUENCE_SIZE: usize = REVISION_DIGITS + 1 + NUMBER_DIGITS;
+
+/// The largest result that is kept for an idempotency key, in bytes.
+pub const RESULT_SIZE_MAX: usize = 1 << 20;
+
+/// The longest time for which a transaction lets others go first.
+pub const TURN_MS_MAX: u32 = 5_000;
+
+/// A transaction with options.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ExtendedRequest {
+    /// The comparisons and operations.
+    #[prost(message, required, tag = "1")]
+    pub txn: TxnRequest,
+    /// The options of the puts, in the order of [`visit_puts`]. Further puts have none.
+    #[prost(message, repeated, tag = "2")]
+    pub options: Vec<PutOptions>,
+    /// Where the result is kept.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub receipt: Option<Box<ReceiptKey>>,
+    /// Present if the transaction yields to those that have failed before it.
+    #[prost(message, optional, tag = "4")]
+    pub turn: Option<Turn>,
+}
+
+/// What the state machine adds to a put.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct PutOptions {
+    /// Computes the value from that before the transaction.
+    #[prost(message, optional, tag = "1")]
+    pub addition: Option<Addition>,
+    /// The time after which the key expires.
+    #[prost(uint64, optional, tag = "2")]
+    pub ttl_ms: Option<u64>,
+    /// Whether the key keeps its lease, and its timer instead of `ttl_ms`.
+    #[prost(bool, tag = "3")]
+    pub keeps_expiry: bool,
+    /// Whether the key ends with a [`sequence`], which gets the revision of the transaction.
+    #[prost(bool, tag = "4")]
+    pub is_next: bool,
+    /// Whether the key is the state of a [job](jobs), which becomes ready when it expires.
+    #[prost(bool, tag = "5")]
+    pub is_job: bool,
+}
+
+/// A change of a decimal number.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Addition {
+    /// What is added.
+    #[prost(sint64, tag = "1")]
+    pub delta: i64,
+    /// The lowest permitted sum.
+    #[prost(sint64, optional, tag = "2")]
+    pub min: Option<i64>,
+    /// The highest permitted sum.
+    #[prost(sint64, optional, tag = "3")]
+    pub max: Option<i64>,
+}
+
+/// An ordinary key that keeps the result of a request: its digest, and the encoded response.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReceiptKey {
+    /// The key.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    /// Identifies the request.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: Bytes,
+    /// The time to live of the key.
+    #[prost(uint64, tag = "3")]
+    pub ttl_ms: u64,
+    /// Whether a request without a result is refused with [`KvError::KeyNotFound`]. It then writes
+    /// nothing, so no quota or limit applies.
+    #[prost(bool, tag = "4")]
+    pub only_repeats: bool,
+}
+
+/// The part that a transaction has in the queue of those that have failed. The queue serves
+/// fairness alone: it can make a transaction fail, but never succeed.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Turn {
+    /// The name under which it waits after a failure; 0 if it does not wait.
+    #[prost(fixed64, tag = "1")]
+    pub waiter: u64,
+    /// How long others should wait for its next attempt.
+    #[prost(uint32, tag = "2")]
+    pub needs_ms: u32,
+    /// Whether it has waited long enough, and removes the waiters in its way.
+    #[prost(bool, tag = "3")]
+    pub overtakes: bool,
+}
+
+/// The response to an [`ExtendedRequest`].
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct ExtendedResponse {
+    /// The header of this command, also if it repeats an earlier one.
+    pub header: ResponseHeader,
+    /// The result. An addition and a put of a next key respond like a read of their key.
+    pub txn: TxnResponse,
+    /// The index of the first comparison that has failed.
+    pub failed_comparison: Option<u32>,
+    /// The error of an addition, if that is the result that a [`ReceiptKey`] keeps.
+    pub refusal: Option<KvError>,
+    /// Whether the result is that of an earlier request.
+    pub is_repeated: bool,
+    /// Why neither branch has run.
+    pub yielded: Option<TurnWait>,
+}
+
+/// The waiters to which a transaction has yielded.
+#[derive(Clone, PartialEq, Debug)]
+pub struct TurnWait {
+    /// The first of its written keys for which others wait.
+    pub key: Bytes,
+    /// The number of those.
+    pub ahead: u32,
+    /// The time that they need.
+    pub wait_ms: u32,
+}
+
+impl Addition {
+    /// Returns the sum for a value; a missing one counts as 0.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::NotANumber`], [`KvError::Overflow`], [`KvError::OutOfBounds`].
+    pub fn apply(&self, key: &[u8], stored: Option<&[u8]>) -> Result<i64, KvError> {
+        let Self { delta, min, max } = *self;
+        let value = stored.map_or(Some(0), parse_number);
+        let value = value.ok_or_else(|| KvError::NotANumber { key: key.to_vec() })?;
+        let sum = value.checked_add(delta);
+        let sum = sum.ok_or_else(|| KvError::Overflow { key: key.to_vec(), value, delta })?;
+        match min.filter(|min| sum < *min).or(max.filter(|max| sum > *max)) {
+            Some(bound) => Err(KvError::OutOfBounds { key: key.to_vec(), value, delta, bound }),
+            None => Ok(sum),
+        }
+    }
+}
+
+impl PutOptions {
+    /// Returns the prefix of all keys that the put may write, unless that is only its own key.
+    pub fn written_prefix<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        self.is_next.then(|| &key[..key.len().saturating_sub(self.suffix_size())])
+    }
+
+    fn suffix_size(&self) -> usize {
+        usize::from(self.is_next) * SEQUENCE_SIZE + usize::from(self.is_job) * jobs::READY.len()
+    }
+}
+
+impl ExtendedRequest {
+    /// Creates a request, and numbers its next keys. The state of a job follows its payload, and
+    /// gets the same number.
+    pub fn new(mut txn: TxnRequest, options: Vec<PutOptions>) -> Self {
+        let mut remaining = options.iter();
+        let mut number = 0;
+        visit_puts_mut(&mut txn, &mut |put| {
+            if let Some(options) = remaining.next().filter(|options| options.is_next) {
+                number += u32::from(!options.is_job);
+                put.key = [&put.key[..], sequence(0, number).as_bytes()].concat().into();
+            }
+        });
+        Self { txn, options, receipt: None, turn: None }
+    }
+
+    /// Returns the puts that have an entry in [`Self::options`], with that entry.
+    pub fn puts(&self) -> impl Iterator<Item = (&PutRequest, &PutOptions)> {
+        let mut puts = Vec::new();
+        if !self.options.is_empty() {
+            visit_puts(&self.txn.success, &mut |put| puts.push(put));
+            visit_puts(&self.txn.failure, &mut |put| puts.push(put));
+        }
+        puts.into_iter().zip(&self.options)
+    }
+
+    /// Returns whether the request only asks for an earlier result.
+    pub fn only_repeats(&self) -> bool {
+        self.receipt.as_ref().is_some_and(|receipt| receipt.only_repeats)
+    }
+
+    /// Checks what does not depend on the limits of a member.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::InvalidTtl`], [`KvError::MalformedCommand`].
+    pub fn check_options(&self) -> Result<(), KvError> {
+        for (put, options) in self.puts() {
+            options.ttl_ms.map_or(Ok(()), check_ttl)?;
+            // Permissions are checked before a next key is known, so it must not be read.
+            let is_valid = match options.is_next {
+                true => options.addition.is_none() && !put.prev_kv && put.lease == 0,
+                false => !options.is_job,
+            };
+            if !is_valid || put.key.len() < options.suffix_size() {
+                return Err(KvError::MalformedCommand);
+            }
+        }
+        self.receipt.as_ref().map_or(Ok(()), |receipt| check_ttl(receipt.ttl_ms))
+    }
+}
+
+impl CommandRequest for ExtendedRequest {
+    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+        self.txn.validate(limits)?;
+        if let Some(receipt) = &self.receipt {
+            PutRequest::new(receipt.key.clone(), "").check(limits)?;
+            let mut is_put = false;
+            for ops in [&self.txn.success, &self.txn.failure] {
+                visit_puts(ops, &mut |put| is_put |= put.key == receipt.key);
+            }
+            if is_put {
+                return Err(KvError::DuplicateKey);
+            }
+        }
+        self.check_options()
+    }
+
+    fn space_cost(&self) -> u64 {
+        match &self.receipt {
+            None => self.txn.space_cost(),
+            Some(receipt) if receipt.only_repeats => 0,
+            Some(receipt) => {
+                let put = PutRequest::new(receipt.key.clone(), receipt.digest.clone());
+                self.txn.space_cost() + put.space_cost()
+            }
+        }
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        self.txn.visit_keys(visit);
+        if let Some(receipt) = &mut self.receipt {
+            visit(&mut receipt.key, None);
+        }
+    }
+}
+
+/// Returns the end of a next key.
+pub fn sequence(revision: i64, number: u32) -> String {
+    format!("{revision:0REVISION_DIGITS$}-{number:0NUMBER_DIGITS$}")
+}
+
+/// Returns a next key with its revision.
+///
+/// # Panics
+///
+/// If the key is shorter than a [`sequence`].
+pub fn key_at_revision(key: &[u8], revision: i64) -> Bytes {
+    let (prefix, end) = key.split_at(key.len() - SEQUENCE_SIZE);
+    let revision = format!("{revision:0REVISION_DIGITS$}");
+    [prefix, revision.as_bytes(), &end[REVISION_DIGITS..]].concat().into()
+}
+
+/// Reads a decimal number, which may have a sign and white space around it.
+pub fn parse_number(value: &[u8]) -> Option<i64> {
+    str::from_utf8(value.trim_ascii()).ok()?.parse().ok()
+}
+
+/// Calls `visit` with each put, depth first and with `success` before `failure`.
+pub fn visit_puts<'a>(ops: &'a [RequestOp], visit: &mut dyn FnMut(&'a PutRequest)) {
+    for op in ops {
+        match &op.request {
+            Some(OpRequest::Put(put)) => visit(put),
+            Some(OpRequest::Txn(nested)) => {
+                visit_puts(&nested.success, visit);
+                visit_puts(&nested.failure, visit);
+            }
+            Some(OpRequest::Range(_) | OpRequest::DeleteRange(_)) | None => {}
+        }
+    }
+}
+
+/// Does the same for changing the puts of both branches.
+pub fn visit_puts_mut(txn: &mut TxnRequest, visit: &mut dyn FnMut(&mut PutRequest)) {
+    for op in txn.success.iter_mut().chain(&mut txn.failure) {
+        match &mut op.request {
+            Some(OpRequest::Put(put)) => visit(put),
+            Some(OpRequest::Txn(nested)) => visit_puts_mut(nested, visit),
+            Some(OpRequest::Range(_) | OpRequest::DeleteRange(_)) | None => {}
+        }
+    }
+}
+
+/// Returns the number of puts that [`visit_puts`] finds.
+pub fn count_puts(ops: &[RequestOp]) -> usize {
+    let mut count = 0;
+    visit_puts(ops, &mut |_| count += 1);
+    count
+}
+
+const REVISION_DIGITS: usize = 19;
+const NUMBER_DIGITS: usize = 7;
+
+// The numbers of all next keys of a transaction have one length, so that they sort.
+const _: () = assert!(Limits::COMMAND_PARTS_MAX < 10_u32.pow(NUMBER_DIGITS as u32));

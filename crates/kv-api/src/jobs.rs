@@ -1,0 +1,119 @@
+//! The keys of jobs, and the command that moves a job from one state to another.
+//!
+//! A job has two ordinary keys below its folder. One has the payload. The name of the other is the
+//! state, and its value the number of attempts.
+//!
+//! For the crates of this workspace; applications must not use this module.
+
+use bytes::Bytes;
+
+use crate::expiry::check_ttl;
+use crate::extended::{SEQUENCE_SIZE, parse_number};
+use crate::validate::check_key;
+use crate::{CommandRequest, KeyVisitor, KvError, Limits};
+
+/// The payloads.
+pub const PAYLOAD: &str = "job/";
+/// Jobs that wait for a worker.
+pub const READY: &str = "ready/";
+/// Claimed jobs. The create revision of the key is the fencing token.
+pub const TAKEN: &str = "taken/";
+/// Jobs that wait for their time.
+pub const LATER: &str = "later/";
+/// Jobs without further attempts. The value continues with the reason.
+pub const DEAD: &str = "dead/";
+
+/// The highest number of attempts that is counted.
+pub const ATTEMPTS_MAX: u32 = 999_999;
+
+/// The most jobs that one claim examines.
+pub const EXAMINED_MAX: usize = 100;
+
+/// A step of a job. The response succeeds if the step was taken. That of a claim has one range,
+/// with the state and the payload, or without keys and with whether there are `more` to examine.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct JobRequest {
+    /// The prefix of all keys of the queue.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub folder: Bytes,
+    /// The job, except in a claim.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub id: Bytes,
+    /// The token of its claim.
+    #[prost(int64, tag = "3")]
+    pub token: i64,
+    /// What happens.
+    #[prost(oneof = "JobStep", tags = "4, 5, 6, 7, 8")]
+    pub step: Option<JobStep>,
+    /// For a claim: the number of attempts after which a job is dead.
+    #[prost(uint32, tag = "9")]
+    pub attempts_max: u32,
+}
+
+/// The kinds of [`JobRequest`]. Times are milliseconds until the job is ready again.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum JobStep {
+    /// Takes the oldest ready job, and counts an attempt.
+    #[prost(uint64, tag = "4")]
+    Claim(u64),
+    /// Starts the time of a claim again.
+    #[prost(uint64, tag = "5")]
+    Extend(u64),
+    /// Makes the job ready, and does not count the attempt.
+    #[prost(message, tag = "6")]
+    Release(()),
+    /// Lets the job wait.
+    #[prost(uint64, tag = "7")]
+    Retry(u64),
+    /// Makes the job a dead one, for this reason.
+    #[prost(string, tag = "8")]
+    Bury(String),
+}
+
+impl CommandRequest for JobRequest {
+    fn check(&self, _limits: &Limits) -> Result<(), KvError> {
+        check_key(&self.folder)?;
+        match self.step.as_ref().ok_or(KvError::MalformedCommand)? {
+            JobStep::Claim(ttl_ms) => check_ttl(*ttl_ms),
+            _ if self.id.len() != SEQUENCE_SIZE => Err(KvError::MalformedCommand),
+            JobStep::Extend(ttl_ms) | JobStep::Retry(ttl_ms) => check_ttl(*ttl_ms),
+            JobStep::Release(()) | JobStep::Bury(_) => Ok(()),
+        }
+    }
+
+    /// Workers must be able to empty a queue that has filled the store.
+    fn space_cost(&self) -> u64 {
+        if let Some(JobStep::Bury(reason)) = &self.step { reason.len() as u64 } else { 0 }
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        visit(&mut self.folder, None);
+    }
+}
+
+/// Returns a key of a job.
+pub fn key(folder: &[u8], kind: &str, id: &[u8]) -> Bytes {
+    [folder, kind.as_bytes(), id].concat().into()
+}
+
+/// Returns the key that a taken or waiting job has when it is ready.
+pub fn ready_key(state: &[u8]) -> Option<Bytes> {
+    let (folder, rest) = state.split_at(state.len().checked_sub(READY.len() + SEQUENCE_SIZE)?);
+    Some(key(folder, READY, &rest[READY.len()..]))
+}
+
+/// Returns the value of a state. Its size does not depend on the attempts.
+pub fn encode_state(attempts: u32, reason: &str) -> Bytes {
+    format!("{:0ATTEMPTS_DIGITS$}{reason}", attempts.min(ATTEMPTS_MAX)).into()
+}
+
+/// Returns the attempts and the reason in a state; no attempts for a malformed one.
+pub fn decode_state(value: &[u8]) -> (u32, &[u8]) {
+    let (digits, reason) = value.split_at(ATTEMPTS_DIGITS.min(value.len()));
+    (parse_number(digits).and_then(|it| u32::try_from(it).ok()).unwrap_or(0), reason)
+}
+
+const ATTEMPTS_DIGITS: usize = 6;
+
+// No step may need more bytes under the limits of a prefix.
+const _: () = assert!(READY.len() == TAKEN.len() && READY.len() == LATER.len());

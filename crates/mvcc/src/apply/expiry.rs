@@ -1,0 +1,91 @@
+//! Keys with a time to live.
+
+use bytes::Bytes;
+use quorate_kv_api::expiry::TickRequest;
+use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, jobs, key_after};
+use quorate_storage::KeyRange;
+
+use crate::apply::execute::{Execute, Execution};
+use crate::expiry::KeyTimer;
+use crate::keys::record::{KeyTtl, LiveHeader, OldVersion, Revision, encode_version_key};
+use crate::keys::source::Source as _;
+use crate::{RequestError, StoreError, VERSIONS};
+
+impl Execute for TickRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
+        let engine = &**execution.changeset.shared.engine();
+        for (key, timer) in
+            execution.cluster.expiry.tick(engine, self, execution.id.origin.get())?
+        {
+            execution.expire(&key, timer)?;
+        }
+        // No limit of a prefix may stop the clock.
+        execution.end_command(true);
+        Ok(execution.header())
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Returns the timer of the current version of a key.
+    pub(super) fn timer(
+        &self,
+        key: &[u8],
+        current: &LiveHeader,
+    ) -> Result<Option<KeyTimer>, StoreError> {
+        self.cluster.expiry.get(&**self.changeset.shared.engine(), key, current.revision.main)
+    }
+
+    /// Removes that timer, and returns its time to live.
+    pub(super) fn end_timer(
+        &mut self,
+        key: &[u8],
+        current: &LiveHeader,
+    ) -> Result<Option<KeyTtl>, StoreError> {
+        let Some(timer) = self.timer(key, current)? else { return Ok(None) };
+        self.cluster.expiry.remove(key, timer);
+        Ok(Some(timer.ttl()))
+    }
+
+    /// Puts a key, and gives it a new timer if it has a time to live.
+    pub(super) fn put_expiring(
+        &mut self,
+        put: &PutRequest,
+        ttl: Option<KeyTtl>,
+    ) -> Result<(), RequestError> {
+        let revision = self.put(put)?.header.revision;
+        if let Some(ttl) = ttl {
+            self.cluster.expiry.create(&put.key, revision, ttl);
+        }
+        Ok(())
+    }
+
+    /// Returns the time to live that a superseded version had.
+    pub(super) fn former_ttl(&self, old: &KeyValue) -> Result<Option<KeyTtl>, StoreError> {
+        if self.cluster.expiry.clock().serial_last == 0 {
+            return Ok(None);
+        }
+        let row = |sub| encode_version_key(&old.key, Revision::new(old.mod_revision, sub));
+        let range = KeyRange::new(row(i64::MAX), key_after(&row(0)));
+        let Some((key, value)) = self.changeset.versions_scan(&range)?.next().transpose()? else {
+            return Ok(None);
+        };
+        let version = OldVersion::decode(&key, &value);
+        Ok(version.map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?.ttl)
+    }
+
+    fn expire(&mut self, key: &Bytes, timer: KeyTimer) -> Result<(), RequestError> {
+        let (current, record) = self.old(key, timer.is_job)?;
+        let Some(current) = current.filter(|it| it.revision.main == timer.revision) else {
+            self.cluster.expiry.remove(key, timer);
+            return Ok(());
+        };
+        self.delete(key, &current, &record)?;
+        if timer.is_job
+            && let Some(ready) = jobs::ready_key(key)
+            && self.changeset.live_header(&ready)?.is_none()
+        {
+            self.put(&PutRequest::new(ready, current.value(&record)))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! Transactions with options. Their puts are computed before anything changes, and then run as
+//! those of an ordinary transaction.
+
+use quorate_kv_api::extended::{
+    ExtendedRequest, ExtendedResponse, PutOptions, RESULT_SIZE_MAX, ReceiptKey, count_puts,
+    key_at_revision,
+};
+use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::{
+    KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
+    bookkeeping,
+};
+use quorate_types::codec::{self, Wire as _};
+
+use crate::RequestError;
+use crate::apply::execute::{Execute, Execution};
+use crate::expiry::KeyTimer;
+use crate::keys::record::KeyTtl;
+use crate::keys::response::ResponseRoom;
+use crate::keys::source::Source as _;
+use crate::keys::txn::{Path, check};
+
+impl Execute for ExtendedRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
+        self.check_options()?;
+        let mut response = match &self.receipt {
+            Some(receipt) => execution.extended_once(self, receipt)?,
+            None => execution.extended(self)?,
+        };
+        response.header = execution.header();
+        Ok(response.into())
+    }
+}
+
+/// The options of the puts that will run, in their order, each with the timer that it keeps.
+type ComputedPuts = Vec<(PutOptions, Option<KeyTimer>)>;
+
+impl Execution<'_, '_> {
+    /// Returns the kept result, or else executes the request and keeps its result.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M433))]
+    fn extended_once(
+        &mut self,
+        request: &ExtendedRequest,
+        receipt: &ReceiptKey,
+    ) -> Result<ExtendedResponse, RequestError> {
+        if let (Some(header), record) = self.old(&receipt.key, true)? {
+            let value = header.value(&record);
+            let encoded = bookkeeping::unmarked(&value).strip_prefix(&receipt.digest[..]);
+            let first = encoded.and_then(|encoded| codec::decode(value.slice_ref(encoded)));
+            let reused = || KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
+            return Ok(ExtendedResponse { is_repeated: true, ..first.ok_or_else(reused)? });
+        }
+        if receipt.only_repeats {
+            return Err(KvError::KeyNotFound.into());
+        }
+        // Every member stores the response.
+        self.room = ResponseRoom::new(true);
+        let response = match self.extended(request) {
+            Err(RequestError::Refused(
+                cause @ (KvError::OutOfBounds { .. }
+                | KvError::Overflow { .. }
+                | KvError::NotANumber { .. }),
+            )) => {
+                assert_eq!(self.changes(), 0, "additions are computed before the first change");
+                ExtendedResponse { refusal: Some(cause), ..ExtendedResponse::default() }
+            }
+            other => other?,
+        };
+        let mut value = receipt.digest.to_vec();
+        response.put(&mut value);
+        if value.len() > RESULT_SIZE_MAX {
+            return Err(KvError::ResponseTooLarge { limit: RESULT_SIZE_MAX as u64 }.into());
+        }
+        let put = PutRequest::new(receipt.key.clone(), bookkeeping::marked(value));
+        self.put_expiring(&put, Some(KeyTtl { ttl_ms: receipt.ttl_ms, is_job: false }))?;
+        Ok(response)
+    }
+
+    fn extended(&mut self, request: &ExtendedRequest) -> Result<ExtendedResponse, RequestError> {
+        let mut path = Path::evaluate(&*self.changeset, &request.txn)?;
+        let failed_comparison = path.failed_comparison.map(|index| index as u32);
+        let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };
+        if let Some(turn) = &request.turn {
+            let failed = path.failed_comparison.map(|index| &request.txn.compare[index]);
+            response.yielded = self.cluster.turns.admit(turn, &request.txn.success, failed);
+        }
+        if response.yielded.is_none() {
+            let mut txn = request.txn.clone();
+            let mut puts = ComputedPuts::new();
+            self.compute(&mut txn, &mut path, &mut &request.options[..], &mut puts)?;
+            check(&*self.changeset, self.head, &txn, &mut path)?;
+            response.txn = self.branch(&txn, &mut path)?;
+            self.complete(&txn, &mut response.txn, &mut puts.into_iter())?;
+        }
+        response.txn.header = self.header();
+        Ok(response)
+    }
+
+    /// Fills in the keys and values of the puts that will run. It takes the options of all puts of
+    /// `txn` from `options`.
+    fn compute(
+        &self,
+        txn: &mut TxnRequest,
+        path: &mut Path,
+        options: &mut &[PutOptions],
+        puts: &mut ComputedPuts,
+    ) -> Result<(), RequestError> {
+        let (succeeded, _) = path.enter(txn);
+        for (ops, runs) in [(&mut txn.success, succeeded), (&mut txn.failure, !succeeded)] {
+            if !runs {
+                *options = options.get(count_puts(ops)..).unwrap_or_default();
+                continue;
+            }
+            for op in ops {
+                match &mut op.request {
+                    Some(OpRequest::Put(put)) => {
+                        let own = options.split_off_first().copied().unwrap_or_default();
+                        puts.push((own, self.compute_put(put, &own)?));
+                    }
+                    Some(OpRequest::Txn(nested)) => self.compute(nested, path, options, puts)?,
+                    Some(OpRequest::Range(_) | OpRequest::DeleteRange(_)) | None => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills in one put. Returns the timer that it keeps.
+    fn compute_put(
+        &self,
+        put: &mut PutRequest,
+        options: &PutOptions,
+    ) -> Result<Option<KeyTimer>, RequestError> {
+        if options.is_next {
+            put.key = key_at_revision(&put.key, self.head.revision + 1);
+        }
+        let (old, record) = self.old(&put.key, options.addition.is_some())?;
+        if let Some(addition) = &options.addition {
+            let value = old.map(|old| old.value(&record));
+            put.value = addition.apply(&put.key, value.as_deref())?.to_string().into();
+        }
+        let Some(old) = old.filter(|_| options.keeps_expiry) else { return Ok(None) };
+        put.lease = old.attributes.lease;
+        Ok(self.timer(&put.key, &old)?)
+    }
+
+    /// Sets the timers of the puts that have run, and reports what was computed.
+    fn complete(
+        &mut self,
+        txn: &TxnRequest,
+        response: &mut TxnResponse,
+        puts: &mut <ComputedPuts as IntoIterator>::IntoIter,
+    ) -> Result<(), RequestError> {
+        let ops = if response.succeeded { &txn.success } else { &txn.failure };
+        for (op, result) in ops.iter().zip(&mut response.responses) {
+            match (&op.request, &mut result.response) {
+                (Some(OpRequest::Put(put)), Some(result)) => {
+                    let (options, kept) = puts.next().expect("each put was computed");
+                    if let Some(found) = self.complete_put(put, &options, kept)? {
+                        *result = OpResponse::Range(found);
+                    }
+                }
+                (Some(OpRequest::Txn(nested)), Some(OpResponse::Txn(result))) => {
+                    self.complete(nested, result, puts)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn complete_put(
+        &mut self,
+        put: &PutRequest,
+        options: &PutOptions,
+        kept: Option<KeyTimer>,
+    ) -> Result<Option<RangeResponse>, RequestError> {
+        // A deletion without an end may follow the put.
+        let Some(current) = self.changeset.live_header(&put.key)? else { return Ok(None) };
+        let revision = current.revision.main;
+        if let Some(mut timer) = kept {
+            timer.revision = revision;
+            self.cluster.expiry.insert(&put.key, timer);
+        } else if let Some(ttl_ms) = options.ttl_ms {
+            let ttl = KeyTtl { ttl_ms, is_job: options.is_job };
+            self.cluster.expiry.create(&put.key, revision, ttl);
+        }
+        let is_computed = options.is_next || options.addition.is_some();
+        Ok((is_computed && self.room.is_wanted()).then(|| {
+            let value = options.addition.map(|_| put.value.clone()).unwrap_or_default();
+            let kvs = vec![KeyValue { key: put.key.clone(), value, ..current.without_value() }];
+            RangeResponse { header: self.header(), kvs, more: false, count: 1 }
+        }))
+    }
+}

@@ -1,0 +1,108 @@
+//! The steps of jobs. A claim finds its job here, so that workers never collide.
+
+use bytes::Bytes;
+use quorate_kv_api::extended::SEQUENCE_SIZE;
+use quorate_kv_api::jobs::{
+    self, DEAD, EXAMINED_MAX, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN, decode_state,
+    encode_state,
+};
+use quorate_kv_api::{
+    KeyValue, KvError, OpResponse, PutRequest, RangeResponse, TxnResponse, prefix_end,
+};
+use quorate_storage::KeyRange;
+
+use crate::apply::execute::{Execute, Execution};
+use crate::keys::record::{KeyTtl, decode_live};
+use crate::keys::source::Source as _;
+use crate::{RequestError, StoreError};
+
+impl Execute for JobRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<TxnResponse, RequestError> {
+        let mut response = TxnResponse::default();
+        if let Some(JobStep::Claim(ttl_ms)) = self.step {
+            let mut found = RangeResponse::default();
+            response.succeeded = execution.claim_job(self, ttl_ms, &mut found)?;
+            response.responses.push(OpResponse::Range(found).into());
+        } else {
+            response.succeeded = execution.step_job(self)?;
+        }
+        response.header = execution.header();
+        Ok(response)
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Takes the first ready job that has an attempt left; returns whether there was one.
+    fn claim_job(
+        &mut self,
+        request: &JobRequest,
+        ttl_ms: u64,
+        found: &mut RangeResponse,
+    ) -> Result<bool, RequestError> {
+        let prefix = jobs::key(&request.folder, READY, b"");
+        let ready = KeyRange::new(prefix.clone(), prefix_end(&prefix));
+        for _ in 0..EXAMINED_MAX {
+            let Some((key, record)) = self.changeset.live_scan(&ready)?.next().transpose()? else {
+                return Ok(false);
+            };
+            let header = decode_live(&key, &record)?;
+            self.delete(&key, &header, &record)?;
+            let id = &key[prefix.len()..];
+            let key_of = |kind| jobs::key(&request.folder, kind, id);
+            let payload = key_of(PAYLOAD);
+            // Deleting its payload cancels a job.
+            if id.len() != SEQUENCE_SIZE || self.changeset.live_header(&payload)?.is_none() {
+                continue;
+            }
+            let (attempts, _) = decode_state(&header.value(&record));
+            if attempts >= request.attempts_max {
+                self.put(&PutRequest::new(key_of(DEAD), encode_state(attempts, "")))?;
+                continue;
+            }
+            let taken = PutRequest::new(key_of(TAKEN), encode_state(attempts + 1, ""));
+            self.put_expiring(&taken, Some(KeyTtl { ttl_ms, is_job: true }))?;
+            if self.room.is_wanted() {
+                found.kvs.extend(self.current(taken.key)?);
+                found.kvs.extend(self.current(payload)?);
+            }
+            return Ok(true);
+        }
+        found.more = true;
+        Ok(false)
+    }
+
+    /// Takes a step of a claimed job; returns whether the claim was still valid.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M434))]
+    fn step_job(&mut self, request: &JobRequest) -> Result<bool, RequestError> {
+        let key_of = |kind| jobs::key(&request.folder, kind, &request.id);
+        let taken = key_of(TAKEN);
+        let (header, record) = self.old(&taken, true)?;
+        let Some(header) = header.filter(|it| it.attributes.create_revision == request.token)
+        else {
+            return Ok(false);
+        };
+        let (attempts, _) = decode_state(&header.value(&record));
+        let ttl = |ttl_ms: &u64| KeyTtl { ttl_ms: *ttl_ms, is_job: true };
+        let (kind, state, ttl) = match &request.step {
+            Some(JobStep::Extend(ttl_ms)) => {
+                self.end_timer(&taken, &header)?;
+                self.cluster.expiry.create(&taken, header.revision.main, ttl(ttl_ms));
+                return Ok(true);
+            }
+            Some(JobStep::Release(())) => {
+                (READY, encode_state(attempts.saturating_sub(1), ""), None)
+            }
+            Some(JobStep::Retry(ttl_ms)) => (LATER, encode_state(attempts, ""), Some(ttl(ttl_ms))),
+            Some(JobStep::Bury(reason)) => (DEAD, encode_state(attempts, reason), None),
+            Some(JobStep::Claim(_)) | None => return Err(KvError::MalformedCommand.into()),
+        };
+        self.delete(&taken, &header, &record)?;
+        self.put_expiring(&PutRequest::new(key_of(kind), state), ttl)?;
+        Ok(true)
+    }
+
+    fn current(&self, key: Bytes) -> Result<Option<KeyValue>, StoreError> {
+        let (header, record) = self.old(&key, true)?;
+        Ok(header.map(|header| header.key_value(key, &record)))
+    }
+}

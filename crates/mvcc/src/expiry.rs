@@ -1,0 +1,208 @@
+//! The timers of keys with a time to live. They stay on disk, as records of the table `meta`.
+//!
+//! A put creates a timer without a deadline, because the state machine does not know the time. The
+//! next tick of the leader starts it.
+
+mod records;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
+use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
+
+pub use self::records::ExpiryClock;
+use self::records::{CLOCK_KEY, decode, decode_slot, slot_key, timer_key};
+pub(crate) use self::records::{EXPIRY_PREFIX, KeyTimer, check_record};
+use crate::keys::record::KeyTtl;
+use crate::keys::rows::RowChanges;
+use crate::tables::meta::Head;
+use crate::{META, StoreError};
+
+/// The writer's clock, and the records that have changed since the last write.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiryTable {
+    clock: ExpiryClock,
+    rows: RowChanges<Bytes>,
+    /// The clock before the running command, and the former content of the rows that it changed.
+    clock_before: ExpiryClock,
+    undo: Vec<(Bytes, Option<Bytes>)>,
+    clock_written: ExpiryClock,
+    /// A bit for each revision after `marked_after` that has put a key with a timer. It saves the
+    /// lookup when other keys change, and never changes a result.
+    marked: BTreeMap<i64, u64>,
+    marked_after: i64,
+}
+
+impl ExpiryTable {
+    pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
+        let clock = decode(CLOCK_KEY, &view.get(META, CLOCK_KEY)?.unwrap_or_default())?;
+        let marked_after = Head::read(|key| view.get(META, key))?.revision;
+        Ok(Self {
+            clock,
+            clock_before: clock,
+            clock_written: clock,
+            marked_after,
+            ..Self::default()
+        })
+    }
+
+    pub(crate) fn clock(&self) -> ExpiryClock {
+        self.clock
+    }
+
+    /// Returns the timer of the version of a key that was put at `revision`.
+    pub(crate) fn get(
+        &self,
+        engine: &dyn Engine,
+        key: &[u8],
+        revision: i64,
+    ) -> Result<Option<KeyTimer>, StoreError> {
+        let is_marked = |bits: &u64| bits >> (revision % 64) & 1 == 1;
+        let may_exist = self.clock.count > 0
+            && (revision <= self.marked_after
+                || self.marked.get(&(revision / 64)).is_some_and(is_marked));
+        if !may_exist {
+            return Ok(None);
+        }
+        Ok(self.read(engine, key)?.filter(|timer| timer.revision == revision))
+    }
+
+    /// Gives a timer to the version of a key that was put at `revision`, and has none.
+    pub(crate) fn create(&mut self, key: &[u8], revision: i64, ttl: KeyTtl) {
+        self.clock.serial_last += 1;
+        let KeyTtl { ttl_ms, is_job } = ttl;
+        let serial = self.clock.serial_last;
+        self.insert(key, KeyTimer { revision, ttl_ms, is_job, serial, deadline_ms: 0 });
+    }
+
+    /// Adds a new timer, or one that the running command has removed.
+    pub(crate) fn insert(&mut self, key: &[u8], timer: KeyTimer) {
+        self.clock.count += 1;
+        for (row, content) in timer.rows(key) {
+            self.undo.push((row.clone(), None));
+            self.rows.set(row, Some(content));
+        }
+        *self.marked.entry(timer.revision / 64).or_default() |= 1 << (timer.revision % 64);
+        if self.marked.len() > MARKED_WORDS_MAX
+            && let Some((word, _)) = self.marked.pop_first()
+        {
+            self.marked_after = self.marked_after.max(word * 64 + 63);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &[u8], timer: KeyTimer) {
+        self.clock.count = self.clock.count.saturating_sub(1);
+        for (row, content) in timer.rows(key) {
+            self.undo.push((row.clone(), Some(content)));
+            self.rows.set(row, None);
+        }
+    }
+
+    /// Advances the clock, and starts timers. Returns those that are due, which the caller removes.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M430))]
+    pub(crate) fn tick(
+        &mut self,
+        engine: &dyn Engine,
+        tick: &TickRequest,
+        member: u64,
+    ) -> Result<Vec<(Bytes, KeyTimer)>, StoreError> {
+        if tick.previous_ms != self.clock.time_ms || tick.time_ms <= tick.previous_ms {
+            return Ok(Vec::new());
+        }
+        self.clock.time_ms = tick.time_ms;
+        self.clock.member = member;
+        let last = tick.serial_last.min(self.clock.serial_last).max(self.clock.serial_started);
+        let new = self.batch(engine, (0, self.clock.serial_started + 1), (0, last))?;
+        let rest = new.next.filter(|slot| *slot <= (0, last));
+        self.clock.serial_started = rest.map_or(last, |(_, serial)| serial - 1);
+        for (key, timer) in new.timers {
+            // Readings are rounded down, so one more keeps the key for its whole time.
+            let deadline_ms = tick.time_ms.saturating_add(timer.ttl_ms).saturating_add(1);
+            self.remove(&key, timer);
+            self.insert(&key, KeyTimer { deadline_ms, ..timer });
+            self.clock.due_ms = self.clock.due_ms.into_iter().chain([deadline_ms]).min();
+        }
+        let Some(due_ms) = self.clock.due_ms.filter(|due_ms| *due_ms <= tick.time_ms) else {
+            return Ok(Vec::new());
+        };
+        let due = self.batch(engine, (due_ms, 0), (tick.time_ms, u64::MAX))?;
+        self.clock.due_ms = due.next.map(|(deadline_ms, _)| deadline_ms);
+        Ok(due.timers)
+    }
+
+    /// Returns the first timers between two pairs of deadline and serial number.
+    fn batch(
+        &mut self,
+        engine: &dyn Engine,
+        first: (u64, u64),
+        last: (u64, u64),
+    ) -> Result<TimerBatch, StoreError> {
+        let end = if last.0 == 0 { (1, 0) } else { (u64::MAX, u64::MAX) };
+        let range = KeyRange::new(slot_key(first), slot_key(end));
+        let view = engine.view()?;
+        let mut batch = TimerBatch::default();
+        let mut orphans = Vec::new();
+        let mut size = 0;
+        let rows = self.rows.above(view.scan(META, &range, Direction::Forward), &range);
+        for (count, row) in rows.enumerate() {
+            let (row, key) = row?;
+            let slot = decode_slot(&row)?;
+            if slot > last || count == TIMERS_PER_TICK_MAX || size >= TICK_SIZE_MAX {
+                batch.next = Some(slot);
+                break;
+            }
+            size += key.len();
+            match self.read(engine, &key)?.filter(|timer| timer.slot() == slot) {
+                Some(timer) => batch.timers.push((key, timer)),
+                // The key was changed in etcd between an export and an import.
+                None => orphans.push(row),
+            }
+        }
+        self.clock.count = self.clock.count.saturating_sub(orphans.len() as u64);
+        orphans.into_iter().for_each(|row| self.rows.set(row, None));
+        Ok(batch)
+    }
+
+    fn read(&self, engine: &dyn Engine, key: &[u8]) -> Result<Option<KeyTimer>, StoreError> {
+        let row = timer_key(key);
+        let record = self.rows.get(&row).cloned().map_or_else(|| engine.get(META, &row), Ok)?;
+        record.map(|record| decode(&row, &record)).transpose()
+    }
+
+    /// Ends the running command: keeps its changes if it was applied, and undoes them otherwise.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M431))]
+    pub(crate) fn end_command(&mut self, is_applied: bool) {
+        let undo = std::mem::take(&mut self.undo);
+        if is_applied {
+            self.clock_before = self.clock;
+            return;
+        }
+        self.clock = self.clock_before;
+        for (row, content) in undo.into_iter().rev() {
+            self.rows.set(row, content);
+        }
+    }
+
+    /// Appends the changed records to `batch`.
+    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) {
+        self.rows.drain(META, batch);
+        if std::mem::replace(&mut self.clock_written, self.clock) != self.clock {
+            batch.put(META, CLOCK_KEY, self.clock.encode_to_vec());
+        }
+    }
+}
+
+#[derive(Default)]
+struct TimerBatch {
+    timers: Vec<(Bytes, KeyTimer)>,
+    /// The deadline and the serial number of the timer that follows them.
+    next: Option<(u64, u64)>,
+}
+
+/// About 2 MiB, for four million revisions or more.
+const MARKED_WORDS_MAX: usize = 1 << 16;
+
+/// Bounds the memory of a tick if keys are very long.
+const TICK_SIZE_MAX: usize = 4 << 20;

@@ -1,0 +1,103 @@
+//! The records of timers and of their clock.
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::keys::record::KeyTtl;
+use crate::{META, StoreError};
+
+/// The start of the keys of all these records.
+pub(crate) const EXPIRY_PREFIX: &[u8] = b"@ttl/";
+
+pub(super) const CLOCK_KEY: &[u8] = b"@ttl/clock";
+const TIMERS: &[u8] = b"@ttl/key/";
+const SLOTS: &[u8] = b"@ttl/due/";
+
+/// The clock by which keys expire. It counts only time that a leader has measured. Not for
+/// applications.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ExpiryClock {
+    /// The reading of the last tick.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// The member that has proposed that tick.
+    #[prost(fixed64, tag = "2")]
+    pub member: u64,
+    /// The number of timers.
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    /// The serial number of the newest timer.
+    #[prost(uint64, tag = "4")]
+    pub serial_last: u64,
+    /// All timers up to this serial number have a deadline.
+    #[prost(uint64, tag = "5")]
+    pub serial_started: u64,
+    /// No deadline is earlier than this; `None` if there is none.
+    #[prost(uint64, optional, tag = "6")]
+    pub due_ms: Option<u64>,
+}
+
+/// The timer of a key.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct KeyTimer {
+    /// The mod revision of the key. The timer has no effect on another version.
+    #[prost(int64, tag = "1")]
+    pub(crate) revision: i64,
+    #[prost(uint64, tag = "2")]
+    pub(super) ttl_ms: u64,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_job: bool,
+    #[prost(uint64, tag = "4")]
+    pub(super) serial: u64,
+    /// 0 until the timer is started.
+    #[prost(uint64, tag = "5")]
+    pub(super) deadline_ms: u64,
+}
+
+impl KeyTimer {
+    pub(crate) fn ttl(&self) -> KeyTtl {
+        KeyTtl { ttl_ms: self.ttl_ms, is_job: self.is_job }
+    }
+
+    pub(super) fn slot(&self) -> (u64, u64) {
+        (self.deadline_ms, self.serial)
+    }
+
+    /// Returns the rows by which the timer is found: by its key, and by its deadline.
+    pub(super) fn rows(&self, key: &[u8]) -> [(Bytes, Bytes); 2] {
+        let row = timer_key(key);
+        let key = row.slice(TIMERS.len()..);
+        [(row, self.encode_to_vec().into()), (slot_key(self.slot()), key)]
+    }
+}
+
+pub(super) fn timer_key(key: &[u8]) -> Bytes {
+    [TIMERS, key].concat().into()
+}
+
+pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> Bytes {
+    [SLOTS, &deadline_ms.to_be_bytes(), &serial.to_be_bytes()].concat().into()
+}
+
+pub(super) fn decode_slot(row: &[u8]) -> Result<(u64, u64), StoreError> {
+    let both = row.strip_prefix(SLOTS).and_then(|rest| rest.try_into().ok());
+    let both = u128::from_be_bytes(both.ok_or_else(|| malformed(row))?);
+    Ok(((both >> 64) as u64, both as u64))
+}
+
+pub(super) fn decode<T: Message + Default>(row: &[u8], record: &[u8]) -> Result<T, StoreError> {
+    T::decode(record).map_err(|_| malformed(row))
+}
+
+/// Checks a record whose key starts with [`EXPIRY_PREFIX`].
+pub(crate) fn check_record(row: &[u8], record: &[u8]) -> Result<(), StoreError> {
+    match row {
+        CLOCK_KEY => decode::<ExpiryClock>(row, record).map(drop),
+        _ if row.starts_with(TIMERS) => decode::<KeyTimer>(row, record).map(drop),
+        _ => decode_slot(row).map(drop),
+    }
+}
+
+fn malformed(row: &[u8]) -> StoreError {
+    StoreError::corrupt(META, row, "record of a timer is malformed")
+}

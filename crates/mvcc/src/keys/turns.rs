@@ -1,0 +1,146 @@
+//! The queue of transactions that have conflicted. Others that would change their keys again yield
+//! to them, so that a slow or distant process is not starved.
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::extended::{TURN_MS_MAX, Turn, TurnWait};
+use quorate_kv_api::{Compare, KeySpan, OpRequest, RequestOp};
+use quorate_storage::WriteBatch;
+
+use crate::{META, StoreError};
+
+/// The key of the queue in the table `meta`.
+pub(crate) const TURNS_KEY: &[u8] = b"turns";
+
+#[derive(Debug, Default)]
+pub(crate) struct TurnQueue {
+    record: TurnRecord,
+    has_changed: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TurnRecord {
+    /// Oldest first. One order for all keys means that no two wait for each other.
+    #[prost(message, repeated, tag = "1")]
+    waiters: Vec<TurnWaiter>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TurnWaiter {
+    #[prost(fixed64, tag = "1")]
+    id: u64,
+    #[prost(uint32, tag = "2")]
+    needs_ms: u32,
+    #[prost(message, repeated, tag = "3")]
+    spans: Vec<AwaitedSpan>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct AwaitedSpan {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    range_end: Bytes,
+}
+
+impl TurnQueue {
+    pub(crate) fn load(record: Option<Bytes>) -> Result<Self, StoreError> {
+        let record = TurnRecord::decode(record.unwrap_or_default());
+        let corrupt = |_| StoreError::corrupt(META, TURNS_KEY, "record is malformed");
+        Ok(Self { record: record.map_err(corrupt)?, has_changed: false })
+    }
+
+    /// Decides whether a transaction with these writes yields. It waits in the queue if it does, or
+    /// if a comparison has failed, and leaves the queue otherwise.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M432))]
+    pub(crate) fn admit(
+        &mut self,
+        turn: &Turn,
+        writes: &[RequestOp],
+        failed: Option<&Compare>,
+    ) -> Option<TurnWait> {
+        let count = self.record.waiters.len();
+        let mut keys = writes.iter().filter_map(written_key);
+        if turn.overtakes {
+            let ahead = ..self.position(turn);
+            let is_in_the_way = |it: &mut TurnWaiter| keys.clone().any(|key| it.awaits(key));
+            self.record.waiters.extract_if(ahead, is_in_the_way).for_each(drop);
+        }
+        let ahead = &self.record.waiters[..self.position(turn)];
+        let wait = keys.find_map(|key| wait_behind(ahead, key));
+        if let Some(wait) = &wait {
+            self.enter(turn, &wait.key, b"");
+        }
+        if let Some(compare) = failed {
+            self.enter(turn, &compare.key, &compare.range_end);
+        } else if wait.is_none() {
+            self.record.waiters.retain(|waiter| waiter.id != turn.waiter);
+        }
+        self.has_changed |= self.record.waiters.len() != count;
+        wait
+    }
+
+    fn position(&self, turn: &Turn) -> usize {
+        self.record.waiters.iter().take_while(|waiter| waiter.id != turn.waiter).count()
+    }
+
+    fn enter(&mut self, turn: &Turn, key: &[u8], range_end: &[u8]) {
+        if turn.waiter == 0 || key.len() + range_end.len() > SPAN_SIZE_MAX {
+            return;
+        }
+        self.has_changed = true;
+        let position = self.position(turn);
+        if position == self.record.waiters.len() {
+            self.record.waiters.push(TurnWaiter { id: turn.waiter, ..TurnWaiter::default() });
+        }
+        let waiter = &mut self.record.waiters[position];
+        waiter.needs_ms = turn.needs_ms.min(TURN_MS_MAX);
+        let span = AwaitedSpan { key: key.to_vec().into(), range_end: range_end.to_vec().into() };
+        if !waiter.spans.contains(&span) {
+            waiter.spans.push(span);
+        }
+        while self.record.encoded_len() > RECORD_SIZE_MAX {
+            self.record.waiters.remove(0);
+        }
+    }
+
+    /// Appends the record to `batch` if it has changed.
+    pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) {
+        if std::mem::take(&mut self.has_changed) {
+            batch.put(META, TURNS_KEY, self.record.encode_to_vec());
+        }
+    }
+}
+
+impl TurnWaiter {
+    fn awaits(&self, key: &[u8]) -> bool {
+        self.spans.iter().any(|span| match span.range_end.is_empty() {
+            true => span.key == key,
+            false => KeySpan::new(&span.key, &span.range_end).contains(key),
+        })
+    }
+}
+
+fn wait_behind(waiters: &[TurnWaiter], key: &Bytes) -> Option<TurnWait> {
+    let mut ahead = 0;
+    let mut wait_ms = 0;
+    for waiter in waiters.iter().filter(|waiter| waiter.awaits(key)) {
+        ahead += 1;
+        wait_ms = TURN_MS_MAX.min(waiter.needs_ms.saturating_add(wait_ms));
+    }
+    (ahead > 0).then(|| TurnWait { key: key.clone(), ahead, wait_ms })
+}
+
+fn written_key(op: &RequestOp) -> Option<&Bytes> {
+    match op.request.as_ref()? {
+        OpRequest::Put(put) => Some(&put.key),
+        OpRequest::DeleteRange(delete) => Some(&delete.key),
+        OpRequest::Range(_) | OpRequest::Txn(_) => None,
+    }
+}
+
+/// Room for about a thousand processes. The record is written with each change.
+const RECORD_SIZE_MAX: usize = 64 << 10;
+
+/// One waiter must not displace all others.
+const SPAN_SIZE_MAX: usize = 4 << 10;

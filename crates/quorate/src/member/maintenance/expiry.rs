@@ -1,0 +1,99 @@
+//! Advances the clock by which keys expire.
+//!
+//! A member counts on from the last tick of another member, from when it saw that tick. So the
+//! clock never runs ahead of the time that has passed, and no time of day is involved.
+
+use std::time::Duration;
+
+use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
+use quorate_mvcc::ExpiryClock;
+use quorate_types::{Instant, MemberId};
+
+/// Decides when a leader proposes a tick. Followers count too, because they may lead later.
+#[derive(Debug)]
+pub(super) struct ExpiryTicker {
+    member: MemberId,
+    /// The clock at the last step. Only that is known to be older than the time of this step.
+    seen: ExpiryClock,
+    /// The reading from which this member counts, and since when.
+    origin: Option<(u64, Instant)>,
+    /// The last tick that was counted from `origin`, and when it was proposed.
+    proposed: Option<(TickRequest, Instant)>,
+}
+
+impl ExpiryTicker {
+    pub(super) fn new(member: MemberId) -> Self {
+        Self { member, seen: ExpiryClock::default(), origin: None, proposed: None }
+    }
+
+    /// Returns the tick that is due, and the latest time of the next call.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M435))]
+    pub(super) fn step(
+        &mut self,
+        now: Instant,
+        leads: bool,
+        clock: ExpiryClock,
+    ) -> (Option<TickRequest>, Instant) {
+        let seen = std::mem::replace(&mut self.seen, clock);
+        let is_own = clock.member == self.member.get()
+            && self.proposed.is_some_and(|(tick, _)| clock.time_ms <= tick.time_ms);
+        if clock.time_ms != seen.time_ms && !is_own {
+            self.origin = None;
+            self.proposed = None;
+            return (None, now + MILLISECOND);
+        }
+        let (origin_ms, since) = *self.origin.get_or_insert((clock.time_ms, now));
+        if !leads || clock.count == 0 {
+            return (None, Instant::MAX);
+        }
+        let due = since + Duration::from_millis(next_tick_ms(&clock).saturating_sub(origin_ms));
+        if now < due {
+            return (None, due);
+        }
+        let pause = if has_backlog(&clock) { BACKLOG_PAUSE } else { PAUSE };
+        let is_in_flight = |(tick, at): (TickRequest, Instant)| {
+            tick.previous_ms == clock.time_ms && now < at + REPEAT_AFTER
+        };
+        if self.proposed.is_some_and(is_in_flight) {
+            return (None, now + pause);
+        }
+        if seen.serial_last <= clock.serial_started && clock.serial_started < clock.serial_last {
+            return (None, now + MILLISECOND);
+        }
+        let time_ms = origin_ms.saturating_add((now - since).as_millis() as u64);
+        let tick =
+            TickRequest { previous_ms: clock.time_ms, time_ms, serial_last: seen.serial_last };
+        self.proposed = Some((tick, now));
+        (Some(tick), now + pause)
+    }
+}
+
+/// Returns the reading at which the next tick is due.
+fn next_tick_ms(clock: &ExpiryClock) -> u64 {
+    let pause_ms = PAUSE.as_millis() as u64;
+    let wait_ms = match clock.due_ms {
+        _ if has_backlog(clock) => 1,
+        Some(due_ms) if clock.serial_started == clock.serial_last => {
+            // A restart of all members loses the time since the last tick.
+            let left_ms = due_ms - clock.time_ms;
+            left_ms.clamp(pause_ms, (left_ms / 8).clamp(1_000, 60_000))
+        }
+        _ => pause_ms,
+    };
+    clock.time_ms.saturating_add(wait_ms)
+}
+
+/// Returns whether there is more work than one tick does.
+fn has_backlog(clock: &ExpiryClock) -> bool {
+    clock.serial_last.saturating_sub(clock.serial_started) > TIMERS_PER_TICK_MAX as u64
+        || clock.due_ms.is_some_and(|due_ms| due_ms <= clock.time_ms)
+}
+
+/// The shortest time between two ticks, so that many keys share one.
+const PAUSE: Duration = Duration::from_millis(100);
+const BACKLOG_PAUSE: Duration = Duration::from_millis(3);
+
+/// A tick may be lost. Of several with one previous reading, the first counts.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
+
+const MILLISECOND: Duration = Duration::from_millis(1);

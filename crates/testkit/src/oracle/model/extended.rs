@@ -1,0 +1,211 @@
+//! Transactions with options in the model. Unlike the store, it computes each put when it runs, and
+//! undoes a command that fails.
+
+use bytes::Bytes;
+use quorate_kv_api::extended::{
+    Addition, ExtendedRequest, ExtendedResponse, PutOptions, TURN_MS_MAX, Turn, TurnWait,
+    key_at_revision,
+};
+use quorate_kv_api::{
+    KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, ResponseOp,
+    TxnRequest, TxnResponse, bookkeeping,
+};
+use quorate_types::codec;
+
+use super::{Model, compare, header};
+
+/// A transaction that waits for its turn. Simulations never fill the queue.
+#[derive(Debug)]
+pub(super) struct ModelWaiter {
+    turn: Turn,
+    spans: Vec<KeySpan>,
+}
+
+impl Model {
+    /// Makes the changes of a command, and undoes them if it fails or exceeds a limit.
+    pub(super) fn within_limits<T>(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<T, KvError>,
+    ) -> Result<T, KvError> {
+        self.or_undone(|model| {
+            let result = change(model)?;
+            let changes = &model.history[model.history.len() - model.changes as usize..];
+            let size = |now: &Option<KeyValue>| now.as_ref().map(|now| now.value.len());
+            model.check_limits(
+                &changes.iter().map(|it| (it.key.clone(), size(&it.now))).collect(),
+            )?;
+            Ok(result)
+        })
+    }
+
+    fn or_undone<T>(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<T, KvError>,
+    ) -> Result<T, KvError> {
+        let serial_last = self.timers.serial_last;
+        change(self).inspect_err(|_| {
+            while let Some(undone) = self.history.pop_if(|it| it.at.0 > self.revision) {
+                self.versions.remove_last(&undone.key);
+                self.timers.of_versions.remove(&(undone.key, undone.at.0));
+            }
+            self.hashes.truncate(self.revision);
+            self.timers.serial_last = serial_last;
+            self.changes = 0;
+        })
+    }
+
+    pub(super) fn extended(
+        &mut self,
+        request: &ExtendedRequest,
+    ) -> Result<ExtendedResponse, KvError> {
+        let response = self.within_limits(|model| model.at_most_once(request))?;
+        Ok(ExtendedResponse { header: header(self.present()), ..response })
+    }
+
+    fn at_most_once(&mut self, request: &ExtendedRequest) -> Result<ExtendedResponse, KvError> {
+        let Some(receipt) = &request.receipt else { return self.in_turn(request) };
+        if let Some(kept) = self.current(&receipt.key) {
+            let first = bookkeeping::unmarked(&kept.value).strip_prefix(&receipt.digest[..]);
+            let first = first.and_then(|first| codec::decode(first.to_vec().into()));
+            let first = first.ok_or(KvError::IdempotencyKeyReused { key: kept.key.into() })?;
+            return Ok(ExtendedResponse { is_repeated: true, ..first });
+        }
+        if receipt.only_repeats {
+            return Err(KvError::KeyNotFound);
+        }
+        let response =
+            self.or_undone(|model| model.in_turn(request)).or_else(|cause| match cause {
+                KvError::OutOfBounds { .. }
+                | KvError::Overflow { .. }
+                | KvError::NotANumber { .. } => {
+                    Ok(ExtendedResponse { refusal: Some(cause), ..ExtendedResponse::default() })
+                }
+                other => Err(other),
+            })?;
+        let kept = bookkeeping::marked([receipt.digest.clone(), codec::encode(&response)].concat());
+        self.put(&PutRequest::new(receipt.key.clone(), kept));
+        self.start_timer(&receipt.key, receipt.ttl_ms, false);
+        Ok(response)
+    }
+
+    fn in_turn(&mut self, request: &ExtendedRequest) -> Result<ExtendedResponse, KvError> {
+        let txn = &request.txn;
+        let fails = |it| !compare::holds(&self.versions, it, self.revision);
+        let failed = txn.compare.iter().position(fails);
+        let mut response = ExtendedResponse {
+            failed_comparison: failed.map(|index| index as u32),
+            yielded: request.turn.and_then(|turn| self.take_turn(turn, txn, failed)),
+            ..ExtendedResponse::default()
+        };
+        if response.yielded.is_none() {
+            response.txn = self.computed_branch(request, txn)?;
+            self.check_puts(txn, &mut Vec::new())?;
+            self.check_ranges(txn, self.revision, self.compact_revision())?;
+        }
+        response.txn.header = header(self.present());
+        Ok(response)
+    }
+
+    fn take_turn(
+        &mut self,
+        turn: Turn,
+        txn: &TxnRequest,
+        failed: Option<usize>,
+    ) -> Option<TurnWait> {
+        let written = txn.success.iter().filter_map(|op| match op.request.as_ref()? {
+            OpRequest::Put(put) => Some(&put.key),
+            OpRequest::DeleteRange(delete) => Some(&delete.key),
+            OpRequest::Range(_) | OpRequest::Txn(_) => None,
+        });
+        let awaits = |it: &ModelWaiter, key: &Bytes| it.spans.iter().any(|span| span.contains(key));
+        let own = self.turns.iter().position(|it| it.turn.waiter == turn.waiter);
+        let mut later = self.turns.split_off(own.unwrap_or(self.turns.len())).into_iter();
+        self.turns.retain(|it| !turn.overtakes || !written.clone().any(|key| awaits(it, key)));
+        let waits = written.map(|key| {
+            let needs = self.turns.iter().filter(|it| awaits(it, key)).map(|it| it.turn.needs_ms);
+            let wait_ms = TURN_MS_MAX.min(needs.clone().sum());
+            TurnWait { key: key.clone(), ahead: needs.count() as u32, wait_ms }
+        });
+        let wait = waits.into_iter().find(|wait| wait.ahead > 0);
+        let mut spans = later.next().map(|own| own.spans).unwrap_or_default();
+        spans.extend(wait.as_ref().map(|wait| KeySpan::Key(wait.key.clone())));
+        spans.extend(failed.map(|index| txn.compare[index].span()));
+        if turn.waiter != 0 && (wait.is_some() || failed.is_some()) {
+            self.turns.push(ModelWaiter { turn, spans });
+        }
+        self.turns.extend(later);
+        wait
+    }
+
+    fn computed_branch(
+        &mut self,
+        request: &ExtendedRequest,
+        txn: &TxnRequest,
+    ) -> Result<TxnResponse, KvError> {
+        let (succeeded, ops) = self.taken(txn, self.revision);
+        let mut responses = Vec::new();
+        for op in ops {
+            let response = match &op.request {
+                Some(OpRequest::Put(put)) => {
+                    let own = request.puts().find(|(other, _)| std::ptr::eq(*other, put));
+                    Some(self.computed_put(put.clone(), own.map(|it| *it.1).unwrap_or_default())?)
+                }
+                Some(OpRequest::Txn(it)) => {
+                    Some(OpResponse::Txn(self.computed_branch(request, it)?))
+                }
+                _ => self.op(op),
+            };
+            responses.push(ResponseOp { response });
+        }
+        Ok(TxnResponse { succeeded, responses, ..TxnResponse::default() })
+    }
+
+    fn computed_put(
+        &mut self,
+        mut put: PutRequest,
+        options: PutOptions,
+    ) -> Result<OpResponse, KvError> {
+        let revision = self.revision + 1;
+        if options.is_next {
+            put.key = key_at_revision(&put.key, revision);
+        }
+        let old = self.versions.get(&put.key, self.revision).cloned();
+        if let Some(addition) = options.addition {
+            put.value = sum(addition, &put.key, old.as_ref())?.to_string().into();
+        }
+        put.ignore_lease |= options.keeps_expiry;
+        let response = self.put(&put);
+        match (old.and_then(|old| self.timer_of(&old)), options.ttl_ms) {
+            (Some(timer), _) if options.keeps_expiry => {
+                self.timers.of_versions.insert((put.key.clone(), revision), timer);
+            }
+            (_, Some(ttl_ms)) => self.start_timer(&put.key, ttl_ms, options.is_job),
+            _ => {}
+        }
+        let mut kv = self.current(&put.key).expect("it was just put");
+        match options {
+            PutOptions { addition: Some(_), .. } => {}
+            PutOptions { is_next: true, .. } => kv.value.clear(),
+            _ => return Ok(OpResponse::Put(response)),
+        }
+        let header = header(revision);
+        Ok(OpResponse::Range(RangeResponse { header, kvs: vec![kv], more: false, count: 1 }))
+    }
+}
+
+fn sum(addition: Addition, key: &[u8], old: Option<&KeyValue>) -> Result<i64, KvError> {
+    let Addition { delta, min, max } = addition;
+    let key = key.to_vec();
+    let text = old.map_or("0".into(), |old| String::from_utf8_lossy(old.value.trim_ascii()));
+    let Ok(value) = text.parse::<i64>() else { return Err(KvError::NotANumber { key }) };
+    match (i64::try_from(i128::from(value) + i128::from(delta)), min, max) {
+        (Err(_), ..) => Err(KvError::Overflow { key, value, delta }),
+        (Ok(sum), Some(bound), _) if sum < bound => {
+            Err(KvError::OutOfBounds { key, value, delta, bound })
+        }
+        (Ok(sum), _, Some(bound)) if sum > bound => {
+            Err(KvError::OutOfBounds { key, value, delta, bound })
+        }
+        (Ok(sum), ..) => Ok(sum),
+    }
+}

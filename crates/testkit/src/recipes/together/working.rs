@@ -1,0 +1,120 @@
+//! Jobs whose workers are slow, fail or vanish, and which restores delete and bring back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate::recipes::{Job, JobCounts, Jobs, RecipeError};
+use quorate::{Client, Error, put};
+
+use super::tenant::{self, HOME};
+use super::{Feature, Outcome, repeat, within};
+use crate::actors::actor::Actor;
+use crate::actors::record::RunHistory;
+use crate::ensure;
+use crate::oracle::facts::Facts;
+use crate::sim::{millis, secs};
+
+pub(super) const FEATURE: Feature = Feature {
+    actors: &[
+        |me| repeat(me.through(tenant::user), 500, step),
+        |me| repeat(me.through(tenant::owner), 500, step),
+    ],
+    trial,
+    audit,
+    ..Feature::NONE
+};
+
+fn queue(db: &Client) -> Jobs<u64> {
+    let jobs = Jobs::json(db, JOBS).visibility_timeout(millis(400));
+    jobs.attempts_max(3).backoff(millis(50), millis(200))
+}
+
+fn step(me: &Actor) -> Outcome {
+    let db = me.db();
+    let jobs = queue(&db);
+    let Some(job) = jobs.claim().wait_timeout(millis(me.random(0..300))).transpose()? else {
+        match me.random(0..2) {
+            0 => drop(jobs.enqueue_after(&7, millis(me.random(0..300))).wait()?),
+            _ => drop(db.transact(async |tx| tx.enqueue(&jobs, &7)).wait()?),
+        }
+        return Ok(());
+    };
+    ensure!(*job.payload() == 7 && job.attempt() <= 3, "{job:?} has {}", job.payload());
+    me.sleep(millis(me.random(0..2) * me.random(0..1_500)));
+    forgive_loss(match me.random(0..7) {
+        0 => job.release().wait(),
+        1 => job.fail("no luck").wait(),
+        2 => job.extend(millis(200)).wait(),
+        3 => job.bury("no hope").wait(),
+        _ => finish(&db, &job),
+    })
+}
+
+fn finish(db: &Client, job: &Job<u64>) -> Result<(), Error> {
+    let finished = db.transact(async |tx| {
+        tx.acknowledge(job);
+        tx.write(put(DONE, format!("{} {}", job.id(), job.token())));
+        Ok(())
+    });
+    finished.wait().map(drop)
+}
+
+fn forgive_loss(result: Result<(), Error>) -> Outcome {
+    use RecipeError::{ClaimLost, RequirementFailed};
+    match result {
+        Err(Error::Recipe(ClaimLost { .. } | RequirementFailed { .. })) => Ok(()),
+        other => Ok(other?),
+    }
+}
+
+/// Checks that every job that is left can be done.
+fn trial(me: &Actor) -> Outcome {
+    let db = tenant::user(me.db());
+    let jobs = queue(&db).visibility_timeout(secs(3));
+    within(me, secs(15), "all jobs are done", || {
+        for dead in jobs.dead("", 0).wait()? {
+            jobs.revive(&dead.id).wait()?;
+        }
+        while let Some(job) = jobs.claim_timeout(millis(0)).wait()? {
+            forgive_loss(finish(&db, &job))?;
+        }
+        Ok(jobs.counts().wait()? == JobCounts::default())
+    })
+}
+
+/// Checks that a job always has one state, and ends exactly with the effect of its latest claim.
+fn audit(_: &RunHistory, facts: &Facts<'_>) -> Outcome {
+    let folder = format!("{HOME}{JOBS}/");
+    let changes: Vec<_> = facts.changes_of(&folder).collect();
+    let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut ended = Vec::new();
+    for revision in changes.chunk_by(|one, other| one.at.0 == other.at.0) {
+        let mut unclaimed = Vec::new();
+        for change in revision {
+            let name = str::from_utf8(&change.key[folder.len()..]).unwrap_or_default();
+            let (kind, id) = name.split_once('/').unwrap_or_default();
+            let own = kinds.entry(id).or_default();
+            match (&change.now, &change.before) {
+                (None, Some(before)) => {
+                    own.remove(kind);
+                    let is_state = kind != "job" && !facts.is_of_restore(change);
+                    unclaimed.extend(is_state.then_some((id, before.create_revision)));
+                }
+                _ => drop(own.insert(kind)),
+            }
+        }
+        kinds.retain(|_, own| !own.is_empty());
+        let torn = kinds.iter().find(|(_, own)| own.len() != 2 || !own.contains("job"));
+        ensure!(torn.is_none(), "a job has the keys {torn:?} after {revision:?}");
+        unclaimed.retain(|(id, _)| !kinds.contains_key(id));
+        ended.extend(unclaimed.iter().map(|(id, token)| format!("{id} {token}")));
+    }
+    let key = format!("{HOME}{DONE}");
+    let effects =
+        facts.changes_of(&key).filter(|it| !facts.is_of_restore(it)).flat_map(|it| &it.now);
+    let effects: Vec<_> = effects.map(|kv| kv.value.clone()).collect();
+    ensure!(effects == ended, "the jobs {ended:?} have ended with the effects {effects:?}");
+    Ok(())
+}
+
+const JOBS: &str = "s/jobs";
+const DONE: &str = "s/done";

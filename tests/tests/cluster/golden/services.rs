@@ -1,0 +1,22 @@
+//! Timers, jobs and results of idempotency keys, which a text of the content does not show.
+
+use std::time::Duration;
+
+use quorate::recipes::Jobs;
+use quorate::{Client, Error, IdempotencyKey, add};
+
+/// The namespaces of what is in the state, and of what is only in the log.
+pub(crate) const PARTS: [&str; 2] = ["state/", "log/"];
+
+/// Sends the idempotent requests, which take effect only the first time. Returns their sums.
+pub(crate) fn pay(db: &Client) -> Result<[Option<i64>; 2], Error> {
+    let key = |name| IdempotencyKey::new(name).kept_for(Duration::from_secs(1_000_000));
+    let job = jobs(db).enqueuing(&"payload".into(), Duration::ZERO)?;
+    let first = db.txn().then(add("sum", 1).at_least(0)).then(job).run_once(key("txn")).wait()?;
+    let second = db.transact_once(key("closure"), 2, async |tx| tx.add(add("sum", 2)).await);
+    Ok([first.number(0), Some(second.wait()?.value)])
+}
+
+pub(crate) fn jobs(db: &Client) -> Jobs {
+    Jobs::new(db, "jobs").visibility_timeout(Duration::from_secs(2))
+}
