@@ -1,5 +1,5 @@
-//! A service that runs as identical replicas, with one configuration for all of them. It is the
-//! program of the guide's page "Deploying replicas".
+//! An order service that runs as identical replicas, with one configuration for all of them. It is
+//! the program of the guide's page "Deploying replicas".
 //!
 //! ```text
 //! export SHOP_SECRET=$(openssl rand -hex 32)
@@ -14,24 +14,54 @@
 //! | `SHOP_SECRET` | the secret of the replicas |
 //! | `SHOP_DATA` | the data folder; default `/data` |
 //! | `SHOP_HTTP` | where it serves HTTP; default `127.0.0.1:8080` |
-//! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE` | optional |
+//! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE`, `SHOP_REPORT_CRON` | optional |
 //!
-//! Routes: `GET /ready`, `GET /live`, `PUT` and `GET /orders/ID`, `GET /orders` and
-//! `PUT /voters/N`. A real service authenticates its callers.
+//! ```text
+//! curl 127.0.0.1:8080/stock/tea -H 'Idempotency-Key: a' --json 10
+//! curl 127.0.0.1:8080/orders/1 -H 'Idempotency-Key: b' -X PUT \
+//!     --json '{"customer": "c7", "reference": "r1", "item": "tea", "quantity": 2}'
+//! curl 127.0.0.1:8080/stock/tea
+//! ```
+//!
+//! After the status 503, a caller repeats its request with the same key. A real service
+//! authenticates its callers.
 
 use std::env;
 use std::error::Error;
+use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
-use bytes::Bytes;
-use quorate::{Config, Range, Replica, Replicas, Security};
+use axum::{Json, Router};
+use quorate::error::KvError;
+use quorate::recipes::{Job, Jobs, RecipeError, Schedule, Tick};
+use quorate::typed::{Entry, Indexed, PageQuery};
+use quorate::{ByteSize, Client, Config, IdempotencyKey, Range, Replica, Replicas, Security, add};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-type Failure = (StatusCode, String);
+#[derive(Serialize, Deserialize)]
+struct Order {
+    customer: String,
+    reference: String,
+    item: String,
+    quantity: u32,
+    #[serde(default)]
+    note: String,
+}
+
+#[derive(Clone)]
+struct Shop {
+    replica: Replica,
+    db: Client,
+    orders: Indexed<Order>,
+    /// The ids of the orders that are not shipped yet.
+    shipping: Jobs<String>,
+}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -39,13 +69,30 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let listener = TcpListener::bind(variable_or("SHOP_HTTP", "127.0.0.1:8080")).await?;
     let replica = Replica::start(config()?, replicas()?)?;
+    let db = replica.client().namespaced("shop/");
+    let orders = db.typed::<Order>("orders/").indexed("orders-by/")?;
+    let orders = orders.index("customer", |order| order.customer.clone());
+    let orders = orders.unique("reference", |order| order.reference.clone());
+    let shipping = Jobs::json(&db, "shipping").visibility_timeout(SHIPPING_TIMEOUT);
+    let cron = variable_or("SHOP_REPORT_CRON", "30 2 * * *");
+    let nightly = Schedule::cron(&db, "nightly", &cron, "Europe/Berlin")?;
+    let shop = Shop { replica: replica.clone(), db: db.clone(), orders, shipping };
+    for shop in std::iter::repeat_n(shop.clone(), WORKERS) {
+        tokio::spawn(shop.shipping.clone().work(async move |job| ship(&shop, job).await));
+    }
+    tokio::spawn(nightly.run(async move |tick| write_report(&db, tick).await));
     let app = Router::new()
         .route("/live", get("running\n"))
         .route("/ready", get(ready))
-        .route("/orders", get(list_orders))
+        .route("/metrics", get(metrics))
         .route("/orders/{id}", put(store_order).get(read_order))
+        .route("/references/{reference}", get(find_order))
+        .route("/customers/{customer}/orders", get(list_orders))
+        .route("/customers/{customer}/orders/after/{id}", get(list_orders))
+        .route("/stock/{item}", get(read_stock).post(supply))
+        .route("/report", get(read_report))
         .route("/voters/{count}", put(set_voters))
-        .with_state(replica.clone());
+        .with_state(shop);
     Ok(replica.serve(listener, app, async move { _ = terminate.recv().await }).await?)
 }
 
@@ -53,6 +100,7 @@ fn config() -> Result<Config, Box<dyn Error>> {
     let secret = env::var("SHOP_SECRET").map_err(|_| "SHOP_SECRET is not set")?;
     let config = Config::new(variable_or("SHOP_DATA", "/data"));
     let config = config.over_tcp(Security::shared_secret(secret));
+    let config = config.keep_history(Duration::from_secs(86_400), ByteSize::mib(256));
     let config = env::var("SHOP_ADDRESS").into_iter().fold(config, Config::at);
     Ok(env::var("SHOP_ZONE").into_iter().filter(|zone| !zone.is_empty()).fold(config, Config::zone))
 }
@@ -68,48 +116,144 @@ fn replicas() -> Result<Replicas, Box<dyn Error>> {
     Ok(replicas.voters(variable_or("SHOP_VOTERS", "3").parse()?))
 }
 
-async fn ready(State(replica): State<Replica>) -> (StatusCode, String) {
-    let readiness = replica.readiness();
+/// Takes the items from the stock, stores the order and queues its shipping: all of it, and once.
+async fn store_order(
+    State(shop): State<Shop>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    Json(order): Json<Order>,
+) -> Reply {
+    let stored = shop.db.transact_once(request_key(&headers)?, (&id, &order), async |tx| {
+        if tx.get(&shop.orders, &id).await?.is_some() {
+            return Err(Failure(StatusCode::CONFLICT, "the order exists".to_owned()));
+        }
+        let quantity = i64::from(order.quantity);
+        let left = tx.add(add(format!("stock/{}", order.item), -quantity).at_least(0)).await?;
+        tx.add(add(format!("sold/{}", order.item), quantity)).await?;
+        tx.put(&shop.orders, &id, &order).await?;
+        tx.enqueue(&shop.shipping, &id)?;
+        Ok(left)
+    });
+    Ok(Json(json!({ "stock": stored.await?.value })))
+}
+
+async fn read_order(State(shop): State<Shop>, Path(id): Path<String>) -> Reply {
+    show(shop.orders.get(&id).await?)
+}
+
+async fn find_order(State(shop): State<Shop>, Path(reference): Path<String>) -> Reply {
+    show(shop.orders.find_one("reference", &reference).await?)
+}
+
+/// Returns a page of the ids and quantities of a customer's orders.
+async fn list_orders(State(shop): State<Shop>, Path(path): Path<Vec<String>>) -> Reply {
+    let query = path.get(1).into_iter().fold(PageQuery::first(100), PageQuery::after);
+    let page = shop.orders.find("customer", &path[0], query).await?;
+    Ok(Json(page.entries.into_iter().map(|order| (order.name, order.value.quantity)).collect()))
+}
+
+async fn supply(
+    State(shop): State<Shop>,
+    Path(item): Path<String>,
+    headers: HeaderMap,
+    Json(quantity): Json<u32>,
+) -> Reply {
+    let txn = shop.db.txn().then(add(format!("stock/{item}"), quantity.into()));
+    Ok(Json(json!({ "stock": txn.run_once(request_key(&headers)?).await?.number(0) })))
+}
+
+/// Returns the counters of an item at one revision.
+async fn read_stock(State(shop): State<Shop>, Path(item): Path<String>) -> Reply {
+    let names = ["stock", "sold", "shipped"];
+    let reads = names.map(|name| Range::key(format!("{name}/{item}")));
+    let found = reads.into_iter().fold(shop.db.txn(), quorate::Txn::then).commit().await?;
+    Ok(Json(names.into_iter().zip((0..).map(|index| found.number(index).unwrap_or(0))).collect()))
+}
+
+async fn ship(shop: &Shop, job: &Job<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let order = shop.orders.get(job.payload()).await?.ok_or("no such order")?.value;
+    // A call to a carrier belongs here, with `job.id()` as its idempotency key.
+    let shipped = add(format!("shipped/{}", order.item), order.quantity.into());
+    job.acknowledging().then(shipped).commit().await?;
+    Ok(())
+}
+
+async fn write_report(db: &Client, tick: &Tick) -> Result<(), quorate::Error> {
+    let sold: i64 = db.typed::<i64>("sold/").list().await?.iter().map(|item| item.value).sum();
+    let report = json!({ "time": tick.time(), "sold": sold });
+    tick.completing().then(db.typed("reports/").putting("last", &report)?).commit().await?;
+    Ok(())
+}
+
+async fn read_report(State(shop): State<Shop>) -> Reply {
+    show(shop.db.typed::<Value>("reports/").get("last").await?)
+}
+
+async fn ready(State(shop): State<Shop>) -> (StatusCode, String) {
+    let readiness = shop.replica.readiness();
     let status =
         if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, format!("{readiness}\n"))
 }
 
-async fn store_order(
-    State(replica): State<Replica>,
-    Path(id): Path<String>,
-    order: Bytes,
-) -> Result<(), Failure> {
-    replica.client().put(format!("orders/{id}"), order).await.map(drop).map_err(failed)
+/// Returns the metrics of the member if this replica has one, and of the jobs if there is a quorum.
+async fn metrics(State(shop): State<Shop>) -> String {
+    let metrics = shop.replica.operator().map(|member| member.metrics().render_prometheus());
+    let mut text = metrics.unwrap_or_default();
+    if shop.replica.readiness().is_ready()
+        && let Ok(jobs) = shop.shipping.counts().await
+    {
+        text += &format!("shop_shipping_ready {}\nshop_shipping_dead {}\n", jobs.ready, jobs.dead);
+    }
+    text
 }
 
-async fn read_order(
-    State(replica): State<Replica>,
-    Path(id): Path<String>,
-) -> Result<Bytes, Failure> {
-    let order = replica.client().get(format!("orders/{id}")).await.map_err(failed)?;
-    order.map(|order| order.value).ok_or((StatusCode::NOT_FOUND, "no such order\n".to_owned()))
+async fn set_voters(State(shop): State<Shop>, Path(count): Path<usize>) -> Result<(), Failure> {
+    let request = shop.replica.set_voters(count);
+    Ok(request.map_err(|error| Failure(StatusCode::BAD_REQUEST, error.to_string()))?.await?)
 }
 
-/// Returns the ids of all orders, one in each line.
-async fn list_orders(State(replica): State<Replica>) -> Result<Vec<u8>, Failure> {
-    let found =
-        replica.client().range(Range::prefix("orders/").keys_only()).await.map_err(failed)?;
-    Ok(found.kvs.iter().flat_map(|order| [&order.key["orders/".len()..], b"\n"].concat()).collect())
+fn request_key(headers: &HeaderMap) -> Result<IdempotencyKey, Failure> {
+    let key = headers.get("Idempotency-Key").filter(|key| !key.is_empty());
+    let missing = || Failure(StatusCode::BAD_REQUEST, "Idempotency-Key is missing".to_owned());
+    key.map(IdempotencyKey::new).ok_or_else(missing)
 }
 
-async fn set_voters(
-    State(replica): State<Replica>,
-    Path(count): Path<usize>,
-) -> Result<(), Failure> {
-    let request = replica.set_voters(count);
-    request.map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?.await.map_err(failed)
+fn show(entry: Option<Entry<impl Serialize>>) -> Reply {
+    let entry = entry.ok_or_else(|| Failure(StatusCode::NOT_FOUND, "not found".to_owned()))?;
+    Ok(Json(json!(entry.value)))
 }
 
-fn failed(error: quorate::Error) -> Failure {
-    (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
+type Reply = Result<Json<Value>, Failure>;
+
+struct Failure(StatusCode, String);
+
+impl From<quorate::Error> for Failure {
+    fn from(error: quorate::Error) -> Self {
+        use quorate::Error::{Recipe, Refused};
+        let status = match &error {
+            Refused(KvError::OutOfBounds { .. }) => StatusCode::CONFLICT,
+            Recipe(RecipeError::NotUnique { .. }) => StatusCode::CONFLICT,
+            Refused(KvError::IdempotencyKeyReused { .. }) => StatusCode::UNPROCESSABLE_ENTITY,
+            _ if error.is_retryable() || error.is_outcome_unknown() => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self(status, error.to_string())
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        (self.0, self.1 + "\n").into_response()
+    }
 }
 
 fn variable_or(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
+
+/// The orders that a replica ships at once, and after how long those of a dead replica return.
+const WORKERS: usize = 8;
+const SHIPPING_TIMEOUT: Duration = Duration::from_secs(5);

@@ -170,6 +170,11 @@ impl Members {
         self.nodes.iter().map(won).sum()
     }
 
+    /// Returns how many requests of a kind have succeeded at all members.
+    pub fn successes(&self, what: &str) -> u64 {
+        self.nodes.iter().map(|node| node.metrics().successes(what)).sum()
+    }
+
     /// Stops the members without flushing their state, because it is about to be removed.
     pub fn discard(self) {
         self.nodes.into_iter().for_each(Node::kill);

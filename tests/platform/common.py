@@ -1,6 +1,7 @@
 """Waiting, HTTP requests, child processes and the timeline of the test."""
 
 import http.client
+import json
 import logging
 import subprocess
 import time
@@ -32,10 +33,12 @@ class Response:
         return self.body.decode(errors="replace").strip()
 
 
-def request(address: str, method: str, path: str, body: bytes | None = None) -> Response:
+def request(address: str, method: str, path: str, body: object = None) -> Response:
+    """Sends a body as JSON. The path is the idempotency key, so each is written once."""
+    headers = {"Content-Type": "application/json", "Idempotency-Key": path}
     connection = http.client.HTTPConnection(address, HTTP_PORT, timeout=TIMEOUT_SECONDS)
     try:
-        connection.request(method, path, body)
+        connection.request(method, path, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()
         return Response(response.status, response.read())
     except (OSError, http.client.HTTPException) as error:

@@ -1,6 +1,8 @@
 """Writers and readers of orders, and the record of their requests."""
 
+import base64
 import itertools
+import json
 import random
 import threading
 import time
@@ -8,13 +10,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from balancer import Balancer
+from books import STOCK_PATH, SUPPLY, order_of
 from common import Failure, Response, request, timeline, until
 
 WRITER_COUNT = 2
 READER_COUNT = 2
 # The pause after each request leaves the processors to the pods.
 PAUSE_SECONDS = 0.02
-# One response lists all orders at the end. Writers slow down so that these last for a long run.
+# All orders are listed at the end. Writers slow down so that these last for a long run.
 ORDERS_MAX = 50_000
 BULK_ORDER_SIZE = 250_000
 
@@ -41,7 +44,7 @@ class Load:
         self.balancer = balancer
         self.write_pause_seconds = max(PAUSE_SECONDS, seconds * WRITER_COUNT / ORDERS_MAX)
         self.numbers = itertools.count()
-        # The ids of the acknowledged orders. The value of an order is its id.
+        # The ids of the acknowledged orders.
         self.orders: list[str] = []
         self.bulk_orders: list[str] = []
         self.tally = Tally()
@@ -49,6 +52,7 @@ class Load:
         self.stopped = threading.Event()
 
     def start(self) -> None:
+        self.send(self.tally, "POST", STOCK_PATH, SUPPLY)
         writers = [(self.write, self.write_pause_seconds)] * WRITER_COUNT
         readers = [(self.read, PAUSE_SECONDS)] * READER_COUNT
         for arguments in writers + readers:
@@ -69,7 +73,8 @@ class Load:
         """Stores data that cannot be compressed."""
         for number in range(megabytes * 1_000_000 // BULK_ORDER_SIZE):
             order = f"bulk-{number}"
-            value = random.randbytes(BULK_ORDER_SIZE)
+            note = base64.b64encode(random.randbytes(BULK_ORDER_SIZE * 3 // 4)).decode()
+            value = order_of(order) | {"note": note}
             with self.balancer.choose() as backend:
                 response = request(backend.address, "PUT", f"/orders/{order}", value)
             if response.status != 200:
@@ -92,24 +97,36 @@ class Load:
         if len(self.orders) >= ORDERS_MAX:
             return
         order = f"order-{next(self.numbers)}"
-        if self.send(tally, "PUT", order, order.encode()).status == 200:
+        # Each order is sent twice, mostly to different pods, as after a lost response.
+        both = [self.send(tally, "PUT", f"/orders/{order}", order_of(order)) for _ in range(2)]
+        results = {it.text() for it in both if it.status == 200}
+        if results:
             self.orders.append(order)
+        if len(results) > 1 or any(400 <= it.status < 500 for it in both):
+            tally.wrong_reads.append(f"the repeated {order} gets {[it.text() for it in both]}")
 
     def read(self, tally: Tally) -> None:
         if not self.orders:
             return
         # The newest order shows a stale read, and the others show a loss.
         order = random.choice([self.orders[-1], random.choice(self.orders)])
-        response = self.send(tally, "GET", order, None)
-        if response.status == 404 or response.status == 200 and response.text() != order:
+        path = random.choice([f"/orders/{order}", f"/references/of-{order}"])
+        response = self.send(tally, "GET", path, None)
+        is_wrong = response.status == 200 and json.loads(response.text()) != order_of(order)
+        if response.status == 404 or is_wrong:
             tally.wrong_reads.append(f"the acknowledged {order} reads as {response.text()!r}")
+        response = self.send(tally, "GET", STOCK_PATH, None)
+        if response.status == 200:
+            counts = json.loads(response.text())
+            if counts["stock"] + counts["sold"] != SUPPLY or counts["shipped"] > counts["sold"]:
+                tally.wrong_reads.append(f"the supply of {SUPPLY} has become {counts}")
 
-    def send(self, tally: Tally, method: str, order: str, body: bytes | None) -> Response:
+    def send(self, tally: Tally, method: str, path: str, body: object) -> Response:
         started = time.monotonic()
         with self.balancer.choose() as backend:
-            response = request(backend.address, method, f"/orders/{order}", body)
+            response = request(backend.address, method, path, body)
         seconds = time.monotonic() - started
-        text = f"{method} {order} at {backend.name}: {response.status} after {seconds:.3f} s"
+        text = f"{method} {path} at {backend.name}: {response.status} after {seconds:.3f} s"
         with self.lock:
             if response.status != 200:
                 tally.failures.append(f"{text}: {response.text()}")

@@ -11,7 +11,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from common import Failure, open_timeline, request, timeline
+from books import check_books
+from common import Failure, open_timeline, timeline
 from episodes import EPISODES, KILL_AND_WIPE, Episode
 from load import Load, Tally
 from network import DnsServer, create_bridge
@@ -20,7 +21,6 @@ from pods import SOURCES, VOTER_COUNT, Pods
 # An episode ends when so many requests have succeeded after its last change.
 REQUESTS_MIN = 100
 TAIL_LINES = 25
-LOST_ORDERS_SHOWN_MAX = 5
 
 
 class Trial:
@@ -77,14 +77,8 @@ class Trial:
         self.load.take_tally().check("the end", is_orderly=True)
         acknowledged = {*self.load.orders, *self.load.bulk_orders}
         for pod in self.pods.running.values():
-            response = request(pod.address, "GET", "/orders")
-            if response.status != 200:
-                raise Failure(f"{pod.name} does not list the orders: {response.text()}")
-            lost = sorted(acknowledged - set(response.text().splitlines()))
-            if lost:
-                shown = lost[:LOST_ORDERS_SHOWN_MAX]
-                raise Failure(f"{pod.name} lacks {len(lost)} orders, such as {shown}")
-        print(f"-- all {len(acknowledged)} acknowledged orders exist")
+            check_books(pod.address, acknowledged)
+        print(f"-- all {len(acknowledged)} acknowledged orders exist, and match the stock")
 
     def print_figures(self) -> None:
         print(

@@ -51,6 +51,7 @@ class Pods:
             "RUST_BACKTRACE": "1",
             "SHOP_REPLICAS": SOURCES[source],
             "SHOP_SECRET": secrets.token_hex(32),
+            "SHOP_REPORT_CRON": "*/2 * * * * *",
             "SHOP_HTTP": f"0.0.0.0:{HTTP_PORT}",
         }
 

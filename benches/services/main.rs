@@ -1,0 +1,178 @@
+//! Counters, transactions, times to live and jobs beside plain puts, on three members over TCP.
+//!
+//! ```text
+//! cargo bench -p quorate-benches --bench services -- [rates] [idle] [backlog] [expiry] [COUNT]
+//! ```
+//!
+//! `COUNT` is the number of jobs or keys of the last two parts; default a million.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate::recipes::Jobs;
+use quorate::{Client, Error, Range, add};
+use quorate_benches::cluster::{At, EngineKind, Members, Network, Shape};
+use tokio::task::JoinSet;
+
+type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+fn main() -> Outcome {
+    let mut parts: Vec<String> = std::env::args().skip(1).filter(|it| it != "--bench").collect();
+    let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
+    let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
+    if parts.is_empty() {
+        parts = ["rates", "idle", "backlog", "expiry"].map(str::to_owned).into();
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
+    for part in parts {
+        let shape = Shape { engine: EngineKind::Rocksdb, members: 3 };
+        let members = Members::open_over(shape, Network::Tcp, &std::env::temp_dir())?;
+        let clients = members.clients(At::Spread);
+        match part.as_str() {
+            "rates" => runtime.block_on(rates(&clients))?,
+            "idle" => runtime.block_on(idle(&members))?,
+            "backlog" => runtime.block_on(backlog(&clients, count))?,
+            "expiry" => runtime.block_on(expiry(&members, count))?,
+            other => return Err(format!("unknown part {other}").into()),
+        }
+        members.discard();
+    }
+    Ok(())
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    Put,
+    Add,
+    Transact,
+    /// An enqueue, a claim and an acknowledgement.
+    Job,
+    Enqueue,
+    Work,
+    PutWithTtl(Duration),
+}
+
+impl Call {
+    async fn send(self, db: &Client, jobs: &Jobs, number: u64) -> Result<(), Error> {
+        let value = Bytes::from_static(&[b'v'; 64]);
+        match self {
+            Self::Put => db.put("key", value).await.map(drop),
+            Self::Add => db.add("count", 1).await.map(drop),
+            Self::Transact => db.transact(async |tx| tx.add(add("count", 1)).await).await.map(drop),
+            Self::Job => {
+                jobs.enqueue(&value).await?;
+                jobs.claim().await?.acknowledge().await
+            }
+            Self::Enqueue => jobs.enqueue(&value).await.map(drop),
+            Self::Work => jobs.claim().await?.acknowledge().await,
+            Self::PutWithTtl(ttl) => {
+                db.put_with_ttl(format!("ttl/{number}"), value, ttl).await.map(drop)
+            }
+        }
+    }
+
+    /// Makes `count` calls. Returns their rate, and how many each caller has made.
+    async fn repeat(self, clients: &[Client], count: u64) -> Outcome<(f64, Vec<u64>)> {
+        let begun = Instant::now();
+        let next = Arc::new(AtomicU64::new(0));
+        let mut callers = JoinSet::new();
+        for db in clients.iter().cycle().take(CALLERS) {
+            let db = db.clone();
+            let next = next.clone();
+            callers.spawn(async move {
+                let jobs = Jobs::new(&db, "jobs");
+                let mut made = 0;
+                loop {
+                    let number = next.fetch_add(1, Ordering::Relaxed);
+                    if number >= count {
+                        return Ok::<u64, Error>(made);
+                    }
+                    self.send(&db, &jobs, number).await?;
+                    made += 1;
+                }
+            });
+        }
+        let made = callers.join_all().await.into_iter().collect::<Result<_, _>>()?;
+        Ok((count as f64 / begun.elapsed().as_secs_f64(), made))
+    }
+}
+
+/// Alternates between the calls, so that a change of the machine's speed affects all.
+async fn rates(clients: &[Client]) -> Outcome {
+    let calls =
+        [(Call::Put, 20_000), (Call::Add, 20_000), (Call::Transact, 10_000), (Call::Job, 5_000)];
+    let mut rates = [const { Vec::new() }; 4];
+    let mut shares = [f64::MAX; 4];
+    for _ in 0..ROUNDS {
+        for (index, (call, count)) in calls.into_iter().enumerate() {
+            let (rate, made) = call.repeat(clients, count).await?;
+            rates[index].push(rate);
+            let least = made.into_iter().min().unwrap_or(0) * CALLERS as u64;
+            shares[index] = shares[index].min(100.0 * least as f64 / count as f64);
+        }
+    }
+    let rates = rates.map(|mut rates| *rates.select_nth_unstable_by(ROUNDS / 2, f64::total_cmp).1);
+    println!(
+        "| call | a second | beside puts | slowest caller beside the mean |\n|---|---|---|---|"
+    );
+    for (((call, _), rate), share) in calls.into_iter().zip(rates).zip(shares) {
+        println!("| {call:?} | {rate:.0} | {:.0} % | {share:.0} % |", 100.0 * rate / rates[0]);
+    }
+    Ok(())
+}
+
+/// Counts the claims with which 100 idle workers take single jobs.
+async fn idle(members: &Members) -> Outcome {
+    for processes in [3, 100] {
+        let name = format!("idle-{processes}");
+        // Such handles share nothing, like those of different processes.
+        let apart = |db: &Client| Client::over(db.backend().clone(), db.runtime(), db.timeout());
+        let clients = members.clients(At::Spread);
+        let clients: Vec<Client> = clients.iter().cycle().take(processes).map(apart).collect();
+        let mut workers = JoinSet::new();
+        for db in clients.iter().cycle().take(100) {
+            workers.spawn(Jobs::new(db, &name).work(async |_| Ok::<(), Error>(())));
+        }
+        let before = members.successes("Job");
+        for _ in 0..100 {
+            clients[0].after(Duration::from_millis(50)).await?;
+            Jobs::new(&clients[0], &name).enqueue(&Bytes::new()).await?;
+        }
+        clients[0].after(Duration::from_secs(1)).await?;
+        let claims = members.successes("Job") - before;
+        println!("100 workers in {processes} processes take 100 jobs with {claims} claims");
+    }
+    Ok(())
+}
+
+async fn backlog(clients: &[Client], count: u64) -> Outcome {
+    for call in [Call::Enqueue, Call::Work] {
+        let mut rates = Vec::new();
+        for _ in 0..10 {
+            rates.push(call.repeat(clients, count / 10).await?.0);
+        }
+        println!("{call:?}, a second in each tenth of {count} jobs: {rates:.0?}");
+    }
+    Ok(())
+}
+
+async fn expiry(members: &Members, count: u64) -> Outcome {
+    let clients = members.clients(At::Spread);
+    let ttl = Duration::from_secs(10);
+    let (rate, _) = Call::PutWithTtl(ttl).repeat(&clients, count).await?;
+    let written = Instant::now();
+    while clients[0].get(Range::prefix("ttl/").without_count()).await?.is_some() {
+        clients[0].after(Duration::from_millis(100)).await?;
+    }
+    let late = written.elapsed().saturating_sub(ttl);
+    let ticks = members.successes("Tick");
+    println!(
+        "{count} keys, {rate:.0} a second, expire with {ticks} commands; the last {late:.1?} late"
+    );
+    Ok(())
+}
+
+const CALLERS: usize = 64;
+const ROUNDS: usize = 5;
