@@ -49,7 +49,7 @@ struct Order {
     customer: String,
     reference: String,
     item: String,
-    quantity: u32,
+    quantity: std::num::NonZeroU32,
     #[serde(default)]
     note: String,
 }
@@ -127,7 +127,7 @@ async fn store_order(
         if tx.get(&shop.orders, &id).await?.is_some() {
             return Err(Failure(StatusCode::CONFLICT, "the order exists".to_owned()));
         }
-        let quantity = i64::from(order.quantity);
+        let quantity = i64::from(order.quantity.get());
         let left = tx.add(add(format!("stock/{}", order.item), -quantity).at_least(0)).await?;
         tx.add(add(format!("sold/{}", order.item), quantity)).await?;
         tx.put(&shop.orders, &id, &order).await?;
@@ -149,7 +149,9 @@ async fn find_order(State(shop): State<Shop>, Path(reference): Path<String>) -> 
 async fn list_orders(State(shop): State<Shop>, Path(path): Path<Vec<String>>) -> Reply {
     let query = path.get(1).into_iter().fold(PageQuery::first(100), PageQuery::after);
     let page = shop.orders.find("customer", &path[0], query).await?;
-    Ok(Json(page.entries.into_iter().map(|order| (order.name, order.value.quantity)).collect()))
+    Ok(Json(
+        page.entries.into_iter().map(|order| (order.name, order.value.quantity.get())).collect(),
+    ))
 }
 
 async fn supply(
@@ -173,7 +175,7 @@ async fn read_stock(State(shop): State<Shop>, Path(item): Path<String>) -> Reply
 async fn ship(shop: &Shop, job: &Job<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
     let order = shop.orders.get(job.payload()).await?.ok_or("no such order")?.value;
     // A call to a carrier belongs here, with `job.id()` as its idempotency key.
-    let shipped = add(format!("shipped/{}", order.item), order.quantity.into());
+    let shipped = add(format!("shipped/{}", order.item), order.quantity.get().into());
     job.acknowledging().then(shipped).commit().await?;
     Ok(())
 }
@@ -235,6 +237,9 @@ impl From<quorate::Error> for Failure {
             Refused(KvError::OutOfBounds { .. }) => StatusCode::CONFLICT,
             Recipe(RecipeError::NotUnique { .. }) => StatusCode::CONFLICT,
             Refused(KvError::IdempotencyKeyReused { .. }) => StatusCode::UNPROCESSABLE_ENTITY,
+            Refused(KvError::ValueTooLarge { .. } | KvError::RequestTooLarge { .. }) => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
             _ if error.is_retryable() || error.is_outcome_unknown() => {
                 StatusCode::SERVICE_UNAVAILABLE
             }

@@ -47,6 +47,8 @@ enum Call {
     Put,
     Add,
     Transact,
+    /// A transaction on two of 100 keys.
+    Transfer,
     /// An enqueue, a claim and an acknowledgement.
     Job,
     Enqueue,
@@ -61,6 +63,15 @@ impl Call {
             Self::Put => db.put("key", value).await.map(drop),
             Self::Add => db.add("count", 1).await.map(drop),
             Self::Transact => db.transact(async |tx| tx.add(add("count", 1)).await).await.map(drop),
+            Self::Transfer => {
+                let account = |number: u64| format!("account/{}", number % 100);
+                let drawn = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+                let transfer = db.transact(async |tx| {
+                    tx.add(add(account(drawn), -1)).await?;
+                    tx.add(add(account(drawn / 100), 1)).await
+                });
+                transfer.await.map(drop)
+            }
             Self::Job => {
                 jobs.enqueue(&value).await?;
                 jobs.claim().await?.acknowledge().await
@@ -101,10 +112,15 @@ impl Call {
 
 /// Alternates between the calls, so that a change of the machine's speed affects all.
 async fn rates(clients: &[Client]) -> Outcome {
-    let calls =
-        [(Call::Put, 20_000), (Call::Add, 20_000), (Call::Transact, 10_000), (Call::Job, 5_000)];
-    let mut rates = [const { Vec::new() }; 4];
-    let mut shares = [f64::MAX; 4];
+    let calls = [
+        (Call::Put, 20_000),
+        (Call::Add, 20_000),
+        (Call::Transact, 10_000),
+        (Call::Transfer, 5_000),
+        (Call::Job, 5_000),
+    ];
+    let mut rates = [const { Vec::new() }; 5];
+    let mut shares = [f64::MAX; 5];
     for _ in 0..ROUNDS {
         for (index, (call, count)) in calls.into_iter().enumerate() {
             let (rate, made) = call.repeat(clients, count).await?;

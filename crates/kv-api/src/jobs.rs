@@ -43,7 +43,7 @@ pub struct JobRequest {
     #[prost(int64, tag = "3")]
     pub token: i64,
     /// What happens.
-    #[prost(oneof = "JobStep", tags = "4, 5, 6, 7, 8")]
+    #[prost(oneof = "JobStep", tags = "4, 5, 6, 7, 8, 10")]
     pub step: Option<JobStep>,
     /// For a claim: the number of attempts after which a job is dead.
     #[prost(uint32, tag = "9")]
@@ -68,6 +68,9 @@ pub enum JobStep {
     /// Makes the job a dead one, for this reason.
     #[prost(string, tag = "8")]
     Bury(String),
+    /// Lets the job wait, and does not count the attempt.
+    #[prost(uint64, tag = "10")]
+    Postpone(u64),
 }
 
 impl CommandRequest for JobRequest {
@@ -76,7 +79,9 @@ impl CommandRequest for JobRequest {
         match self.step.as_ref().ok_or(KvError::MalformedCommand)? {
             JobStep::Claim(ttl_ms) => check_ttl(*ttl_ms),
             _ if self.id.len() != SEQUENCE_SIZE => Err(KvError::MalformedCommand),
-            JobStep::Extend(ttl_ms) | JobStep::Retry(ttl_ms) => check_ttl(*ttl_ms),
+            JobStep::Extend(ttl_ms) | JobStep::Retry(ttl_ms) | JobStep::Postpone(ttl_ms) => {
+                check_ttl(*ttl_ms)
+            }
             JobStep::Release(()) | JobStep::Bury(_) => Ok(()),
         }
     }
@@ -94,6 +99,12 @@ impl CommandRequest for JobRequest {
 /// Returns a key of a job.
 pub fn key(folder: &[u8], kind: &str, id: &[u8]) -> Bytes {
     [folder, kind.as_bytes(), id].concat().into()
+}
+
+/// Returns the start and the end of the keys of one kind. Ids begin with a digit, so the keys of a
+/// queue whose name ends with that kind are not among them.
+pub fn range(folder: &[u8], kind: &str) -> (Bytes, Bytes) {
+    (key(folder, kind, b"0"), key(folder, kind, b":"))
 }
 
 /// Returns the key that a taken or waiting job has when it is ready.

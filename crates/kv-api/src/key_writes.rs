@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::command::Command;
+use crate::jobs::JobStep;
 use crate::{DeleteRangeRequest, OpRequest, TxnRequest};
 
 /// A change of keys that a command may make.
@@ -28,6 +29,8 @@ impl Command {
                 visit_txn(&request.txn, visit);
                 request.receipt.iter().for_each(|receipt| visit(KeyWrite::Put(&receipt.key)));
             }
+            // A rate holds claims back, but not the steps of a job that was claimed.
+            Self::Job(request) if !matches!(request.step, Some(JobStep::Claim(_))) => {}
             Self::Job(request) => {
                 visit(KeyWrite::Delete(&DeleteRangeRequest::key(request.folder.clone())));
             }

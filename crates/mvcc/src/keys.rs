@@ -2,6 +2,7 @@
 
 pub(crate) mod bump;
 pub(crate) mod counts;
+pub(crate) mod fronts;
 pub(crate) mod garbage_index;
 pub(crate) mod hash;
 pub(crate) mod metadata_cache;

@@ -46,7 +46,7 @@
 //! | limits for tenants | [`Client::set_limits`], [`Client::usage`] |
 //! | keys that expire | [`Client::put_with_ttl`], [`Client::lease`] |
 //! | counters, closures, safe retries | [`add`], [`Client::transact`], [`Txn::run_once`] |
-//! | coordination | [`recipes`]: locks, elections, jobs, schedules, shards, registries, deliveries |
+//! | coordination | [`recipes`]: locks, elections, jobs, schedules, shards, deliveries |
 //! | your own types | [`Client::typed`], with the feature `serde` |
 //! | identical replicas, without an operator | [`Replica`], [`Replicas`] |
 //! | fixed clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |

@@ -1,9 +1,10 @@
 //! Coordination primitives: sessions, locks, elections, barriers, queues, jobs, schedules, shards,
 //! rate limits, registries, deliveries.
 //!
-//! They keep their state in ordinary keys, through a [`Client`](crate::Client). So they run on every
-//! member, in workers and in the simulator. A [restore](crate::Client::restore) changes the items of
-//! queues, jobs and the counters of rate limits, and leaves the other keys of recipes alone.
+//! They keep their state in ordinary keys, through a [`Client`](crate::Client). So they run on
+//! every member, in workers and in the simulator. A [restore](crate::Client::restore) changes the
+//! items of queues, jobs and the counters of rate limits, and leaves the other keys of recipes
+//! alone.
 //!
 //! Calls that take several requests return a [`LazyRequest`](crate::LazyRequest): nothing is sent
 //! until the handle is awaited or waited for, and dropping it halfway undoes what was written so

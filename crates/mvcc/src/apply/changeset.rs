@@ -11,6 +11,7 @@ use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, Table, V
 
 use crate::apply::large_run::LATER_PART_SIZE;
 use crate::keys::counts::KeyCounts;
+use crate::keys::fronts::RangeFronts;
 use crate::keys::metadata_cache::MetadataCache;
 use crate::keys::record::{
     HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision, decode_live, encode_version_key,
@@ -30,6 +31,7 @@ pub(crate) struct Changeset<'a> {
     /// Created by the first scan.
     view: OnceCell<Arc<dyn View>>,
     live: RowChanges<LiveRecord>,
+    fronts: RefCell<RangeFronts>,
     /// The changes with their values. In ascending order, because revisions only increase.
     history: Vec<(Revision, HistoryRecord)>,
     /// Written first puts that were superseded or have become current again, with their values.
@@ -62,6 +64,7 @@ impl<'a> Changeset<'a> {
             headers: RefCell::new(headers),
             view: OnceCell::new(),
             live: RowChanges::new(),
+            fronts: RefCell::default(),
             history: Vec::new(),
             rewritten: BTreeMap::new(),
             erased: Vec::new(),
@@ -79,7 +82,18 @@ impl<'a> Changeset<'a> {
     /// Sets or deletes the current version of a key.
     pub(crate) fn set_live(&mut self, key: &Bytes, record: Option<LiveRecord>) {
         self.count(key.len() + record.as_ref().map_or(0, LiveRecord::len));
+        if record.is_some() {
+            self.fronts.get_mut().note_put(key);
+        }
         self.live.set(key.clone(), record);
+    }
+
+    /// Returns the first record of a range of `live` that further commands will ask for.
+    pub(crate) fn first_live(
+        &self,
+        range: &KeyRange,
+    ) -> Result<Option<(Bytes, Bytes)>, StorageError> {
+        self.fronts.borrow_mut().first(self.view()?, &self.live, range)
     }
 
     /// Adds the change made at `revision`.
@@ -230,6 +244,7 @@ impl<'a> Changeset<'a> {
         (self.rows, self.bytes, self.copied_bytes) = (0, 0, 0);
         // The view is outdated once the batch is written.
         self.view = OnceCell::new();
+        self.fronts.take();
         std::mem::take(&mut self.history)
     }
 

@@ -82,7 +82,7 @@ impl Execution<'_, '_> {
         let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };
         if let Some(turn) = &request.turn {
             let failed = path.failed_comparison.map(|index| &request.txn.compare[index]);
-            response.yielded = self.cluster.turns.admit(turn, &request.txn.success, failed);
+            response.yielded = self.cluster.turns.admit(turn, &request.txn, failed);
         }
         if response.yielded.is_none() {
             let mut txn = request.txn.clone();

@@ -6,9 +6,7 @@ use quorate_kv_api::jobs::{
     self, DEAD, EXAMINED_MAX, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN, decode_state,
     encode_state,
 };
-use quorate_kv_api::{
-    KeyValue, KvError, OpResponse, PutRequest, RangeResponse, TxnResponse, prefix_end,
-};
+use quorate_kv_api::{KeyValue, KvError, OpResponse, PutRequest, RangeResponse, TxnResponse};
 use quorate_storage::KeyRange;
 
 use crate::apply::execute::{Execute, Execution};
@@ -39,15 +37,15 @@ impl Execution<'_, '_> {
         ttl_ms: u64,
         found: &mut RangeResponse,
     ) -> Result<bool, RequestError> {
-        let prefix = jobs::key(&request.folder, READY, b"");
-        let ready = KeyRange::new(prefix.clone(), prefix_end(&prefix));
+        let (start, end) = jobs::range(&request.folder, READY);
+        let ready = KeyRange::new(start, end);
         for _ in 0..EXAMINED_MAX {
-            let Some((key, record)) = self.changeset.live_scan(&ready)?.next().transpose()? else {
+            let Some((key, record)) = self.changeset.first_live(&ready)? else {
                 return Ok(false);
             };
             let header = decode_live(&key, &record)?;
             self.delete(&key, &header, &record)?;
-            let id = &key[prefix.len()..];
+            let id = &key[request.folder.len() + READY.len()..];
             let key_of = |kind| jobs::key(&request.folder, kind, id);
             let payload = key_of(PAYLOAD);
             // Deleting its payload cancels a job.
@@ -93,6 +91,9 @@ impl Execution<'_, '_> {
                 (READY, encode_state(attempts.saturating_sub(1), ""), None)
             }
             Some(JobStep::Retry(ttl_ms)) => (LATER, encode_state(attempts, ""), Some(ttl(ttl_ms))),
+            Some(JobStep::Postpone(ttl_ms)) => {
+                (LATER, encode_state(attempts.saturating_sub(1), ""), Some(ttl(ttl_ms)))
+            }
             Some(JobStep::Bury(reason)) => (DEAD, encode_state(attempts, reason), None),
             Some(JobStep::Claim(_)) | None => return Err(KvError::MalformedCommand.into()),
         };

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::extended::{TURN_MS_MAX, Turn, TurnWait};
-use quorate_kv_api::{Compare, KeySpan, OpRequest, RequestOp};
+use quorate_kv_api::{Compare, KeySpan, OpRequest, RequestOp, TxnRequest};
 use quorate_storage::WriteBatch;
 
 use crate::{META, StoreError};
@@ -50,17 +50,17 @@ impl TurnQueue {
         Ok(Self { record: record.map_err(corrupt)?, has_changed: false })
     }
 
-    /// Decides whether a transaction with these writes yields. It waits in the queue if it does, or
+    /// Decides whether a transaction yields. It waits in the queue if it does, or
     /// if a comparison has failed, and leaves the queue otherwise.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M432))]
     pub(crate) fn admit(
         &mut self,
         turn: &Turn,
-        writes: &[RequestOp],
+        txn: &TxnRequest,
         failed: Option<&Compare>,
     ) -> Option<TurnWait> {
         let count = self.record.waiters.len();
-        let mut keys = writes.iter().filter_map(written_key);
+        let mut keys = txn.success.iter().filter_map(written_key);
         if turn.overtakes {
             let ahead = ..self.position(turn);
             let is_in_the_way = |it: &mut TurnWaiter| keys.clone().any(|key| it.awaits(key));
@@ -68,13 +68,16 @@ impl TurnQueue {
         }
         let ahead = &self.record.waiters[..self.position(turn)];
         let wait = keys.find_map(|key| wait_behind(ahead, key));
-        if let Some(wait) = &wait {
-            self.enter(turn, &wait.key, b"");
-        }
-        if let Some(compare) = failed {
-            self.enter(turn, &compare.key, &compare.range_end);
-        } else if wait.is_none() {
-            self.record.waiters.retain(|waiter| waiter.id != turn.waiter);
+        match (&wait, failed) {
+            (None, None) => self.record.waiters.retain(|waiter| waiter.id != turn.waiter),
+            _ if turn.waiter == 0 => {}
+            _ => {
+                // One that has lost its own turn needs more than the keys that it had asked for.
+                let has_lost = wait.is_none() && ahead.len() < self.record.waiters.len();
+                let compares = failed.into_iter().chain(txn.compare.iter().filter(|_| has_lost));
+                let spans = compares.map(|it| (&it.key[..], &it.range_end[..]));
+                self.enter(turn, wait.iter().map(|it| (&it.key[..], &b""[..])).chain(spans));
+            }
         }
         self.has_changed |= self.record.waiters.len() != count;
         wait
@@ -84,10 +87,7 @@ impl TurnQueue {
         self.record.waiters.iter().take_while(|waiter| waiter.id != turn.waiter).count()
     }
 
-    fn enter(&mut self, turn: &Turn, key: &[u8], range_end: &[u8]) {
-        if turn.waiter == 0 || key.len() + range_end.len() > SPAN_SIZE_MAX {
-            return;
-        }
+    fn enter<'a>(&mut self, turn: &Turn, spans: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
         self.has_changed = true;
         let position = self.position(turn);
         if position == self.record.waiters.len() {
@@ -95,9 +95,14 @@ impl TurnQueue {
         }
         let waiter = &mut self.record.waiters[position];
         waiter.needs_ms = turn.needs_ms.min(TURN_MS_MAX);
-        let span = AwaitedSpan { key: key.to_vec().into(), range_end: range_end.to_vec().into() };
-        if !waiter.spans.contains(&span) {
-            waiter.spans.push(span);
+        let mut size = waiter.encoded_len();
+        for (key, range_end) in spans {
+            let span =
+                AwaitedSpan { key: key.to_vec().into(), range_end: range_end.to_vec().into() };
+            if size + span.encoded_len() <= WAITER_SIZE_MAX && !waiter.spans.contains(&span) {
+                size += span.encoded_len();
+                waiter.spans.push(span);
+            }
         }
         while self.record.encoded_len() > RECORD_SIZE_MAX {
             self.record.waiters.remove(0);
@@ -143,4 +148,4 @@ fn written_key(op: &RequestOp) -> Option<&Bytes> {
 const RECORD_SIZE_MAX: usize = 64 << 10;
 
 /// One waiter must not displace all others.
-const SPAN_SIZE_MAX: usize = 4 << 10;
+const WAITER_SIZE_MAX: usize = 8 << 10;

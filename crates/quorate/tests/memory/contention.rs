@@ -67,6 +67,39 @@ fn callers_share_commits_and_each_gets_its_own_number() {
 }
 
 #[test]
+fn transfers_between_many_contended_keys_share_commits() {
+    let node = open();
+    let transfers = join_all((0..600).map(async |index| {
+        let is_first = Cell::new(true);
+        let transfer = node.transact(async |tx| {
+            tx.add(add(format!("{}", index % 20), 1)).await?;
+            if is_first.replace(false) {
+                node.after(Duration::from_millis(100)).await?;
+            }
+            tx.add(add(format!("{}", index / 30), -1)).await
+        });
+        transfer.await.unwrap().revision
+    }));
+    let revisions = BTreeSet::from_iter(transfers);
+    assert!(revisions.len() < 400, "{} commits", revisions.len());
+    assert!(node.list(quorate::Range::all()).wait().unwrap().iter().all(|kv| kv.value == "0"));
+}
+
+#[test]
+fn a_transaction_within_a_closure_does_not_queue_behind_it() {
+    let node = open();
+    let inner = |_: &mut _| {
+        let runs = Cell::new(0);
+        let read = node.transact(async |tx| {
+            runs.set(runs.get() + 1);
+            tx.read("a/count").await
+        });
+        assert!(read.wait().is_ok() && runs.get() == 1);
+    };
+    assert_eq!(join_all((0..20).map(|_| count(&node, inner))).iter().flatten().count(), 20);
+}
+
+#[test]
 fn a_refusal_hits_only_its_own_caller() {
     let node = open();
     let handles = [node.client(), node.restricted_to("a/", Access::ReadWrite)];

@@ -116,6 +116,48 @@ fn idle_workers_send_one_claim_for_each_job_and_share_one_watch() {
 }
 
 #[test]
+fn a_claim_that_is_no_longer_polled_holds_no_other_up() {
+    let node = open();
+    let jobs = Jobs::new(&node, "jobs");
+    let mut stalled = [jobs.claim(), jobs.claim()];
+    assert!(stalled.iter_mut().all(|claim| claim.wait_timeout(BRIEF).is_none()));
+    for claim in [jobs.claim()].into_iter().chain(stalled) {
+        let id = jobs.enqueue(&"".into()).wait().unwrap();
+        assert_eq!(claim.wait().unwrap().id(), id);
+    }
+}
+
+#[test]
+fn a_queue_leaves_one_alone_that_is_named_like_its_keys() {
+    let node = open();
+    let [outer, inner] = ["jobs", "jobs/ready"].map(|name| Jobs::new(&node, name));
+    inner.enqueue(&"".into()).wait().unwrap();
+    assert!(outer.claim_timeout(Duration::ZERO).wait().unwrap().is_none());
+    assert_eq!([outer, inner].map(|jobs| jobs.counts().wait().unwrap().ready), [0, 1]);
+}
+
+#[test]
+fn a_job_outlasts_a_panic_a_refusal_and_a_failed_acknowledgement() {
+    let node = open();
+    node.set_limits("full", PrefixLimits::default().keys(0)).wait().unwrap();
+    let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF);
+    jobs.enqueue(&"".into()).wait().unwrap();
+    let attempts = std::cell::RefCell::new(Vec::new());
+    let worker = jobs.work(async |job| {
+        attempts.borrow_mut().push(job.attempt());
+        let txn = match attempts.borrow().len() {
+            1 => panic!("a bug"),
+            2 => job.acknowledging().then(add("full", 1)),
+            3 => job.acknowledging().when(quorate::version("missing").equals(1)),
+            _ => job.acknowledging(),
+        };
+        txn.commit().await.map(drop)
+    });
+    run_until(worker, || node.range(Range::all()).wait().unwrap().count == 0);
+    assert_eq!(*attempts.borrow(), [1, 2, 2, 3]);
+}
+
+#[test]
 fn a_worker_repeats_a_failure_and_extends_its_claim_while_the_handler_blocks() {
     let node = open();
     let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF).visibility_timeout(BRIEF * 40);

@@ -168,7 +168,11 @@ impl Actor {
     /// the lease never existed, or if the actor has revoked it since it `begun` to run.
     pub(crate) fn is_loss(&self, error: &ActorError, begun: Instant) -> bool {
         match error {
-            ActorError::Request(Error::Recipe(RecipeError::NotLeader { .. })) => true,
+            ActorError::Request(Error::Recipe(
+                RecipeError::NotLeader { .. }
+                | RecipeError::ClaimLost { .. }
+                | RecipeError::RequirementFailed { .. },
+            )) => true,
             ActorError::Request(
                 Error::Refused(KvError::LeaseNotFound { lease })
                 | Error::Recipe(

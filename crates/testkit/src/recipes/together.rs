@@ -40,11 +40,11 @@ const FEATURES: [Feature; 11] = [
     queueing::FEATURE,
     delivering::FEATURE,
     Feature { actors: &[|me| caches::read(me, "n/a/")], ..Feature::NONE },
+    space::FEATURE,
     computing::FEATURE,
     transacting::FEATURE,
     working::FEATURE,
     assigning::FEATURE,
-    space::FEATURE,
 ];
 
 type Outcome = Result<(), ActorError>;

@@ -1,5 +1,7 @@
 //! Descriptions of clients' calls and their responses.
 
+use quorate_kv_api::extended::{ExtendedRequest, visit_puts_mut};
+use quorate_kv_api::jobs::JobRequest;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
     DeleteRangeRequest, KeySpan, KeyValue, KvError, OpRequest, PutRequest, RangeRequest, RequestOp,
@@ -32,7 +34,11 @@ pub(crate) fn describe_call(call: &Call) -> String {
             Some(Command::Put(put)) => describe_put(&put),
             Some(Command::DeleteRange(delete)) => describe_delete(&delete),
             Some(Command::Txn(txn)) => describe_txn(&txn),
-            Some(Command::Extended(it)) if it.options.is_empty() => describe_txn(&it.txn),
+            Some(Command::Extended(request)) => describe_extended(request),
+            Some(Command::Tick(tick)) => format!("expiry clock to {} ms", tick.time_ms),
+            Some(Command::Job(JobRequest { folder, id, step: Some(step), .. })) => {
+                format!("job {}{}: {step:?}", words::bytes(&folder), words::bytes(&id))
+            }
             Some(Command::V2(request)) => {
                 let action = request.action().name();
                 let path = &request.path;
@@ -60,6 +66,21 @@ pub(crate) fn describe_call(call: &Call) -> String {
         Call::V2(read) => format!("tree: read {}", read.path),
         Call::V2Wait(wait) => format!("tree: wait for {} from {}", wait.path, wait.index),
     }
+}
+
+/// Shows the options of puts as their values.
+fn describe_extended(mut request: ExtendedRequest) -> String {
+    let mut options = request.options.iter();
+    visit_puts_mut(&mut request.txn, &mut |put| {
+        let Some(options) = options.next() else { return };
+        let value = options
+            .addition
+            .map_or_else(|| words::bytes(&put.value), |it| format!("old{:+}", it.delta));
+        let ttl = options.ttl_ms.map(|ttl_ms| format!(" for {ttl_ms} ms")).unwrap_or_default();
+        put.value = (value + &ttl).into();
+    });
+    let once = if request.receipt.is_some() { "once: " } else { "" };
+    format!("{once}{}", describe_txn(&request.txn))
 }
 
 fn describe_put(put: &PutRequest) -> String {
@@ -158,6 +179,8 @@ fn describe_response(response: &CommandResponse) -> String {
         CommandResponse::Txn(txn) => {
             format!(", took {}", if txn.succeeded { "then" } else { "else" })
         }
+        CommandResponse::Extended(it) if it.yielded.is_some() => ", yielded".to_owned(),
+        CommandResponse::Extended(it) => return describe_response(&it.txn.clone().into()),
         _ => String::new(),
     };
     format!("revision {}{text}", response.header().revision)

@@ -60,15 +60,15 @@ impl Assignment {
         Self::new(client, name, 1)
     }
 
-    /// Sets the time to live of the replica's [`Session`](super::Session). Default 10. The shards of
-    /// a dead replica move after that time, and so do those of one that is cut off as long.
+    /// Sets the time to live of the replica's [`Session`](super::Session). Default 10. The shards
+    /// of a dead replica move after that time, and so do those of one that is cut off as long.
     #[must_use]
     pub fn ttl_seconds(self, ttl_seconds: i64) -> Self {
         Self { ttl_seconds, ..self }
     }
 
-    /// Sets how long a revoked [`Shard`] may be kept before it moves nevertheless. Default 5 s. With
-    /// zero, only the fence keeps two owners apart.
+    /// Sets how long a revoked [`Shard`] may be kept before it moves nevertheless. Default 5 s.
+    /// With zero, only the fence keeps two owners apart.
     #[must_use]
     pub fn handover_timeout(self, handover_timeout: Duration) -> Self {
         Self { handover_timeout, ..self }
@@ -121,7 +121,8 @@ impl Shards {
         self.0.0.owned(0..SHARDS_MAX)
     }
 
-    /// Returns why the replica cannot join again or take its share at present, such as a full quota.
+    /// Returns why the replica cannot join again or take its share at present, such as a full
+    /// quota.
     pub fn failure(&self) -> Option<Error> {
         self.0.0.failure()
     }

@@ -3,32 +3,29 @@
 mod claiming;
 mod dead;
 mod job;
+mod worker;
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{PutOptions, SEQUENCE_SIZE};
 use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN, encode_state};
-use tracing::{debug, warn};
 
 pub(super) use self::claiming::WorkerPool;
 pub use self::dead::DeadJob;
 pub use self::job::Job;
 use super::AsyncTransaction;
 use super::local::ScopedKey;
-use super::renewal::outlast;
-use crate::client::background::persist;
 use crate::client::computed::{put_next, whole_millis};
 use crate::client::error::Error;
-use crate::client::lazy_call::LazyCall;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, TxnOp, delete, put};
 use crate::client::{Client, IN_KIND};
 
 /// A queue of jobs with payloads of type `T`. Each job is worked on at least once: it stays until
-/// it is acknowledged, and returns if its worker fails or dies. Ready jobs are claimed oldest first.
+/// it is acknowledged, and returns if its worker fails or dies. Ready jobs are claimed oldest
+/// first.
 ///
 /// The settings belong to the handle that claims. No clock of a worker has any effect.
 ///
@@ -190,53 +187,12 @@ impl<T> Jobs<T> {
     pub fn counts(&self) -> Pending<JobCounts> {
         let mut txn = self.queue.client.txn();
         for state in [READY, TAKEN, LATER, DEAD] {
-            txn = txn.then(Range::prefix(self.queue.key(state, "")).count_only());
+            txn = txn.then(self.queue.range(state).count_only());
         }
         txn.commit().then(|txn| {
             let [ready, claimed, delayed, dead] =
                 [0, 1, 2, 3].map(|it| txn.count(it).unsigned_abs());
             Ok(JobCounts { ready, claimed, delayed, dead })
-        })
-    }
-}
-
-impl<T: Send + Unpin + 'static> Jobs<T> {
-    /// Claims one job after the other, and passes each to a clone of `handler`. Call it several
-    /// times to work on several jobs at once.
-    ///
-    /// The claim is extended while the handler runs. After `Ok` the job is acknowledged, unless the
-    /// handler has ended the claim itself, and after an error it [fails](Job::fail). Dropping the
-    /// call leaves the present job to its visibility timeout.
-    ///
-    /// It outlasts outages and limits, and returns only an error that does not end by itself: the
-    /// member has stopped, a permission is missing, or a setting is invalid.
-    pub fn work<E, F>(&self, handler: F) -> LazyCall<impl Future<Output = Error> + use<T, E, F>>
-    where
-        E: Display,
-        F: AsyncFnOnce(&Job<T>) -> Result<(), E> + Clone,
-    {
-        let jobs = self.clone();
-        LazyCall::new(&self.queue.client, async move {
-            let client = &jobs.queue.client;
-            let name = jobs.queue.name();
-            loop {
-                let job = match jobs.claim().await {
-                    Ok(job) => job,
-                    Err(error) => match outlast(client, &name, error).await {
-                        Ok(()) => continue,
-                        Err(error) => return error,
-                    },
-                };
-                let _renewal = job.keep_extending();
-                let failure = handler.clone()(&job).await.err().map(|error| error.to_string());
-                if let Some(error) = &failure {
-                    warn!(name, id = job.id(), attempt = job.attempt(), error, "a job has failed");
-                }
-                let end = || failure.as_ref().map_or_else(|| job.acknowledge(), |it| job.fail(it));
-                if let Some(error) = persist(client, end).await {
-                    debug!(name, id = job.id(), %error, "the worker has not ended its claim");
-                }
-            }
         })
     }
 }
@@ -257,6 +213,11 @@ impl AsyncTransaction {
 impl JobQueue {
     fn key(&self, kind: &str, id: &str) -> Bytes {
         jobs::key(&self.folder, kind, id.as_bytes())
+    }
+
+    fn range(&self, kind: &str) -> Range {
+        let (start, end) = jobs::range(&self.folder, kind);
+        Range::between(start, end)
     }
 
     fn name(&self) -> String {

@@ -23,7 +23,7 @@ pub(crate) struct LocalQueues {
 /// A key with the namespace and the caller of a handle. Only equal handles act for each other.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ScopedKey {
-    pub(super) key: Bytes,
+    key: Bytes,
     namespace: Option<Arc<[u8]>>,
     caller: Vec<u8>,
 }
@@ -65,7 +65,14 @@ impl<K: Ord, V: Default> WeakTable<K, V> {
 
 /// Waiting tasks in the order of their arrival. It reads no clock, so it runs in the simulator.
 #[derive(Clone, Default)]
-pub(super) struct WaitLine(Arc<Mutex<BTreeMap<u64, Option<Waker>>>>);
+pub(super) struct WaitLine(Arc<Mutex<LineState>>);
+
+#[derive(Default)]
+struct LineState {
+    /// A waiter has no waker from when it is woken until it is polled.
+    waiters: BTreeMap<u64, Option<Waker>>,
+    number_last: u64,
+}
 
 /// A position in a [`WaitLine`]. Dropping it leaves the line.
 pub(super) struct LineTicket {
@@ -75,22 +82,40 @@ pub(super) struct LineTicket {
 
 impl WaitLine {
     pub(super) fn join(&self) -> LineTicket {
-        let mut waiters = self.0.lock();
-        let number = waiters.last_key_value().map_or(0, |(last, _)| last + 1);
-        waiters.insert(number, None);
+        let mut state = self.0.lock();
+        state.number_last += 1;
+        let number = state.number_last;
+        state.waiters.insert(number, None);
         LineTicket { line: self.clone(), number }
+    }
+
+    /// Passes over the first waiters if they were woken and not polled since, and wakes the next.
+    pub(super) fn skip_stalled(&self, client: &Client) {
+        let mut state = self.0.lock();
+        while let Some(first) = state.waiters.first_entry().filter(|first| first.get().is_none()) {
+            first.remove();
+        }
+        let first = state.waiters.values_mut().next().and_then(Option::take);
+        drop(state);
+        first.into_iter().for_each(|waker| client.runtime.wake(waker));
     }
 
     /// Lets all waiters check their conditions again.
     pub(super) fn wake_all(&self, client: &Client) {
-        let wakers: Vec<Waker> = self.0.lock().values_mut().filter_map(Option::take).collect();
+        let wakers: Vec<Waker> =
+            self.0.lock().waiters.values_mut().filter_map(Option::take).collect();
         wakers.into_iter().for_each(|waker| client.runtime.wake(waker));
     }
 }
 
 impl LineTicket {
     pub(super) fn is_first(&self) -> bool {
-        self.line.0.lock().keys().next() == Some(&self.number)
+        self.line.0.lock().waiters.keys().next() == Some(&self.number)
+    }
+
+    /// Notes that the task is still waiting. One that was passed over gets its position back.
+    pub(super) fn note_poll(&self, waker: &Waker) {
+        let _earlier = self.line.0.lock().waiters.insert(self.number, Some(waker.clone()));
     }
 
     /// Waits until all earlier tickets are dropped.
@@ -101,7 +126,7 @@ impl LineTicket {
     /// Waits until `check` returns a value.
     pub(super) async fn until<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
         poll_fn(|context| {
-            let _earlier = self.line.0.lock().insert(self.number, Some(context.waker().clone()));
+            self.note_poll(context.waker());
             check().map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -110,11 +135,11 @@ impl LineTicket {
 
 impl Drop for LineTicket {
     fn drop(&mut self) {
-        let mut waiters = self.line.0.lock();
-        let _own = waiters.remove(&self.number);
-        let next = waiters.first_entry().filter(|next| *next.key() > self.number);
+        let mut state = self.line.0.lock();
+        let _own = state.waiters.remove(&self.number);
+        let next = state.waiters.first_entry().filter(|next| *next.key() > self.number);
         let next = next.and_then(|next| next.into_mut().take());
-        drop(waiters);
+        drop(state);
         next.into_iter().for_each(Waker::wake);
     }
 }

@@ -3,7 +3,7 @@
 mod cadence;
 mod tick;
 
-use std::fmt::Display;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{KeyValue, PutRequest, bookkeeping};
@@ -13,7 +13,7 @@ use self::cadence::Cadence;
 pub use self::tick::Tick;
 use super::RecipeError;
 use super::changes::ChangeFeed;
-use super::renewal::outlast;
+use super::renewal::{WorkFailure, failure_of, outlast};
 use crate::client::Client;
 use crate::client::background::persist;
 use crate::client::computed::{put_with_ttl, whole_millis};
@@ -121,13 +121,13 @@ impl Schedule {
     }
 
     /// Passes each tick that this caller claims to a clone of `task`. After `Ok` the tick is
-    /// completed, unless the task has done that. After an error it is claimed again when the claim
-    /// has timed out or the next tick is due.
+    /// completed, unless the task has put that into a transaction. Otherwise, also after a panic,
+    /// it is claimed again when the claim has timed out or the next tick is due.
     ///
     /// It returns only an error that does not end by itself, as [`Jobs::work`](super::Jobs::work).
     pub fn run<E, F>(&self, task: F) -> LazyCall<impl Future<Output = Error> + use<E, F>>
     where
-        E: Display,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
         F: AsyncFnOnce(&Tick) -> Result<(), E> + Clone,
     {
         let schedule = self.clone();
@@ -141,9 +141,11 @@ impl Schedule {
                         Err(error) => return error,
                     },
                 };
-                let failure = task.clone()(&tick).await.err().map(|error| error.to_string());
-                if let Some(error) = failure {
-                    warn!(name, ?tick, error, "a scheduled task has failed");
+                let failure = failure_of(pin!(task.clone()(&tick))).await;
+                if let Some(WorkFailure { reason, .. }) = failure {
+                    warn!(name, ?tick, reason, "a scheduled task has failed");
+                    tick.give_up();
+                } else if tick.has_own_completion() {
                     tick.give_up();
                 } else if let Some(error) = persist(client, || tick.complete()).await {
                     debug!(name, ?tick, %error, "the replica has not completed its tick");

@@ -1,8 +1,8 @@
 //! Transactions with a closure: read, decide, write.
 //!
 //! A closure first runs on its own. After a conflict, the callers of this process queue in a *lane*
-//! of the contended key. Each continues the *draft* of the one before, and the last one commits for
-//! all. Between processes, the state machine keeps the order of those that have conflicted.
+//! of the contended keys. Each continues the *draft* of the one before, and the last one commits
+//! for all. Between processes, the state machine keeps the order of those that have conflicted.
 
 mod attempts;
 mod blocking;
@@ -10,8 +10,11 @@ mod commit;
 mod draft;
 mod handle;
 mod lane;
+mod nesting;
 #[cfg(feature = "serde")]
 mod once;
+
+use std::pin::pin;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
 pub use self::handle::AsyncTransaction;
@@ -68,7 +71,7 @@ impl Client {
         LazyCall::new(self, async move {
             loop {
                 tx.begin().await?;
-                let result = body.clone()(&mut tx).await;
+                let result = nesting::run(pin!(body.clone()(&mut tx))).await;
                 if let Some(revision) = tx.end(result.is_ok()).await? {
                     return Ok(Transacted { value: result?, revision });
                 }

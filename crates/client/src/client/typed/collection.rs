@@ -52,7 +52,7 @@ impl AsyncTransaction {
         let values = collection.values();
         self.client.check_same_namespace(&values.client)?;
         let key = values.key(name);
-        let Some(value) = self.read(key.clone()).await? else { return Ok(None) };
+        let Some(value) = self.read(&key).await? else { return Ok(None) };
         let mod_revision = self.revision_of(key.as_bytes());
         let kv = KeyValue { key: key.into(), value, mod_revision, ..KeyValue::default() };
         Ok(Some(values.reader().read(kv)?.value))
@@ -138,7 +138,7 @@ impl AsyncTransaction {
         for ((index, old), new) in collection.indexes().iter().zip(&stored).zip(terms) {
             if let Some(term) = old {
                 let key = index.key(term, name);
-                let exists = self.read(key.clone()).await?.as_deref() == Some(name.as_bytes());
+                let exists = self.read(&key).await?.as_deref() == Some(name.as_bytes());
                 if exists && old == new {
                     continue;
                 }

@@ -17,8 +17,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// # Errors
     ///
     /// [`RecipeError::NotUnique`](crate::recipes::RecipeError::NotUnique) at the first value that
-    /// breaks a constraint, [`Error::Malformed`] at the first that cannot be decoded, and the errors
-    /// of [`Client::transact`](crate::Client::transact).
+    /// breaks a constraint, [`Error::Malformed`] at the first that cannot be decoded, and the
+    /// errors of [`Client::transact`](crate::Client::transact).
     pub fn reindex(&self) -> LazyRequest<()> {
         let indexed = self.clone();
         LazyRequest::new(self.values.client.runtime(), async move {
@@ -69,7 +69,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
         position: usize,
         entry: KeyValue,
     ) -> Result<(), Error> {
-        let Some(name) = tx.read(entry.key.clone()).await? else { return Ok(()) };
+        let Some(name) = tx.read(&entry.key).await? else { return Ok(()) };
         let name = String::from_utf8_lossy(&name).into_owned();
         let index = &self.indexes[position];
         let term = tx.get(self, &name).await?.as_ref().and_then(&*index.term);

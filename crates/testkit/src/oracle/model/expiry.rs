@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
 use quorate_kv_api::jobs::{self, JobRequest, JobStep, decode_state, encode_state};
-use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse, prefix_end};
+use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
 
 use super::{Model, header};
 
@@ -92,8 +92,8 @@ impl Model {
 
     fn claim_job(&mut self, request: &JobRequest, ttl_ms: u64) -> RangeResponse {
         let prefix = jobs::key(&request.folder, "ready/", b"");
-        let end = prefix_end(&prefix);
-        let ready = self.versions.span(&prefix, &end, self.revision).take(jobs::EXAMINED_MAX);
+        let (start, end) = jobs::range(&request.folder, "ready/");
+        let ready = self.versions.span(&start, &end, self.revision).take(jobs::EXAMINED_MAX);
         let ready: Vec<KeyValue> = ready.cloned().collect();
         for state in &ready {
             self.record(&state.key, None);
@@ -123,8 +123,12 @@ impl Model {
         match request.step.as_ref()? {
             JobStep::Release(()) => move_to("ready/", attempts.saturating_sub(1), ""),
             JobStep::Bury(reason) => move_to("dead/", attempts, reason),
-            JobStep::Retry(ttl_ms) => {
-                move_to("later/", attempts, "");
+            step @ (JobStep::Retry(ttl_ms) | JobStep::Postpone(ttl_ms)) => {
+                move_to(
+                    "later/",
+                    attempts.saturating_sub(matches!(step, JobStep::Postpone(_)).into()),
+                    "",
+                );
                 self.start_timer(&key("later/"), *ttl_ms, true);
             }
             JobStep::Extend(ttl_ms) => self.start_timer(&taken.key, *ttl_ms, true),

@@ -130,6 +130,9 @@ impl Model {
         let mut spans = later.next().map(|own| own.spans).unwrap_or_default();
         spans.extend(wait.as_ref().map(|wait| KeySpan::Key(wait.key.clone())));
         spans.extend(failed.map(|index| txn.compare[index].span()));
+        spans.extend(
+            txn.compare.iter().filter(|_| own.is_some() && wait.is_none()).map(|it| it.span()),
+        );
         if turn.waiter != 0 && (wait.is_some() || failed.is_some()) {
             self.turns.push(ModelWaiter { turn, spans });
         }

@@ -40,11 +40,12 @@ fn step(me: &Actor) -> Outcome {
     };
     ensure!(*job.payload() == 7 && job.attempt() <= 3, "{job:?} has {}", job.payload());
     me.sleep(millis(me.random(0..2) * me.random(0..1_500)));
-    forgive_loss(match me.random(0..7) {
+    forgive_loss(match me.random(0..8) {
         0 => job.release().wait(),
         1 => job.fail("no luck").wait(),
         2 => job.extend(millis(200)).wait(),
         3 => job.bury("no hope").wait(),
+        4 => job.postpone(millis(100)).wait(),
         _ => finish(&db, &job),
     })
 }

@@ -4,7 +4,9 @@
 //! claim than there are jobs. Processes that have claimed in vain pause for a random time before
 //! they look.
 
-use std::sync::Arc;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,6 +15,7 @@ use quorate_kv_api::{OpResponse, TxnResponse};
 
 use super::job::JobClaim;
 use super::{Job, JobQueue, Jobs};
+use crate::client::backend::TaskHandle;
 use crate::client::background::{in_background, persist};
 use crate::client::computed::whole_millis;
 use crate::client::error::Error;
@@ -23,6 +26,7 @@ use crate::client::recipes::changes::ChangeFeed;
 use crate::client::recipes::limit::TimeLimit;
 use crate::client::recipes::local::WaitLine;
 use crate::client::recipes::making::{CreationWait, TakeBack};
+use crate::client::recipes::renewal::keep_renewing;
 use crate::client::request::Range;
 use crate::client::watch::Watch;
 
@@ -30,6 +34,8 @@ use crate::client::watch::Watch;
 #[derive(Default)]
 pub(crate) struct WorkerPool {
     line: WaitLine,
+    /// Keeps a claim that is no longer polled from holding the line up.
+    supervision: OnceLock<TaskHandle>,
     state: Mutex<PoolState>,
 }
 
@@ -50,8 +56,7 @@ impl Default for PoolState {
 impl<T: Send + Unpin + 'static> Jobs<T> {
     /// Claims the oldest ready job, and waits for one as long as necessary.
     ///
-    /// The claims of a process wait in a line, so drop one that is no longer awaited. A job that it
-    /// has just got is then released.
+    /// If the call is dropped, a job that it has just got is released.
     ///
     /// # Errors
     ///
@@ -91,7 +96,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
                     [state, payload] => {
                         let claim = JobClaim::new(queue.clone(), state);
                         match decode(payload.value.clone()) {
-                            Ok(payload) => return Ok(Some(Job { claim, payload })),
+                            Ok(payload) => return Ok(Some(Job::new(claim, payload))),
                             Err(cause) => drop(claim.fail(format!("invalid payload: {cause}"))),
                         }
                     }
@@ -121,7 +126,23 @@ impl JobQueue {
     /// Waits until there seems to be a job for this worker.
     async fn permit(&self) -> Result<ClaimPermit, Error> {
         let ticket = self.pool.line.join();
+        if !ticket.is_first() {
+            self.pool.supervision.get_or_init(|| {
+                let line = self.pool.line.clone();
+                let client = self.client.clone();
+                keep_renewing(&self.client, STALL_MAX, move || line.skip_stalled(&client))
+            });
+        }
         ticket.first().await;
+        let mut found = pin!(self.look_for_job());
+        poll_fn(|context| {
+            ticket.note_poll(context.waker());
+            found.as_mut().poll(context)
+        })
+        .await
+    }
+
+    async fn look_for_job(&self) -> Result<ClaimPermit, Error> {
         let mut pause = PAUSE_FIRST;
         loop {
             if let Some(permit) = ClaimPermit::take(&self.pool) {
@@ -153,7 +174,7 @@ impl JobQueue {
     }
 
     fn ready(&self, limit: usize) -> Range {
-        Range::prefix(self.key(READY, "")).keys_only().limit(limit as i64).without_count()
+        self.range(READY).keys_only().limit(limit as i64).without_count()
     }
 }
 
@@ -210,6 +231,9 @@ fn has_more(response: &TxnResponse) -> bool {
 
 /// The number of claims that one look at the queue permits.
 const LOOK_AHEAD: usize = 32;
+
+/// A claim that is not polled delays the others by less than this.
+const STALL_MAX: Duration = Duration::from_secs(1);
 
 const SPREAD_FIRST: Duration = Duration::from_millis(50);
 const SPREAD_MAX: Duration = Duration::from_secs(2);

@@ -1,8 +1,8 @@
 //! Jobs that have used all their attempts.
 
 use bytes::Bytes;
-use quorate_kv_api::jobs::{DEAD, PAYLOAD, READY, decode_state, encode_state};
-use quorate_kv_api::{key_after, prefix_end};
+use quorate_kv_api::jobs::{self, DEAD, PAYLOAD, READY, decode_state, encode_state};
+use quorate_kv_api::key_after;
 
 use super::{Jobs, id_in};
 use crate::client::lazy_request::LazyRequest;
@@ -32,8 +32,8 @@ impl<T> Jobs<T> {
     /// The [errors of every request](crate::Client#errors).
     pub fn dead(&self, after: &str, limit: u32) -> LazyRequest<Vec<DeadJob>> {
         let queue = self.queue.clone();
-        let end = prefix_end(&queue.key(DEAD, ""));
-        let range = Range::between(key_after(&queue.key(DEAD, after)), end);
+        let (start, end) = jobs::range(&queue.folder, DEAD);
+        let range = Range::between(key_after(&queue.key(DEAD, after)).max(start), end);
         LazyRequest::new(queue.client.runtime(), async move {
             let found = queue.client.range(range.limit(limit.into()).without_count()).await?;
             let revision = found.header.revision;

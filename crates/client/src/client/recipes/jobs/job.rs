@@ -1,6 +1,7 @@
 //! A claimed job.
 
 use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, TAKEN, decode_state};
@@ -24,8 +25,10 @@ use crate::client::txn::Txn;
 /// with the [errors of every request](crate::Client#errors).
 #[must_use = "a job returns to its queue unless it is acknowledged"]
 pub struct Job<T = bytes::Bytes> {
-    pub(super) claim: JobClaim,
-    pub(super) payload: T,
+    claim: JobClaim,
+    payload: T,
+    /// Whether a transaction was given the acknowledgement.
+    is_in_transaction: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -37,6 +40,10 @@ pub(super) struct JobClaim {
 }
 
 impl<T> Job<T> {
+    pub(super) fn new(claim: JobClaim, payload: T) -> Self {
+        Self { claim, payload, is_in_transaction: AtomicBool::new(false) }
+    }
+
     /// Returns the payload.
     pub fn payload(&self) -> &T {
         &self.payload
@@ -96,6 +103,15 @@ impl<T> Job<T> {
         self.claim.step(JobStep::Release(()))
     }
 
+    /// Lets the job return after `delay`. The attempt does not count.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::InvalidTtl`]; see also [`Job`].
+    pub fn postpone(&self, delay: Duration) -> Pending<()> {
+        self.claim.step(JobStep::Postpone(whole_millis(delay)))
+    }
+
     /// Lets the job return after its backoff, or [buries](Self::bury) it after the last attempt.
     ///
     /// # Errors
@@ -121,7 +137,12 @@ impl<T> Job<T> {
         keep_renewing(&self.claim.queue.client, timeout, extend)
     }
 
+    pub(super) fn has_own_acknowledgement(&self) -> bool {
+        self.is_in_transaction.load(Ordering::Relaxed)
+    }
+
     fn deletions(&self) -> [DeleteRangeRequest; 2] {
+        self.is_in_transaction.store(true, Ordering::Relaxed);
         [TAKEN, PAYLOAD].map(|kind| delete(self.claim.queue.key(kind, self.id())))
     }
 }

@@ -1,5 +1,6 @@
 //! A claimed tick of a schedule.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::Compare;
@@ -19,6 +20,8 @@ pub struct Tick {
     time_ms: u64,
     token: i64,
     renewal: TaskHandle,
+    /// Whether a transaction was given the completion.
+    is_in_transaction: AtomicBool,
 }
 
 impl Tick {
@@ -27,7 +30,7 @@ impl Tick {
         let renewed = schedule.clone();
         let renewal =
             keep_renewing(&schedule.client, timeout, move || renew(&renewed, token, timeout));
-        Self { schedule, time_ms, token, renewal }
+        Self { schedule, time_ms, token, renewal, is_in_transaction: AtomicBool::new(false) }
     }
 
     /// Returns the time at which the tick was due. It is the same in all attempts.
@@ -62,15 +65,20 @@ impl Tick {
         self.writes().into_iter().fold(self.schedule.client.txn().when(self.held()), Txn::then)
     }
 
-    /// Lets the claim end in time for the next tick.
+    /// Lets the claim end in time for the next tick, if it is still valid.
     pub(super) fn give_up(self) {
-        let Self { schedule, time_ms, token, renewal } = self;
+        let Self { schedule, time_ms, token, renewal, .. } = self;
         drop(renewal);
         let gap_ms = schedule.cadence.after(time_ms).map_or(u64::MAX, |next_ms| next_ms - time_ms);
         renew(&schedule, token, schedule.claim_timeout.min(Duration::from_millis(gap_ms)));
     }
 
+    pub(super) fn has_own_completion(&self) -> bool {
+        self.is_in_transaction.load(Ordering::Relaxed)
+    }
+
     fn writes(&self) -> [TxnOp; 2] {
+        self.is_in_transaction.store(true, Ordering::Relaxed);
         [self.schedule.put_last(self.time_ms).into(), delete(self.schedule.key(CLAIM)).into()]
     }
 }

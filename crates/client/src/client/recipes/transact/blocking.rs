@@ -63,7 +63,7 @@ pub fn transact_up_to<T, E: From<Error>>(
     tx.0.attempts.is_alone = true;
     loop {
         LazyCall::new(client, tx.0.begin()).wait()?;
-        let result = body(&mut tx);
+        let result = super::nesting::call(|| body(&mut tx));
         if let Some(revision) = LazyCall::new(client, tx.0.end(result.is_ok())).wait()? {
             return Ok(Transacted { value: result?, revision });
         }
@@ -112,7 +112,7 @@ impl Transaction {
     /// The [errors of every request](crate::Client#errors). Return the error from `body`: the
     /// transaction may have to run again.
     pub fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
-        LazyCall::new(&self.0.client.clone(), self.0.read(key)).wait()
+        LazyCall::new(&self.0.client.clone(), self.0.read(key.into())).wait()
     }
 
     /// Reads all keys that start with `prefix`, in ascending order, with their values. An empty
@@ -131,7 +131,7 @@ impl Transaction {
     ///
     /// As [`Self::get`].
     pub fn prefix(&mut self, prefix: impl Into<Bytes>) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        LazyCall::new(&self.0.client.clone(), self.0.read_prefix(prefix)).wait()
+        LazyCall::new(&self.0.client.clone(), self.0.read_prefix(prefix.into())).wait()
     }
 
     /// Reads the keys from `start` (included) to `end` (excluded), as [`Self::prefix`] does.
@@ -152,7 +152,7 @@ impl Transaction {
         start: impl Into<Bytes>,
         end: impl Into<Bytes>,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        LazyCall::new(&self.0.client.clone(), self.0.read_between(start, end)).wait()
+        LazyCall::new(&self.0.client.clone(), self.0.read_between(start.into(), end.into())).wait()
     }
 
     /// Sets `key` to `value`.

@@ -35,19 +35,23 @@ pub(super) enum CommitVerdict {
 }
 
 /// Commits a draft under the name `waiter`. If others come first, waits until they are done.
-/// `took` is how long an attempt is expected to take.
+/// `took` is how long an attempt is expected to take. `round_trip` gets the time of the last
+/// request.
 pub(super) async fn send_in_turn(
     client: &Client,
     draft: &TxnDraft,
     waiter: u64,
     took: Duration,
+    round_trip: &mut Duration,
 ) -> CommitVerdict {
     let needs_ms = (NEEDS_MIN + took * 3).as_millis().min(TURN_MS_MAX.into()) as u32;
     let mut turn = Turn { waiter, needs_ms, overtakes: false };
     let mut since = None;
-    let mut pause = PAUSE_MIN + took;
+    let mut pause = PAUSE_MIN;
     loop {
+        let sent = client.now();
         let (verdict, wait) = send(client, draft, Some(turn)).await;
+        *round_trip = client.now() - sent;
         let (CommitVerdict::Conflict { revision, .. }, Some(wait)) = (&verdict, wait) else {
             return verdict;
         };
@@ -56,7 +60,8 @@ pub(super) async fn send_in_turn(
         let (_, begun) = *since.insert(moved.unwrap_or((wait.ahead, client.now())));
         let end = begun + Duration::from_millis(wait.wait_ms.into());
         // A waiter may leave without changing the key, so this asks again from time to time.
-        let limit = pause.saturating_mul(wait.ahead).min(end.saturating_since(client.now()));
+        let limit =
+            ((pause + *round_trip * 2) * wait.ahead).min(end.saturating_since(client.now()));
         let done = pin!(others_done(client, &wait, *revision));
         match TimeLimit::new(client, Some(limit)).wait(client, done).await {
             Ok(Some(revision)) => {
@@ -66,7 +71,7 @@ pub(super) async fn send_in_turn(
                     has_yielded: true,
                 };
             }
-            Ok(None) => pause = pause.saturating_mul(2),
+            Ok(None) => pause = NEEDS_MIN.min(pause * 2),
             Err(error) => return CommitVerdict::Failed(error),
         }
         turn.overtakes = client.now() >= end;

@@ -20,6 +20,7 @@
 //! quorum confirmed after the transaction had begun.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, visit_puts};
@@ -33,9 +34,11 @@ use crate::client::txn::Txn;
 pub(super) struct TxnDraft {
     /// The revision of all reads, once the first one has pinned it.
     pub(super) revision: Option<i64>,
-    /// If set, the first read needs only this revision instead of a quorum. The draft must then be
-    /// committed, because it may be stale.
-    pub(super) at_least: Option<i64>,
+    /// Whether the first read asks no quorum. The draft may then be stale, and must be committed.
+    pub(super) is_local: bool,
+    /// Keys that were fetched in one request, like `reads`. They are compared only once they are
+    /// read.
+    pub(super) prefetched: Arc<BTreeMap<Bytes, (i64, Option<Bytes>)>>,
     /// The mod revision and the value of each key that was read, alone or in a range.
     pub(super) reads: BTreeMap<Bytes, (i64, Option<Bytes>)>,
     /// The ranges that were read: first key and range end.

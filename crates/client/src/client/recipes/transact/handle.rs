@@ -1,6 +1,7 @@
 //! What the closure of a transaction reads and writes through.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kv_api::extended::PutOptions;
@@ -12,6 +13,7 @@ use crate::client::Client;
 use crate::client::computed::AddOp;
 use crate::client::error::Error;
 use crate::client::request::{Range, TxnOp, put};
+use crate::client::txn::Txn;
 
 /// One attempt of [`Client::transact`]. All reads see one revision, and the earlier writes of the
 /// transaction. Return their errors from the closure, because it may have to run again.
@@ -31,15 +33,18 @@ impl AsyncTransaction {
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
-    pub async fn read(&mut self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
-        let key: Bytes = key.into();
-        self.queue_for(&key).await?;
+    pub async fn read(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
+        let key = Bytes::copy_from_slice(key.as_ref());
+        self.queue_for(&key).await;
+        self.attempt.keys.push(key.clone());
         self.note_read(&KeySpan::Key(key.clone()));
         if let Some(value) = self.draft.value(&key) {
             return Ok(value);
         }
-        let found = self.fetch(Range::key(key.clone())).await?.pop();
-        let (revision, value) = found.map_or((0, None), |kv| (kv.mod_revision, Some(kv.value)));
+        let (revision, value) = match self.draft.prefetched.get(&key) {
+            Some(prefetched) => prefetched.clone(),
+            None => as_read(self.fetch(Range::key(key.clone())).await?.first()),
+        };
         self.draft.reads.insert(key, (revision, value.clone()));
         Ok(value)
     }
@@ -52,9 +57,9 @@ impl AsyncTransaction {
     /// As [`Self::read`].
     pub async fn read_prefix(
         &mut self,
-        prefix: impl Into<Bytes>,
+        prefix: impl AsRef<[u8]>,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let prefix: Bytes = prefix.into();
+        let prefix = Bytes::copy_from_slice(prefix.as_ref());
         let end = prefix_end(&prefix);
         self.read_between(if prefix.is_empty() { "\0".into() } else { prefix }, end).await
     }
@@ -66,11 +71,11 @@ impl AsyncTransaction {
     /// As [`Self::read`].
     pub async fn read_between(
         &mut self,
-        start: impl Into<Bytes>,
-        end: impl Into<Bytes>,
+        start: impl AsRef<[u8]>,
+        end: impl AsRef<[u8]>,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let start: Bytes = start.into();
-        let end: Bytes = end.into();
+        let start = Bytes::copy_from_slice(start.as_ref());
+        let end = Bytes::copy_from_slice(end.as_ref());
         let span = KeySpan::new(&start, &end);
         self.note_read(&span);
         let mut found = BTreeMap::new();
@@ -104,7 +109,7 @@ impl AsyncTransaction {
     /// As [`Client::add_with`]; the number is unchanged then.
     pub async fn add(&mut self, add: AddOp) -> Result<i64, Error> {
         let AddOp { key, addition, ttl_ms } = add;
-        let sum = addition.apply(&key, self.read(key.clone()).await?.as_deref())?;
+        let sum = addition.apply(&key, self.read(&key).await?.as_deref())?;
         let mut request = put(key.clone(), sum.to_string());
         let mut options = PutOptions { keeps_expiry: true, ..PutOptions::default() };
         if let Some(earlier) = self.draft.writes.get(&key) {
@@ -136,12 +141,24 @@ impl AsyncTransaction {
         self.attempt.cannot_share |= earlier.is_some_and(|earlier| earlier.appends_to(span));
     }
 
+    /// Reads the keys of several transactions in one request, which pins the revision. After an
+    /// error, each transaction reads its own.
+    pub(super) async fn prefetch(&mut self, mut keys: Vec<Bytes>) {
+        keys.truncate(self.client.backend.limits().txn_ops_max as usize);
+        let read = |txn: Txn, key: &Bytes| txn.then(Range::key(key.clone()).local());
+        let found = keys.iter().fold(self.client.txn(), read).commit();
+        let Ok(found) = found.await else { return };
+        let reads = (0..).map(|index| as_read(found.kv(index)));
+        self.draft.prefetched = Arc::new(keys.into_iter().zip(reads).collect());
+        self.draft.revision = Some(found.header.revision);
+    }
+
     /// Reads at the pinned revision. The first read pins it.
     pub(super) async fn fetch(&mut self, range: Range) -> Result<Vec<KeyValue>, Error> {
-        let range = match (self.draft.revision, self.draft.at_least) {
+        let range = match (self.draft.revision, self.draft.is_local) {
             (Some(revision), _) => range.revision(revision).at_least(revision),
-            (None, Some(revision)) => range.at_least(revision),
-            (None, None) => range,
+            (None, true) => range.local(),
+            (None, false) => range,
         };
         let found = self.client.range(range).await.inspect_err(|error| {
             self.attempt.is_compacted |= matches!(error, Error::Refused(KvError::Compacted { .. }));
@@ -149,6 +166,10 @@ impl AsyncTransaction {
         self.draft.revision.get_or_insert(found.header.revision);
         Ok(found.kvs)
     }
+}
+
+fn as_read(found: Option<&KeyValue>) -> (i64, Option<Bytes>) {
+    found.map_or((0, None), |kv| (kv.mod_revision, Some(kv.value.clone())))
 }
 
 impl std::fmt::Debug for AsyncTransaction {

@@ -1,11 +1,11 @@
-//! The queue of this process's transactions for one contended key.
+//! The queue of this process's transactions for some contended keys.
 //!
 //! Closures run in the tasks of their callers. Any of those may be slow, dropped or no longer
 //! polled, so a background task takes an overdue turn away, and keeps a commit going.
 
 mod state;
+mod table;
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -16,20 +16,38 @@ use parking_lot::Mutex;
 use quorate_types::{Instant, Task};
 
 use self::state::LaneState;
+pub(crate) use self::table::LaneTable;
 use super::commit::{CommitVerdict, leave_turn};
 use super::draft::TxnDraft;
 use crate::client::Client;
-use crate::client::backend::TaskKind;
 use crate::client::background::POLL_INTERVAL;
 use crate::client::error::Error;
-use crate::client::recipes::local::ScopedKey;
 
-/// The lanes of a process. Lock it before a lane.
-#[derive(Default)]
-pub(crate) struct LaneTable(Mutex<BTreeMap<ScopedKey, Arc<Lane>>>);
+/// How long a closure may keep others waiting, unless it is known to be slower.
+pub(super) const TURN_MIN: Duration = Duration::from_millis(250);
+
+/// What a turn begins with.
+pub(super) enum TurnStart {
+    /// The draft of earlier transactions.
+    Continued(Arc<TxnDraft>),
+    /// No draft, and the keys that the next transactions will probably read.
+    First(Vec<Bytes>),
+}
+
+/// What a transaction asks of its turn.
+#[derive(Clone, Copy)]
+pub(super) struct TurnRequest {
+    /// Whether it needs an empty draft.
+    pub(super) is_alone: bool,
+    /// How long its closure may keep others waiting.
+    pub(super) allowed: Duration,
+    /// How long it waits while the lane commits nothing.
+    pub(super) timeout: Duration,
+}
 
 struct Lane {
-    key: ScopedKey,
+    /// Older lanes have lower numbers.
+    number: u64,
     state: Mutex<LaneState>,
 }
 
@@ -41,45 +59,20 @@ pub(super) struct LaneSeat {
 }
 
 impl LaneSeat {
-    /// Enters the lane of a key that has conflicted at `revision`.
-    pub(super) fn new(client: &Client, key: Bytes, revision: i64) -> Self {
-        let key = ScopedKey::new(client, key);
-        let mut lanes = client.local.lanes.0.lock();
-        let is_new = !lanes.contains_key(&key);
-        let create = |key: &ScopedKey| Arc::new(Lane { key: key.clone(), state: Mutex::default() });
-        let seat = Self::enter(client, lanes.entry(key).or_insert_with_key(create), revision);
-        drop(lanes);
-        if is_new {
-            let task = LaneTask { client: client.clone(), lane: seat.lane.clone() };
-            client.runtime.spawn(TaskKind::Own, Box::new(task)).detach();
-        }
-        seat
-    }
-
-    /// Enters the lane of a key if transactions are queueing to change that key.
-    pub(super) fn if_contended(client: &Client, key: &Bytes) -> Option<Self> {
-        let lanes = Some(client.local.lanes.0.lock()).filter(|lanes| !lanes.is_empty())?;
-        let lane = lanes.get(&ScopedKey::new(client, key.clone()))?;
-        let is_contended = lane.state.lock().changes_key;
-        is_contended.then(|| Self::enter(client, lane, 0))
-    }
-
-    fn enter(client: &Client, lane: &Arc<Lane>, revision: i64) -> Self {
-        let ticket = lane.state.lock().enter(client.now(), client.timeout, revision);
+    fn enter(client: &Client, lane: &Arc<Lane>) -> Self {
+        let ticket = lane.state.lock().enter(client.now(), client.timeout);
         Self { client: client.clone(), lane: lane.clone(), ticket }
     }
 
-    /// Waits until the closure may run, which took `took` before. Returns the draft to continue,
-    /// and the newest revision that the lane has seen.
+    /// Waits until the closure may run, which will probably read the `expected` keys.
     pub(super) async fn turn(
         &self,
-        is_alone: bool,
-        took: Duration,
-    ) -> Result<(Option<Arc<TxnDraft>>, i64), Error> {
+        request: TurnRequest,
+        expected: Vec<Bytes>,
+    ) -> Result<TurnStart, Error> {
+        self.lane.state.lock().expect_reads(self.ticket, expected);
         poll_fn(|context| {
-            self.update(|state, now| {
-                state.poll_turn(self.ticket, context.waker(), is_alone, took, now)
-            })
+            self.update(|state, now| state.poll_turn(self.ticket, context.waker(), request, now))
         })
         .await
     }
@@ -90,10 +83,7 @@ impl LaneSeat {
         draft: Arc<TxnDraft>,
         is_last: bool,
     ) -> Option<CommitVerdict> {
-        self.update(|state, _| {
-            state.changes_key = draft.writes.contains_key(&self.lane.key.key);
-            state.pass_on(self.ticket, &self.client, draft, is_last)
-        })?;
+        self.update(|state, now| state.pass_on(self.ticket, &self.client, draft, is_last, now))?;
         let verdict = poll_fn(|context| {
             let poll = || self.lane.state.lock().poll_verdict(self.ticket, context.waker());
             if let Poll::Ready(verdict) = poll() {
@@ -108,11 +98,6 @@ impl LaneSeat {
     /// Lets the earlier transactions commit without this one.
     pub(super) fn wait_for_next_draft(&self) {
         self.update(|state, _| state.step_back(self.ticket));
-    }
-
-    /// Leaves the lane, and keeps further readers of its key from queueing.
-    pub(super) fn leave_without_writing(self) {
-        self.lane.state.lock().changes_key = false;
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut LaneState, Instant) -> T) -> T {
@@ -142,8 +127,8 @@ impl Lane {
             let polled = work.as_mut().poll(&mut Context::from_waker(&waker));
             let now = client.now();
             let mut state = self.state.lock();
-            if let Poll::Ready(verdict) = polled {
-                state.end_commit(verdict, now);
+            if let Poll::Ready((verdict, took)) = polled {
+                state.end_commit(verdict, took, now);
                 return state.settle(now);
             }
             if !state.return_commit(work) {
@@ -168,9 +153,7 @@ impl Task for LaneTask {
         wakers.extend(state.settle(now));
         let idle_waiter = state.take_idle_waiter();
         let is_unused = state.is_unused(now);
-        if is_unused {
-            lanes.remove(&self.lane.key);
-        }
+        lanes.forget(&self.lane, if is_unused { Instant::MAX } else { state.recent_since() });
         drop((state, lanes));
         idle_waiter.into_iter().for_each(|waiter| leave_turn(&self.client, waiter));
         wakers.into_iter().for_each(|waker| self.client.runtime.wake(waker));
@@ -181,9 +164,6 @@ impl Task for LaneTask {
 /// When the runtime stops, a commit in the table would keep its own client alive.
 impl Drop for LaneTask {
     fn drop(&mut self) {
-        let mut lanes = self.client.local.lanes.0.lock();
-        if lanes.get(&self.lane.key).is_some_and(|lane| Arc::ptr_eq(lane, &self.lane)) {
-            lanes.remove(&self.lane.key);
-        }
+        self.client.local.lanes.0.lock().forget(&self.lane, Instant::MAX);
     }
 }

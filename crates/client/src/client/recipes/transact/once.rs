@@ -1,5 +1,7 @@
-//! Transactions with an idempotency key. The key with the result is read and written like any other.
+//! Transactions with an idempotency key. The key with the result is read and written like any
+//! other.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use quorate_kv_api::extended::ReceiptKey;
@@ -20,7 +22,8 @@ impl Client {
     /// process returns the first value and revision, without running `body`. So it is safe to
     /// repeat after any error, also after an unknown outcome.
     ///
-    /// `request` is the input that `body` depends on. The value is kept as JSON. An error is not
+    /// `request` is the input that `body` depends on. Requests are compared as JSON, so sets in
+    /// them must be sorted. The value passes through JSON, also the first time. An error is not
     /// kept, so return a refusal that must be final as a value.
     ///
     /// ```
@@ -72,12 +75,13 @@ where
         let receipt = receipt?;
         loop {
             tx.begin().await?;
-            let kept = tx.read(receipt.key.clone()).await;
+            let kept = tx.read(&receipt.key).await;
             let first = tx.revision_of(&receipt.key);
             let result = match kept {
                 Ok(Some(kept)) => recall(&receipt, &kept, first).map_err(E::from),
                 Ok(None) => {
-                    body.clone()(&mut tx).await.and_then(|it| Ok(keep(&mut tx, &receipt, it)?))
+                    let result = super::nesting::run(pin!(body.clone()(&mut tx))).await;
+                    result.and_then(|it| Ok(keep(&mut tx, &receipt, it)?))
                 }
                 Err(error) => Err(error.into()),
             };
@@ -100,7 +104,8 @@ fn receipt_of(key: &IdempotencyKey, request: &impl Serialize) -> Result<ReceiptK
     }
 }
 
-fn keep<T: Serialize>(
+/// Keeps a value, and returns it as a repetition will get it.
+fn keep<T: Serialize + DeserializeOwned>(
     tx: &mut AsyncTransaction,
     receipt: &ReceiptKey,
     value: T,
@@ -109,8 +114,8 @@ fn keep<T: Serialize>(
     serde_json::to_writer(&mut kept, &value)
         .map_err(|cause| malformed(receipt.key.clone(), 0, cause.into()))?;
     let ttl = Duration::from_millis(receipt.ttl_ms);
-    tx.write(put_with_ttl(receipt.key.clone(), bookkeeping::marked(kept), ttl));
-    Ok(value)
+    tx.write(put_with_ttl(receipt.key.clone(), bookkeeping::marked(&kept), ttl));
+    recall(receipt, &kept, 0)
 }
 
 fn recall<T: DeserializeOwned>(

@@ -6,23 +6,21 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_types::Instant;
 
+use super::{TURN_MIN, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::recipes::transact::commit::{CommitVerdict, send_in_turn};
 use crate::client::recipes::transact::draft::TxnDraft;
 
-/// The draft to continue, and the newest revision that the lane has seen.
-pub(super) type TurnStart = (Option<Arc<TxnDraft>>, i64);
-
-type CommitWork = Pin<Box<dyn Future<Output = CommitVerdict> + Send>>;
+/// Returns the verdict, and the time of the last request.
+type CommitWork = Pin<Box<dyn Future<Output = (CommitVerdict, Duration)> + Send>>;
 
 /// At most one of `running` and `commit` is set.
 #[derive(Default)]
 pub(super) struct LaneState {
-    /// Whether the last transaction wrote the key of the lane.
-    pub(super) changes_key: bool,
     seats: BTreeMap<u64, SeatState>,
     ticket_last: u64,
     queue: BTreeSet<u64>,
@@ -31,9 +29,10 @@ pub(super) struct LaneState {
     commit: Option<GroupCommit>,
     /// The name under which the lane may be waiting in the state machine.
     waiter: Option<u64>,
-    revision: i64,
-    /// How long the last successful commit took, or a guess that grows with each lost turn.
-    commit_took: Duration,
+    /// How long the last commit took. All waits grow with it, because reads may be as slow.
+    round_trip: Duration,
+    /// The turns that were lost since the last success.
+    losses: u32,
     /// When the cluster last responded.
     progressed: Instant,
     to_wake: Vec<Waker>,
@@ -44,6 +43,7 @@ struct SeatState {
     timeout: Duration,
     waker: Option<Waker>,
     verdict: Option<CommitVerdict>,
+    expected: Vec<Bytes>,
 }
 
 struct RunningTurn {
@@ -59,12 +59,13 @@ struct DraftGroup {
     draft: Arc<TxnDraft>,
     tickets: Vec<u64>,
     begun: Instant,
+    /// From then on, no further closure joins.
+    closes: Instant,
     is_closed: bool,
 }
 
 struct GroupCommit {
     tickets: Vec<u64>,
-    begun: Instant,
     /// `None` while a thread polls it.
     work: Option<CommitWork>,
     waker: Waker,
@@ -73,10 +74,9 @@ struct GroupCommit {
 }
 
 impl LaneState {
-    pub(super) fn enter(&mut self, entered: Instant, timeout: Duration, revision: i64) -> u64 {
-        self.revision = self.revision.max(revision);
+    pub(super) fn enter(&mut self, entered: Instant, timeout: Duration) -> u64 {
         self.ticket_last += 1;
-        let seat = SeatState { entered, timeout, waker: None, verdict: None };
+        let seat = SeatState { entered, timeout, waker: None, verdict: None, expected: Vec::new() };
         self.seats.insert(self.ticket_last, seat);
         self.ticket_last
     }
@@ -94,26 +94,39 @@ impl LaneState {
         &mut self,
         ticket: u64,
         waker: &Waker,
-        is_alone: bool,
-        took: Duration,
+        request: TurnRequest,
         now: Instant,
     ) -> Poll<Result<TurnStart, Error>> {
-        if is_alone && self.group.is_some() {
+        if request.is_alone && self.group.is_some() {
             self.step_back(ticket);
         }
         let seat = self.seats.get_mut(&ticket).expect(SEATED);
         if let Some(running) = self.running.as_mut().filter(|running| running.ticket == ticket) {
             seat.waker = None;
-            running.until = now + (TURN_MIN + took * 3).min(seat.timeout / 2);
-            let draft = self.group.as_ref().map(|group| group.draft.clone());
-            return Poll::Ready(Ok((draft, self.revision)));
+            running.until = now + request.allowed + self.round_trip * 2;
+            return Poll::Ready(Ok(match &self.group {
+                Some(group) => TurnStart::Continued(group.draft.clone()),
+                None => TurnStart::First(self.expected_reads(ticket)),
+            }));
         }
+        seat.timeout = request.timeout;
         if seat.is_overdue(self.progressed, now) {
             return Poll::Ready(Err(Error::TimedOut));
         }
         seat.waker = Some(waker.clone());
         self.queue.insert(ticket);
         Poll::Pending
+    }
+
+    pub(super) fn expect_reads(&mut self, ticket: u64, keys: Vec<Bytes>) {
+        self.seats.get_mut(&ticket).expect(SEATED).expected = keys;
+    }
+
+    fn expected_reads(&self, first: u64) -> Vec<Bytes> {
+        let seats = [&first].into_iter().chain(&self.queue).take(EXPECTED_MAX);
+        let mut seen = BTreeSet::new();
+        let keys = seats.flat_map(|ticket| &self.seats[ticket].expected);
+        keys.filter(|key| seen.insert(*key)).take(EXPECTED_MAX).cloned().collect()
     }
 
     /// Ends a turn with a draft; returns `None` if the turn was taken away.
@@ -123,11 +136,19 @@ impl LaneState {
         client: &Client,
         draft: Arc<TxnDraft>,
         is_closed: bool,
+        now: Instant,
     ) -> Option<()> {
         let begun = self.running.take_if(|running| running.ticket == ticket)?.begun;
         let mut group = match self.group.take() {
             Some(group) => DraftGroup { draft, is_closed, ..group },
-            None => DraftGroup { client: client.clone(), draft, tickets: vec![], begun, is_closed },
+            None => DraftGroup {
+                client: client.clone(),
+                draft,
+                tickets: vec![],
+                begun,
+                closes: now + GROUP_AGE_MAX + self.round_trip * 2,
+                is_closed,
+            },
         };
         group.client.timeout = group.client.timeout.max(client.timeout);
         group.tickets.push(ticket);
@@ -153,7 +174,7 @@ impl LaneState {
     pub(super) fn settle(&mut self, now: Instant) -> Vec<Waker> {
         if self.running.is_none() && self.commit.is_none() {
             let is_complete = |group: &mut DraftGroup| {
-                group.is_closed || self.queue.is_empty() || now >= group.begun + GROUP_AGE_MAX
+                group.is_closed || self.queue.is_empty() || now >= group.closes
             };
             if let Some(group) = self.group.take_if(is_complete) {
                 self.begin_commit(group, now);
@@ -168,11 +189,13 @@ impl LaneState {
     fn begin_commit(&mut self, group: DraftGroup, now: Instant) {
         let DraftGroup { client, draft, tickets, begun, .. } = group;
         let waiter = *self.waiter.get_or_insert_with(|| client.random().max(1));
-        let took = now.saturating_since(begun) + self.commit_took;
-        let work = Box::pin(async move { send_in_turn(&client, &draft, waiter, took).await });
+        let took = (now.saturating_since(begun) + self.round_trip) * (1 + self.losses);
+        let work = Box::pin(async move {
+            let mut round_trip = Duration::ZERO;
+            (send_in_turn(&client, &draft, waiter, took, &mut round_trip).await, round_trip)
+        });
         let waker = Waker::noop().clone();
-        self.commit =
-            Some(GroupCommit { tickets, begun: now, work: Some(work), waker, was_wanted: false });
+        self.commit = Some(GroupCommit { tickets, work: Some(work), waker, was_wanted: false });
         self.wake_committer();
     }
 
@@ -192,19 +215,17 @@ impl LaneState {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M436))]
-    pub(super) fn end_commit(&mut self, mut verdict: CommitVerdict, now: Instant) {
-        let GroupCommit { tickets, begun, .. } = self.commit.take().expect(BORROWED);
-        let took = now.saturating_since(begun);
+    pub(super) fn end_commit(&mut self, mut verdict: CommitVerdict, took: Duration, now: Instant) {
+        let GroupCommit { tickets, .. } = self.commit.take().expect(BORROWED);
+        self.round_trip = took.min(ROUND_TRIP_MAX);
         let is_shared = tickets.len() > 1;
         match verdict {
-            CommitVerdict::Committed(revision) => {
-                self.revision = revision;
+            CommitVerdict::Committed(_) => {
                 self.waiter = None;
-                self.commit_took = took;
+                self.losses = 0;
             }
-            CommitVerdict::Conflict { revision, has_yielded, .. } => {
-                self.revision = revision;
-                self.commit_took += if has_yielded { Duration::ZERO } else { took };
+            CommitVerdict::Conflict { has_yielded, .. } => {
+                self.losses += u32::from(!has_yielded);
             }
             CommitVerdict::Failed(Error::Refused(_) | Error::Recipe(_)) if is_shared => {
                 verdict = CommitVerdict::RepeatAlone;
@@ -241,6 +262,12 @@ impl LaneState {
         self.waiter.take_if(|_| self.running.is_none() && self.commit.is_none())
     }
 
+    /// Returns the time since which a key must have been written to stay in the lane.
+    pub(super) fn recent_since(&self) -> Instant {
+        let oldest = self.seats.values().next().map_or(self.progressed, |seat| seat.entered);
+        Instant::ZERO + (oldest - Instant::ZERO).saturating_sub(KEPT_FOR)
+    }
+
     pub(super) fn is_unused(&self, now: Instant) -> bool {
         self.seats.is_empty() && self.commit.is_none() && now >= self.progressed + KEPT_FOR
     }
@@ -263,13 +290,16 @@ impl SeatState {
     }
 }
 
+/// As many keys as a draft may read by default.
+const EXPECTED_MAX: usize = 128;
+
 const SEATED: &str = "a seat exists until it is dropped";
 const BORROWED: &str = "only the thread that polls a commit ends it";
 
-/// How long a closure may keep others waiting, unless it is known to be slower.
-const TURN_MIN: Duration = Duration::from_millis(250);
+/// A commit that has waited for an election says little about the next one.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// No further closure joins a draft of this age. Other processes wait a little longer for it.
+/// How long further closures join a draft if commits take no time.
 const GROUP_AGE_MAX: Duration = Duration::from_millis(25);
 
 /// A lane outlasts its callers, because those of a busy key come again.
