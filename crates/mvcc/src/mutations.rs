@@ -259,7 +259,7 @@ seed! { in end_command: if mutant!(M431, is_applied, true) }
 seed! { in admit: mutant!(M432, wait_behind(ahead, key), None) }
 
 // apply/extended.rs
-seed! { in extended_once: mutant!(M433, self.room = ResponseRoom::new(true), ()) }
+seed! { in extended_once: mutant!(M433, self.old(&receipt.key, true)?, Default::default()) }
 
 // apply/jobs.rs
 seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.token, true) }

@@ -260,3 +260,19 @@ fn a_transaction_reports_the_end_of_its_member() {
     let result = transact(&client, |tx| tx.get("k"));
     assert!(matches!(result, Err(Error::Stopped(_))));
 }
+
+#[test]
+fn workers_schedules_and_shards_end_with_their_member() {
+    use quorate::recipes::{Assignment, Jobs, Schedule};
+    let node = crate::open();
+    let worker = Jobs::new(&node, "jobs").work(async |_| Ok::<(), Error>(()));
+    let hourly = Schedule::every(&node, "task", Duration::from_secs(3_600));
+    let task = hourly.run(async |_| Ok::<(), Error>(()));
+    let threads = [std::thread::spawn(|| worker.wait()), std::thread::spawn(|| task.wait())];
+    let shards = Assignment::singleton(&node, "one").join("").wait().unwrap();
+    let shard = shards.next().wait().unwrap().unwrap();
+    node.close().wait().unwrap();
+    shard.revoked().wait().unwrap();
+    assert!(shards.next().wait().unwrap().is_none());
+    assert!(threads.into_iter().all(|it| matches!(it.join().unwrap(), Error::Stopped(_))));
+}

@@ -233,6 +233,14 @@ fn a_late_revocation_is_no_broken_lock() {
     assert!(report.counts.fault(FaultKind::ActorStalled) > 0);
 }
 
+/// The member crashes during a commit whose only caller has given up.
+#[test]
+fn queued_transactions_end_with_their_member() {
+    let options = Options::default();
+    let report = together::run(&together::plan(1_493, &options), &options);
+    assert!(report.unwrap_or_else(|failure| panic!("{}", failure.report())).counts.crashes > 0);
+}
+
 /// Returns the text of a source file below `crates`.
 fn source(path: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);

@@ -531,7 +531,7 @@ mutants! {
     M431,
     /// A transaction does not yield to those that have conflicted before it.
     M432,
-    /// Members without the caller keep an incomplete result for an idempotency key.
+    /// A request with a known idempotency key is executed again.
     M433,
     /// A worker takes a step of a job that another one has claimed since.
     M434,

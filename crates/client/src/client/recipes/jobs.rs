@@ -149,7 +149,7 @@ impl<T> Jobs<T> {
         }
     }
 
-    /// Returns an operation that adds a job, for a transaction.
+    /// Returns an operation that adds a job, for a transaction in the same namespace.
     ///
     /// # Errors
     ///
@@ -198,15 +198,29 @@ impl<T> Jobs<T> {
 }
 
 impl AsyncTransaction {
-    /// Adds a job if the transaction commits. For a delay, write [`Jobs::enqueuing`].
+    /// Adds a job if the transaction commits.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::enqueue_after`].
+    pub fn enqueue<T>(&mut self, jobs: &Jobs<T>, payload: &T) -> Result<(), Error> {
+        self.enqueue_after(jobs, payload, Duration::ZERO)
+    }
+
+    /// Adds a job that becomes ready `delay` after the commit.
     ///
     /// # Errors
     ///
     /// As [`Jobs::enqueuing`], and
     /// [`RecipeError::OtherNamespace`](super::RecipeError::OtherNamespace).
-    pub fn enqueue<T>(&mut self, jobs: &Jobs<T>, payload: &T) -> Result<(), Error> {
+    pub fn enqueue_after<T>(
+        &mut self,
+        jobs: &Jobs<T>,
+        payload: &T,
+        delay: Duration,
+    ) -> Result<(), Error> {
         self.client.check_same_namespace(&jobs.queue.client)?;
-        jobs.enqueuing(payload, Duration::ZERO).map(|op| self.write(op))
+        jobs.enqueuing(payload, delay).map(|op| self.write(op))
     }
 }
 

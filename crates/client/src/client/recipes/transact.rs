@@ -56,6 +56,8 @@ impl Client {
     /// - [`RecipeError::RequirementFailed`](super::RecipeError::RequirementFailed).
     /// - [`RecipeError::TooManyConflicts`](super::RecipeError::TooManyConflicts) after 100
     ///   attempts.
+    /// - [`Error::Overloaded`] if 32,768 callers queue already. The others wait as long as their
+    ///   queue moves, also beyond the request timeout.
     /// - The errors of [`Txn::commit`](crate::Txn::commit). Each key and range that was read counts
     ///   as a comparison. If [`Error::is_outcome_unknown`], the writes may have been applied.
     // With `AsyncFnMut`, the compiler cannot show that the future of a borrowing closure is `Send`.

@@ -81,7 +81,8 @@ impl<T, E> Indexed<T, E> {
         self
     }
 
-    /// Adds an index as [`Self::index`] does, in which no two values may have the same term.
+    /// Adds an index as [`Self::index`] does, in which no two values may have the same term. Each
+    /// put checks that, so delete one of two values before they swap their terms.
     #[must_use]
     pub fn unique<R: Into<Option<String>>>(
         self,

@@ -19,7 +19,7 @@ pub struct DeadJob {
     pub payload: Bytes,
     /// The number of its attempts.
     pub attempts: u32,
-    /// The last error; empty if the last claim has expired.
+    /// The last error; empty if the last claim has expired, or if there was no room for it.
     pub reason: String,
 }
 

@@ -161,9 +161,11 @@ impl Task for LaneTask {
     }
 }
 
-/// When the runtime stops, a commit in the table would keep its own client alive.
+/// Without this task, a commit whose callers have left would hold the others up for ever.
 impl Drop for LaneTask {
     fn drop(&mut self) {
         self.client.local.lanes.0.lock().forget(&self.lane, Instant::MAX);
+        let wakers = self.lane.state.lock().stop();
+        wakers.into_iter().for_each(Waker::wake);
     }
 }

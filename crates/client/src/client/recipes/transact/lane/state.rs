@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::Instant;
+use quorate_types::errors::StopCause;
 
 use super::{TURN_MIN, TurnRequest, TurnStart};
 use crate::client::Client;
@@ -35,6 +36,7 @@ pub(super) struct LaneState {
     losses: u32,
     /// When the cluster last responded.
     progressed: Instant,
+    is_stopped: bool,
     to_wake: Vec<Waker>,
 }
 
@@ -97,6 +99,9 @@ impl LaneState {
         request: TurnRequest,
         now: Instant,
     ) -> Poll<Result<TurnStart, Error>> {
+        if self.is_stopped {
+            return Poll::Ready(Err(STOPPED));
+        }
         if request.is_alone && self.group.is_some() {
             self.step_back(ticket);
         }
@@ -112,6 +117,9 @@ impl LaneState {
         seat.timeout = request.timeout;
         if seat.is_overdue(self.progressed, now) {
             return Poll::Ready(Err(Error::TimedOut));
+        }
+        if self.queue.len() >= QUEUE_MAX && !self.queue.contains(&ticket) {
+            return Poll::Ready(Err(Error::Overloaded));
         }
         seat.waker = Some(waker.clone());
         self.queue.insert(ticket);
@@ -166,6 +174,9 @@ impl LaneState {
 
     pub(super) fn poll_verdict(&mut self, ticket: u64, waker: &Waker) -> Poll<CommitVerdict> {
         let seat = self.seats.get_mut(&ticket).expect(SEATED);
+        if self.is_stopped {
+            seat.verdict.get_or_insert(CommitVerdict::Failed(STOPPED));
+        }
         seat.waker = seat.verdict.is_none().then(|| waker.clone());
         seat.verdict.take().map_or(Poll::Pending, Poll::Ready)
     }
@@ -272,6 +283,12 @@ impl LaneState {
         self.seats.is_empty() && self.commit.is_none() && now >= self.progressed + KEPT_FOR
     }
 
+    /// Ends all waits, because the runtime has stopped. Returns the wakers to call.
+    pub(super) fn stop(&mut self) -> Vec<Waker> {
+        self.is_stopped = true;
+        self.seats.values_mut().filter_map(|seat| seat.waker.take()).collect()
+    }
+
     fn wake(&mut self, ticket: u64) {
         self.to_wake.extend(self.seats.get_mut(&ticket).and_then(|seat| seat.waker.take()));
     }
@@ -292,6 +309,11 @@ impl SeatState {
 
 /// As many keys as a draft may read by default.
 const EXPECTED_MAX: usize = 128;
+
+/// Seconds of work for a fast lane. Further callers would only wait longer.
+const QUEUE_MAX: usize = 1 << 15;
+
+const STOPPED: Error = Error::Stopped(StopCause::Closed);
 
 const SEATED: &str = "a seat exists until it is dropped";
 const BORROWED: &str = "only the thread that polls a commit ends it";
