@@ -1,10 +1,10 @@
 //! Counters, transactions, times to live and jobs beside plain puts, on three members over TCP.
 //!
 //! ```text
-//! cargo bench -p quorate-benches --bench services -- [rates] [idle] [backlog] [expiry] [COUNT]
+//! cargo bench -p quorate-benches --bench services -- [rates] [jobs] [idle] [backlog] [expiry] [N]
 //! ```
 //!
-//! `COUNT` is the number of jobs or keys of the last two parts; default a million.
+//! `N` is the number of jobs or keys of the last two parts; default a million.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,17 +23,17 @@ fn main() -> Outcome {
     let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
     let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
     if parts.is_empty() {
-        parts = ["rates", "idle", "backlog", "expiry"].map(str::to_owned).into();
+        parts = ["rates", "jobs", "idle", "backlog", "expiry"].map(str::to_owned).into();
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
     for part in parts {
         let shape = Shape { engine: EngineKind::Rocksdb, members: 3 };
         let members = Members::open_over(shape, Network::Tcp, &std::env::temp_dir())?;
-        let clients = members.clients(At::Spread);
         match part.as_str() {
-            "rates" => runtime.block_on(rates(&clients))?,
+            "rates" => runtime.block_on(rates(&callers(&members, 64), CONTENDED))?,
+            "jobs" => runtime.block_on(rates(&callers(&members, 256), JOBS))?,
             "idle" => runtime.block_on(idle(&members))?,
-            "backlog" => runtime.block_on(backlog(&clients, count))?,
+            "backlog" => runtime.block_on(backlog(&callers(&members, 256), count))?,
             "expiry" => runtime.block_on(expiry(&members, count))?,
             other => return Err(format!("unknown part {other}").into()),
         }
@@ -44,7 +44,9 @@ fn main() -> Outcome {
 
 #[derive(Clone, Copy, Debug)]
 enum Call {
-    Put,
+    Put {
+        keys: u64,
+    },
     Add,
     Transact,
     /// A transaction on two of 100 keys.
@@ -58,14 +60,14 @@ enum Call {
 
 impl Call {
     async fn send(self, db: &Client, jobs: &Jobs, number: u64) -> Result<(), Error> {
-        let value = Bytes::from_static(&[b'v'; 64]);
+        let value = Bytes::from_static(&[b'v'; 256]);
+        let drawn = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         match self {
-            Self::Put => db.put("key", value).await.map(drop),
+            Self::Put { keys } => db.put(format!("key/{}", drawn % keys), value).await.map(drop),
             Self::Add => db.add("count", 1).await.map(drop),
             Self::Transact => db.transact(async |tx| tx.add(add("count", 1)).await).await.map(drop),
             Self::Transfer => {
                 let account = |number: u64| format!("account/{}", number % 100);
-                let drawn = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
                 let transfer = db.transact(async |tx| {
                     tx.add(add(account(drawn), -1)).await?;
                     tx.add(add(account(drawn / 100), 1)).await
@@ -89,7 +91,7 @@ impl Call {
         let begun = Instant::now();
         let next = Arc::new(AtomicU64::new(0));
         let mut callers = JoinSet::new();
-        for db in clients.iter().cycle().take(CALLERS) {
+        for db in clients {
             let db = db.clone();
             let next = next.clone();
             callers.spawn(async move {
@@ -111,21 +113,14 @@ impl Call {
 }
 
 /// Alternates between the calls, so that a change of the machine's speed affects all.
-async fn rates(clients: &[Client]) -> Outcome {
-    let calls = [
-        (Call::Put, 20_000),
-        (Call::Add, 20_000),
-        (Call::Transact, 10_000),
-        (Call::Transfer, 5_000),
-        (Call::Job, 5_000),
-    ];
-    let mut rates = [const { Vec::new() }; 5];
-    let mut shares = [f64::MAX; 5];
+async fn rates<const N: usize>(clients: &[Client], calls: [(Call, u64); N]) -> Outcome {
+    let mut rates = [const { Vec::new() }; N];
+    let mut shares = [f64::MAX; N];
     for _ in 0..ROUNDS {
         for (index, (call, count)) in calls.into_iter().enumerate() {
             let (rate, made) = call.repeat(clients, count).await?;
             rates[index].push(rate);
-            let least = made.into_iter().min().unwrap_or(0) * CALLERS as u64;
+            let least = made.into_iter().min().unwrap_or(0) * clients.len() as u64;
             shares[index] = shares[index].min(100.0 * least as f64 / count as f64);
         }
     }
@@ -145,8 +140,7 @@ async fn idle(members: &Members) -> Outcome {
         let name = format!("idle-{processes}");
         // Such handles share nothing, like those of different processes.
         let apart = |db: &Client| Client::over(db.backend().clone(), db.runtime(), db.timeout());
-        let clients = members.clients(At::Spread);
-        let clients: Vec<Client> = clients.iter().cycle().take(processes).map(apart).collect();
+        let clients: Vec<Client> = callers(members, processes).iter().map(apart).collect();
         let mut workers = JoinSet::new();
         for db in clients.iter().cycle().take(100) {
             workers.spawn(Jobs::new(db, &name).work(async |_| Ok::<(), Error>(())));
@@ -175,7 +169,7 @@ async fn backlog(clients: &[Client], count: u64) -> Outcome {
 }
 
 async fn expiry(members: &Members, count: u64) -> Outcome {
-    let clients = members.clients(At::Spread);
+    let clients = callers(members, 256);
     let ttl = Duration::from_secs(10);
     let (rate, _) = Call::PutWithTtl(ttl).repeat(&clients, count).await?;
     let written = Instant::now();
@@ -190,5 +184,18 @@ async fn expiry(members: &Members, count: u64) -> Outcome {
     Ok(())
 }
 
-const CALLERS: usize = 64;
+fn callers(members: &Members, count: usize) -> Vec<Client> {
+    members.clients(At::Spread).into_iter().cycle().take(count).collect()
+}
+
+/// The calls of a part, and how many of each make a round.
+const CONTENDED: [(Call, u64); 5] = [
+    (Call::Put { keys: 1 }, 20_000),
+    (Call::Add, 20_000),
+    (Call::Transact, 10_000),
+    (Call::Transfer, 5_000),
+    (Call::Job, 5_000),
+];
+const JOBS: [(Call, u64); 2] = [(Call::Put { keys: 10_000 }, 50_000), (Call::Job, 10_000)];
+
 const ROUNDS: usize = 5;

@@ -305,6 +305,17 @@ fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
         let waits = matches!(result, Err(quorate::Error::Refused(KvError::NotKnownToAll)));
         assert!(waits, "{command:?} beside a member of version {version}: {result:?}");
     }
+    // A closure falls back to an ordinary transaction, and still names a failed requirement.
+    for is_met in [true, false] {
+        let committed = client.transact(async |tx| {
+            let value = tx.read("after the refusals").await?.unwrap_or_default();
+            tx.require(quorate::version("missing").equals(i64::from(!is_met)));
+            tx.write(quorate::put("after the refusals", value));
+            Ok::<(), quorate::Error>(())
+        });
+        let error = committed.wait().err().map(|error| error.to_string());
+        assert_eq!(error.map(|it| it.contains("requirement 0")), (!is_met).then_some(true));
+    }
     let written = client.put("after the refusals", "").wait()?.header.revision;
     let read = match &*cluster.nodes[2].lock().unwrap() {
         Some(Node::First(node)) => node.get("after the refusals").wait()?.map(|it| it.mod_revision),

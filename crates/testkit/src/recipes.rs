@@ -18,6 +18,7 @@ mod permissions;
 mod queues;
 mod reading;
 mod semaphores;
+mod services;
 mod sessions;
 #[doc(hidden)]
 pub mod steady;
@@ -48,6 +49,7 @@ pub use permissions::permissions;
 pub use queues::queues;
 pub use reading::read_locks;
 pub use semaphores::semaphores;
+pub use services::services;
 pub use sessions::{long_commands, sessions};
 pub use undo::undo;
 

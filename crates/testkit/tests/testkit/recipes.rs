@@ -63,6 +63,7 @@ fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     let heard = HalfWay(Arc::default());
     let calls = heard.0.clone();
     recipes::deliveries().check(HalfWay(calls.clone())).seeds(0..60).run();
+    recipes::services().check(HalfWay(calls.clone())).seeds(0..60).run();
     recipes::half_way().check(heard).seeds(0..150).run();
     // Applications reach the requests of the shared queue only through locks and elections.
     let recipes = files("client/src/client/recipes").into_iter().filter(|it| it != "queue_key");

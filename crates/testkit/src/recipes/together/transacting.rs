@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate::recipes::{Mutex, RecipeError, Session};
+use quorate::recipes::{AsyncTransaction, Mutex, RecipeError, Session};
 use quorate::typed::{Indexed, PageQuery};
 use quorate::{Client, Error, KeyValue, add, put_with_ttl, version};
 use quorate_kv_api::extended::parse_number;
@@ -53,7 +53,7 @@ fn step(me: &Actor) -> Outcome {
 async fn draw_ticket(me: &Actor, db: &Client, takes: Duration) -> Outcome {
     let is_refused = me.random(0..12) == 0;
     let key = format!("{TICKETS}{:x}", me.random(0..1 << 40));
-    let drawn = db.transact(async |tx| {
+    let drawn = db.transact(async |tx: &mut AsyncTransaction| {
         tx.require(version("s/never").equals(i64::from(is_refused)));
         let number = tx.add(add(COUNT, 1)).await?;
         if !takes.is_zero() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::recipes::{Job, JobCounts, Jobs, RecipeError};
+use quorate::recipes::{AsyncTransaction, Job, JobCounts, Jobs, RecipeError};
 use quorate::{Client, Error, put};
 
 use super::tenant::{self, HOME};
@@ -51,7 +51,7 @@ fn step(me: &Actor) -> Outcome {
 }
 
 fn finish(db: &Client, job: &Job<u64>) -> Result<(), Error> {
-    let finished = db.transact(async |tx| {
+    let finished = db.transact(async |tx: &mut AsyncTransaction| {
         tx.acknowledge(job);
         tx.write(put(DONE, format!("{} {}", job.id(), job.token())));
         Ok(())

@@ -1,0 +1,183 @@
+//! Actors that use the calls of a service, each round in a namespace of its own, so that every
+//! result is known. Some calls are dropped half-way.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
+use bytes::Bytes;
+use quorate::recipes::{Assignment, AsyncTransaction, Job, JobCounts, Jobs, RateLimit, Schedule};
+use quorate::typed::PageQuery;
+use quorate::{Client, Error, IdempotencyKey, LazyCall, Range, add};
+
+use super::faults;
+use super::half_way::half;
+use crate::actors::actor::{Actor, ActorError};
+use crate::sim::{Sim, millis, secs};
+use crate::{check, ensure};
+
+type Outcome = Result<(), ActorError>;
+
+/// Returns a simulation of counters, indexes, workers, schedules and singletons under faults.
+#[doc(hidden)]
+pub fn services() -> Sim {
+    let sim = Sim::new("services").nodes(1..=5).run_for(secs(5)).faults(faults());
+    sim.check(check::linearizable()).actors(3, |me| {
+        while !me.faults_over() {
+            let db = me.db().namespaced(format!("{:x}/", me.random(0..u64::MAX)));
+            [count, index, work, tick, own, drop_calls][me.random(0..6) as usize](me, &db)?;
+            me.sleep(millis(me.random(0..500)));
+        }
+        Ok(())
+    })
+}
+
+/// Repeats a request after every error.
+fn count(me: &Actor, db: &Client) -> Outcome {
+    let key = IdempotencyKey::new("first").under("requests/").kept_for(secs(600));
+    let hasty = db.with_timeout(millis(100));
+    loop {
+        match hasty.txn().then(add("n", 1)).run_once(key.clone()).wait() {
+            Err(error) if error.is_retryable() => me.sleep(millis(100)),
+            other => break drop(other?),
+        }
+    }
+    let sums = [db.add("n", 1).wait()?, db.add_with(add("n", 1).at_most(3)).wait()?];
+    ensure!(sums == [2, 3], "the sums are {sums:?}");
+    let keys = [db.put_next("log/", "").wait()?, db.put_next("log/", "").wait()?];
+    let read: LazyCall<_> = db.transact(async |tx: &mut AsyncTransaction| {
+        let both = tx.read_prefix("log/").await?.len();
+        Ok::<_, Error>((
+            both,
+            tx.read_between(&keys[0], &keys[1]).await?.len(),
+            tx.read("n").await?,
+        ))
+    });
+    let read = read.wait()?.value;
+    ensure!(read == (2, 1, Some("3".into())), "a transaction reads {read:?}");
+    Ok(())
+}
+
+fn index(_: &Actor, db: &Client) -> Outcome {
+    let plain = db.typed::<u64>("values/");
+    let before = plain.put("a", &2).wait()?.header.revision;
+    let values = plain.clone().indexed("by/")?.index("rest", |value| (value % 2).to_string());
+    values.reindex().wait()?;
+    let renamed = db.transact(async |tx| {
+        let found = tx.find(&values, "rest", "0").await?.len() as u64;
+        let value = tx.get(&values, "a").await?.unwrap_or(0);
+        tx.delete(&values, "a").await?;
+        tx.put(&values, "b", &(value + found)).await
+    });
+    renamed.wait()?;
+    let odd = values.find_one("rest", "1").wait()?;
+    let page = plain.page(PageQuery::first(1).after("a")).wait()?;
+    ensure!(odd.is_some() && odd.as_slice() == page.entries, "{odd:?} is not in {page:?}");
+    ensure!(values.get("a").wait()?.is_none(), "the former name remains");
+    ensure!(plain.get_at("a", before).wait()?.is_some(), "the former revision has changed");
+    Ok(())
+}
+
+/// Checks that a worker outlasts the faults, and that each job has one effect.
+fn work(me: &Actor, db: &Client) -> Outcome {
+    let jobs = Jobs::<i64>::json(db, "jobs").visibility_timeout(secs(1)).attempts_max(1_000);
+    let jobs = jobs.backoff(millis(10), millis(100));
+    db.txn().then(jobs.enqueuing(&1, millis(0))?).commit().wait()?;
+    db.transact(async |tx| tx.enqueue_after(&jobs, &2, millis(100))).wait()?;
+    let worker = jobs.work(async |job: &Job<i64>| {
+        db.txn().when(job.held()).then(add("begun", 1)).commit().await?;
+        job.acknowledging().then(add("sum", *job.payload())).commit().await.map(drop)
+    });
+    until(me, worker, async || Ok(jobs.counts().await? == JobCounts::default()))?;
+    let sum = db.add("sum", 0).wait()?;
+    ensure!(sum == 3, "the jobs 1 and 2 have made {sum}");
+    Ok(())
+}
+
+fn tick(me: &Actor, db: &Client) -> Outcome {
+    let schedule = Schedule::every(db, "task", secs(1));
+    #[cfg(feature = "cron")]
+    let schedule = match me.random(0..2) {
+        0 => schedule,
+        _ => Schedule::cron(db, "task", "* * * * * *", "UTC")?,
+    };
+    let schedule = schedule.claim_timeout(secs(1));
+    let first = schedule.next().wait()?;
+    ensure!(first.time() <= db.time_of_day().wait()?, "{first:?} is early");
+    first.complete().wait()?;
+    ensure!(!db.txn().when(first.held()).commit().wait()?.succeeded, "{first:?} is still claimed");
+    let task = schedule.run(async |tick| {
+        let is_later = tick.time() > first.time() && tick.token() > first.token();
+        let counted = db.transact(async |tx| {
+            tx.complete(tick);
+            tx.add(add(if is_later { "later" } else { "earlier" }, 1)).await
+        });
+        counted.await.map(drop)
+    });
+    until(me, task, async || Ok(db.get("later").await?.is_some()))?;
+    ensure!(db.get("earlier").wait()?.is_none(), "{first:?} was repeated");
+    Ok(())
+}
+
+fn own(_: &Actor, db: &Client) -> Outcome {
+    let shards = Assignment::singleton(db, "one").ttl_seconds(3).join("me").wait()?;
+    let Some(shard) = shards.next().wait()? else { return Ok(()) };
+    let is_owned = shards.owned("any").is_some_and(|it| it.number() == shards.shard_of("any"));
+    ensure!(is_owned || shard.is_revoked(), "{shard:?} is not owned: {:?}", shards.failure());
+    let left = shards.leave();
+    shard.revoked().wait()?;
+    let held = shard.held();
+    drop(shard);
+    left.wait()?;
+    until_gone(db, "one/")?;
+    ensure!(!db.txn().when(held).commit().wait()?.succeeded, "the fence outlasts its replica");
+    Ok(())
+}
+
+/// Checks that dropped calls leave no claim and no replica behind for good.
+fn drop_calls(me: &Actor, db: &Client) -> Outcome {
+    let jobs = Jobs::new(db, "jobs");
+    let payload = Bytes::from("job");
+    half(me, "jobs::enqueue_after", jobs.enqueue_after(&payload, millis(10)));
+    if let Some(Ok(id)) = half(me, "jobs::enqueue", jobs.enqueue(&payload)) {
+        half(me, "jobs::cancel", jobs.cancel(&id));
+    }
+    half(me, "jobs::counts", jobs.counts());
+    half(me, "rate_limit::acquire", RateLimit::new(db, "rate", 1, secs(1)).acquire("a", 1));
+    let schedule = Schedule::every(db, "task", millis(1)).claim_timeout(millis(300));
+    drop(half(me, "schedule::next", schedule.next()));
+    let joining = Assignment::new(db, "shards", 2).ttl_seconds(3).join("me");
+    if let Some(Ok(shards)) = half(me, "assignment::join", joining) {
+        half(me, "assignment::next", shards.next());
+        half(me, "assignment::leave", shards.leave());
+    }
+    ["shards/", "task/claim"].into_iter().try_for_each(|prefix| until_gone(db, prefix))
+}
+
+/// Waits until a prefix is empty. The simulation fails if an actor does not end.
+fn until_gone(db: &Client, prefix: &'static str) -> Outcome {
+    while db.get(Range::prefix(prefix)).wait()?.is_some() {
+        db.sleep(millis(200));
+    }
+    Ok(())
+}
+
+/// Runs work that does not end by itself until `is_done`.
+fn until(
+    me: &Actor,
+    work: impl Future<Output = Error>,
+    is_done: impl AsyncFn() -> Result<bool, Error>,
+) -> Outcome {
+    let db = me.db();
+    let mut work = pin!(work);
+    let mut done = pin!(async {
+        while !is_done().await.unwrap_or(false) {
+            db.after(millis(200)).await?;
+        }
+        Ok(())
+    });
+    me.block_on(poll_fn(|context| match work.as_mut().poll(context) {
+        Poll::Ready(error) => Poll::Ready(Err(error.into())),
+        Poll::Pending => done.as_mut().poll(context),
+    }))
+}
