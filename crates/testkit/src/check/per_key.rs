@@ -20,7 +20,8 @@ use crate::linear::{self, Limits, Model, Operation, Step, Verdict};
 /// which each call observes the result of the previous one. Calls on several keys count for each of
 /// them.
 ///
-/// Checks only keys that no other clients write, and none that are added to or have a time to live.
+/// Checks only keys that no other clients write, and none that are added to, or have a lease or a
+/// time to live.
 pub fn linearizable() -> impl Checker {
     PerKeyCheck
 }
@@ -134,8 +135,8 @@ fn written_keys(history: &RunHistory) -> BTreeSet<Bytes> {
         }
     }
     let mut keys: BTreeSet<Bytes> = puts.iter().map(|put| put.key.clone()).collect();
-    // Such a put changes a key and keeps a value that the request does not contain.
-    for put in puts.iter().filter(|put| put.ignore_value) {
+    // No request contains the value that such a put keeps, or the deletion at the end of a lease.
+    for put in puts.iter().filter(|put| put.ignore_value || put.lease != 0) {
         keys.remove(&put.key);
     }
     keys
