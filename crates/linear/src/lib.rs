@@ -38,6 +38,7 @@ mod culprit;
 mod entries;
 mod explain;
 mod hash;
+pub mod list_append;
 mod model;
 mod models;
 mod multi_register;

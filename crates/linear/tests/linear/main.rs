@@ -6,6 +6,7 @@ mod by_hand;
 mod formats;
 mod forms_of_knossos;
 mod generate;
+mod list_append;
 mod long;
 mod random;
 mod wrong_histories;
