@@ -39,5 +39,7 @@ case "${RUSTFLAGS:-}" in
 *"$_quorate_link"*) ;;
 *) export RUSTFLAGS="${RUSTFLAGS:+$RUSTFLAGS }$_quorate_link" RUSTDOCFLAGS="${RUSTDOCFLAGS:+$RUSTDOCFLAGS }$_quorate_link" ;;
 esac
+# The variable replaces the flags of `.cargo/config.toml`.
+case "$RUSTFLAGS" in *tokio_unstable*) ;; *) export RUSTFLAGS="$RUSTFLAGS --cfg tokio_unstable" ;; esac
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$_quorate_cache/target-prebuilt}"
 _quorate_forget

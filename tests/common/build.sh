@@ -22,6 +22,8 @@ bundled | none) ;;
     exit 2
     ;;
 esac
+# The variable replaces the flags of `.cargo/config.toml`.
+[[ "${RUSTFLAGS-tokio_unstable}" == *tokio_unstable* ]] || export RUSTFLAGS="$RUSTFLAGS --cfg tokio_unstable"
 CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$ROOT/target}"
 [[ "$CARGO_TARGET_DIR" == /* ]] || CARGO_TARGET_DIR="$PWD/$CARGO_TARGET_DIR"
 export CARGO_TARGET_DIR

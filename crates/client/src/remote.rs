@@ -5,10 +5,10 @@ pub(crate) mod credentials;
 mod dial;
 mod event_loop;
 mod promise;
-mod random;
 mod runtime;
 #[cfg(feature = "tls")]
 pub mod secret;
+pub mod simulated;
 pub mod switch;
 mod tasks;
 #[cfg(feature = "tls")]
@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_streams::Dialer;
+use quorate_types::threads::draw_number;
 
 use self::credentials::ClientCredentials;
 use self::dial::Dialing;
-use self::random::draw_number;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::dispatch::{DispatchOptions, Dispatcher};
@@ -120,6 +120,9 @@ impl Connector {
         options.login = self.credentials.login.clone();
         options.timeout = self.timeout.unwrap_or(options.timeout);
         options.reconnection_spread = reconnection_spread;
-        event_loop::start(options, Dialing::new(self.dialer, &self.credentials))
+        match simulated::driver() {
+            Some(drive) => Ok(drive(options, simulated::OwnedRuntime::start()?)),
+            None => event_loop::start(options, Dialing::new(self.dialer, &self.credentials)),
+        }
     }
 }

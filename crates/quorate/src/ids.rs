@@ -1,9 +1,7 @@
 //! Ids that are drawn, or derived from a digest.
 
-use std::hash::{BuildHasher as _, RandomState};
-use std::time::SystemTime;
-
 use quorate_types::DataId;
+pub(crate) use quorate_types::threads::draw_number;
 
 /// Returns an id that no other folder has.
 pub(crate) fn draw_data_id() -> DataId {
@@ -12,12 +10,6 @@ pub(crate) fn draw_data_id() -> DataId {
             return id;
         }
     }
-}
-
-/// Returns a number that no process is likely to have drawn before. It may be predictable.
-pub(crate) fn draw_number() -> u64 {
-    // The keys of the hasher come from the operating system.
-    RandomState::new().hash_one((SystemTime::now(), std::process::id()))
 }
 
 /// Returns the first eight bytes of a digest as a number.

@@ -3,7 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod audit_log;
-mod client_server;
+pub(crate) mod client_server;
 pub(crate) mod damage;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
@@ -28,6 +28,7 @@ pub(crate) mod room;
 #[cfg(feature = "axum")]
 pub(crate) mod router;
 pub(crate) mod shutdown;
+pub(crate) mod simulated;
 pub(crate) mod space_quota;
 mod staging;
 pub(crate) mod tokens;

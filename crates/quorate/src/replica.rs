@@ -8,6 +8,7 @@ pub(crate) mod report;
 #[cfg(feature = "axum")]
 mod router;
 pub(crate) mod settings;
+pub(crate) mod simulated;
 pub(crate) mod source;
 pub(crate) mod supervisor;
 
@@ -16,8 +17,9 @@ use std::sync::Arc;
 use quorate_raft_node::driver::Duty;
 use quorate_streams::Socket;
 use quorate_transport::TransportError;
+use quorate_types::threads::is_simulated;
 
-use self::process::{Shared, SharedState, StopMode, VOTERS_KEY};
+use self::process::{Shared, StopMode, VOTERS_KEY};
 use self::readiness::Readiness;
 use self::settings::Replicas;
 use crate::client::Client;
@@ -119,7 +121,7 @@ impl Replica {
     ///
     /// As [`Self::on_stop`].
     pub fn shutdown(&self) -> Pending<()> {
-        self.0.order(StopMode::HandOver);
+        self.shared().order(StopMode::HandOver);
         self.on_stop()
     }
 
@@ -171,21 +173,13 @@ impl Replica {
 }
 
 impl ReplicaOwner {
-    fn order(&self, mode: StopMode) {
-        let mut state = self.0.state.lock();
-        state.stop = state.stop.max(Some(mode));
-        if state.outcome.is_none() {
-            state.readiness = Readiness::Stopping;
-        }
-        self.0.changed.notify_all();
-    }
-
     fn stop(&self, mode: StopMode) {
-        self.order(mode);
-        // The shutdown waits for the threads of the member.
-        let is_running = |state: &mut SharedState| state.outcome.is_none();
-        if Duty::of_this_thread() == Duty::None {
-            self.0.changed.wait_while(&mut self.0.state.lock(), is_running);
+        self.0.order(mode);
+        // The shutdown waits for the threads of the member, and a simulated task cannot block.
+        let may_wait = Duty::of_this_thread() == Duty::None && !is_simulated();
+        let mut state = self.0.state.lock();
+        while may_wait && state.outcome.is_none() {
+            self.0.changed.wait(&mut state);
         }
     }
 }

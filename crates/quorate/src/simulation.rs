@@ -35,3 +35,13 @@ pub mod replica {
         RouteChoice, STEP_INTERVAL, StepOutput, Supervisor, SupervisorSettings,
     };
 }
+
+/// The machines on which a simulation runs whole replicas. Applications must not use them.
+#[doc(hidden)]
+pub mod machine {
+    pub use quorate_client::remote::simulated::{OwnedRuntime, set_driver};
+
+    pub use crate::member::client_server::{Phase, ServerControl};
+    pub use crate::member::simulated::MemberDevices;
+    pub use crate::replica::simulated::{ReplicaControl, ReplicaMachine, set_machine};
+}

@@ -17,6 +17,9 @@
 //! The checkers use what the simulator knows and no member can know: which data is persisted, what
 //! every member applied, and which caller got which response at what time. [`Sabotage`] injects
 //! bugs, to show that the checkers find them.
+//!
+//! [`Sim`] tests blocking code of an application. With the feature `tokio`, the module `service`
+//! tests whole services.
 
 #![warn(missing_debug_implementations)]
 
@@ -34,6 +37,7 @@ mod member;
 pub mod mutants;
 mod network;
 mod oracle;
+mod panics;
 pub mod plan;
 #[doc(hidden)]
 pub mod platform;
@@ -43,6 +47,8 @@ mod response;
 pub mod rng;
 mod runner;
 mod sabotage;
+#[cfg(feature = "tokio")]
+pub mod service;
 pub mod shrink;
 mod sim;
 pub mod timeline;

@@ -56,6 +56,24 @@ pub struct Timeline {
     pub violation: Option<Broken>,
     /// Further facts for the head of the page, by name.
     pub facts: BTreeMap<String, String>,
+    /// In a test of services, the names of the machines. They are numbered as members are.
+    #[serde(default)]
+    pub names: Vec<String>,
+    /// The `tracing` events of those machines, ordered by time.
+    #[serde(default)]
+    pub logs: Vec<LogLine>,
+}
+
+/// A `tracing` event or a note of a machine.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LogLine {
+    /// The machine.
+    pub member: u64,
+    /// The time.
+    pub at: u64,
+    /// Its level, spans, target and fields.
+    pub text: String,
 }
 
 /// A state of a member during some time.
@@ -218,6 +236,16 @@ impl Timeline {
     /// The text has at most 30 lines of at most 140 columns, each ended by a line feed.
     pub fn to_text(&self) -> String {
         text::render(self)
+    }
+
+    /// Returns all events as plain text, one in each line.
+    pub fn to_full_text(&self) -> String {
+        text::render_all(self)
+    }
+
+    pub(crate) fn name_of(&self, member: u64) -> String {
+        let name = self.names.get((member as usize).wrapping_sub(1));
+        name.cloned().unwrap_or_else(|| format!("member {member}"))
     }
 
     /// Returns the timeline as one self-contained HTML page.

@@ -8,6 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
+use quorate_types::threads::is_simulated;
 use tracing::level_filters::LevelFilter;
 use tracing::{Dispatch, Level, dispatcher, warn};
 
@@ -28,6 +29,9 @@ pub fn defer(level: Level, emit: impl FnOnce() + Send + 'static) {
     if level > LevelFilter::current() {
         return;
     }
+    if is_simulated() {
+        return emit();
+    }
     let subscriber = dispatcher::get_default(Dispatch::clone);
     let mut queue = QUEUE.lock();
     if queue.events.len() < EVENTS_MAX {
@@ -44,7 +48,9 @@ pub fn defer(level: Level, emit: impl FnOnce() + Send + 'static) {
 
 /// Waits until no event is queued, or until `timeout` has passed.
 pub fn flush(timeout: Duration) {
-    EMPTIED.wait_while_for(&mut QUEUE.lock(), |queue| queue.has_thread, timeout);
+    if !is_simulated() {
+        EMPTIED.wait_while_for(&mut QUEUE.lock(), |queue| queue.has_thread, timeout);
+    }
 }
 
 fn run() {

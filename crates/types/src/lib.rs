@@ -20,6 +20,8 @@ mod size;
 mod snapshot;
 pub mod status;
 mod task;
+#[doc(hidden)]
+pub mod threads;
 mod throttle;
 mod time;
 

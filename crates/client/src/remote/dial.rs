@@ -4,10 +4,10 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use quorate_streams::{CLIENT_PREFACE, CLIENTS_NOT_SERVED, Dialer};
+use quorate_types::threads::draw_number;
 
 use super::channel::{Channel, Protection};
 use super::credentials::ClientCredentials;
-use super::random::draw_number;
 use crate::dispatch::LinkFailure;
 
 /// What all attempts of a client share.

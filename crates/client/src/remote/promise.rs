@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use quorate_kv_api::protocol::Response;
 use quorate_types::errors::StopCause;
+use quorate_types::threads::Condvar;
 
 use super::wakers::{WakerQueue, assert_may_block};
 use crate::client::backend::ResponsePromise;

@@ -3,14 +3,13 @@
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
+use quorate_types::threads::{self, Parker, draw_number};
 use quorate_types::{Instant, Task};
 
-use super::random::draw_number;
 use super::tasks::TaskQueue;
 use super::wakers::{WakerQueue, assert_may_block};
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
@@ -66,12 +65,13 @@ impl ThreadRuntime {
 /// Starts a thread that runs `tasks` until they are stopped.
 fn run_on_thread(name: &str, tasks: Arc<TaskQueue>, start: std::time::Instant) -> io::Result<()> {
     let body = move || {
-        tasks.run_by(unparker());
+        let parker = Parker::new();
+        tasks.run_by(parker.clone().into());
         while let Some(next) = tasks.run_due(|| since(start)) {
-            thread::park_timeout(next.saturating_since(since(start)));
+            parker.park(next.saturating_since(since(start)));
         }
     };
-    thread::Builder::new().name(name.to_owned()).spawn(body).map(drop)
+    threads::spawn(name, body).map(drop)
 }
 
 impl Runtime for ThreadRuntime {
@@ -80,7 +80,7 @@ impl Runtime for ThreadRuntime {
     }
 
     fn sleep(&self, duration: Duration) {
-        thread::sleep(duration);
+        threads::sleep(duration);
     }
 
     fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
@@ -96,14 +96,15 @@ impl Runtime for ThreadRuntime {
         until: Option<Instant>,
         poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
     ) -> bool {
-        let waker = unparker();
+        let parker = Parker::new();
+        let waker = Waker::from(parker.clone());
         while poll(&mut Context::from_waker(&waker)).is_pending() {
             let left = until.unwrap_or(Instant::MAX).saturating_since(self.now());
             if left.is_zero() {
                 return false;
             }
             assert_may_block();
-            thread::park_timeout(left);
+            parker.park(left);
         }
         true
     }
@@ -123,17 +124,4 @@ impl Runtime for ThreadRuntime {
 
 fn since(start: std::time::Instant) -> Instant {
     Instant::from_nanos(0) + start.elapsed()
-}
-
-/// Returns a waker that unparks the calling thread.
-fn unparker() -> Waker {
-    Arc::new(Unparker(thread::current())).into()
-}
-
-struct Unparker(Thread);
-
-impl Wake for Unparker {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use parking_lot::{Condvar, Mutex};
+use quorate_types::threads::is_simulated;
 
 /// Wakers to be called. Their thread is started with the first one.
 #[derive(Default)]
@@ -31,7 +32,7 @@ thread_local! {
 impl WakerQueue {
     pub(super) fn push(self: &Arc<Self>, waker: Waker) {
         let mut state = self.state.lock();
-        if !state.is_started && !state.is_stopped {
+        if !state.is_started && !state.is_stopped && !is_simulated() {
             let queue = self.clone();
             let thread = std::thread::Builder::new().name("quorate-wakers".to_owned());
             state.is_started = thread.spawn(move || queue.run()).is_ok();

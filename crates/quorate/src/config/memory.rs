@@ -66,6 +66,23 @@ impl MemoryData {
             in_use: Arc::default(),
         }
     }
+
+    /// Returns what a loss of power would leave of the data. Applications must not use it.
+    #[doc(hidden)]
+    pub fn after_crash(&self) -> Self {
+        let copy = Self {
+            engine: self.engine.fork(),
+            log: self.log.fork(),
+            identity: Arc::new(self.identity.lock().clone().into()),
+            seal: Arc::new((*self.seal.lock()).into()),
+            advertised: Arc::new(self.advertised.lock().clone().into()),
+            in_use: Arc::default(),
+            ..self.clone()
+        };
+        copy.engine.crash();
+        copy.log.crash();
+        copy
+    }
 }
 
 impl Default for MemoryData {

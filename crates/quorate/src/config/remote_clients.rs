@@ -142,6 +142,7 @@ impl Config {
         self.remote_clients.iter().try_for_each(|clients| clients.limits.validate())?;
         match (&self.remote_clients, &self.network) {
             (None, _) => Ok(()),
+            (_, Network::Custom(_)) if quorate_types::threads::is_simulated() => Ok(()),
             #[cfg(feature = "tls")]
             (Some(clients), Network::Tcp(security)) => clients.check_apart_from(security),
             #[cfg(not(feature = "tls"))]

@@ -16,31 +16,57 @@ use quorate_types::{Instant, Task};
 
 use self::event_loop::EventLoop;
 pub(crate) use self::handshake::Acceptor;
-use self::mailbox::{Mailbox, Phase};
+use self::mailbox::Mailbox;
 use crate::client::Client;
 use crate::data::descriptors::Share;
 use crate::error::{OpenError, StartError};
 use crate::member::remote::ClientHost;
+use crate::member::simulated::DEVICES;
+
+/// What a member asks of the server of its clients.
+pub trait ServerControl: Send + Sync {
+    /// Enters a phase, unless a later one was entered.
+    fn enter(&self, phase: Phase);
+
+    /// Sets whether clients are asked to use other members.
+    fn turn_away(&self, turns_away: bool);
+}
+
+/// The phases of a server, in their order.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Phase {
+    /// It accepts clients.
+    #[default]
+    Serving,
+    /// It waits for the requests in flight.
+    Draining,
+    /// It closes all connections.
+    Stopped,
+}
 
 /// The handle of the thread. Dropping it closes all connections.
 pub(crate) struct ClientServer {
-    mailbox: Arc<Mailbox>,
+    mailbox: Arc<dyn ServerControl>,
     /// Is disconnected when the thread has ended. The lock only makes it `Sync`.
     ended: parking_lot::Mutex<Receiver<()>>,
 }
 
 impl ClientServer {
     pub(crate) fn start(
-        transport: &TcpTransport,
+        transport: Option<&TcpTransport>,
         acceptor: Acceptor,
         client: Client,
         host: Arc<ClientHost>,
     ) -> Result<Self, OpenError> {
+        let (running, ended) = mpsc::channel();
+        if let Some(devices) = DEVICES.get() {
+            return Ok(Self { mailbox: devices.serve_clients(host, running), ended: ended.into() });
+        }
+        let transport = transport.expect("remote clients are valid only with TCP");
         let failed = |error| StartError::Thread { thread: THREAD_NAME, cause: Arc::new(error) };
         let poll = mio::Poll::new().map_err(failed)?;
         let mailbox = Arc::new(Mailbox::new(poll.registry()).map_err(failed)?);
         let event_loop = EventLoop::new(poll, mailbox.clone(), acceptor, host, client);
-        let (running, ended) = mpsc::channel();
         spawn(THREAD_NAME, Duty::Background, move || {
             event_loop.run();
             drop(running);

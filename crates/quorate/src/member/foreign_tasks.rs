@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_raft_node::driver::{Duty, StartError, Task, Timers, spawn};
+use quorate_raft_node::driver::{Duty, StartError, Task, Timers, start_thread};
 use quorate_types::Instant;
 
 /// The tasks of a member that call application code. Their thread is started with the first task.
@@ -21,7 +21,7 @@ impl ForeignTasks {
 fn start(own: &Arc<Timers>) -> Result<Arc<Timers>, StartError> {
     let timers = beside(own);
     let carried_out = timers.clone();
-    spawn("quorate-foreign", Duty::Background, move || carried_out.run())?;
+    start_thread("quorate-foreign", Duty::Background, move || carried_out.run())?;
     Ok(timers)
 }
 

@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::{COMMANDS_VERSION, Member as MemberRecord};
@@ -16,7 +17,7 @@ use crate::address;
 use crate::client::Client;
 use crate::client::pending::{Pending, Wait as _};
 use crate::config::identity::Identity;
-use crate::config::{Config, Network};
+use crate::config::{Config, Network, wrong};
 use crate::data::OpenData;
 use crate::data::given_addresses::GivenAddresses;
 use crate::error::OpenError;
@@ -37,6 +38,7 @@ use crate::member::repairs::RepairLog;
 use crate::member::requests::MemberBackend;
 use crate::member::room::DiskSpace;
 use crate::member::shutdown::{self, StopHandle};
+use crate::member::simulated::DEVICES;
 use crate::member::space_quota::SpaceQuota;
 use crate::member::{Member, join};
 
@@ -98,13 +100,17 @@ impl Node {
     /// - [`OpenError::Start`] if the recovery or the start of a thread fails.
     pub fn open(config: Config) -> Result<Self, OpenError> {
         config.validate()?;
+        if DEVICES.get().is_some() && config.replica.is_none() {
+            let expected = "a `Replica` in a simulation of services".to_owned();
+            return Err(wrong("member", "a `Node`".to_owned(), expected).into());
+        }
         let Some(settings) = &config.remote_clients else { return Self::start(config) };
         let acceptor = Acceptor::new(settings)?;
         let limits = settings.limits;
         let zone = config.zone.clone();
         let mut node = Self::start(config)?;
         let host = node.operator.client_host(limits, zone);
-        let tcp = node.member().tcp.as_ref().expect("remote clients are valid only with TCP");
+        let tcp = node.member().tcp.as_deref();
         node.clients = Some(ClientServer::start(tcp, acceptor, node.client(), host)?.into());
         Ok(node)
     }
@@ -113,6 +119,7 @@ impl Node {
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
+        let log = DEVICES.get().into_iter().fold(log, |log, devices| devices.on_disk(log));
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &folder));
         let reader = store.reader();
         given.warn_of_unknown(&reader.members(), &identity);
@@ -176,8 +183,12 @@ impl Node {
         growth.connect(&maintenance, &member.housekeeping);
         member.driver.receive_strangers(join::join_handler(&member, config.replica));
         let owner = shutdown::start(member.clone(), maintenance, scrubber, folder)?;
-        let client = MemberBackend::client(&member, config.request_timeout);
-        Ok(Self { operator: Operator { member, client }, owner, clients: None })
+        Ok(Self::of(member, owner, config.request_timeout))
+    }
+
+    fn of(member: Arc<Member>, owner: StopHandle, timeout: Duration) -> Self {
+        let client = MemberBackend::client(&member, timeout);
+        Self { operator: Operator { member, client }, owner, clients: None }
     }
 
     /// Returns a handle that can be cloned and sent to other threads.

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_raft_node::driver::{
-    Abandoned, Completer, Completion, Duty, StartError, StopCause, completion, spawn,
+    Abandoned, Completer, Completion, Duty, StartError, StopCause, completion, start_thread,
 };
 use quorate_transport::events::defer;
 use tracing::{Level, warn};
@@ -41,7 +41,7 @@ pub(crate) fn start(
 ) -> Result<StopHandle, StartError> {
     let (order, mut ordered) = completion::<StopRequest>();
     // Tasks renew leases, so they must not wait for the disk as the maintenance does.
-    let tasks = spawn("quorate-timers", Duty::Background, member.driver.timers_body())?;
+    let tasks = start_thread("quorate-timers", Duty::Background, member.driver.timers_body())?;
     let room = member.room.clone();
     let body = move || {
         member.driver.guard(THREAD, || maintenance::run(&member, maintenance, scrubber, &folder));
@@ -68,7 +68,7 @@ pub(crate) fn start(
         quorate_transport::events::flush(EVENTS_TIMEOUT);
         done.complete(ended);
     };
-    spawn(THREAD, Duty::Background, body)?;
+    start_thread(THREAD, Duty::Background, body)?;
     room.allow_waits(true);
     Ok(StopHandle(Some(order), room))
 }

@@ -7,16 +7,16 @@ mod host;
 mod routes;
 
 use std::sync::{Arc, Weak};
-use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use quorate_client::Connector;
 use quorate_client::backend::ResponsePromise;
 use quorate_client::remote::switch::Switch;
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::contain;
 use quorate_transport::tcp::TcpTransport;
+use quorate_types::threads::{self, Condvar};
 use tracing::{error, info, warn};
 
 use self::backups::BackupWorker;
@@ -33,6 +33,7 @@ use crate::replica::exchange::Exchange;
 use crate::replica::readiness::{Readiness, WaitCause};
 use crate::replica::report::ReplicaNote;
 use crate::replica::settings::Replicas;
+use crate::replica::simulated::{MACHINE, ReplicaControl, move_onto};
 use crate::replica::source::{self, Listing, Source};
 use crate::replica::supervisor::{STEP_INTERVAL, Supervisor, SupervisorSettings};
 
@@ -70,6 +71,8 @@ pub(crate) enum StopMode {
 
 /// Checks the settings, locks the folder and starts the threads.
 pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Shared>, OpenError> {
+    let machine = MACHINE.get();
+    let note = machine.map(|machine| move_onto(machine, &mut config, &mut replicas));
     replicas.validate(&config)?;
     replicas.complete(&mut config);
     config.validate()?;
@@ -80,7 +83,7 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     if let Some(folder) = &folder {
         config.data = folder.path().into();
     }
-    let note = folder.as_ref().map(ReplicaFolder::note).transpose()?.unwrap_or_default();
+    let note = folder.as_ref().map(ReplicaFolder::note).transpose()?.or(note).unwrap_or_default();
     let failed = |error| StartError::Thread { thread: THREAD, cause: Arc::new(error) };
     let switch = Switch::start(config.effective_limits()).map_err(failed)?;
     let is_named = matches!(config.network, Network::Hub(_) | Network::Custom(_));
@@ -106,16 +109,25 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     let lister = Lister { source: replicas.source.clone(), voters: replicas.wish.voters };
     let listed = Arc::downgrade(&shared);
     let runner = Runner { shared: shared.clone(), config, replicas };
-    let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
-        thread::Builder::new().name(name.to_owned()).spawn(body).map_err(failed)
-    };
+    let spawn =
+        |name: &str, body: Box<dyn FnOnce() + Send>| threads::spawn(name, body).map_err(failed);
     spawn("quorate-source", Box::new(move || lister.run(&listed)))
         .and_then(|_| spawn(THREAD, Box::new(move || runner.run_guarded(folder, note))))
         .inspect_err(|_| shared.finish(Ok(())))?;
+    machine.into_iter().for_each(|machine| machine.adopt(ReplicaControl(shared.clone())));
     Ok(shared)
 }
 
 impl Shared {
+    pub(crate) fn order(&self, mode: StopMode) {
+        let mut state = self.state.lock();
+        state.stop = state.stop.max(Some(mode));
+        if state.outcome.is_none() {
+            state.readiness = Readiness::Stopping;
+        }
+        self.changed.notify_all();
+    }
+
     fn set_readiness(&self, readiness: Readiness) {
         let mut state = self.state.lock();
         let is_ready = readiness.is_ready();
@@ -144,7 +156,7 @@ impl Shared {
     }
 
     fn pause(&self) {
-        self.changed.wait_for(&mut self.state.lock(), STEP_INTERVAL);
+        self.changed.wait_until(&mut self.state.lock(), Instant::now() + STEP_INTERVAL);
     }
 }
 
@@ -173,7 +185,7 @@ impl Lister {
             drop(state);
             shared.changed.notify_all();
             drop(shared);
-            thread::sleep(pause);
+            threads::sleep(pause);
         }
     }
 }

@@ -56,7 +56,7 @@ impl Deadline {
     /// Blocks until notified or until the deadline; returns whether the deadline has passed.
     pub(super) fn wait<T>(self, changed: &Condvar, guard: &mut MutexGuard<'_, T>) -> bool {
         match self.0 {
-            Some(until) => changed.wait_until(guard, until).timed_out(),
+            Some(until) => changed.wait_until(guard, until),
             None => {
                 changed.wait(guard);
                 false

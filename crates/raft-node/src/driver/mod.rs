@@ -65,6 +65,8 @@ pub use self::signal::{Signal, block_on};
 pub use self::start::{DriverConfig, StartError};
 pub use self::stop::StopCause;
 pub use self::threads::{Duty, contain, spawn};
+#[doc(hidden)]
+pub use self::threads::{ThreadState, start_thread};
 pub use self::timers::{Task, Timer, Timers};
 pub use self::traffic::{PeerMetrics, RoundTrips};
 #[expect(deprecated, reason = "the released paths")]
@@ -74,9 +76,9 @@ use self::admission::{CallPermit, CallerLimit};
 use self::mailbox::{CoreEvent, Mailbox, Ticket};
 use self::monitor::{CallStart, Monitor};
 use self::stop::StopSignal;
+use self::sync::JoinHandle;
 use self::sync::Mutex;
 use self::sync::atomic::{AtomicU64, Ordering};
-use self::sync::thread::JoinHandle;
 use crate::core::{Input, IsUrgent, Probe, ProposeError};
 use crate::machine::Flusher;
 
@@ -103,7 +105,7 @@ pub struct Driver<R: Send + 'static> {
     /// See [`Self::with_consensus_on_callers`].
     on_callers: Option<bool>,
     incarnation: u64,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    threads: Mutex<Vec<JoinHandle>>,
 }
 
 impl<R: Send + 'static> Driver<R> {

@@ -44,7 +44,7 @@ impl WakeRelay {
 
     /// Takes the wakers of the calling thread until the result is dropped.
     pub(super) fn take_over(self: &Arc<Self>) -> RelayGuard {
-        RelayGuard(RELAY.with(|relay| relay.replace(Some(self.clone()))))
+        RelayGuard(replace(Some(self.clone())))
     }
 
     /// Wakes tasks with at most one switch of threads.
@@ -70,7 +70,7 @@ impl WakeRelay {
 
 impl Drop for RelayGuard {
     fn drop(&mut self) {
-        RELAY.with(|relay| relay.replace(self.0.take()));
+        replace(self.0.take());
     }
 }
 
@@ -88,6 +88,11 @@ pub fn wake(waker: Waker) {
         Some(relay) if !relay.is_direct() => relay.wake_all(vec![waker]),
         _ => call(waker),
     }
+}
+
+/// Sets the relay of the calling thread, and returns its former one.
+pub(super) fn replace(relay: Option<Arc<WakeRelay>>) -> Option<Arc<WakeRelay>> {
+    RELAY.with(|own| own.replace(relay))
 }
 
 fn call(waker: Waker) {

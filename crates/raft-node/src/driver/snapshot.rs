@@ -19,7 +19,7 @@ use super::damage::DamageReporter;
 use super::mailbox::{CoreEvent, Mailbox};
 use super::metrics::TransferMeter;
 use super::monitor::Monitor;
-use super::sync::thread::JoinHandle;
+use super::sync::JoinHandle;
 use super::sync::{Condvar, Mutex};
 use crate::core::{Input, OfferReply};
 use crate::machine::{SnapshotSource, Staged, Stager};
@@ -44,7 +44,7 @@ struct SnapshotTable {
     /// The rate limit for all streams together.
     limit: Option<RateLimit>,
     /// For each peer, the thread that sends to it or was the last to do so.
-    senders: BTreeMap<MemberId, JoinHandle<()>>,
+    senders: BTreeMap<MemberId, JoinHandle>,
     /// Snapshots offered by peers that the core has not decided about.
     offers: BTreeMap<u64, Completer<OfferReply>>,
     received: BTreeMap<u64, InboundSnapshot>,

@@ -262,7 +262,7 @@ impl<R: Send + 'static> Driver<R> {
             // Whatever the cause of the stop, all waits for a time must end.
             timers.stop();
         };
-        self.threads.lock().push(threads::spawn(thread, Duty::Consensus, guarded)?);
+        self.threads.lock().push(threads::start_thread(thread, Duty::Consensus, guarded)?);
         Ok(())
     }
 }

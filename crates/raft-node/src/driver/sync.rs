@@ -2,19 +2,21 @@
 //!
 //! In this crate's unit tests they are replaced by those of `shuttle`, which runs one thread at a
 //! time and tries many interleavings. So all code of a member in which one thread waits for another
-//! must use the primitives of this module.
+//! must use the primitives of this module. The simulation of services relies on that, too.
 
 #[cfg(not(test))]
-pub(super) use crossbeam::channel;
+pub(super) mod channel;
 #[cfg(not(test))]
-pub(super) use parking_lot::{Condvar, Mutex, MutexGuard};
+pub(super) use parking_lot::{Mutex, MutexGuard};
+#[cfg(not(test))]
+pub(super) use quorate_types::threads::{Condvar, JoinHandle, spawn};
 #[cfg(not(test))]
 pub(super) use std::{sync::atomic, thread, thread_local};
 
 #[cfg(test)]
 mod model;
 #[cfg(test)]
-pub(super) use model::{Condvar, Mutex, MutexGuard, channel, now};
+pub(super) use model::{Condvar, JoinHandle, Mutex, MutexGuard, channel, now, spawn};
 #[cfg(test)]
 pub(super) use shuttle::{sync::atomic, thread, thread_local};
 

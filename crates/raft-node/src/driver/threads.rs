@@ -5,7 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use super::StartError;
-use super::sync::{thread, thread_local};
+use super::relay::{self, WakeRelay};
+use super::sync::{self, JoinHandle, thread, thread_local};
 
 thread_local! {
     /// What a member uses this thread for.
@@ -56,12 +57,49 @@ pub fn spawn(
     duty: Duty,
     body: impl FnOnce() + Send + 'static,
 ) -> Result<thread::JoinHandle<()>, StartError> {
-    let body = move || {
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(with_duty(duty, body));
+    spawned.map_err(|error| StartError::Thread { thread: name, cause: Arc::new(error) })
+}
+
+/// Starts a thread like [`spawn`], or a coroutine in a simulation. Applications must not use it.
+///
+/// # Errors
+///
+/// [`StartError::Thread`].
+pub fn start_thread(
+    name: &'static str,
+    duty: Duty,
+    body: impl FnOnce() + Send + 'static,
+) -> Result<JoinHandle, StartError> {
+    let spawned = sync::spawn(name, with_duty(duty, body));
+    spawned.map_err(|error| StartError::Thread { thread: name, cause: Arc::new(error) })
+}
+
+fn with_duty(duty: Duty, body: impl FnOnce() + Send) -> impl FnOnce() + Send {
+    move || {
         DUTY.with(|own| own.set(duty));
         body();
-    };
-    let spawned = thread::Builder::new().name(name.to_owned()).spawn(body);
-    spawned.map_err(|error| StartError::Thread { thread: name, cause: Arc::new(error) })
+    }
+}
+
+/// The thread-local values of a coroutine that does not run. Applications must not use it.
+pub struct ThreadState {
+    duty: Duty,
+    relay: Option<Arc<WakeRelay>>,
+}
+
+impl Default for ThreadState {
+    fn default() -> Self {
+        Self { duty: Duty::None, relay: None }
+    }
+}
+
+impl ThreadState {
+    /// Exchanges them with those of the calling thread.
+    pub fn swap(&mut self) {
+        self.duty = DUTY.with(|own| own.replace(self.duty));
+        self.relay = relay::replace(self.relay.take());
+    }
 }
 
 /// Runs application code, or drops an application's value, on a thread of a member, and catches

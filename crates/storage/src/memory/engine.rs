@@ -35,7 +35,7 @@ struct EngineDisk {
     faults: FaultSwitch,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct MemoryState {
     content: Content,
     /// The content that survives a crash.
@@ -81,6 +81,14 @@ impl MemoryEngine {
             faults: FaultSwitch::default(),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns an independent engine with the same content. Applications must not use it.
+    #[doc(hidden)]
+    pub fn fork(&self) -> Self {
+        let copy = Self::new(&self.shared.tables);
+        *copy.shared.current.write() = self.shared.current.read().clone();
+        copy
     }
 
     /// Returns how many batches a crash could discard: those written since the last flush.

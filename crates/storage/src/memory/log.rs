@@ -30,7 +30,7 @@ struct LogDisk {
     faults: FaultSwitch,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct LogContent {
     hard_state: HardState,
     start: LogPosition,
@@ -46,14 +46,14 @@ struct LogContent {
 }
 
 /// The state that a change replaced.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct UndoRecord {
     hard_state: HardState,
     start: LogPosition,
     entries: UndoEntries,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum UndoEntries {
     /// The first `kept` entries stayed, and these followed them.
     Suffix { kept: usize, replaced: Vec<LogEntry> },
@@ -67,6 +67,14 @@ impl MemoryLog {
     /// Creates an empty log.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Returns an independent log with the same content. Applications must not use it.
+    #[doc(hidden)]
+    pub fn fork(&self) -> Self {
+        let copy = Self::new();
+        *copy.shared.content.write() = self.shared.content.read().clone();
+        copy
     }
 
     /// Returns how many appends and purges a crash could discard: those since the last sync.

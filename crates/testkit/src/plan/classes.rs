@@ -82,6 +82,12 @@ pub enum FaultClass {
     /// Actors that hold a lock stand still until they have lost it; see
     /// [`Fault::BEYOND_LEASES`](super::Fault::BEYOND_LEASES).
     ActorStalls,
+    /// Only for services: rolling updates and rollbacks.
+    Rollouts,
+    /// Only for services: all history is compacted.
+    Compactions,
+    /// Only for services: the time of day of a process jumps.
+    ClockOffsets,
 }
 
 /// Intensity of a class of faults in one run.
@@ -116,7 +122,7 @@ pub struct Faults {
 
 impl FaultClass {
     /// All classes with their names, in the order of their declaration.
-    const NAMES: [(Self, &'static str); 36] = [
+    const NAMES: [(Self, &'static str); 39] = [
         (Self::Delay, "delay"),
         (Self::Loss, "loss"),
         (Self::Duplicates, "duplicates"),
@@ -153,6 +159,9 @@ impl FaultClass {
         (Self::Memberships, "memberships"),
         (Self::LostDisks, "lost-disks"),
         (Self::ActorStalls, "actor-stalls"),
+        (Self::Rollouts, "rollouts"),
+        (Self::Compactions, "compactions"),
+        (Self::ClockOffsets, "clock-offsets"),
     ];
 
     /// Returns all classes.
@@ -261,11 +270,8 @@ impl Faults {
 
     /// Returns the level of a class in the run of a seed.
     pub fn level(&self, seed: u64, class: FaultClass) -> Level {
-        if let Some(level) = self.fixed.get(&class) {
-            return *level;
-        }
-        if !self.drawn {
-            return Level::Off;
+        if let Some(level) = self.fixed_level(class) {
+            return level;
         }
         let mut stream = Stream::new(seed, Purpose::Levels, class as u64, 0);
         if class == FaultClass::ActorStalls {
@@ -291,6 +297,11 @@ impl Faults {
             5..8 => Level::Low,
             _ => Level::High,
         }
+    }
+
+    /// Returns the level of a class unless each seed draws it.
+    pub(crate) fn fixed_level(&self, class: FaultClass) -> Option<Level> {
+        self.fixed.get(&class).copied().or((!self.drawn).then_some(Level::Off))
     }
 }
 

@@ -41,7 +41,8 @@ impl Profile {
             0 => Some(Self::Known(&MIXES[stream.index(MIXES.len())])),
             1 => {
                 let mut classes: Vec<FaultClass> = FaultClass::all().collect();
-                classes.retain(|class| *class != FaultClass::ActorStalls);
+                // The later classes aim at applications.
+                classes.retain(|class| *class < FaultClass::ActorStalls);
                 let count = stream.between(2, 3);
                 let drawn = (0..count).map(|_| classes.swap_remove(stream.index(classes.len())));
                 Some(Self::Drawn(drawn.collect()))
@@ -141,6 +142,6 @@ mod tests {
             assert!((2..=3).contains(&classes.len()) && distinct.len() == classes.len());
             seen.extend(distinct);
         }
-        assert_eq!(seen.len(), FaultClass::all().count() - 1, "all but the stalls of actors");
+        assert_eq!(seen.len(), FaultClass::ActorStalls as usize, "all that aim at the cluster");
     }
 }

@@ -81,7 +81,7 @@ impl std::fmt::Debug for Sim {
 }
 
 /// Number of nodes: a fixed one, or a range from which each seed draws.
-pub struct Nodes(RangeInclusive<usize>);
+pub struct Nodes(pub(crate) RangeInclusive<usize>);
 
 impl std::fmt::Debug for Nodes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

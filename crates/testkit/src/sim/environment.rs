@@ -5,31 +5,34 @@ use std::ops::Range;
 use crate::plan::Plan;
 
 /// Settings that override those of the test.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct EnvVars {
-    pub(super) seeds: Option<Range<u64>>,
-    pub(super) plan: Option<Plan>,
-    pub(super) leave_as_found: bool,
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct EnvVars<P = Plan> {
+    pub(crate) seeds: Option<Range<u64>>,
+    pub(crate) plan: Option<P>,
+    pub(crate) leave_as_found: bool,
 }
 
-impl EnvVars {
+impl<P> EnvVars<P> {
     /// Reads the settings from the environment of the process.
     ///
     /// # Panics
     ///
     /// Panics if a variable has an invalid value: a test that silently ran something else would
     /// mislead.
-    pub(super) fn of_process() -> Self {
+    pub(crate) fn of_process(decode: impl Fn(&str) -> Result<P, String>) -> Self {
         let read = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        match Self::parse(read) {
+        match Self::parse(read, decode) {
             Ok(wishes) => wishes,
             Err(problem) => panic!("{problem}"),
         }
     }
 
-    fn parse(read: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+    fn parse(
+        read: impl Fn(&str) -> Option<String>,
+        decode: impl Fn(&str) -> Result<P, String>,
+    ) -> Result<Self, String> {
         let bad = |name: &str, value: &str| format!("{name} cannot be {value:?}");
-        let mut wishes = Self::default();
+        let mut wishes = Self { seeds: None, plan: None, leave_as_found: false };
         if let Some(value) = read("QUORATE_SEEDS") {
             let parsed = value.split_once("..").and_then(|(first, end)| {
                 let (first, end): (u64, u64) = (first.parse().ok()?, end.parse().ok()?);
@@ -45,8 +48,7 @@ impl EnvVars {
         if let Some(path) = read("QUORATE_PLAN") {
             let text = std::fs::read_to_string(&path)
                 .map_err(|error| format!("QUORATE_PLAN {path}: {error}"))?;
-            let plan =
-                Plan::from_json(&text).map_err(|error| format!("QUORATE_PLAN {path}: {error}"))?;
+            let plan = decode(&text).map_err(|error| format!("QUORATE_PLAN {path}: {error}"))?;
             wishes.plan = Some(plan);
         }
         wishes.leave_as_found = match read("QUORATE_SHRINK").as_deref() {
@@ -63,12 +65,18 @@ mod tests {
     use super::*;
 
     fn parse(name: &str, value: &str) -> Result<EnvVars, String> {
-        EnvVars::parse(|asked| (asked == name).then(|| value.to_owned()))
+        EnvVars::parse(
+            |asked| (asked == name).then(|| value.to_owned()),
+            |text| Plan::from_json(text).map_err(|it| it.to_string()),
+        )
     }
 
     #[test]
     fn variables_select_seeds_and_plans() {
-        assert_eq!(EnvVars::parse(|_| None), Ok(EnvVars::default()));
+        assert_eq!(
+            parse("OTHER", "1"),
+            Ok(EnvVars { seeds: None, plan: None, leave_as_found: false })
+        );
         let seeds = |name, value| parse(name, value).map(|wishes| wishes.seeds);
         assert_eq!(seeds("QUORATE_SEED", "17"), Ok(Some(17..18)));
         assert_eq!(seeds("QUORATE_SEEDS", "3..9"), Ok(Some(3..9)));

@@ -1,21 +1,21 @@
 //! Runs a simulation, seed after seed, and shrinks what it finds.
 
-use std::panic;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_types::Instant;
 
 use super::builder::Sim;
-use super::environment::EnvVars;
 use super::outcome::{Found, Summary};
 use super::traits::Shape;
+use super::{EnvVars, first_found};
 use crate::actors::record::RunHistory;
 use crate::counts::Counts;
 use crate::export;
 use crate::live::{Live, run_live};
+use crate::panics::quietly;
 use crate::plan::{Plan, PlannedActors, actor_stalls};
 use crate::report::{Failure, Report};
 use crate::rng::{Purpose, Stream};
@@ -48,16 +48,13 @@ impl Sim {
     ///
     /// Panics if an environment variable has an invalid value.
     pub fn try_run(&self) -> Result<Summary, Box<Found>> {
-        let wishes = EnvVars::of_process();
+        let wishes = EnvVars::of_process(|text| Plan::from_json(text).map_err(|it| it.to_string()));
         let (summary, failed) = match (&self.live, &wishes.plan) {
             (Some(live), _) => self.run_live(live, &wishes),
-            (None, Some(plan)) => self.run_plans(|seed| (seed == 0).then(|| plan.clone())),
+            (None, Some(plan)) => self.run_plans(0..1, |_| plan.clone()),
             (None, None) => {
                 let seeds = wishes.seeds.clone().unwrap_or(self.seeds.clone());
-                self.run_plans(|number| {
-                    let seed = seeds.start.checked_add(number).filter(|seed| *seed < seeds.end)?;
-                    Some(self.plan(seed))
-                })
+                self.run_plans(seeds, |seed| self.plan(seed))
             }
         };
         match failed {
@@ -109,42 +106,28 @@ impl Sim {
         run_script(plan, &options, &self.script, &self.checkers)
     }
 
-    /// Runs the plans with numbers from 0 on in parallel until there is none left.
+    /// Runs the plans of some numbers in parallel, up to the first that fails.
     fn run_plans(
         &self,
-        plan: impl Fn(u64) -> Option<Plan> + Sync,
+        numbers: Range<u64>,
+        plan: impl Fn(u64) -> Plan + Sync,
     ) -> (Summary, Option<(Plan, Box<Failure>)>) {
-        let next = AtomicU64::new(0);
-        let sums = Mutex::new((self.summary(), None::<(u64, Plan, Box<Failure>)>));
-        let work = || {
-            loop {
-                let number = next.fetch_add(1, Ordering::Relaxed);
-                let failed = sums.lock().is_ok_and(|sums| sums.1.is_some());
-                let Some(plan) = plan(number).filter(|_| !failed) else { return };
-                let (result, _) = self.play(&plan, false);
-                let Ok(mut sums) = sums.lock() else { return };
-                match result {
-                    Ok(report) => {
-                        sums.0.seeds += 1;
-                        sums.0.time += report.virtual_time;
-                        sums.0.counts.add(&report.counts);
-                    }
-                    Err(failure) => {
-                        if sums.1.as_ref().is_none_or(|(earlier, ..)| number < *earlier) {
-                            sums.1 = Some((number, plan, failure));
-                        }
-                    }
-                }
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 0..self.threads {
-                scope.spawn(work);
-            }
+        let summary = Mutex::new(self.summary());
+        let failed = first_found(self.threads, numbers, |number| {
+            let plan = plan(number);
+            let report = match self.play(&plan, false).0 {
+                Ok(report) => report,
+                Err(failure) => return Some((plan, failure)),
+            };
+            let mut summary = summary.lock().ok()?;
+            summary.seeds += 1;
+            summary.time += report.virtual_time;
+            summary.counts.add(&report.counts);
+            None
         });
-        let (mut summary, failed) = sums.into_inner().expect("panics of runs are caught in them");
+        let mut summary = summary.into_inner().expect("panics of runs are caught in them");
         summary.faults = summary.counts.faults();
-        (summary, failed.map(|(_, plan, failure)| (plan, failure)))
+        (summary, failed)
     }
 
     fn run_live(&self, live: &Live, wishes: &EnvVars) -> (Summary, Option<(Plan, Box<Failure>)>) {
@@ -185,7 +168,7 @@ impl Sim {
         (summary, None)
     }
 
-    fn summary(&self) -> Summary {
+    pub(crate) fn summary(&self) -> Summary {
         let name = self.name.clone();
         let counts = Counts::default();
         Summary { name, seeds: 0, time: Duration::ZERO, counts, faults: 0 }
@@ -200,7 +183,7 @@ impl Sim {
             let all = PlannedActors { numbers, lasting: PlannedActors::TO_THE_END };
             let actors = full_plan.actors.clone().or(Some(all));
             let plan = Plan { actors, ..full_plan.clone() };
-            let mut small = without_panic_texts(|| {
+            let mut small = quietly(|| {
                 let runner = |plan: &Plan| self.play(plan, false).0;
                 shrink(&plan, failure, &runner, Budget::default())
             });
@@ -211,7 +194,7 @@ impl Sim {
         };
         // One more run records the timeline and the history; live members would behave differently.
         let (again, history) = match self.live {
-            None => without_panic_texts(|| self.play(&plan, true)),
+            None => quietly(|| self.play(&plan, true)),
             Some(_) => (Err(failure.clone()), RunHistory::default()),
         };
         let failure = *again.err().unwrap_or(failure);
@@ -235,16 +218,6 @@ impl Sim {
         }
         found
     }
-}
-
-/// Runs `body` without printing panics that are caught: shrinking repeats a panic of an actor a
-/// thousand times.
-fn without_panic_texts<T>(body: impl FnOnce() -> T) -> T {
-    let hook = panic::take_hook();
-    panic::set_hook(Box::new(|_| {}));
-    let value = body();
-    panic::set_hook(hook);
-    value
 }
 
 fn write_files(

@@ -24,7 +24,7 @@ struct RankedLine {
 
 /// Returns the text: a head, the most important entries ordered by time, and the violation.
 pub(super) fn render(timeline: &Timeline) -> String {
-    let mut entries = entries(timeline);
+    let mut entries = entries(timeline, words::cut);
     let all = entries.len();
     let violation = violation(timeline);
     weigh_by_distance(timeline, &mut entries);
@@ -33,12 +33,26 @@ pub(super) fn render(timeline: &Timeline) -> String {
     entries.truncate(LINES_MAX - HEAD_LINES - violation.len());
     entries.sort_by_key(|entry| entry.at);
     let mut lines = head(timeline, entries.len(), all).to_vec();
-    for entry in &entries {
-        lines.push(format!("{:>11}  {:<9}  {}", seconds(entry.at), entry.who, entry.text));
-    }
+    lines.extend(entries.iter().map(RankedLine::render));
     lines.extend(violation);
     lines.iter().map(|line| words::cut_line(line, COLUMNS_MAX) + "\n").collect()
 }
+
+pub(super) fn render_all(timeline: &Timeline) -> String {
+    let mut entries = entries(timeline, |text, _| text.to_owned());
+    entries.sort_by_key(|entry| entry.at);
+    entries.iter().map(RankedLine::render).chain(violation(timeline)).map(|it| it + "\n").collect()
+}
+
+impl RankedLine {
+    fn render(&self) -> String {
+        let text = self.text.replace(char::is_control, " ");
+        format!("{:>11}  {:<9}  {text}", seconds(self.at), self.who)
+    }
+}
+
+/// Shortens a text to a length.
+type Shortener = fn(&str, usize) -> String;
 
 /// Number of lines before the entries.
 const HEAD_LINES: usize = 2;
@@ -47,10 +61,11 @@ fn head(timeline: &Timeline, shown: usize, all: usize) -> [String; HEAD_LINES] {
     let Timeline { seed, members, end, .. } = timeline;
     let checker = timeline.violation.as_ref().map_or("none", |broken| &broken.checker);
     let count = |outcome| timeline.calls.iter().filter(|call| call.outcome == outcome).count();
+    let unit = if timeline.names.is_empty() { "members" } else { "machines" };
     let unknown = count(Outcome::Unknown) + count(Outcome::Open);
     [
         format!(
-            "seed {seed}, members {members}, virtual time {} s, violation: {checker}",
+            "seed {seed}, {unit} {members}, virtual time {} s, violation: {checker}",
             seconds(*end)
         ),
         format!(
@@ -64,9 +79,9 @@ fn head(timeline: &Timeline, shown: usize, all: usize) -> [String; HEAD_LINES] {
     ]
 }
 
-fn entries(timeline: &Timeline) -> Vec<RankedLine> {
+fn entries(timeline: &Timeline, cut: Shortener) -> Vec<RankedLine> {
     let mut entries = Vec::new();
-    let member = |member: u64| format!("member {member}");
+    let member = |member: u64| timeline.name_of(member);
     for fault in &timeline.faults {
         if timeline.cuts.iter().any(|cut| cut.from == fault.from) {
             continue;
@@ -83,6 +98,7 @@ fn entries(timeline: &Timeline) -> Vec<RankedLine> {
     for state in &timeline.states {
         let (weight, text) = match state.kind {
             StateKind::Leader => (550, format!("leads in term {}", state.term)),
+            _ if !timeline.names.is_empty() => continue,
             StateKind::Candidate => (200, format!("requests votes in term {}", state.term)),
             StateKind::Follower if state.term > 0 => {
                 (60, format!("follows in term {}", state.term))
@@ -93,7 +109,7 @@ fn entries(timeline: &Timeline) -> Vec<RankedLine> {
         entries.push(RankedLine { at: state.from, weight, who: member(state.member), text });
     }
     for mark in &timeline.marks {
-        if timeline.faults.iter().any(|fault| fault.from == mark.at) {
+        if timeline.names.is_empty() && timeline.faults.iter().any(|fault| fault.from == mark.at) {
             continue;
         }
         let weight = match mark.kind {
@@ -108,17 +124,30 @@ fn entries(timeline: &Timeline) -> Vec<RankedLine> {
         entries.push(RankedLine { at: mark.at, weight, who, text });
     }
     if let Some(at) = timeline.healed {
-        let text = "faults have ended: a quorum is healed, then all members".to_owned();
+        let text = match timeline.names.is_empty() {
+            true => "faults have ended: a quorum is healed, then all members".to_owned(),
+            false => "faults have ended, and all replicas are ready".to_owned(),
+        };
         entries.push(RankedLine { at, weight: 400, who: "cluster".to_owned(), text });
     }
-    entries.extend(timeline.calls.iter().map(call_entry));
+    entries.extend(timeline.calls.iter().map(|call| call_entry(call, timeline, cut)));
+    for line in &timeline.logs {
+        // The events of the service say more about its bug than those of its member.
+        let is_of_member = line.text.contains(" quorate") || line.text.contains(" raft");
+        let is_warning = line.text.starts_with("WARN") || line.text.starts_with("ERROR");
+        let weight = (if is_of_member { 5 } else { 35 }) << u8::from(is_warning);
+        let text = line.text.clone();
+        entries.push(RankedLine { at: line.at, weight, who: member(line.member), text });
+    }
     entries
 }
 
-fn call_entry(call: &CallSpan) -> RankedLine {
+fn call_entry(call: &CallSpan, timeline: &Timeline, cut: Shortener) -> RankedLine {
     let weight = match call.outcome {
         _ if call.involved => 10_000,
         _ if call.probe => 1,
+        // The bug of a service often begins with a call that a fault has interrupted.
+        Outcome::Unknown if !timeline.names.is_empty() => 100,
         Outcome::Unknown | Outcome::Open => 40,
         Outcome::Done => 30,
         Outcome::Failed => 20,
@@ -126,12 +155,12 @@ fn call_entry(call: &CallSpan) -> RankedLine {
     let ended = match call.to {
         Some(to) => {
             let waited = words::duration(to.saturating_sub(call.from));
-            format!("{} ({waited})", words::cut(&call.result, 70))
+            format!("{} ({waited})", cut(&call.result, 70))
         }
         None => "no response until the end".to_owned(),
     };
-    let text = format!("{} -> {ended}", words::cut(&call.request, 50));
-    RankedLine { at: call.from, weight, who: format!("member {}", call.member), text }
+    let text = format!("{} -> {ended}", cut(&call.request, 50));
+    RankedLine { at: call.from, weight, who: timeline.name_of(call.member), text }
 }
 
 /// Adds weight to entries shortly before the violation, which explain more than earlier ones.

@@ -10,8 +10,9 @@ use quorate_streams::Socket;
 use quorate_types::Instant;
 use tracing::debug;
 
+use super::Phase;
 use super::handshake::{Acceptor, Handshake, HandshakeStep};
-use super::mailbox::{ConnectionWaker, HANDSHAKES_MAX, Mailbox, Phase};
+use super::mailbox::{ConnectionWaker, HANDSHAKES_MAX, Mailbox};
 use super::served::{NextTurn, ServedClient};
 use crate::client::Client;
 use crate::member::remote::{ClientHost, ClientIdentity};

@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use quorate_client::remote::channel::LoopWaker;
 use quorate_streams::Socket;
 
+use super::{Phase, ServerControl};
+
 pub(super) struct Mailbox {
     pub(super) waker: LoopWaker,
     mail: Mutex<Mail>,
@@ -24,14 +26,6 @@ pub(super) struct Mail {
     pub(super) turns_away: bool,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
-    #[default]
-    Serving,
-    Draining,
-    Stopped,
-}
-
 impl Mailbox {
     pub(super) fn new(registry: &mio::Registry) -> io::Result<Self> {
         Ok(Self { waker: LoopWaker::new(registry)?, mail: Mutex::default() })
@@ -45,22 +39,24 @@ impl Mailbox {
         }
     }
 
-    pub(super) fn enter(&self, phase: Phase) {
+    pub(super) fn take(&self) -> Mail {
+        let mut mail = self.mail.lock();
+        let empty = Mail { phase: mail.phase, turns_away: mail.turns_away, ..Mail::default() };
+        std::mem::replace(&mut mail, empty)
+    }
+}
+
+impl ServerControl for Mailbox {
+    fn enter(&self, phase: Phase) {
         let mut mail = self.mail.lock();
         mail.phase = mail.phase.max(phase);
         self.waker.notify();
     }
 
-    pub(super) fn turn_away(&self, turns_away: bool) {
+    fn turn_away(&self, turns_away: bool) {
         if std::mem::replace(&mut self.mail.lock().turns_away, turns_away) != turns_away {
             self.waker.notify();
         }
-    }
-
-    pub(super) fn take(&self) -> Mail {
-        let mut mail = self.mail.lock();
-        let empty = Mail { phase: mail.phase, turns_away: mail.turns_away, ..Mail::default() };
-        std::mem::replace(&mut mail, empty)
     }
 }
 

@@ -49,6 +49,9 @@ impl ResourceMeter {
 
 /// Returns the resident memory of the process, on Linux.
 fn resident_memory() -> Option<ByteSize> {
+    if quorate_types::threads::is_simulated() {
+        return None;
+    }
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.split_whitespace().next()?.parse().ok().map(ByteSize::kib)

@@ -137,13 +137,18 @@ impl ClientHost {
         ClientConnection::new(self.clone(), identity, waker)
     }
 
+    /// Returns the time by which its connections go.
+    pub fn now(&self) -> Instant {
+        self.client.now()
+    }
+
     /// Asks all clients to leave. Advance every connection afterwards.
     pub fn drain(&self) {
         self.set_leaving(true);
     }
 
     /// Sets whether clients are asked to leave. If it returns `true`, advance every connection.
-    pub(crate) fn set_leaving(&self, is_leaving: bool) -> bool {
+    pub fn set_leaving(&self, is_leaving: bool) -> bool {
         self.is_leaving.swap(is_leaving, Ordering::SeqCst) != is_leaving
     }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use quorate_client::auth::PasswordHash;
@@ -114,7 +113,7 @@ impl Authenticator for LocalMember {
             member.record_login(failed, AuditOutcome::Denied(AuthError::LoginFailed));
             promise(Err(KvError::Auth(AuthError::LoginFailed).into()));
         };
-        if thread::Builder::new().name("quorate-login".to_owned()).spawn(compare).is_err() {
+        if quorate_types::threads::spawn("quorate-login", compare).is_err() {
             return Pending::ready(Err(Error::Overloaded));
         }
         let client = Client::over(backend, self.client.runtime(), self.client.timeout());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::{Deadline, block_on, completion, wake};
-use quorate_types::{Instant, Task};
+use quorate_types::{Instant, Task, threads};
 
 use super::MemberBackend;
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
@@ -19,7 +19,7 @@ impl Runtime for MemberBackend {
     }
 
     fn sleep(&self, duration: Duration) {
-        std::thread::sleep(duration);
+        threads::sleep(duration);
     }
 
     fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {

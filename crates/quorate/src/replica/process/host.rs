@@ -1,14 +1,13 @@
 //! The folder, the member and the network of a real replica.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
-use quorate_types::MemberId;
+use quorate_types::{MemberId, threads};
 use tracing::warn;
 
 use super::folder::ReplicaFolder;
@@ -27,6 +26,7 @@ use crate::member::node::{Node, open_transport};
 use crate::replica::exchange::Exchange;
 use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
 use crate::replica::report::{MemberStart, ReplicaNote};
+use crate::replica::simulated::MACHINE;
 use crate::tools::repair;
 
 pub(super) struct ProcessHost {
@@ -93,7 +93,7 @@ impl ProcessHost {
         self.routes.leave_member();
         let deadline = Instant::now() + timeout;
         while !self.routes.has_left_member() && Instant::now() < deadline {
-            thread::sleep(Duration::from_millis(2));
+            threads::sleep(Duration::from_millis(2));
         }
         self.shared.state.lock().operator = None;
         self.node.take()
@@ -178,12 +178,17 @@ impl ReplicaHost for ProcessHost {
     fn put_aside(&mut self, is_kept: bool) -> Result<(), String> {
         match &self.folder {
             Some(folder) => folder.put_aside(is_kept)?,
-            None => self.config.data = Data::Memory(MemoryData::new()),
+            None => {
+                let data = MemoryData::new();
+                MACHINE.get().into_iter().for_each(|machine| machine.store_data(&data));
+                self.config.data = Data::Memory(data);
+            }
         }
         Ok(())
     }
 
     fn store_note(&mut self, note: &ReplicaNote) -> Result<(), String> {
+        MACHINE.get().into_iter().for_each(|machine| machine.store_note(note));
         self.folder.iter().try_for_each(|it| it.store_note(note)).map_err(|it| it.to_string())
     }
 
@@ -205,7 +210,7 @@ impl ReplicaHost for ProcessHost {
             let response = contacts.send(&to, request, timeout);
             exchange.complete(to, response.map_err(|error| error.to_string()));
         };
-        if let Err(error) = thread::Builder::new().name("quorate-report".to_owned()).spawn(body) {
+        if let Err(error) = threads::spawn("quorate-report", body) {
             self.shared.exchange.complete(address.to_owned(), Err(error.to_string()));
         }
     }

@@ -13,7 +13,7 @@ use crate::core::{Input, SnapshotEnd};
 use crate::driver::metrics::TransferMeter;
 use crate::driver::pacer::Pacer;
 use crate::driver::stop::{StopCause, StopSignal};
-use crate::driver::threads::{Duty, spawn};
+use crate::driver::threads::{Duty, start_thread};
 use crate::machine::{MachineError, SnapshotSource, go_on_after};
 
 impl<R: Send + 'static> SnapshotExchange<R> {
@@ -35,7 +35,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         let snapshots = this.clone();
         let signal = signal.clone();
         let body = move || snapshots.run_sender(to, head, after, &*transport, &signal);
-        match spawn(SEND_THREAD, Duty::Consensus, body) {
+        match start_thread(SEND_THREAD, Duty::Consensus, body) {
             // An earlier thread for the same peer has ended, or is about to.
             Ok(sender) => {
                 shelf.sending.insert(to, true);

@@ -60,12 +60,12 @@ impl Condvar {
         &self,
         guard: &mut MutexGuard<'_, T>,
         until: Instant,
-    ) -> TimedOut {
+    ) -> bool {
         if until <= now() {
-            return TimedOut(true);
+            return true;
         }
         self.wait(guard);
-        TimedOut(false)
+        false
     }
 
     pub(in crate::driver) fn notify_one(&self) {
@@ -77,12 +77,13 @@ impl Condvar {
     }
 }
 
-pub(in crate::driver) struct TimedOut(bool);
+pub(in crate::driver) type JoinHandle = shuttle::thread::JoinHandle<()>;
 
-impl TimedOut {
-    pub(in crate::driver) fn timed_out(&self) -> bool {
-        self.0
-    }
+pub(in crate::driver) fn spawn(
+    name: &str,
+    body: impl FnOnce() + Send + 'static,
+) -> std::io::Result<JoinHandle> {
+    shuttle::thread::Builder::new().name(name.to_owned()).spawn(body)
 }
 
 /// Ignores poisoning: as in production, a panic under a lock does not affect the lock.

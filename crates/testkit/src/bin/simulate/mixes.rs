@@ -55,7 +55,8 @@ fn parse(mut words: ArgList) -> Result<MixesArgs, String> {
 }
 
 fn run(request: &MixesArgs) -> io::Result<ExitCode> {
-    let classes: Vec<FaultClass> = FaultClass::all().collect();
+    let classes: Vec<FaultClass> =
+        FaultClass::all().filter(|class| *class <= FaultClass::ActorStalls).collect();
     let pairs = classes.iter().enumerate().flat_map(|(position, one)| {
         classes[position + 1..].iter().map(|other| vec![*one, *other]).collect::<Vec<_>>()
     });

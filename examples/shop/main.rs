@@ -26,14 +26,19 @@
 //! After the status 503, a caller repeats its request with the same key. A real service
 //! authenticates its callers.
 
+#[cfg(all(test, target_os = "linux"))]
+mod simulation;
+
 use std::env;
 use std::error::Error;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
+use axum::serve::Listener;
 use axum::{Json, Router};
 use quorate::error::KvError;
 use quorate::recipes::{Job, Jobs, RecipeError, Schedule, Tick};
@@ -68,7 +73,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let mut terminate = signal(SignalKind::terminate())?;
     let listener = TcpListener::bind(variable_or("SHOP_HTTP", "127.0.0.1:8080")).await?;
-    let replica = Replica::start(config()?, replicas()?)?;
+    run(config()?, replicas()?, listener, async move { _ = terminate.recv().await }).await
+}
+
+/// Runs the service, in production and in `simulation.rs`.
+async fn run(
+    config: Config,
+    replicas: Replicas,
+    listener: impl Listener<Addr = SocketAddr>,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Box<dyn Error>> {
+    let replica = Replica::start(config, replicas)?;
     let db = replica.client().namespaced("shop/");
     let orders = db.typed::<Order>("orders/").indexed("orders-by/")?;
     let orders = orders.index("customer", |order| order.customer.clone());
@@ -93,7 +108,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .route("/report", get(read_report))
         .route("/voters/{count}", put(set_voters))
         .with_state(shop);
-    Ok(replica.serve(listener, app, async move { _ = terminate.recv().await }).await?)
+    Ok(replica.serve(listener, app, shutdown).await?)
 }
 
 fn config() -> Result<Config, Box<dyn Error>> {

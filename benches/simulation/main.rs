@@ -1,0 +1,40 @@
+//! The speed of a simulation of services on one core: three replicas, and ten requests a second
+//! that each run a transaction. The seeds that run twice count once.
+
+use std::time::Instant;
+
+use axum::routing::post;
+use axum::{Json, Router};
+use quorate::{Error, Replica, add};
+use quorate_testkit::service::{Env, ServiceResult};
+use quorate_testkit::{Faults, Sim, millis};
+
+fn main() {
+    for (name, faults) in [("without faults", Faults::none()), ("with faults", Faults::swarm())] {
+        let sim = Sim::new("counter").replicas(3, serve).clients(1, call).faults(faults);
+        let begun = Instant::now();
+        let summary = sim.seeds(0..48).threads(1).run();
+        let speed = summary.time.div_duration_f64(begun.elapsed());
+        println!("{name}: {speed:.0} simulated seconds a second");
+    }
+}
+
+async fn serve(env: Env) -> ServiceResult {
+    let replica = Replica::start(env.replica_config(), env.replicas())?;
+    let db = replica.client();
+    let count = async move || {
+        let sum: Result<_, Error> = db.transact(async |tx| tx.add(add("count", 1)).await).await;
+        Json(sum.ok().map(|sum| sum.value))
+    };
+    let app = Router::new().route("/", post(count));
+    Ok(replica.serve(env.listener(80), app, env.shutdown()).await?)
+}
+
+async fn call(env: Env) -> ServiceResult {
+    let mut ticks = tokio::time::interval(millis(100));
+    while !env.faults_over() {
+        ticks.tick().await;
+        tokio::spawn(env.request("POST", "http://counter/").into_future());
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! The volume, the network and the source of a replica in a simulation of services.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use quorate_client::ClientCredentials;
+use quorate_transport::Transport;
+use quorate_types::{ClusterId, MemberId};
+
+use super::process::{Shared, StopMode};
+use super::readiness::Readiness;
+use super::report::ReplicaNote;
+use super::settings::Replicas;
+use super::source::{Listing, Source};
+use crate::client::status::Status;
+use crate::config::memory::MemoryData;
+use crate::config::remote_clients::RemoteClients;
+use crate::config::{Config, Data};
+use crate::member::operator::Operator;
+use crate::member::simulated::{DEVICES, MemberDevices};
+
+/// The machine of the simulated process that runs at present.
+pub trait ReplicaMachine: MemberDevices + Sync {
+    /// Returns its name, its address, and the content of its volume.
+    fn mount(&self) -> (String, String, MemoryData, ReplicaNote);
+
+    /// Replaces the data on its volume.
+    fn store_data(&self, data: &MemoryData);
+
+    /// Replaces the note on its volume.
+    fn store_note(&self, note: &ReplicaNote);
+
+    /// Returns the replicas of the platform.
+    fn listing(&self) -> Listing;
+
+    /// Creates a transport.
+    fn transport(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport>;
+
+    /// Takes the replica that the process has started.
+    fn adopt(&self, replica: ReplicaControl);
+}
+
+/// A handle that does not keep its replica running.
+#[derive(Clone)]
+pub struct ReplicaControl(pub(super) Arc<Shared>);
+
+thread_local! {
+    pub(super) static MACHINE: Cell<Option<&'static dyn ReplicaMachine>> =
+        const { Cell::new(None) };
+}
+
+/// Runs all replicas that the calling thread starts on `machine`.
+pub fn set_machine(machine: &'static dyn ReplicaMachine) {
+    MACHINE.set(Some(machine));
+    DEVICES.set(Some(machine));
+}
+
+/// Replaces all settings that refer to a real machine. Returns the note on the volume.
+pub(super) fn move_onto(
+    machine: &'static dyn ReplicaMachine,
+    config: &mut Config,
+    replicas: &mut Replicas,
+) -> ReplicaNote {
+    let (name, address, data, note) = machine.mount();
+    let transport = |cluster, member| machine.transport(cluster, member);
+    *config = config.clone().named(name).at(address).over(transport);
+    config.data = Data::Memory(data);
+    config.listen = None;
+    config.remote_clients.get_or_insert_with(RemoteClients::insecure);
+    replicas.credentials.get_or_insert_with(ClientCredentials::insecure);
+    replicas.source = Source::Custom(Arc::new(|| Ok(machine.listing())));
+    replicas.backups = None;
+    note
+}
+
+impl ReplicaControl {
+    /// Returns its readiness.
+    pub fn readiness(&self) -> Readiness {
+        self.0.state.lock().readiness.clone()
+    }
+
+    /// Returns the handle of its member, if it has one.
+    pub fn operator(&self) -> Option<Operator> {
+        self.0.state.lock().operator.clone()
+    }
+
+    /// Returns the status of its member, if it has one.
+    pub fn status(&self) -> Option<Status> {
+        self.operator().map(|operator| operator.member.status())
+    }
+
+    /// Lets its threads end.
+    pub fn kill(&self) {
+        self.0.order(StopMode::Kill);
+    }
+}
+
+impl std::fmt::Debug for ReplicaControl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "ReplicaControl({})", self.readiness())
+    }
+}

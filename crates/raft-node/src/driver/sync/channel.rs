@@ -1,0 +1,65 @@
+//! An unbounded channel whose receiver can also block in a simulation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::{self, RecvError, SendError, TryIter, TryRecvError};
+use quorate_types::threads::scheduler;
+
+pub(in crate::driver) struct Sender<T>(channel::Sender<T>, WaitKey);
+
+pub(in crate::driver) struct Receiver<T>(channel::Receiver<T>, WaitKey);
+
+/// Identifies a channel by an address. Dropping it wakes the receiver.
+#[derive(Clone, Default)]
+struct WaitKey(Arc<u8>);
+
+pub(in crate::driver) fn unbounded<T>() -> (Sender<T>, Receiver<T>) {
+    let (sender, receiver) = channel::unbounded();
+    let key = WaitKey::default();
+    (Sender(sender, key.clone()), Receiver(receiver, key))
+}
+
+impl<T> Sender<T> {
+    pub(in crate::driver) fn send(&self, value: T) -> Result<(), SendError<T>> {
+        self.0.send(value).inspect(|()| self.1.notify())
+    }
+}
+
+impl<T> Receiver<T> {
+    pub(in crate::driver) fn recv(&self) -> Result<T, RecvError> {
+        let Some(scheduler) = scheduler() else { return self.0.recv() };
+        loop {
+            match self.0.try_recv() {
+                Err(TryRecvError::Empty) => scheduler.block(self.1.address(), Duration::MAX),
+                result => return result.map_err(|_| RecvError),
+            }
+        }
+    }
+
+    pub(in crate::driver) fn try_iter(&self) -> TryIter<'_, T> {
+        self.0.try_iter()
+    }
+
+    pub(in crate::driver) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl WaitKey {
+    fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    fn notify(&self) {
+        if let Some(scheduler) = scheduler() {
+            scheduler.notify(self.address());
+        }
+    }
+}
+
+impl Drop for WaitKey {
+    fn drop(&mut self) {
+        self.notify();
+    }
+}

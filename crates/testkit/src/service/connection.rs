@@ -1,0 +1,242 @@
+//! Connections: ordered streams of bytes over the links, with a window, resets and half-closing.
+
+use std::cell::RefCell;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::executor::{self, ProcessId, SIMULATION};
+use super::http_calls::HttpCalls;
+use super::machines::EndCause;
+use super::{journal, links};
+use crate::oracle::consensus::hash_bytes;
+use crate::sim::secs;
+
+/// One end of a simulated TCP connection. It implements the I/O traits of tokio.
+pub struct Connection {
+    wire: Arc<Mutex<Wire>>,
+    side: usize,
+}
+
+struct Wire {
+    /// The end that has connected, and the one that has accepted.
+    ends: [WireEnd; 2],
+    calls: HttpCalls,
+}
+
+#[derive(Default)]
+struct WireEnd {
+    process: ProcessId,
+    /// The bytes that it has written and that have not arrived.
+    outbound: BytesMut,
+    inbound: BytesMut,
+    has_shut_down: bool,
+    has_received_all: bool,
+    is_closed: bool,
+    is_reset: bool,
+    is_sending: bool,
+    /// Its machine has lost power, and responds to nothing.
+    is_silent: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+thread_local! {
+    static WIRES: RefCell<Vec<Weak<Mutex<Wire>>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Returns the ends of a new connection.
+pub(super) fn pair(processes: [ProcessId; 2]) -> [Connection; 2] {
+    let ends = processes.map(|process| WireEnd { process, ..WireEnd::default() });
+    let wire = Arc::new(Mutex::new(Wire { ends, calls: HttpCalls::new(processes) }));
+    WIRES.with_borrow_mut(|wires| {
+        if wires.len() == wires.capacity() {
+            wires.retain(|wire| wire.strong_count() > 0);
+            wires.reserve(wires.len());
+        }
+        wires.push(Arc::downgrade(&wire));
+    });
+    [CALLER, 1].map(|side| Connection { wire: wire.clone(), side })
+}
+
+/// Closes the connections of a process that has ended.
+pub(super) fn close_all(process: ProcessId, cause: EndCause) {
+    let wires: Vec<_> = WIRES.with_borrow(|wires| wires.iter().filter_map(Weak::upgrade).collect());
+    for (shared, side) in wires.iter().flat_map(|wire| [(wire, 0), (wire, 1)]) {
+        let mut wire = shared.lock();
+        if wire.ends[side].process != process {
+            continue;
+        }
+        if cause == EndCause::Shutdown && side != CALLER && !wire.ends[side].is_reset {
+            wire.calls.on_shutdown();
+        }
+        wire.ends[side].is_silent = cause == EndCause::PowerLoss;
+        wire.close(shared, side);
+    }
+}
+
+impl Connection {
+    /// Leaves its HTTP calls out of the timeline.
+    pub(super) fn hide(&self) {
+        self.wire.lock().calls.hide();
+    }
+
+    pub(super) fn peer(&self) -> usize {
+        self.wire.lock().ends[1 - self.side].process.machine
+    }
+}
+
+impl Wire {
+    fn close(&mut self, shared: &Arc<Mutex<Self>>, side: usize) {
+        if !std::mem::replace(&mut self.ends[side].is_closed, true) {
+            if side == CALLER {
+                self.calls.on_close();
+            }
+            self.ends[side].has_shut_down = true;
+            self.send(shared, side);
+        }
+    }
+
+    fn send(&mut self, shared: &Arc<Mutex<Self>>, side: usize) {
+        let is_over = self.ends[1 - side].is_closed && self.ends[side].is_closed;
+        if !is_over && !std::mem::replace(&mut self.ends[side].is_sending, true) {
+            executor::spawn(SIMULATION, carry(shared.clone(), side));
+        }
+    }
+
+    fn split(&mut self, side: usize) -> [&mut WireEnd; 2] {
+        self.ends.get_disjoint_mut([side, 1 - side]).expect("there are two sides")
+    }
+}
+
+impl WireEnd {
+    fn reset(&mut self) {
+        self.is_reset = true;
+        self.reader.take().into_iter().chain(self.writer.take()).for_each(Waker::wake);
+    }
+}
+
+/// Moves all that one end has written to the other one.
+async fn carry(wire: Arc<Mutex<Wire>>, side: usize) {
+    let [from, to] = wire.lock().split(side).map(|end| end.process.machine);
+    loop {
+        let size = wire.lock().ends[side].outbound.len();
+        links::travel(from, to).await;
+        if wire.lock().ends.iter().any(|end| end.is_silent) {
+            executor::sleep(SILENCE_MAX).await;
+            break;
+        }
+        let mut wire = wire.lock();
+        let [sender, receiver] = wire.split(side);
+        if sender.is_reset || links::breaks_connection(from, to) {
+            break;
+        }
+        receiver.inbound.unsplit(sender.outbound.split_to(size));
+        receiver.has_received_all = sender.has_shut_down && sender.outbound.is_empty();
+        receiver.reader.take().into_iter().for_each(Waker::wake);
+        // A writer must not wait for an end that reads no more. That end's last bytes come first.
+        let refuses =
+            |it: &WireEnd| it.is_closed && it.outbound.is_empty() && !it.inbound.is_empty();
+        if refuses(sender) || refuses(receiver) {
+            break;
+        }
+        if sender.outbound.is_empty() {
+            sender.is_sending = false;
+            return;
+        }
+    }
+    wire.lock().ends.iter_mut().for_each(WireEnd::reset);
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut wire = self.wire.lock();
+        let [own, peer] = wire.split(self.side);
+        let is_empty = own.inbound.is_empty() && !own.has_received_all;
+        if own.is_closed || (is_empty && own.is_reset) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        if is_empty {
+            own.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        let bytes = own.inbound.split_to(own.inbound.len().min(buffer.remaining()));
+        buffer.put_slice(&bytes);
+        peer.writer.take().into_iter().for_each(Waker::wake);
+        wire.calls.on_read(self.side == CALLER, &bytes);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut wire = self.wire.lock();
+        let [own, peer] = wire.split(self.side);
+        if own.is_reset || own.has_shut_down {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        let room = WINDOW_SIZE - own.outbound.len() - peer.inbound.len();
+        if room == 0 {
+            own.writer = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        let bytes = &bytes[..bytes.len().min(room)];
+        own.outbound.extend_from_slice(bytes);
+        journal::trace(own.process.machine, || {
+            let shown = bytes[..bytes.len().min(TRACED_SIZE)].escape_ascii();
+            format!("sends \"{shown}\" ({} bytes, hash {:x})", bytes.len(), hash_bytes(0, bytes))
+        });
+        wire.calls.on_write(self.side == CALLER, bytes);
+        wire.send(&self.wire, self.side);
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut wire = self.wire.lock();
+        if !std::mem::replace(&mut wire.ends[self.side].has_shut_down, true) {
+            wire.send(&self.wire, self.side);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.wire.lock().close(&self.wire, self.side);
+    }
+}
+
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
+}
+
+const CALLER: usize = 0;
+
+/// The bytes of one direction that are written and not read.
+const WINDOW_SIZE: usize = 1 << 20;
+
+/// A connection notices after this time that its peer has lost power, as with a short keepalive.
+const SILENCE_MAX: Duration = secs(10);
+
+/// Enough for the head of an HTTP message and a small body.
+const TRACED_SIZE: usize = 300;

@@ -1,0 +1,173 @@
+//! What a process gets from its simulation.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::error::Error;
+use std::fmt::Debug;
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+
+use quorate::{Client, ClientCredentials, Config, Pending, Replicas};
+
+use super::connection::Connection;
+use super::devices::MEMBER_PORT;
+use super::executor::{self, ProcessId};
+use super::history::Invocation;
+use super::http::{HttpConnector, HttpRequest};
+use super::listener::{self, Listener};
+use super::machines::{self, Machine};
+use super::{journal, nemesis};
+
+/// The result of a simulated process.
+pub type ServiceResult = Result<(), Box<dyn Error>>;
+
+/// The environment of one simulated process. Use it only in the tasks of that process.
+#[derive(Clone, Copy, Debug)]
+pub struct Env {
+    process: ProcessId,
+    number: usize,
+    is_updated: bool,
+}
+
+thread_local! {
+    pub(super) static SHARED: RefCell<Vec<Rc<dyn Any>>> = const { RefCell::new(Vec::new()) };
+}
+
+impl Env {
+    pub(super) fn new(process: ProcessId, machine: &Machine) -> Self {
+        Self { process, number: machine.number, is_updated: machine.is_updated }
+    }
+
+    /// Returns the host name of the machine, such as `replica-0`, `worker-1` or `client-2`.
+    pub fn name(self) -> String {
+        machines::name(self.process.machine)
+    }
+
+    /// Returns the number of the machine among those of its kind, from 0.
+    pub fn number(self) -> usize {
+        self.number
+    }
+
+    /// Returns whether this process should run the new version of the service. A rolling update
+    /// changes that for one replica and worker after the other, and the next one changes it back.
+    pub fn is_updated(self) -> bool {
+        self.is_updated
+    }
+
+    /// Returns default settings for [`Replica::start`](quorate::Replica::start). Any others work,
+    /// too: the simulation replaces their folder, name, address and network, and keeps the rest.
+    pub fn replica_config(self) -> Config {
+        Config::new("/data")
+    }
+
+    /// Returns the default roles for [`Replica::start`](quorate::Replica::start). Any others work,
+    /// too: the simulation replaces their source, and makes no backups.
+    pub fn replicas(self) -> Replicas {
+        Replicas::dns(format!("replicas:{MEMBER_PORT}"))
+    }
+
+    /// Connects a remote client to the replicas. [`quorate::connect`] does the same with any name.
+    ///
+    /// # Errors
+    ///
+    /// As [`quorate::connect`].
+    pub fn connect(self) -> Pending<Client> {
+        quorate::connect([format!("replicas:{MEMBER_PORT}")], ClientCredentials::insecure())
+    }
+
+    /// Listens on a port of this machine.
+    ///
+    /// # Panics
+    ///
+    /// If the port is in use. Members use 2380.
+    #[track_caller]
+    pub fn listener(self, port: u16) -> Listener {
+        let is_free = port != MEMBER_PORT && !Listener::is_bound(self.process, port);
+        assert!(is_free, "port {port} is in use");
+        Listener::bind(self.process, port)
+    }
+
+    /// Connects to a machine by its name, or to any ready replica by the name of the simulation.
+    /// It waits while the link is cut. An unknown name fails the test.
+    ///
+    /// # Errors
+    ///
+    /// [`io::ErrorKind::ConnectionRefused`] if nothing listens there, or no replica is ready.
+    pub async fn dial(self, host: &str, port: u16) -> io::Result<Connection> {
+        listener::dial(self.process, listener::resolve(self.process, host), port).await
+    }
+
+    /// Returns [`Self::dial`] as a connector for hyper and tonic.
+    pub fn connector(self) -> HttpConnector {
+        HttpConnector(self.process)
+    }
+
+    /// Begins an HTTP request. The host of the URL is a name as for [`Self::dial`].
+    pub fn request(self, method: &str, url: impl AsRef<str>) -> HttpRequest {
+        HttpRequest::new(self.connector(), method, url.as_ref())
+    }
+
+    /// Returns a future that completes when the platform asks the process to stop, as with
+    /// `SIGTERM`. The process is killed 30 s later. Without this call, the signal ends it at once.
+    pub fn shutdown(self) -> impl Future<Output = ()> + Send + 'static {
+        let signal = machines::with_process(self.process, |process| {
+            process.handles_signal = true;
+            process.signal.subscribe()
+        });
+        async move {
+            if let Some(mut signal) = signal {
+                let _ended = signal.wait_for(Option::is_some).await;
+            }
+        }
+    }
+
+    /// Returns whether all faults have ended and all replicas are ready again. Clients must end
+    /// within five minutes from then.
+    pub fn faults_over(self) -> bool {
+        nemesis::are_faults_over()
+    }
+
+    /// Returns a number that depends only on the seed, as those of `rand` do here.
+    ///
+    /// # Panics
+    ///
+    /// If the range is empty.
+    #[track_caller]
+    pub fn random(self, range: Range<u64>) -> u64 {
+        assert!(!range.is_empty(), "the range {range:?} is empty");
+        executor::with_process(self.process, |it| it.random.between(range.start, range.end - 1))
+    }
+
+    /// Records that an operation begins, for the [`Check`](super::Check) of this type of input.
+    pub fn invoke(self, input: impl Debug + Send + 'static) -> Invocation {
+        Invocation::begin(self.process, format!("{input:?}"), Box::new(input))
+    }
+
+    /// Adds a line to the timeline, for [`must_reach`](super::ServiceSim::must_reach).
+    pub fn reached(self, condition: impl Into<String>) {
+        if machines::is_running(self.process) {
+            journal::log(self.process.machine, condition.into());
+        }
+    }
+
+    /// Calls `work` with the one value of a type that all processes of this run share, and that
+    /// survives crashes. It is for the notes of a test.
+    ///
+    /// # Panics
+    ///
+    /// If `work` asks for the same type.
+    pub fn shared<T: Default + 'static, R>(self, work: impl FnOnce(&mut T) -> R) -> R {
+        // A real crash runs no destructors, so those of an ended process must leave no trace.
+        if !machines::is_running(executor::current()) {
+            return work(&mut T::default());
+        }
+        let found = SHARED.with_borrow(|all| all.iter().find_map(|it| it.clone().downcast().ok()));
+        let value: Rc<RefCell<T>> = found.unwrap_or_else(|| {
+            let value = Rc::<RefCell<T>>::default();
+            SHARED.with_borrow_mut(|all| all.push(value.clone()));
+            value
+        });
+        work(&mut value.borrow_mut())
+    }
+}

@@ -1,0 +1,171 @@
+//! What a run records: its timeline, the operations of its clients, and its first violation.
+
+use std::cell::RefCell;
+use std::io;
+use std::sync::LazyLock;
+
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
+use tracing::{Dispatch, Level};
+
+use super::executor::{self, now};
+use super::history::RecordedOperation;
+use super::machines;
+use crate::rng::nanos;
+use crate::timeline::{CallSpan, LogLine, Mark, MarkKind, Outcome, StateKind, StateSpan, Timeline};
+use crate::violation::Violation;
+
+#[derive(Default)]
+pub(super) struct Journal {
+    pub(super) timeline: Timeline,
+    pub(super) operations: Vec<RecordedOperation>,
+    pub(super) last_stamp: u64,
+    pub(super) violation: Option<Violation>,
+    /// The HTTP calls that a process has left without a response at an orderly stop.
+    pub(super) dropped_calls: Vec<usize>,
+    /// All that two runs of a plan must agree on, if they are compared.
+    pub(super) trace: Option<Vec<String>>,
+}
+
+thread_local! {
+    pub(super) static JOURNAL: RefCell<Journal> = RefCell::default();
+}
+
+pub(super) fn fail(violation: Violation) {
+    JOURNAL.with_borrow_mut(|journal| _ = journal.violation.get_or_insert(violation));
+}
+
+pub(super) fn has_failed() -> bool {
+    JOURNAL.with_borrow(|journal| journal.violation.is_some())
+}
+
+/// Fails the run, because the present process does what a simulation cannot repeat.
+pub(super) fn escape(action: &str) {
+    if let Some(name) = machines::current_name() {
+        let mut violation = Violation::new(ESCAPE, format!("{name} {action}."));
+        JOURNAL.with_borrow_mut(|journal| {
+            // A refused call often causes a panic, which says where the call was.
+            if let Some(panic) = journal.violation.take_if(|it| it.checker == PANIC) {
+                violation.detail += &format!("\nThen {}", panic.detail);
+            }
+            journal.violation.get_or_insert(violation);
+        });
+    }
+}
+
+/// Fails the run, unless the panic is of a process that has ended.
+pub(super) fn on_panic(text: String) {
+    if let Some(name) = machines::current_name() {
+        fail(Violation::new(PANIC, format!("{name} {text}")));
+    }
+}
+
+pub(super) fn trace(machine: usize, text: impl FnOnce() -> String) {
+    JOURNAL.with_borrow_mut(|Journal { trace, timeline, .. }| {
+        if let Some(trace) = trace {
+            trace.push(format!(
+                "{:.6} s {} {}",
+                now().as_secs_f64(),
+                timeline.names[machine],
+                text()
+            ));
+        }
+    });
+}
+
+pub(super) fn log(machine: usize, text: String) {
+    trace(machine, || text.clone());
+    let line = LogLine { member: machine as u64 + 1, at: nanos(now()), text };
+    JOURNAL.with_borrow_mut(|journal| journal.timeline.logs.push(line));
+}
+
+pub(super) fn mark(machine: usize, kind: MarkKind, text: String) {
+    trace(machine, || text.clone());
+    let mark = Mark { member: machine as u64 + 1, at: nanos(now()), kind, text };
+    JOURNAL.with_borrow_mut(|journal| journal.timeline.marks.push(mark));
+}
+
+/// Notes the state of a machine from now on.
+pub(super) fn set_state(machine: usize, kind: StateKind, term: u64) {
+    let member = machine as u64 + 1;
+    JOURNAL.with_borrow_mut(|journal| {
+        let states = &mut journal.timeline.states;
+        match states.iter_mut().rfind(|state| state.member == member) {
+            Some(last) if (last.kind, last.term) == (kind, term) => return,
+            Some(last) => last.to = nanos(now()),
+            None => {}
+        }
+        states.push(StateSpan { member, kind, term, from: nanos(now()), to: u64::MAX });
+    });
+}
+
+/// Returns the position of the new call in the timeline.
+pub(super) fn begin_call(machine: usize, request: String) -> usize {
+    trace(machine, || request.clone());
+    let call = CallSpan {
+        member: machine as u64 + 1,
+        from: nanos(now()),
+        to: None,
+        outcome: Outcome::Open,
+        request,
+        result: String::new(),
+        involved: false,
+        probe: false,
+    };
+    JOURNAL.with_borrow_mut(|journal| {
+        journal.timeline.calls.push(call);
+        journal.timeline.calls.len() - 1
+    })
+}
+
+pub(super) fn end_call(position: usize, outcome: Outcome, result: String) {
+    let member = JOURNAL.with_borrow_mut(|journal| {
+        let call = journal.timeline.calls.get_mut(position)?;
+        call.to = Some(nanos(now()));
+        call.outcome = outcome;
+        call.result.clone_from(&result);
+        Some(call.member)
+    });
+    member.into_iter().for_each(|member| trace(member as usize - 1, || format!("-> {result}")));
+}
+
+/// Ends the recording.
+pub(super) fn finish() -> Journal {
+    let mut journal = JOURNAL.take();
+    let timeline = &mut journal.timeline;
+    timeline.end = nanos(now());
+    timeline.states.iter_mut().for_each(|state| state.to = state.to.min(timeline.end));
+    timeline.states.sort_by_key(|state| state.member);
+    journal
+}
+
+/// Records the `tracing` events of this thread until the result is dropped.
+pub(super) fn subscribe(level: Level) -> DefaultGuard {
+    // While there is only one subscriber, a thread without it can disable an event for all.
+    static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
+    LazyLock::force(&SECOND);
+    let format = tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(level);
+    tracing::subscriber::set_default(format.with_writer(|| EventWriter).finish())
+}
+
+/// Gets each event in one call.
+struct EventWriter;
+
+impl io::Write for EventWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let process = executor::current();
+        if machines::is_running(process) {
+            log(process.machine, String::from_utf8_lossy(bytes).trim().to_owned());
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(super) const PANIC: &str = "service-panic";
+pub(super) const ESCAPE: &str = "not-simulated";
+
+pub(super) const NEVER_WAITS: &str =
+    "has a task that never waits, but time passes only while all do. Use `tokio::time::sleep`";

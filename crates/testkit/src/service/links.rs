@@ -1,0 +1,88 @@
+//! The links between machines, which members, remote clients and services share.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::executor::{self, now};
+use crate::rng::{Purpose, Stream};
+use crate::sim::millis;
+
+#[derive(Default)]
+pub(super) struct Links {
+    pub(super) seed: u64,
+    /// The longest time of a packet, without faults and with them.
+    pub(super) delay_max: Duration,
+    pub(super) lost_ppm: u64,
+    /// The chance that a connection breaks instead of delivering its next bytes.
+    pub(super) reset_ppm: u64,
+    links: BTreeMap<(usize, usize), Link>,
+}
+
+/// One direction between two machines.
+struct Link {
+    /// Its own, so that traffic elsewhere does not change it.
+    noise: Stream,
+    cut_until: Duration,
+    last_arrival: Duration,
+}
+
+thread_local! {
+    pub(super) static LINKS: RefCell<Links> = RefCell::default();
+}
+
+impl Links {
+    fn link(&mut self, from: usize, to: usize) -> &mut Link {
+        self.links.entry((from, to)).or_insert_with(|| Link {
+            noise: Stream::new(self.seed, Purpose::Link, from as u64, to as u64),
+            cut_until: Duration::ZERO,
+            last_arrival: Duration::ZERO,
+        })
+    }
+}
+
+pub(super) fn cut(from: usize, to: usize, lasting: Duration) {
+    LINKS.with_borrow_mut(|links| {
+        let link = links.link(from, to);
+        link.cut_until = link.cut_until.max(now() + lasting);
+    });
+}
+
+/// Returns how long a packet takes; `None` if it is lost. Packets keep their order.
+pub(super) fn delay(from: usize, to: usize) -> Option<Duration> {
+    if from == to {
+        return Some(LOOPBACK_DELAY);
+    }
+    LINKS.with_borrow_mut(|links| {
+        let Links { delay_max, lost_ppm, .. } = *links;
+        let link = links.link(from, to);
+        if now() < link.cut_until || link.noise.chance(lost_ppm) {
+            return None;
+        }
+        let arrival = now() + link.noise.duration(delay_max / 4, delay_max);
+        link.last_arrival = link.last_arrival.max(arrival);
+        Some(link.last_arrival - now())
+    })
+}
+
+/// Waits until a packet has arrived that is repeated while it is lost.
+pub(super) async fn travel(from: usize, to: usize) {
+    loop {
+        match delay(from, to) {
+            Some(delay) => return executor::sleep(delay).await,
+            None => executor::sleep(RETRANSMISSION).await,
+        }
+    }
+}
+
+pub(super) fn breaks_connection(from: usize, to: usize) -> bool {
+    LINKS.with_borrow_mut(|links| {
+        let reset_ppm = links.reset_ppm;
+        from != to && links.link(from, to).noise.chance(reset_ppm)
+    })
+}
+
+const LOOPBACK_DELAY: Duration = Duration::from_micros(20);
+
+/// The shortest timeout of TCP on Linux.
+const RETRANSMISSION: Duration = millis(200);

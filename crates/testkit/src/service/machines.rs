@@ -1,0 +1,292 @@
+//! The machines of a run, and the processes that start and end on them.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate::MemoryData;
+use quorate::simulation::machine::ReplicaControl;
+use quorate::simulation::replica::ReplicaNote;
+use tokio::sync::watch;
+
+use super::env::{Env, ServiceResult};
+use super::executor::{self, ProcessId, SIMULATION, now};
+use super::runtime::{MainFuture, ProcessRuntime};
+use super::transport::MemberPort;
+use super::{connection, journal, nemesis};
+use crate::sim::{millis, secs};
+use crate::timeline::{MarkKind, StateKind};
+use crate::violation::Violation;
+
+pub(super) type Program = Arc<dyn Fn(Env) -> MainFuture + Send + Sync>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum MachineKind {
+    Replica,
+    Worker,
+    Server,
+    Client,
+    /// It runs the setup and the final check.
+    Checker,
+}
+
+pub(super) struct Machine {
+    pub(super) name: String,
+    pub(super) kind: MachineKind,
+    /// Its number among those of its kind.
+    pub(super) number: usize,
+    pub(super) program: Program,
+    /// Whether its next process is of the new version.
+    pub(super) is_updated: bool,
+    /// Whether the platform restarts its process.
+    pub(super) is_wanted: bool,
+    pub(super) process: Option<Process>,
+    pub(super) volume: Option<(MemoryData, ReplicaNote)>,
+    /// The time of an fsync beyond the usual one.
+    pub(super) disk_delay: Duration,
+    /// How its last process has ended.
+    pub(super) last_end: String,
+    /// The last of its processes that has returned an error.
+    failed_start: Option<u64>,
+    starts: u64,
+}
+
+pub(super) struct Process {
+    pub(super) id: ProcessId,
+    pub(super) replica: Option<ReplicaControl>,
+    pub(super) port: Option<Arc<MemberPort>>,
+    /// Whether the load balancer sends connections to it.
+    pub(super) is_ready: bool,
+    /// When it got the signal to stop.
+    pub(super) signal: watch::Sender<Option<Duration>>,
+    /// Whether it has asked for that signal. If not, the signal ends it.
+    pub(super) handles_signal: bool,
+    began: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EndCause {
+    /// It has ended after the signal to stop, and nothing has hindered its shutdown.
+    Shutdown,
+    Exit,
+    Kill,
+    /// Its peers notice nothing.
+    PowerLoss,
+}
+
+thread_local! {
+    pub(super) static MACHINES: RefCell<Vec<Machine>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Adds a machine that does not run yet.
+pub(super) fn add(name: String, kind: MachineKind, program: Program) {
+    journal::JOURNAL.with_borrow_mut(|journal| {
+        journal.timeline.names.push(name.clone());
+        journal.timeline.members += 1;
+    });
+    let machine = Machine {
+        name,
+        kind,
+        number: of_kind(kind).len(),
+        program,
+        is_updated: false,
+        is_wanted: false,
+        process: None,
+        volume: None,
+        disk_delay: Duration::ZERO,
+        last_end: String::new(),
+        failed_start: None,
+        starts: 0,
+    };
+    MACHINES.with_borrow_mut(|all| all.push(machine));
+}
+
+pub(super) fn with<T>(machine: usize, work: impl FnOnce(&mut Machine) -> T) -> T {
+    MACHINES.with_borrow_mut(|all| work(&mut all[machine]))
+}
+
+/// Returns `None` if the process has ended.
+pub(super) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut Process) -> T) -> Option<T> {
+    let found = MACHINES.try_with(|all| {
+        let mut all = all.try_borrow_mut().ok()?;
+        all.get_mut(id.machine)?.process.as_mut().filter(|it| it.id == id).map(work)
+    });
+    found.ok().flatten()
+}
+
+pub(super) fn select(is_meant: impl Fn(&Machine) -> bool) -> Vec<usize> {
+    MACHINES.with_borrow(|all| (0..all.len()).filter(|it| is_meant(&all[*it])).collect())
+}
+
+pub(super) fn of_kind(kind: MachineKind) -> Vec<usize> {
+    select(|machine| machine.kind == kind)
+}
+
+pub(super) fn wanted(kind: MachineKind) -> Vec<usize> {
+    select(|machine| machine.kind == kind && machine.is_wanted)
+}
+
+/// Returns the machine of `name` or `name:port`.
+pub(super) fn find(address: &str) -> Option<usize> {
+    let host = address.split(':').next()?;
+    MACHINES.with_borrow(|all| all.iter().position(|it| it.name.eq_ignore_ascii_case(host)))
+}
+
+pub(super) fn name(machine: usize) -> String {
+    with(machine, |machine| machine.name.clone())
+}
+
+pub(super) fn process(machine: usize) -> Option<ProcessId> {
+    with(machine, |machine| machine.process.as_ref().map(|process| process.id))
+}
+
+pub(super) fn replica(machine: usize) -> Option<ReplicaControl> {
+    with(machine, |machine| machine.process.as_ref()?.replica.clone())
+}
+
+pub(super) fn is_running(id: ProcessId) -> bool {
+    with_process(id, |_| ()).is_some()
+}
+
+/// Returns the name of the present process; `None` if that has ended.
+pub(super) fn current_name() -> Option<String> {
+    match executor::current() {
+        SIMULATION => Some("the simulation".to_owned()),
+        id => is_running(id).then(|| name(id.machine)),
+    }
+}
+
+impl Machine {
+    /// Returns whether its last process has failed, and the present one may be about to.
+    pub(super) fn is_on_probation(&self) -> bool {
+        let follows_failure = |it: &&Process| self.failed_start == Some(it.id.start - 1);
+        self.process.iter().filter(follows_failure).any(|it| now() < it.began + PROBATION_TIME)
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.process.as_ref().is_some_and(|it| it.is_ready && it.signal.borrow().is_none())
+    }
+}
+
+/// Starts the process of a machine, unless one runs.
+pub(super) fn start(index: usize) {
+    let started = with(index, |machine| {
+        machine.is_wanted = true;
+        machine.process.is_none().then_some(())?;
+        machine.starts += 1;
+        let id = ProcessId { machine: index, start: machine.starts };
+        machine.process = Some(Process {
+            id,
+            replica: None,
+            port: None,
+            is_ready: machine.kind != MachineKind::Replica,
+            signal: watch::Sender::new(None),
+            handles_signal: false,
+            began: now(),
+        });
+        Some((id, Env::new(id, machine), machine.program.clone()))
+    });
+    let Some((id, env, program)) = started else { return };
+    if id.start > 1 {
+        let text = if env.is_updated() { "starts in the new version" } else { "starts" };
+        journal::mark(index, MarkKind::Opened, text.to_owned());
+    }
+    journal::set_state(index, StateKind::Follower, 0);
+    executor::spawn(id, run(id, program(env)));
+}
+
+async fn run(id: ProcessId, main: MainFuture) {
+    let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+    let mut runtime = ProcessRuntime::new(main, task);
+    poll_fn(|context| {
+        if !is_running(id) {
+            return Poll::Ready(());
+        }
+        if nemesis::springs_trap(id.machine) {
+            // The fault comes first.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        runtime.step().map(|result| exit(id, result))
+    })
+    .await;
+}
+
+/// Ends a process whose main task has returned.
+fn exit(id: ProcessId, result: ServiceResult) {
+    let Some((began, signalled)) = with_process(id, |it| (it.began, *it.signal.borrow())) else {
+        return;
+    };
+    let is_restarted = with(id.machine, |machine| {
+        let is_restarted = matches!(machine.kind, MachineKind::Replica | MachineKind::Worker);
+        machine.is_wanted &= is_restarted;
+        machine.failed_start = result.is_err().then_some(id.start);
+        is_restarted
+    });
+    let text = result.as_ref().map_or_else(|error| format!("fails: {error}"), |()| "ends".into());
+    if result.is_err() && !(is_restarted && nemesis::has_affected(began)) {
+        journal::fail(Violation::new("service-error", format!("{} {text}", name(id.machine))));
+    }
+    let paused_until = executor::with_process(id, |process| process.paused_until);
+    let is_unhindered = signalled.is_some_and(|at| paused_until <= at && now() < at + DRAIN_TIME);
+    let cause = if is_unhindered { EndCause::Shutdown } else { EndCause::Exit };
+    end(id.machine, cause, text, RESTART_DELAY);
+}
+
+/// Sends the signal to stop, and waits until the process has ended or is killed.
+pub(super) async fn stop(machine: usize) {
+    let Some(id) = process(machine) else { return };
+    journal::log(machine, "gets the signal to stop".to_owned());
+    let is_handled = with_process(id, |process| {
+        process.signal.send_modify(|at| _ = at.get_or_insert(now()));
+        process.handles_signal
+    });
+    if is_handled != Some(true) {
+        let text = "is ended by the signal, because it has not called `env.shutdown()`";
+        return end(machine, EndCause::Shutdown, text.to_owned(), RESTART_DELAY);
+    }
+    executor::timeout(GRACE_PERIOD, executor::until(|| !is_running(id))).await;
+    if is_running(id) {
+        let text = format!("is killed {GRACE_PERIOD:?} after the signal");
+        end(machine, EndCause::Kill, text, RESTART_DELAY);
+    }
+}
+
+/// Ends the process of a machine, and starts the next one after `down`.
+///
+/// Its tasks are dropped, and the threads of its member run to their end. Neither has an effect,
+/// because the process has lost its volume and its network.
+pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
+    let Some(process) = with(index, |machine| machine.process.take()) else { return };
+    let is_wanted = with(index, |machine| {
+        machine.volume.iter_mut().for_each(|(data, _)| *data = data.after_crash());
+        machine.last_end.clone_from(&text);
+        machine.is_wanted
+    });
+    let is_crash = matches!(cause, EndCause::Kill | EndCause::PowerLoss);
+    if is_wanted || process.replica.is_some() {
+        journal::mark(index, if is_crash { MarkKind::Crashed } else { MarkKind::Stopped }, text);
+    }
+    journal::set_state(index, StateKind::Down, 0);
+    connection::close_all(process.id, cause);
+    process.replica.iter().for_each(ReplicaControl::kill);
+    executor::pause_until(process.id, now());
+    let starts = process.id.start;
+    executor::spawn(SIMULATION, async move {
+        executor::sleep(down).await;
+        if with(index, |machine| machine.is_wanted && machine.starts == starts) {
+            start(index);
+        }
+    });
+}
+
+const PROBATION_TIME: Duration = secs(15);
+const RESTART_DELAY: Duration = millis(500);
+
+/// As in Kubernetes.
+const GRACE_PERIOD: Duration = secs(30);
+
+/// A process that has waited so long for a request may give it up.
+const DRAIN_TIME: Duration = secs(5);

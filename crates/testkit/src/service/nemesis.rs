@@ -1,0 +1,230 @@
+//! Carries out the faults of a plan.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::executor::{self, SIMULATION, now, sleep};
+use super::journal::JOURNAL;
+use super::links::{self, LINKS, Links};
+use super::machines::{self, EndCause, MachineKind, name};
+use super::plan::{FaultAction, PlannedFault, Victim};
+use super::platform;
+use crate::rng::nanos;
+use crate::sim::{millis, secs};
+use crate::timeline::FaultSpan;
+
+#[derive(Default)]
+struct FaultState {
+    has_begun: bool,
+    unfinished: usize,
+    over_at: Option<Duration>,
+    /// The faults that wait for a busy process, each with the steps that it lets pass.
+    traps: Vec<(u8, oneshot::Sender<usize>)>,
+}
+
+thread_local! {
+    static STATE: RefCell<FaultState> = RefCell::default();
+}
+
+pub(super) fn schedule(fault: PlannedFault) {
+    STATE.with_borrow_mut(|state| state.unfinished += 1);
+    executor::spawn(SIMULATION, async move {
+        sleep(millis(fault.at_ms.into())).await;
+        carry_out(fault.action, millis(fault.lasting_ms.into())).await;
+        STATE.with_borrow_mut(|state| state.unfinished -= 1);
+    });
+}
+
+pub(super) fn has_finished() -> bool {
+    STATE.with_borrow(|state| state.unfinished == 0)
+}
+
+pub(super) fn declare_over() {
+    STATE.with_borrow_mut(|state| state.over_at = Some(now()));
+    JOURNAL.with_borrow_mut(|journal| journal.timeline.healed = Some(nanos(now())));
+}
+
+pub(super) fn are_faults_over() -> bool {
+    STATE.with_borrow(|state| state.over_at.is_some())
+}
+
+/// Returns whether a fault may be the cause if a process fails that began at this time.
+pub(super) fn has_affected(began: Duration) -> bool {
+    STATE.with_borrow(|state| state.has_begun && state.over_at.is_none_or(|over| began <= over))
+}
+
+/// Returns whether a fault has waited for this step of a machine.
+pub(super) fn springs_trap(machine: usize) -> bool {
+    STATE.with_borrow_mut(|state| {
+        let Some((steps, _)) = state.traps.last_mut().filter(|_| victims().contains(&machine))
+        else {
+            return false;
+        };
+        let is_due = std::mem::replace(steps, steps.saturating_sub(1)) == 0;
+        state.traps.pop_if(|_| is_due).is_some_and(|(_, fault)| fault.send(machine).is_ok())
+    })
+}
+
+/// Shows a fault in the timeline while `work` runs.
+pub(super) async fn during(text: String, work: impl Future<Output = ()>) {
+    STATE.with_borrow_mut(|state| state.has_begun = true);
+    let position = JOURNAL.with_borrow_mut(|journal| {
+        journal.timeline.faults.push(FaultSpan { from: nanos(now()), to: None, text });
+        journal.timeline.faults.len() - 1
+    });
+    work.await;
+    JOURNAL.with_borrow_mut(|journal| journal.timeline.faults[position].to = Some(nanos(now())));
+}
+
+async fn carry_out(action: FaultAction, lasting: Duration) {
+    let last = |text: String| during(format!("{text} for {lasting:?}"), sleep(lasting));
+    match action {
+        FaultAction::Kill(victim) => {
+            last(crash(choose(victim).await, EndCause::Kill, lasting)).await
+        }
+        FaultAction::PowerLoss(victim) => {
+            last(crash(choose(victim).await, EndCause::PowerLoss, lasting)).await;
+        }
+        FaultAction::PowerLossOfAll => {
+            victims().into_iter().for_each(|it| drop(crash(it, EndCause::PowerLoss, lasting)));
+            last("all replicas and workers lose power".to_owned()).await;
+        }
+        FaultAction::Restart(victim) => {
+            let machine = choose(victim).await;
+            during(format!("{} is restarted", name(machine)), machines::stop(machine)).await;
+        }
+        FaultAction::Pause(victim) => {
+            let Some(process) = machines::process(choose(victim).await) else { return };
+            let earlier = executor::with_process(process, |process| process.paused_until);
+            executor::pause_until(process, earlier.max(now() + lasting));
+            last(format!("{} is paused", name(process.machine))).await;
+        }
+        FaultAction::Isolate(victim) => {
+            let machine = choose(victim).await;
+            cut(&[machine], &victims(), false, lasting);
+            last(format!("{} is cut off from the replicas and workers", name(machine))).await;
+        }
+        FaultAction::Partition { sides, is_one_way } => {
+            last(partition(sides, is_one_way, lasting)).await
+        }
+        FaultAction::Delay { ms } => {
+            LINKS.with_borrow_mut(|links| links.delay_max += millis(ms.into()));
+            last(format!("packets take up to {ms} ms longer")).await;
+            LINKS.with_borrow_mut(|links| links.delay_max -= millis(ms.into()));
+        }
+        FaultAction::Loss { percent } => {
+            let text = format!("{percent} % of the packets are lost");
+            raise(|links| &mut links.lost_ppm, percent, last(text)).await;
+        }
+        FaultAction::Resets { percent } => {
+            let text = format!("{percent} % of the packets reset their connection");
+            raise(|links| &mut links.reset_ppm, percent, last(text)).await;
+        }
+        FaultAction::SlowDisk { victim, ms } => {
+            let machine = choose_replica(victim);
+            machines::with(machine, |machine| machine.disk_delay += millis(ms.into()));
+            last(format!("the fsyncs of {} take up to {ms} ms", name(machine))).await;
+            machines::with(machine, |machine| machine.disk_delay -= millis(ms.into()));
+        }
+        FaultAction::ClockOffset { victim, ms } => {
+            let Some(process) = machines::process(choose(victim).await) else { return };
+            executor::with_process(process, |process| process.clock_offset_ms += i64::from(ms));
+            last(format!("the clock of {} is off by {ms:+} ms", name(process.machine))).await;
+            executor::with_process(process, |process| process.clock_offset_ms -= i64::from(ms));
+        }
+        FaultAction::Wipe(victim) => platform::wipe(|| choose_replica(victim), lasting).await,
+        FaultAction::Scale { replicas } => platform::scale(replicas).await,
+        FaultAction::Rollout => platform::roll_out().await,
+        FaultAction::Compact => compact(lasting).await,
+    }
+}
+
+/// Returns the replicas and workers that should run.
+pub(super) fn victims() -> Vec<usize> {
+    [MachineKind::Replica, MachineKind::Worker].into_iter().flat_map(machines::wanted).collect()
+}
+
+async fn choose(victim: Victim) -> usize {
+    if let Victim::Busy(steps) = victim {
+        let (sender, sprung) = oneshot::channel();
+        STATE.with_borrow_mut(|state| state.traps.push((steps, sender)));
+        if let Some(Ok(machine)) = executor::timeout(TRAP_TIMEOUT, sprung).await {
+            return machine;
+        }
+    }
+    choose_among(&victims(), victim)
+}
+
+fn choose_replica(victim: Victim) -> usize {
+    choose_among(&machines::wanted(MachineKind::Replica), victim)
+}
+
+fn choose_among(machines: &[usize], victim: Victim) -> usize {
+    match victim {
+        Victim::Leader => platform::leader().unwrap_or(machines[0]),
+        Victim::Nth(number) | Victim::Busy(number) => {
+            machines[usize::from(number) % machines.len()]
+        }
+    }
+}
+
+fn crash(machine: usize, cause: EndCause, down: Duration) -> String {
+    let text = if cause == EndCause::Kill { "is killed" } else { "loses power" };
+    machines::end(machine, cause, text.to_owned(), down);
+    format!("{} {text}, and is down", name(machine))
+}
+
+fn partition(sides: u32, is_one_way: bool, lasting: Duration) -> String {
+    // The first machine is on the named side, so that this is not empty.
+    let is_named = |machine: &usize| sides >> (machine % 32) & 1 == sides & 1;
+    let (named, others): (Vec<_>, Vec<_>) =
+        machines::select(|_| true).into_iter().partition(is_named);
+    let (from, to) = if sides & 1 == 0 { (&named, &others) } else { (&others, &named) };
+    cut(from, to, is_one_way, lasting);
+    let verb = match (is_one_way, sides & 1) {
+        (false, _) => "are cut off from",
+        (true, 0) => "cannot send to",
+        (true, _) => "receive nothing from",
+    };
+    let running = named.into_iter().filter(|it| machines::with(*it, |it| it.is_wanted));
+    format!("{} {verb} the others", running.map(name).collect::<Vec<_>>().join(", "))
+}
+
+fn cut(from: &[usize], to: &[usize], is_one_way: bool, lasting: Duration) {
+    for (&from, &to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
+        links::cut(from, to, lasting);
+        if !is_one_way {
+            links::cut(to, from, lasting);
+        }
+    }
+}
+
+async fn raise(chance: fn(&mut Links) -> &mut u64, percent: u8, time: impl Future<Output = ()>) {
+    let ppm = u64::from(percent) * 10_000;
+    LINKS.with_borrow_mut(|links| *chance(links) += ppm);
+    time.await;
+    LINKS.with_borrow_mut(|links| *chance(links) -= ppm);
+}
+
+async fn compact(lasting: Duration) {
+    let compactions = async {
+        for _ in 0..=lasting.as_secs() {
+            let leader = platform::leader();
+            let leader = leader.and_then(|it| machines::process(it).zip(machines::replica(it)));
+            if let Some((process, replica)) = leader {
+                executor::spawn(process, async move {
+                    if let Some((member, status)) = replica.operator().zip(replica.status()) {
+                        let _refused = member.compact(status.revision).await;
+                    }
+                });
+            }
+            sleep(secs(1)).await;
+        }
+    };
+    during(format!("all history is compacted every second for {lasting:?}"), compactions).await;
+}
+
+/// For how long a fault waits for a busy process.
+const TRAP_TIMEOUT: Duration = secs(3);

@@ -1,0 +1,153 @@
+//! One run of a plan, on a thread of its own, so that all thread-local values are new.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use quorate::simulation::machine::{set_driver, set_machine};
+use quorate_types::threads::set_scheduler;
+use tokio::sync::oneshot;
+
+use super::builder::Scenario;
+use super::devices::CurrentMachine;
+use super::executor::{self, SIMULATION, now};
+use super::journal::{self, JOURNAL, Journal};
+use super::machines::{self, EndCause};
+use super::plan::ServicePlan;
+use super::system::{self, SystemInput};
+use super::threads::Coroutines;
+use super::{env, links, listener, phases, remote_client, runtime};
+use crate::panics;
+use crate::sim::secs;
+use crate::violation::Violation;
+
+/// What the thread that waits for a run sees of it.
+#[derive(Default)]
+pub(super) struct RunProgress {
+    polls: AtomicU64,
+    machine: AtomicUsize,
+}
+
+/// Runs a plan and its checks.
+pub(super) fn run(scenario: &Scenario, plan: &ServicePlan, is_traced: bool) -> Journal {
+    let progress = Arc::<RunProgress>::default();
+    let (sender, finished) = mpsc::channel();
+    let own = (scenario.clone(), plan.clone(), progress.clone());
+    let body = move || drop(sender.send(run_here(own.0, own.1, &own.2, is_traced)));
+    let builder = thread::Builder::new().name("quorate-run".to_owned()).stack_size(STACK_SIZE);
+    let thread = builder.spawn(body).unwrap_or_else(|error| panic!("no thread for a run: {error}"));
+    let mut journal = loop {
+        let polls = progress.polls.load(Ordering::Relaxed);
+        match finished.recv_timeout(STEP_TIME_MAX) {
+            Ok(journal) => break journal,
+            Err(RecvTimeoutError::Timeout) if progress.polls.load(Ordering::Relaxed) > polls => {}
+            Err(RecvTimeoutError::Timeout) => return stuck(scenario, &progress),
+            Err(RecvTimeoutError::Disconnected) => {
+                std::panic::resume_unwind(thread.join().expect_err("it has sent nothing"))
+            }
+        }
+    };
+    if journal.violation.is_none() {
+        journal.violation = scenario.checks.iter().find_map(|check| check.run(&journal).err());
+    }
+    journal
+}
+
+fn stuck(scenario: &Scenario, progress: &RunProgress) -> Journal {
+    let machine = scenario.machines().nth(progress.machine.load(Ordering::Relaxed));
+    let name = machine.map_or("the simulation".to_owned(), |(name, ..)| name);
+    let text = format!(
+        "{name} has not returned from a poll for {STEP_TIME_MAX:?} of real time. It loops without \
+         `.await`, or blocks on a lock or channel of `std`. Use those of `tokio::sync`."
+    );
+    Journal { violation: Some(Violation::new(journal::ESCAPE, text)), ..Journal::default() }
+}
+
+fn run_here(
+    scenario: Scenario,
+    plan: ServicePlan,
+    progress: &RunProgress,
+    is_traced: bool,
+) -> Journal {
+    executor::begin(plan.noise, scenario.start_time);
+    // The first hash map of a thread draws the keys of all later ones.
+    executor::exchange();
+    let _keys = std::hash::RandomState::new();
+    set_scheduler(&Coroutines);
+    set_machine(&CurrentMachine);
+    set_driver(remote_client::start);
+    panics::capture(journal::on_panic);
+    let _subscribed = journal::subscribe(scenario.log_level);
+    JOURNAL.with_borrow_mut(|journal| {
+        journal.timeline.seed = plan.seed;
+        journal.trace = is_traced.then(Vec::new);
+    });
+    links::LINKS.with_borrow_mut(|links| {
+        links.seed = plan.noise;
+        links.delay_max = Duration::from_micros(plan.delay_us.into());
+    });
+    listener::SERVICE_NAME.set(scenario.name.clone());
+    let (sender, ended) = oneshot::channel();
+    executor::spawn(SIMULATION, async move {
+        phases::play(&scenario, &plan).await.unwrap_or_else(journal::fail);
+        let _awaited = sender.send(());
+    });
+    drive(progress, || !ended.is_empty() || journal::has_failed());
+    let journal = journal::finish();
+    tear_down(progress);
+    journal
+}
+
+fn drive(progress: &RunProgress, is_over: impl Fn() -> bool) {
+    let mut polls_at_once = 0;
+    while !is_over() {
+        let Some(task) = executor::next_ready() else {
+            let before = now();
+            runtime::wake_runtimes();
+            if !executor::advance() {
+                return;
+            }
+            if now() > before {
+                polls_at_once = 0;
+            }
+            continue;
+        };
+        progress.machine.store(executor::current().machine, Ordering::Relaxed);
+        progress.polls.fetch_add(1, Ordering::Relaxed);
+        // The panic hook reports a panic.
+        quorate_raft_node::driver::contain(|| executor::poll(task));
+        executor::exchange().escape.into_iter().for_each(journal::escape);
+        polls_at_once += 1;
+        if polls_at_once > POLLS_AT_ONCE_MAX {
+            journal::escape(journal::NEVER_WAITS);
+            return journal::fail(Violation::new(journal::ESCAPE, "the time stands still"));
+        }
+    }
+}
+
+/// Frees the memory of all processes.
+fn tear_down(progress: &RunProgress) {
+    for machine in machines::select(|_| true) {
+        machines::end(machine, EndCause::Kill, String::new(), Duration::MAX);
+    }
+    executor::cancel(|process| process == SIMULATION);
+    let deadline = now() + TEAR_DOWN_TIME;
+    drive(progress, || now() > deadline);
+    drop((env::SHARED.take(), listener::PORTS.take()));
+    executor::cancel(|_| true);
+    system::exchange(&SystemInput::default());
+}
+
+/// Futures of services are large, most of all in a build without optimization.
+const STACK_SIZE: usize = 32 << 20;
+
+/// The real time of one poll.
+const STEP_TIME_MAX: Duration = secs(20);
+
+/// The polls at one instant.
+const POLLS_AT_ONCE_MAX: u32 = 2_000_000;
+
+/// Longer than any thread of a killed member waits.
+const TEAR_DOWN_TIME: Duration = secs(60);

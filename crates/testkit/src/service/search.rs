@@ -1,0 +1,189 @@
+//! Runs the seeds of a test, some of them twice.
+
+use std::any::TypeId;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::builder::{Scenario, ServiceSim};
+use super::finding::Finding;
+use super::history::MISUSE;
+use super::journal::{ESCAPE, Journal};
+use super::plan::{ServicePlan, draw_action};
+use super::run::run;
+use super::{shrink, system};
+use crate::plan::{FaultClass, Level};
+use crate::rng::{Purpose, Stream};
+use crate::sim::{EnvVars, Summary, first_found};
+use crate::violation::Violation;
+
+/// What the seeds that passed have done.
+struct Totals {
+    summary: Summary,
+    unreached: Vec<String>,
+    completed: BTreeSet<TypeId>,
+}
+
+impl ServiceSim {
+    /// Runs all seeds.
+    ///
+    /// # Panics
+    ///
+    /// With the [`Finding`] as text if the test fails, and as [`Self::try_run`].
+    #[track_caller]
+    pub fn run(&self) -> Summary {
+        match self.try_run() {
+            Ok(summary) => summary,
+            Err(finding) => panic!("{finding}"),
+        }
+    }
+
+    /// Runs all seeds, up to the first that fails. The `counts` of the summary are zero.
+    ///
+    /// # Errors
+    ///
+    /// The failure of the lowest seed, with a shrunk plan.
+    ///
+    /// # Panics
+    ///
+    /// If the build lacks [what a simulation needs](super#requirements), if an environment variable
+    /// is invalid, if two machines have one name, or if a class of faults is only for actors.
+    pub fn try_run(&self) -> Result<Summary, Box<Finding>> {
+        self.validate();
+        let Self { common, scenario, conditions } = self;
+        let variables = EnvVars::of_process(|text| ServicePlan::from_json(text, scenario));
+        let chosen = variables.plan.as_ref().map(|_| 0..1).or(variables.seeds);
+        let seeds = chosen.clone().unwrap_or(common.seeds.clone());
+        let unreached = conditions.clone();
+        let totals =
+            Mutex::new(Totals { summary: common.summary(), unreached, completed: BTreeSet::new() });
+        let failed = first_found(common.threads, seeds.clone(), |seed| {
+            let drawn = || ServicePlan::draw(seed, scenario, &common.faults, common.run_for);
+            let plan = variables.plan.clone().unwrap_or_else(drawn);
+            let journal = match (seed - seeds.start).is_multiple_of(REPEATED_EVERY) {
+                true => run_repeatedly(scenario, &plan),
+                false => run(scenario, &plan, false),
+            };
+            totals.lock().add(&journal);
+            journal.violation.is_some().then_some((plan, journal))
+        });
+        if let Some((plan, journal)) = failed {
+            return Err(self.report(plan, journal, !variables.leave_as_found).into());
+        }
+        let totals = totals.into_inner();
+        let is_replay = chosen.is_some_and(|seeds| seeds.end - seeds.start == 1);
+        match totals.shortfall(scenario).filter(|_| !is_replay) {
+            Some(text) => Err(Finding::of_all_seeds(&common.name, text).into()),
+            None => Ok(totals.summary),
+        }
+    }
+
+    fn validate(&self) {
+        system::assert_supported();
+        let mut names = BTreeSet::from([self.scenario.name.to_lowercase()]);
+        for (name, ..) in self.scenario.machines() {
+            assert!(names.insert(name.to_lowercase()), "the host name {name:?} is used twice");
+        }
+        let mut random = Stream::new(0, Purpose::Faults, 0, 0);
+        for class in FaultClass::all() {
+            let is_set = self.common.faults.fixed_level(class).is_some_and(|it| it != Level::Off);
+            let exists = draw_action(class, &self.scenario, &mut random).is_some();
+            assert!(exists || !is_set, "only simulations of actors have `FaultClass::{class:?}`");
+        }
+        // The first runtime of a process sets up values that all share.
+        drop(
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .map(tokio::runtime::Runtime::shutdown_background),
+        );
+    }
+
+    fn report(&self, plan: ServicePlan, mut journal: Journal, may_shrink: bool) -> Finding {
+        let is_of_service = |journal: &Journal| {
+            journal
+                .violation
+                .as_ref()
+                .is_some_and(|it| ![ESCAPE, MISUSE, DIFFERS].contains(&it.checker))
+        };
+        if is_of_service(&journal) && journal.trace.is_none() {
+            let again = run_repeatedly(&self.scenario, &plan);
+            match (&mut journal.violation, &again.violation) {
+                (Some(first), None) => {
+                    let text = format!("A seed has failed only once. {CAUSES}\n{}", first.detail);
+                    *first = Violation::new(DIFFERS, text);
+                }
+                _ => journal = again,
+            }
+        }
+        let mut smallest = shrink::Smallest { plan: plan.clone(), journal, runs: 0 };
+        if may_shrink && is_of_service(&smallest.journal) {
+            smallest = shrink::shrink(self, smallest);
+        }
+        Finding::of_run(&self.common, &plan, smallest)
+    }
+}
+
+impl Totals {
+    fn add(&mut self, journal: &Journal) {
+        let timeline = &journal.timeline;
+        self.summary.seeds += 1;
+        self.summary.time += Duration::from_nanos(timeline.end);
+        self.summary.faults += timeline.faults.len() as u64;
+        self.unreached.retain(|text| !timeline.logs.iter().any(|line| line.text.contains(text)));
+        self.completed.extend(journal.operations.iter().filter_map(|it| it.completed_type()));
+    }
+
+    /// Returns what the test has not tested.
+    fn shortfall(&self, scenario: &Scenario) -> Option<String> {
+        let seeds = self.summary.seeds;
+        let mut inputs = scenario.checks.iter().filter_map(|check| check.input);
+        if let Some((_, name)) = inputs.find(|(id, _)| !self.completed.contains(id)) {
+            return Some(format!(
+                "None of {seeds} seeds has completed an operation of the type `{name}`."
+            ));
+        }
+        let unreached = &self.unreached;
+        (!unreached.is_empty()).then(|| format!("None of {seeds} seeds has reached {unreached:?}."))
+    }
+}
+
+/// Runs a plan until two runs agree, at most three times. The first run of a process may differ,
+/// because it initializes static values.
+fn run_repeatedly(scenario: &Scenario, plan: &ServicePlan) -> Journal {
+    let mut last = run(scenario, plan, true);
+    let mut first_violation = None;
+    for is_final in [false, true] {
+        if last.violation.as_ref().is_some_and(|violation| violation.checker == ESCAPE) {
+            break;
+        }
+        let before = std::mem::replace(&mut last, run(scenario, plan, true));
+        let Some(text) = difference(&before, &last) else { break };
+        // A failure must not get lost in a repetition.
+        first_violation = first_violation.or(before.violation);
+        if is_final || (first_violation.is_some() && last.violation.is_none()) {
+            let text = first_violation.iter().fold(text, |text, it| text + "\n" + &it.detail);
+            last.violation = Some(Violation::new(DIFFERS, text));
+            break;
+        }
+    }
+    last
+}
+
+fn difference(one: &Journal, other: &Journal) -> Option<String> {
+    let [one, other] = [one, other].map(|journal| {
+        let end = journal.violation.as_ref().map_or("the end", |violation| &violation.detail);
+        journal.trace.iter().flatten().map(String::as_str).chain([end])
+    });
+    let (one, other) = one.zip(other).find(|(one, other)| one != other)?;
+    Some(format!("Two runs of one seed differ. {CAUSES}\nOne has:   {one}\nThe other: {other}"))
+}
+
+const DIFFERS: &str = "not-repeatable";
+
+const CAUSES: &str = "Look for a static or captured value that runs share, a file, or a hash of \
+    an address or of a thread's id. Keep the notes of a test in `env.shared`.";
+
+/// One of so many seeds runs twice, beginning with the first.
+const REPEATED_EVERY: u64 = 16;

@@ -1,0 +1,115 @@
+//! Reduces a plan for as long as it fails in the same way.
+
+use std::time::{Duration, Instant};
+
+use super::builder::ServiceSim;
+use super::journal::{Journal, PANIC};
+use super::plan::{PlannedFault, ServicePlan};
+use super::run::run;
+use crate::rng::split_mix;
+use crate::sim::first_found;
+
+pub(super) struct Smallest {
+    pub(super) plan: ServicePlan,
+    pub(super) journal: Journal,
+    pub(super) runs: u64,
+}
+
+struct PlanSearch<'a> {
+    sim: &'a ServiceSim,
+    best: Smallest,
+    deadline: Instant,
+}
+
+pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
+    let mut search = PlanSearch { sim, best, deadline: Instant::now() + TIME_MAX };
+    // Without a fault the rest of a run differs, so a small plan often needs other noise.
+    for (noises, enough) in [(1, 0), (4, 1), (16, 3)] {
+        while search.best.plan.faults.len() > enough && search.accepts(fewer_faults, noises) {}
+    }
+    // A final check could fail for another cause if the clients do less.
+    let may_do_less = sim.scenario.end.is_none()
+        || search.best.journal.timeline.healed.is_none()
+        || search.best.journal.violation.as_ref().is_some_and(|it| !it.calls.is_empty());
+    while may_do_less && search.accepts(shorter, 2) {}
+    let replicas = *sim.scenario.replica_counts.start();
+    search.accepts(|plan| vec![ServicePlan { replicas, ..plan.clone() }], 2);
+    let fewer_clients = |plan: &ServicePlan| {
+        vec![ServicePlan { clients: plan.clients.div_ceil(2), ..plan.clone() }]
+    };
+    while may_do_less && search.accepts(fewer_clients, 2) {}
+    search.best
+}
+
+impl PlanSearch<'_> {
+    /// Continues with the first candidate that fails with one of so many `noises`.
+    fn accepts(
+        &mut self,
+        candidates: impl Fn(&ServicePlan) -> Vec<ServicePlan>,
+        noises: u64,
+    ) -> bool {
+        let mut plans = candidates(&self.best.plan);
+        plans.retain(|plan| *plan != self.best.plan);
+        let count = plans.len() as u64;
+        let runs = (count * noises).min(RUNS_MAX - self.best.runs);
+        let wanted = kind_of_failure(&self.best.journal);
+        let found = first_found(self.sim.common.threads, 0..runs, |number| {
+            let mut plan = plans[(number % count) as usize].clone();
+            if number >= count {
+                plan.noise = split_mix(plan.noise ^ number ^ noises << 32);
+            }
+            let journal =
+                (Instant::now() < self.deadline).then(|| run(&self.sim.scenario, &plan, false))?;
+            let runs = self.best.runs + number + 1;
+            (kind_of_failure(&journal) == wanted).then_some(Smallest { plan, journal, runs })
+        });
+        self.best.runs += runs;
+        found.map(|found| self.best = found).is_some()
+    }
+}
+
+/// Returns the checker, and the location of a panic.
+fn kind_of_failure(journal: &Journal) -> Option<(&'static str, Option<&str>)> {
+    let violation = journal.violation.as_ref()?;
+    Some((
+        violation.checker,
+        violation.detail.lines().last().filter(|_| violation.checker == PANIC),
+    ))
+}
+
+/// Returns plans without some faults, the smallest first.
+fn fewer_faults(plan: &ServicePlan) -> Vec<ServicePlan> {
+    let faults = &plan.faults;
+    let mut lists: Vec<Vec<PlannedFault>> = vec![Vec::new()];
+    let mut size = faults.len();
+    while size > 1 {
+        size = size.div_ceil(2);
+        for start in (0..faults.len()).step_by(size).rev() {
+            lists.push([&faults[..start], &faults[faults.len().min(start + size)..]].concat());
+        }
+    }
+    lists.into_iter().map(|faults| ServicePlan { faults, ..plan.clone() }).collect()
+}
+
+/// Returns plans that end earlier, whose faults begin earlier, or that have a shorter fault.
+fn shorter(plan: &ServicePlan) -> Vec<ServicePlan> {
+    let half = |ms: u32| (ms / 2).max(ms.min(SHORT_MS));
+    let last = plan.faults.iter().map(|fault| fault.at_ms + SHORT_MS).max().unwrap_or(0);
+    let duration_ms = half(plan.duration_ms).max(last).min(plan.duration_ms);
+    let first = plan.faults.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
+    let mut earlier = plan.clone();
+    earlier.faults.iter_mut().for_each(|fault| fault.at_ms -= first - half(first));
+    earlier.duration_ms = plan.duration_ms.saturating_sub(first - half(first));
+    let briefer = (0..plan.faults.len()).map(|index| {
+        let mut plan = plan.clone();
+        plan.faults[index].lasting_ms = half(plan.faults[index].lasting_ms);
+        plan
+    });
+    [ServicePlan { duration_ms, ..plan.clone() }, earlier].into_iter().chain(briefer).collect()
+}
+
+/// Times are not reduced below this.
+const SHORT_MS: u32 = 1_000;
+
+const RUNS_MAX: u64 = 1_000;
+const TIME_MAX: Duration = Duration::from_secs(300);

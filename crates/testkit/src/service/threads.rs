@@ -1,0 +1,119 @@
+//! The threads of members and their clients, as coroutines.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use generator::{Generator, Gn};
+use quorate_raft_node::driver::{ThreadState, contain};
+use quorate_types::threads::Scheduler;
+
+use super::executor::{self, ProcessId};
+use super::journal;
+
+pub(super) struct Coroutines;
+
+thread_local! {
+    /// The waker of the coroutine that runs.
+    static RUNNING: RefCell<Option<Waker>> = const { RefCell::new(None) };
+    static BLOCKED: RefCell<Vec<(usize, Waker)>> = const { RefCell::new(Vec::new()) };
+    /// Finished coroutines, whose stacks are used again.
+    static SPARE: RefCell<Vec<Generator<'static, (), ()>>> = const { RefCell::new(Vec::new()) };
+}
+
+impl Scheduler for Coroutines {
+    fn spawn(&self, body: Box<dyn FnOnce() + Send>) {
+        spawn(executor::current(), body);
+    }
+
+    fn block(&self, key: usize, timeout: Duration) {
+        let waker = own_waker();
+        let own = waker.data();
+        BLOCKED.with_borrow_mut(|blocked| blocked.push((key, waker)));
+        executor::wake_after(timeout);
+        suspend();
+        BLOCKED.with_borrow_mut(|blocked| blocked.retain(|(_, waker)| waker.data() != own));
+    }
+
+    fn notify(&self, key: usize) {
+        // A thread-local value of the service may be dropped after this one.
+        let _ended = BLOCKED.try_with(|blocked| {
+            blocked.borrow().iter().filter(|it| it.0 == key).for_each(|it| it.1.wake_by_ref());
+        });
+    }
+
+    fn draw(&self) -> u64 {
+        executor::with_process(executor::current(), |process| process.random.draw())
+    }
+}
+
+pub(super) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) {
+    // The panic hook reports a panic.
+    let body = || _ = contain(body);
+    let mut coroutine = Coroutine(Some(match SPARE.with_borrow_mut(Vec::pop) {
+        Some(mut spare) => {
+            spare.init_code(body);
+            spare
+        }
+        None => Gn::new_opt(STACK_WORDS, body),
+    }));
+    let mut state = ThreadState::default();
+    let resume = move |context: &mut Context<'_>| {
+        RUNNING.set(Some(context.waker().clone()));
+        state.swap();
+        let progress = coroutine.resume();
+        state.swap();
+        RUNNING.set(None);
+        progress
+    };
+    executor::spawn(process, poll_fn(resume));
+}
+
+/// Blocks the present coroutine until a future of the executor is ready.
+pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let waker = own_waker();
+    let mut future = pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(value) => return value,
+            Poll::Pending => suspend(),
+        }
+    }
+}
+
+fn own_waker() -> Waker {
+    RUNNING.with_borrow(Option::clone).unwrap_or_else(|| {
+        journal::escape(BLOCKS);
+        panic!("a task {BLOCKS}")
+    })
+}
+
+#[expect(deprecated, reason = "the other way needs an argument in every function that may block")]
+fn suspend() {
+    generator::yield_with(());
+}
+
+struct Coroutine(Option<Generator<'static, (), ()>>);
+
+impl Coroutine {
+    fn resume(&mut self) -> Poll<()> {
+        self.0.iter_mut().for_each(|generator| _ = generator.resume());
+        let Some(ended) = self.0.take_if(|it| it.is_done()) else { return Poll::Pending };
+        SPARE.with_borrow_mut(|spare| spare.push(ended));
+        Poll::Ready(())
+    }
+}
+
+impl Drop for Coroutine {
+    fn drop(&mut self) {
+        // A thread that is stuck after a panic cannot be unwound, because its destructors block.
+        std::mem::forget(self.0.take());
+    }
+}
+
+const BLOCKS: &str = "blocks its runtime in a call of Quorate, as `.wait()` does. Use `.await`";
+
+/// 2 MiB, as for a thread.
+const STACK_WORDS: usize = 1 << 18;

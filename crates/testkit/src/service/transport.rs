@@ -1,0 +1,207 @@
+//! The transport of members over the links.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate::transport::{
+    BulkSink, BulkSource, CONTACT_TIMEOUT, Inbox, PeerAddress, Transport, TransportError,
+};
+use quorate_types::{ClusterId, MemberId};
+use tokio::sync::oneshot;
+
+use super::executor::{self, ProcessId};
+use super::{links, machines, threads};
+
+#[derive(Clone)]
+pub(super) struct LinkTransport(Arc<MemberPort>);
+
+pub(super) struct MemberPort {
+    process: ProcessId,
+    cluster: ClusterId,
+    member: MemberId,
+    /// `None` unless the transport runs.
+    inbox: Mutex<Option<Arc<dyn Inbox>>>,
+    /// The machines of the peers.
+    peers: Mutex<BTreeMap<MemberId, usize>>,
+}
+
+impl LinkTransport {
+    pub(super) fn new(cluster: ClusterId, member: MemberId) -> Self {
+        let process = executor::current();
+        let inbox = Mutex::default();
+        Self(Arc::new(MemberPort { process, cluster, member, inbox, peers: Mutex::default() }))
+    }
+
+    /// Returns the machine of a peer, if this transport can send.
+    fn machine_of(&self, peer: MemberId) -> Option<usize> {
+        self.0.inbox()?;
+        self.0.peers.lock().get(&peer).copied()
+    }
+
+    /// Returns the port of `machine` if a handshake with `peer` would succeed there.
+    fn port_of(&self, peer: MemberId, machine: usize) -> Option<Arc<MemberPort>> {
+        port_at(machine).filter(|port| {
+            (port.cluster, port.member) == (self.0.cluster, peer)
+                && port.peers.lock().contains_key(&self.0.member)
+        })
+    }
+
+    /// Runs `work` on a thread of another machine. Returns `None` if nothing listens there.
+    async fn call<T: Send + 'static>(
+        &self,
+        to: usize,
+        port: impl FnOnce() -> Option<Arc<MemberPort>>,
+        work: impl FnOnce(Arc<dyn Inbox>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let own = self.0.process;
+        links::travel(own.machine, to).await;
+        let port = port().filter(|_| machines::is_running(own))?;
+        let server = port.process;
+        let (sender, result) = oneshot::channel();
+        threads::spawn(server, move || drop(sender.send(port.inbox().map(work))));
+        let result = result.await.ok().filter(|_| machines::is_running(server))?;
+        links::travel(to, own.machine).await;
+        result
+    }
+
+    async fn ask(&self, address: &str, request: Bytes) -> Option<Result<Bytes, String>> {
+        let to = machines::find(address)?;
+        self.call(to, || port_at(to), |inbox| inbox.introduced(request)).await
+    }
+}
+
+impl MemberPort {
+    fn inbox(&self) -> Option<Arc<dyn Inbox>> {
+        self.inbox.lock().clone().filter(|_| machines::is_running(self.process))
+    }
+}
+
+fn port_at(machine: usize) -> Option<Arc<MemberPort>> {
+    let port = machines::with(machine, |machine| machine.process.as_ref()?.port.clone());
+    port.filter(|port| port.inbox.lock().is_some())
+}
+
+impl Transport for LinkTransport {
+    fn start(&self, inbox: Arc<dyn Inbox>) -> Result<(), TransportError> {
+        *self.0.inbox.lock() = Some(inbox);
+        machines::with_process(self.0.process, |process| process.port.replace(self.0.clone()));
+        Ok(())
+    }
+
+    fn send(&self, to: MemberId, message: Bytes) {
+        let Some(machine) = self.machine_of(to) else { return };
+        let Some(delay) = links::delay(self.0.process.machine, machine) else { return };
+        let arrival = executor::now() + delay;
+        let from = self.0.member;
+        let (port, message) = match self.port_of(to, machine) {
+            Some(port) => (port, Some(message)),
+            None => (self.0.clone(), None),
+        };
+        executor::spawn(port.process, async move {
+            executor::sleep(arrival.saturating_sub(executor::now())).await;
+            match (port.inbox(), message) {
+                (Some(inbox), Some(message)) => inbox.message(from, message),
+                (Some(inbox), None) => inbox.unreachable(to),
+                (None, _) => {}
+            }
+        });
+    }
+
+    fn open_bulk(
+        &self,
+        to: MemberId,
+        header: Bytes,
+        _size_max: u64,
+    ) -> Result<Box<dyn BulkSink>, TransportError> {
+        Ok(Box::new(BufferedSink { transport: self.clone(), to, header, bytes: Vec::new() }))
+    }
+
+    fn set_peers(&self, peers: &[PeerAddress]) {
+        let known = peers.iter().filter_map(|it| Some((it.member, machines::find(&it.address)?)));
+        *self.0.peers.lock() = known.collect();
+    }
+
+    fn introduce(&self, to: Option<MemberId>, address: &str, request: Bytes) {
+        let transport = self.clone();
+        let address = address.to_owned();
+        executor::spawn(self.0.process, async move {
+            let result = executor::timeout(CONTACT_TIMEOUT, transport.ask(&address, request)).await;
+            if let Some((Ok(response), inbox)) = result.flatten().zip(transport.0.inbox()) {
+                inbox.answered(to, response);
+            }
+        });
+    }
+
+    fn contact(
+        &self,
+        address: &str,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        let result = threads::block_on(executor::timeout(timeout, self.ask(address, request)));
+        let address = address.to_owned();
+        match result {
+            None => Err(TransportError::TimedOut { address }),
+            Some(None) => {
+                let cause = Arc::new(io::ErrorKind::ConnectionRefused.into());
+                Err(TransportError::AddressUnreachable { address, cause })
+            }
+            Some(Some(result)) => {
+                result.map_err(|reason| TransportError::Refused { address, reason })
+            }
+        }
+    }
+
+    fn stop(&self) {
+        let inbox = self.0.inbox.lock().take();
+        drop(inbox);
+    }
+}
+
+/// A snapshot, which travels in one piece.
+struct BufferedSink {
+    transport: LinkTransport,
+    to: MemberId,
+    header: Bytes,
+    bytes: Vec<u8>,
+}
+
+impl Write for BufferedSink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bytes.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl BulkSink for BufferedSink {
+    fn finish(self: Box<Self>) -> Result<(), TransportError> {
+        let Self { transport, to, header, bytes } = *self;
+        let broken = || TransportError::Bulk { peer: to, detail: "the stream broke".to_owned() };
+        let machine = transport.machine_of(to).ok_or_else(broken)?;
+        let from = transport.0.member;
+        let mut source = BufferedSource(io::Cursor::new(bytes));
+        let port = || transport.port_of(to, machine);
+        let sent = transport.call(machine, port, move |it| it.bulk(from, header, &mut source));
+        threads::block_on(executor::timeout(BULK_TIMEOUT, sent)).flatten().ok_or_else(broken)?
+    }
+}
+
+struct BufferedSource(io::Cursor<Vec<u8>>);
+
+impl Read for BufferedSource {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl BulkSource for BufferedSource {}
+
+/// A shutdown waits for the stream, so this is short.
+const BULK_TIMEOUT: Duration = Duration::from_secs(3);

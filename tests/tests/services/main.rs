@@ -1,0 +1,38 @@
+//! Simulations of tokio services.
+
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+
+mod checks;
+mod depot;
+mod determinism;
+mod network;
+mod planted_bugs;
+mod processes;
+
+use quorate::Replica;
+use quorate_testkit::service::{Env, Finding, ServiceResult, ServiceSim};
+use quorate_testkit::{FaultClass, Faults, Level, Sim, secs};
+
+/// A process that only has a replica.
+async fn store(env: Env) -> ServiceResult {
+    let replica = Replica::start(env.replica_config(), env.replicas())?;
+    env.shutdown().await;
+    Ok(replica.shutdown().await?)
+}
+
+/// Returns one short run of one replica, without faults.
+fn calm() -> ServiceSim {
+    Sim::new("calm").replicas(1, store).faults(Faults::none()).run_for(secs(1)).seeds(0..1)
+}
+
+fn only(class: FaultClass) -> Faults {
+    Faults::none().with(class, Level::High)
+}
+
+#[track_caller]
+fn assert_found(sim: ServiceSim, checker: &str, text: &str) -> Box<Finding> {
+    let finding = sim.try_run().expect_err(text);
+    let violation = &finding.violation;
+    assert!(violation.checker == checker && violation.detail.contains(text), "{text}: {finding}");
+    finding
+}
