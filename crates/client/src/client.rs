@@ -281,6 +281,7 @@ impl Client {
         if let Err(refused) = command.validate(self.backend.limits()) {
             return Pending::ready(Err(refused.into()));
         }
+        self.local.owner.check();
         let pending = match R::SINCE >= V2_VERSION {
             true => self.once_supported(command),
             false => self.backend.submit(command, self.timeout),
@@ -323,6 +324,7 @@ impl Client {
         query: Query,
         pick: impl FnOnce(Response) -> Option<T> + Send + 'static,
     ) -> Pending<T> {
+        self.local.owner.check();
         self.backend.query(query, self.timeout).then(|response| Ok(pick(response).expect(IN_KIND)))
     }
 }

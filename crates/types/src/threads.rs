@@ -24,6 +24,32 @@ pub trait Scheduler {
 
     /// Returns a number that depends only on the seed of the simulation.
     fn draw(&self) -> u64;
+
+    /// Returns a number for the simulated process that runs, which differs in every run.
+    fn process(&self) -> u64;
+
+    /// Fails the run, because it uses a handle of another process.
+    fn refuse_handle(&self);
+}
+
+/// The simulated process that has created a handle, if any.
+#[derive(Debug)]
+pub struct HandleOwner(Option<u64>);
+
+impl Default for HandleOwner {
+    fn default() -> Self {
+        Self(scheduler().map(Scheduler::process))
+    }
+}
+
+impl HandleOwner {
+    /// Fails a simulation unless the present process is the owner.
+    #[inline]
+    pub fn check(&self) {
+        if let Some(scheduler) = scheduler().filter(|it| Some(it.process()) != self.0) {
+            scheduler.refuse_handle();
+        }
+    }
 }
 
 thread_local! {

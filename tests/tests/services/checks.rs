@@ -4,10 +4,10 @@ use quorate::{Client, Error, Replica};
 use quorate_testkit::linear::Operation;
 use quorate_testkit::linear::list_append::{Isolation, ListOp};
 use quorate_testkit::service::{Check, Env, ServiceResult, ServiceSim};
-use quorate_testkit::{Sim, millis, secs};
+use quorate_testkit::{FaultClass, Sim, millis, secs};
 
 use crate::planted_bugs::Counter;
-use crate::{assert_found, calm};
+use crate::{assert_found, calm, only};
 
 async fn transact(db: &Client, ops: &[ListOp]) -> Result<Vec<Vec<u64>>, Error> {
     let lists = db.typed::<Vec<u64>>("lists/");
@@ -104,6 +104,34 @@ fn a_test_that_checks_nothing_fails() {
     assert_found(sim(|env| drop(env.invoke(1_u64))), "not-reached", "of the type `u64`");
     assert_found(sim(|env| env.invoke(1_u64).ok(1)), "test-setup", "`i32`, not `u64`");
     assert_found(calm().must_reach("the moon"), "not-reached", "the moon");
+    assert_found(sim(|_| {}).faults(only(FaultClass::Loss)), "not-reached", "half of `run_for`");
+    for (port, text) in [(8080, "connect to port 80"), (80, "a status below 400")] {
+        let sim = calm().server("api", async move |env| {
+            Ok(axum::serve(env.listener(port), axum::Router::new()).await?)
+        });
+        let sim = sim.clients(1, async |env| Ok(_ = env.request("GET", "http://api/").await));
+        assert_found(sim, "not-reached", text);
+    }
+}
+
+#[test]
+fn all_setups_run_before_the_workers_and_all_final_checks_run() {
+    let count = async |env: Env| Ok(_ = env.shared(next_value));
+    let sim = calm().setup(count).setup(count).workers(1, async |env| {
+        assert_eq!(env.shared(next_value), 3);
+        std::future::pending().await
+    });
+    let sim = sim.check_end(async |_| Err("the first".into())).check_end(count);
+    assert_found(sim, "service-error", "the first");
+}
+
+#[test]
+fn the_summary_has_the_errors_after_which_processes_restarted() {
+    let sim = calm().faults(only(FaultClass::Rollouts)).workers(1, async |env| {
+        env.shutdown().await;
+        Err("interrupted".into())
+    });
+    assert!(sim.run().to_string().contains("restarts after: interrupted"));
 }
 
 #[test]

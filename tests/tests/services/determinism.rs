@@ -7,6 +7,7 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use quorate_testkit::service::Env;
 use quorate_testkit::{millis, secs};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use crate::{assert_found, calm};
@@ -61,6 +62,7 @@ fn each_way_out_of_the_simulation_is_named_even_if_its_error_is_ignored() {
     check("starts a thread", |_| drop(std::thread::Builder::new().spawn(|| ())));
     check("opens a real socket", |_| drop(std::net::TcpListener::bind("127.0.0.1:0")));
     check("opens a real socket", |_| drop(tokio::net::TcpSocket::new_v4()));
+    check("waits for a real signal", |_| drop(signal(SignalKind::terminate())));
     check("starts a program", |_| drop(std::process::Command::new("true").status()));
     check("blocks its thread", |_| std::thread::sleep(secs(1_000)));
     check("blocks its thread", |_| _ = mpsc::channel::<()>().1.recv_timeout(secs(1_000)));
@@ -105,4 +107,18 @@ fn a_failure_that_does_not_repeat_still_fails_the_test() {
         });
         assert_found(sim, "not-repeatable", "just once");
     }
+}
+
+#[test]
+fn a_client_of_another_process_is_refused() {
+    let node = quorate::Node::open(quorate::Config::in_memory(&Default::default())).unwrap();
+    let real = node.client();
+    let sim = calm().clients(1, async move |_| Ok(_ = real.put("k", "v").await));
+    assert_found(sim, "not-simulated", "client-0 uses a `Client` of another process");
+    let sim = calm().clients(2, async |env| {
+        let own = env.connect().await?;
+        let first = env.shared(|it: &mut Option<quorate::Client>| it.get_or_insert(own).clone());
+        Ok(_ = first.get("k").await)
+    });
+    assert_found(sim, "not-simulated", "uses a `Client` of another process");
 }

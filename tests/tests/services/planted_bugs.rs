@@ -191,3 +191,10 @@ fn a_shutdown_that_drops_requests_is_found() {
 fn a_schema_that_the_old_version_cannot_read_is_found() {
     finds(Bug::IncompatibleSchema, "service-panic", "the response 500");
 }
+
+#[test]
+fn a_delayed_connection_does_not_reach_a_later_process_that_is_not_ready() {
+    for seed in [117, 243, 417] {
+        simulation(Bug::None).seeds(seed..seed + 1).run();
+    }
+}

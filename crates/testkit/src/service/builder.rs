@@ -32,8 +32,8 @@ pub(super) struct Scenario {
     workers: Vec<Program>,
     servers: Vec<(String, Program)>,
     pub(super) clients: Vec<Program>,
-    pub(super) setup: Option<Program>,
-    pub(super) end: Option<Program>,
+    pub(super) setup: Vec<Program>,
+    pub(super) end: Vec<Program>,
     pub(super) checks: Vec<Check>,
     pub(super) probe: Option<ReadinessProbe>,
     /// Since 1970.
@@ -46,8 +46,8 @@ impl Sim {
     /// replica, and starts a [`Replica`](quorate::Replica). Each seed draws a count, and scales
     /// within the range. Needs the feature `tokio`.
     ///
-    /// The process starts again whenever it ends. A panic fails the test, and so does an error that
-    /// no fault can have caused.
+    /// The process starts again whenever it ends. A panic fails the test, and so does an error
+    /// before the first fault, or one that keeps coming back after the last.
     ///
     /// # Panics
     ///
@@ -73,8 +73,8 @@ impl Sim {
             workers: Vec::new(),
             servers: Vec::new(),
             clients: Vec::new(),
-            setup: None,
-            end: None,
+            setup: Vec::new(),
+            end: Vec::new(),
             checks: Vec::new(),
             probe: None,
             start_time: START_TIME,
@@ -85,8 +85,8 @@ impl Sim {
 }
 
 impl ServiceSim {
-    /// Adds processes without a volume, which use [`Env::connect`]. They start when the replicas
-    /// are ready, and suffer faults and restart as those do.
+    /// Adds processes without a volume, which use [`Env::connect`]. They start after the setup,
+    /// and suffer faults and restart as those do.
     pub fn workers(
         mut self,
         count: usize,
@@ -118,21 +118,21 @@ impl ServiceSim {
         self
     }
 
-    /// Sets a client that runs before the others and before the faults.
+    /// Adds a client that runs alone, before the workers, the other clients and the faults.
     pub fn setup(
         mut self,
         main: impl AsyncFn(Env) -> ServiceResult + Send + Sync + 'static,
     ) -> Self {
-        self.scenario.setup = Some(program(main));
+        self.scenario.setup.push(program(main));
         self
     }
 
-    /// Sets a client that runs after the others and after the faults, for at most five minutes.
+    /// Adds a client that runs alone after the others and the faults, for at most five minutes.
     pub fn check_end(
         mut self,
         main: impl AsyncFn(Env) -> ServiceResult + Send + Sync + 'static,
     ) -> Self {
-        self.scenario.end = Some(program(main));
+        self.scenario.end.push(program(main));
         self
     }
 
@@ -206,7 +206,7 @@ impl Scenario {
             (0..).zip(programs).map(move |(number, main)| (format!("{name}-{number}"), kind, main))
         };
         let replicas = vec![self.replica.clone(); *self.replica_counts.end()];
-        let checker = self.setup.clone().or(self.end.clone());
+        let checker = self.setup.first().or(self.end.first()).cloned();
         numbered("replica", MachineKind::Replica, replicas)
             .chain(numbered("worker", MachineKind::Worker, self.workers.clone()))
             .chain(

@@ -14,7 +14,7 @@ use super::system::{self, SystemInput, SystemOutput};
 use crate::rng::{Purpose, Stream, nanos};
 
 /// One start of a machine, or the simulation itself.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(super) struct ProcessId {
     pub(super) machine: usize,
     /// From 1.
@@ -36,10 +36,12 @@ struct Executor {
     epoch: Duration,
 }
 
+type TaskFuture = Pin<Box<dyn Future<Output = ()>>>;
+
 struct Task {
     process: ProcessId,
     /// `None` while it is polled.
-    work: Option<(Pin<Box<dyn Future<Output = ()>>>, Waker)>,
+    work: Option<(TaskFuture, Waker)>,
     is_ready: bool,
     due: Duration,
 }

@@ -31,6 +31,8 @@ pub struct HttpConnector(pub(super) ProcessId);
 #[must_use = "a request is sent when it is awaited"]
 pub struct HttpRequest {
     connector: HttpConnector,
+    /// The method and the URL, for errors.
+    name: String,
     head: request::Builder,
     body: Bytes,
     timeout: Duration,
@@ -83,7 +85,13 @@ impl tonic::transport::server::Connected for Connection {
 impl HttpRequest {
     pub(super) fn new(connector: HttpConnector, method: &str, url: &str) -> Self {
         let head = request::Builder::new().method(method).uri(url);
-        Self { connector, head, body: Bytes::new(), timeout: secs(15) }
+        Self {
+            connector,
+            name: format!("{method} {url}"),
+            head,
+            body: Bytes::new(),
+            timeout: secs(15),
+        }
     }
 
     /// Adds a header.
@@ -113,7 +121,7 @@ impl HttpRequest {
 
     async fn send(mut self) -> io::Result<HttpResponse> {
         let request = self.head.body(Full::new(self.body));
-        let mut request = request.unwrap_or_else(|error| panic!("invalid request: {error}"));
+        let mut request = request.unwrap_or_else(|error| panic!("{}: {error}", self.name));
         let target = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
         let url = std::mem::replace(request.uri_mut(), target);
         if let Some(host) = url.authority().and_then(|host| host.as_str().parse().ok()) {
@@ -136,7 +144,12 @@ impl IntoFuture for HttpRequest {
     type IntoFuture = IoFuture<HttpResponse>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async { tokio::time::timeout(self.timeout, self.send()).await? })
+        Box::pin(async {
+            let name = self.name.clone();
+            let result = tokio::time::timeout(self.timeout, self.send()).await;
+            let result = result.unwrap_or_else(|late| Err(late.into()));
+            result.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))
+        })
     }
 }
 

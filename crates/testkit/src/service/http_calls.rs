@@ -49,6 +49,9 @@ impl HttpCalls {
             Some(b'4') => Outcome::Failed,
             _ => Outcome::Unknown,
         };
+        if self.machines.is_some_and(|[caller, _]| machines::is_client(caller)) {
+            journal::attempt("a client that got a status below 400", outcome == Outcome::Done);
+        }
         journal::end_call(call, outcome, format!("{status} {body}").trim_end().to_owned());
     }
 

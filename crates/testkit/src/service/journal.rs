@@ -1,6 +1,7 @@
 //! What a run records: its timeline, the operations of its clients, and its first violation.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::LazyLock;
 
@@ -18,6 +19,10 @@ use crate::violation::Violation;
 pub(super) struct Journal {
     pub(super) timeline: Timeline,
     pub(super) operations: Vec<RecordedOperation>,
+    /// What a test is pointless without, and whether it has happened.
+    pub(super) attempts: BTreeMap<String, bool>,
+    /// The errors that processes have returned.
+    pub(super) errors: Vec<String>,
     pub(super) last_stamp: u64,
     pub(super) violation: Option<Violation>,
     /// The HTTP calls that a process has left without a response at an orderly stop.
@@ -32,6 +37,11 @@ thread_local! {
 
 pub(super) fn fail(violation: Violation) {
     JOURNAL.with_borrow_mut(|journal| _ = journal.violation.get_or_insert(violation));
+}
+
+/// Fails the test unless some attempt at `goal` succeeds in some seed.
+pub(super) fn attempt(goal: &str, is_reached: bool) {
+    JOURNAL.with_borrow_mut(|it| *it.attempts.entry(goal.to_owned()).or_default() |= is_reached);
 }
 
 pub(super) fn has_failed() -> bool {
@@ -54,6 +64,9 @@ pub(super) fn escape(action: &str) {
 
 /// Fails the run, unless the panic is of a process that has ended.
 pub(super) fn on_panic(text: String) {
+    if text.contains("SetGlobalDefaultError") {
+        escape("installs a subscriber of `tracing`, but runs many times. Use `try_init`");
+    }
     if let Some(name) = machines::current_name() {
         fail(Violation::new(PANIC, format!("{name} {text}")));
     }
@@ -89,13 +102,20 @@ pub(super) fn set_state(machine: usize, kind: StateKind, term: u64) {
     let member = machine as u64 + 1;
     JOURNAL.with_borrow_mut(|journal| {
         let states = &mut journal.timeline.states;
-        match states.iter_mut().rfind(|state| state.member == member) {
+        match states.iter_mut().rfind(|it| it.member == member && it.kind != StateKind::Paused) {
             Some(last) if (last.kind, last.term) == (kind, term) => return,
             Some(last) => last.to = nanos(now()),
             None => {}
         }
         states.push(StateSpan { member, kind, term, from: nanos(now()), to: u64::MAX });
     });
+}
+
+pub(super) fn note_pause(machine: usize, lasting: std::time::Duration) {
+    let [from, to] = [now(), now() + lasting].map(nanos);
+    let pause =
+        StateSpan { member: machine as u64 + 1, kind: StateKind::Paused, term: 0, from, to };
+    JOURNAL.with_borrow_mut(|journal| journal.timeline.states.push(pause));
 }
 
 /// Returns the position of the new call in the timeline.

@@ -112,9 +112,11 @@ pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::R
             executor::sleep(REFUSAL_TIME).await;
             return None;
         };
+        // A later process of that machine may not be ready.
+        let server = machines::process(to);
         links::travel(from.machine, to).await;
         links::travel(to, from.machine).await;
-        let server = machines::process(to).filter(|_| machines::is_running(from))?;
+        let server = server.filter(|it| machines::is_running(*it) && machines::is_running(from))?;
         let backlog = PORTS.with_borrow(|ports| ports.get(&(server, port)).cloned())?;
         let permit = backlog.try_reserve().ok()?;
         let [own, other] = connection::pair([from, server]);
@@ -128,7 +130,12 @@ pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::R
             connection = handshake => drop(sender.send(connection)),
         }
     });
-    connected.await.ok().flatten().ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
+    let connection = connected.await.ok().flatten();
+    if machines::is_client(from.machine) {
+        let goal = format!("a client that could connect to port {port}; see `env.listener`");
+        journal::attempt(&goal, connection.is_some());
+    }
+    connection.ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
 }
 
 /// Returns an address in 10.0.0.0/8. It only tells machines apart.

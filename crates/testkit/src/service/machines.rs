@@ -50,6 +50,10 @@ pub(super) struct Machine {
     pub(super) last_end: String,
     /// The last of its processes that has returned an error.
     failed_start: Option<u64>,
+    /// The errors of its processes since the last fault.
+    pub(super) failure_count: u32,
+    /// The last result of its readiness probe.
+    pub(super) probe_result: String,
     starts: u64,
 }
 
@@ -98,6 +102,8 @@ pub(super) fn add(name: String, kind: MachineKind, program: Program) {
         disk_delay: Duration::ZERO,
         last_end: String::new(),
         failed_start: None,
+        failure_count: 0,
+        probe_result: String::new(),
         starts: 0,
     };
     MACHINES.with_borrow_mut(|all| all.push(machine));
@@ -144,6 +150,10 @@ pub(super) fn process(machine: usize) -> Option<ProcessId> {
 
 pub(super) fn replica(machine: usize) -> Option<ReplicaControl> {
     with(machine, |machine| machine.process.as_ref()?.replica.clone())
+}
+
+pub(super) fn is_client(machine: usize) -> bool {
+    with(machine, |machine| machine.kind == MachineKind::Client)
 }
 
 pub(super) fn is_running(id: ProcessId) -> bool {
@@ -223,12 +233,14 @@ fn exit(id: ProcessId, result: ServiceResult) {
         let is_restarted = matches!(machine.kind, MachineKind::Replica | MachineKind::Worker);
         machine.is_wanted &= is_restarted;
         machine.failed_start = result.is_err().then_some(id.start);
+        machine.failure_count += u32::from(result.is_err());
         is_restarted
     });
     let text = result.as_ref().map_or_else(|error| format!("fails: {error}"), |()| "ends".into());
     if result.is_err() && !(is_restarted && nemesis::has_affected(began)) {
         journal::fail(Violation::new("service-error", format!("{} {text}", name(id.machine))));
     }
+    journal::JOURNAL.with_borrow_mut(|it| it.errors.extend(result.err().map(|it| it.to_string())));
     let paused_until = executor::with_process(id, |process| process.paused_until);
     let is_unhindered = signalled.is_some_and(|at| paused_until <= at && now() < at + DRAIN_TIME);
     let cause = if is_unhindered { EndCause::Shutdown } else { EndCause::Exit };
@@ -248,6 +260,10 @@ pub(super) async fn stop(machine: usize) {
         return end(machine, EndCause::Shutdown, text.to_owned(), RESTART_DELAY);
     }
     executor::timeout(GRACE_PERIOD, executor::until(|| !is_running(id))).await;
+    let is_paused = executor::with_process(id, |it| it.paused_until + GRACE_PERIOD > now());
+    if !is_paused {
+        journal::attempt("a process that ended in time after `env.shutdown()`", !is_running(id));
+    }
     if is_running(id) {
         let text = format!("is killed {GRACE_PERIOD:?} after the signal");
         end(machine, EndCause::Kill, text, RESTART_DELAY);

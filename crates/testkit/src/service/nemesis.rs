@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::executor::{self, SIMULATION, now, sleep};
-use super::journal::JOURNAL;
+use super::journal::{self, JOURNAL};
 use super::links::{self, LINKS, Links};
 use super::machines::{self, EndCause, MachineKind, name};
 use super::plan::{FaultAction, PlannedFault, Victim};
@@ -99,6 +99,7 @@ async fn carry_out(action: FaultAction, lasting: Duration) {
             let Some(process) = machines::process(choose(victim).await) else { return };
             let earlier = executor::with_process(process, |process| process.paused_until);
             executor::pause_until(process, earlier.max(now() + lasting));
+            journal::note_pause(process.machine, lasting);
             last(format!("{} is paused", name(process.machine))).await;
         }
         FaultAction::Isolate(victim) => {
@@ -177,19 +178,15 @@ fn crash(machine: usize, cause: EndCause, down: Duration) -> String {
 }
 
 fn partition(sides: u32, is_one_way: bool, lasting: Duration) -> String {
-    // The first machine is on the named side, so that this is not empty.
-    let is_named = |machine: &usize| sides >> (machine % 32) & 1 == sides & 1;
-    let (named, others): (Vec<_>, Vec<_>) =
-        machines::select(|_| true).into_iter().partition(is_named);
-    let (from, to) = if sides & 1 == 0 { (&named, &others) } else { (&others, &named) };
+    let is_sender = |machine: &usize| sides >> (machine % 32) & 1 == 0;
+    let (from, to): &(Vec<_>, Vec<_>) =
+        &machines::select(|_| true).into_iter().partition(is_sender);
     cut(from, to, is_one_way, lasting);
-    let verb = match (is_one_way, sides & 1) {
-        (false, _) => "are cut off from",
-        (true, 0) => "cannot send to",
-        (true, _) => "receive nothing from",
-    };
-    let running = named.into_iter().filter(|it| machines::with(*it, |it| it.is_wanted));
-    format!("{} {verb} the others", running.map(name).collect::<Vec<_>>().join(", "))
+    let [from, to] = [from, to].map(|side| {
+        let running = side.iter().copied().filter(|it| machines::with(*it, |it| it.is_wanted));
+        running.map(name).collect::<Vec<_>>().join(" ")
+    });
+    format!("links are cut: [{from}] {} [{to}]", if is_one_way { "->" } else { "<->" })
 }
 
 fn cut(from: &[usize], to: &[usize], is_one_way: bool, lasting: Duration) {

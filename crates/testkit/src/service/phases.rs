@@ -6,7 +6,7 @@ use super::builder::Scenario;
 use super::executor::{self, SIMULATION, sleep, timeout, until};
 use super::machines::{self, MachineKind, Program};
 use super::plan::ServicePlan;
-use super::{nemesis, platform};
+use super::{journal, nemesis, platform};
 use crate::sim::{millis, secs};
 use crate::violation::Violation;
 
@@ -23,37 +23,47 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
         executor::spawn(SIMULATION, platform::probe(machine, scenario.probe.clone()));
     }
     await_ready("their start", PROGRESS_TIME).await?;
+    run_checker(&scenario.setup, "the setup").await?;
     start(MachineKind::Worker, usize::MAX);
-    run_checker(scenario.setup.clone(), "the setup").await?;
     start(MachineKind::Client, plan.clients);
     plan.faults.iter().copied().for_each(nemesis::schedule);
     let ends = plan.faults.iter().map(|fault| fault.at_ms.saturating_add(fault.lasting_ms));
-    sleep(millis(ends.fold(plan.duration_ms, u32::max).into())).await;
+    let half = millis(plan.duration_ms.into()) / 2;
+    sleep(half).await;
+    if plan.clients > 0 && !plan.faults.is_empty() {
+        let goal = "a client that ran for half of `run_for`; loop `while !env.faults_over()`";
+        journal::attempt(goal, !machines::wanted(MachineKind::Client).is_empty());
+    }
+    sleep(millis(ends.fold(plan.duration_ms, u32::max).into()) - half).await;
     // The changes of the platform wait for each other, and for one machine after the other.
     let changes = plan.faults.iter().map(|fault| platform::restarts_max(fault.action)).sum();
     await_ready("the faults", PROGRESS_TIME + RESTART_TIME * changes).await?;
     nemesis::declare_over();
     await_end(MachineKind::Client, "the faults; loop `while !env.faults_over()`").await?;
-    run_checker(scenario.end.clone(), "the final check").await
+    run_checker(&scenario.end, "the final check").await
 }
 
 async fn await_ready(after: &str, time: Duration) -> Checked {
+    let begun = executor::now();
+    machines::MACHINES.with_borrow_mut(|all| all.iter_mut().for_each(|it| it.failure_count = 0));
+    let keeps_failing = || !machines::select(|it| it.failure_count >= FAILURES_MAX).is_empty();
     let are_ready = || nemesis::has_finished() && platform::unready().is_empty();
-    Violation::unless(timeout(time, until(are_ready)).await.is_some(), "service-ready", || {
-        let causes: Vec<_> = platform::unready().into_iter().map(platform::explain).collect();
-        format!(
-            "Not all replicas and workers are ready {time:?} after {after}.\n{}",
-            causes.join("\n")
-        )
+    timeout(time, until(|| are_ready() || keeps_failing())).await;
+    Violation::unless(are_ready(), "service-ready", || {
+        let seconds = (executor::now() - begun).as_secs();
+        let head = format!("Not all replicas and workers are ready {seconds} s after {after}.");
+        platform::unready().into_iter().fold(head, |text, it| text + "\n" + &platform::explain(it))
     })
 }
 
-async fn run_checker(program: Option<Program>, what: &str) -> Checked {
-    let Some(program) = program else { return Ok(()) };
-    let checker = machines::of_kind(MachineKind::Checker)[0];
-    machines::with(checker, |machine| machine.program = program);
-    machines::start(checker);
-    await_end(MachineKind::Checker, &format!("the start of {what}")).await
+async fn run_checker(programs: &[Program], what: &str) -> Checked {
+    for program in programs {
+        let checker = machines::of_kind(MachineKind::Checker)[0];
+        machines::with(checker, |machine| machine.program = program.clone());
+        machines::start(checker);
+        await_end(MachineKind::Checker, &format!("the start of {what}")).await?;
+    }
+    Ok(())
 }
 
 async fn await_end(kind: MachineKind, after: &str) -> Checked {
@@ -69,3 +79,6 @@ const PROGRESS_TIME: Duration = secs(300);
 
 /// A grace period, and the time to get ready.
 const RESTART_TIME: Duration = secs(60);
+
+/// A process that fails so often after the faults will not recover.
+const FAILURES_MAX: u32 = 30;

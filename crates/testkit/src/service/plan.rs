@@ -12,6 +12,8 @@ use crate::rng::{Purpose, Stream};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ServicePlan {
+    /// That of its simulation.
+    pub(super) name: String,
     /// The seed that it was made from.
     pub(super) seed: u64,
     /// Selects all that the plan leaves open.
@@ -96,6 +98,7 @@ impl ServicePlan {
     ) -> Self {
         let mut shape = Stream::new(seed, Purpose::Shape, 0, 0);
         let mut plan = Self {
+            name: scenario.name.clone(),
             seed,
             noise: seed,
             replicas: draw_count(&mut shape, &scenario.replica_counts),
@@ -135,6 +138,9 @@ impl ServicePlan {
     pub(super) fn from_json(text: &str, scenario: &Scenario) -> Result<Self, String> {
         let text = text.trim_start_matches('\u{feff}');
         let plan: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        if plan.name != scenario.name {
+            return Err(format!("it is for {:?}, not for {:?}", plan.name, scenario.name));
+        }
         let scaled = plan.faults.iter().filter_map(|fault| match fault.action {
             FaultAction::Scale { replicas } => Some(replicas),
             _ => None,

@@ -27,7 +27,13 @@ pub(super) async fn probe(machine: usize, probe: Option<ReadinessProbe>) {
         until(|| machines::process(machine).is_some()).await;
         let Some(id) = machines::process(machine) else { continue };
         let is_ready = match &probe {
-            Some(probe) => timeout(PROBE_INTERVAL, ask(id, probe)).await.flatten() == Some(true),
+            Some(probe) => {
+                let status = timeout(PROBE_INTERVAL, ask(id, probe)).await.flatten();
+                let status = status.as_deref().unwrap_or("no response");
+                let result = format!("{status} for {} on port {}", probe.1, probe.0);
+                machines::with(machine, |machine| machine.probe_result = result);
+                status.starts_with(['2', '3'])
+            }
             None if executor::is_paused(id) => false,
             None => machines::replica(machine).is_some_and(|it| it.readiness().is_ready()),
         };
@@ -40,14 +46,14 @@ pub(super) async fn probe(machine: usize, probe: Option<ReadinessProbe>) {
     }
 }
 
-async fn ask(id: ProcessId, (port, path): &ReadinessProbe) -> Option<bool> {
+async fn ask(id: ProcessId, (port, path): &ReadinessProbe) -> Option<String> {
     let mut connection = listener::dial(id, Some(id.machine), *port).await.ok()?;
     connection.hide();
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     connection.write_all(request.as_bytes()).await.ok()?;
-    let mut start = [0; "HTTP/1.1 2".len()];
+    let mut start = [0; "HTTP/1.1 200".len()];
     connection.read_exact(&mut start).await.ok()?;
-    Some(matches!(start, [.., b'2' | b'3']))
+    Some(String::from_utf8_lossy(start.last_chunk::<3>()?).into_owned())
 }
 
 /// Shows the roles of the members in the timeline.
@@ -94,7 +100,9 @@ pub(super) fn explain(machine: usize) -> String {
         _ if machines::with(machine, |it| it.is_on_probation()) => "it keeps failing".to_owned(),
         (None, _) => "it does not run".to_owned(),
         (_, None) => "it has not called `Replica::start`".to_owned(),
-        (_, Some(replica)) if replica.readiness().is_ready() => "it fails its probe".to_owned(),
+        (_, Some(replica)) if replica.readiness().is_ready() => {
+            machines::with(machine, |it| format!("it fails its probe with {}", it.probe_result))
+        }
         (_, Some(replica)) => format!("its replica is {}", replica.readiness()),
     };
     let last = if last_end.is_empty() { "" } else { "; its last process " };

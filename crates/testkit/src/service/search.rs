@@ -1,8 +1,6 @@
 //! Runs the seeds of a test, some of them twice.
 
-use std::any::TypeId;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -12,18 +10,12 @@ use super::history::MISUSE;
 use super::journal::{ESCAPE, Journal};
 use super::plan::{ServicePlan, draw_action};
 use super::run::run;
+use super::summary::{ServiceSummary, Totals};
 use super::{shrink, system};
 use crate::plan::{FaultClass, Level};
 use crate::rng::{Purpose, Stream};
-use crate::sim::{EnvVars, Summary, first_found};
+use crate::sim::{EnvVars, first_found};
 use crate::violation::Violation;
-
-/// What the seeds that passed have done.
-struct Totals {
-    summary: Summary,
-    unreached: Vec<String>,
-    completed: BTreeSet<TypeId>,
-}
 
 impl ServiceSim {
     /// Runs all seeds.
@@ -32,14 +24,14 @@ impl ServiceSim {
     ///
     /// With the [`Finding`] as text if the test fails, and as [`Self::try_run`].
     #[track_caller]
-    pub fn run(&self) -> Summary {
+    pub fn run(&self) -> ServiceSummary {
         match self.try_run() {
             Ok(summary) => summary,
             Err(finding) => panic!("{finding}"),
         }
     }
 
-    /// Runs all seeds, up to the first that fails. The `counts` of the summary are zero.
+    /// Runs all seeds, up to the first that fails.
     ///
     /// # Errors
     ///
@@ -48,16 +40,16 @@ impl ServiceSim {
     /// # Panics
     ///
     /// If the build lacks [what a simulation needs](super#requirements), if an environment variable
-    /// is invalid, if two machines have one name, or if a class of faults is only for actors.
-    pub fn try_run(&self) -> Result<Summary, Box<Finding>> {
+    /// is invalid, if there are no seeds, if two machines have one name, or if a
+    /// class of faults is only for actors.
+    pub fn try_run(&self) -> Result<ServiceSummary, Box<Finding>> {
         self.validate();
-        let Self { common, scenario, conditions } = self;
+        let Self { common, scenario, .. } = self;
         let variables = EnvVars::of_process(|text| ServicePlan::from_json(text, scenario));
         let chosen = variables.plan.as_ref().map(|_| 0..1).or(variables.seeds);
         let seeds = chosen.clone().unwrap_or(common.seeds.clone());
-        let unreached = conditions.clone();
-        let totals =
-            Mutex::new(Totals { summary: common.summary(), unreached, completed: BTreeSet::new() });
+        assert!(!seeds.is_empty(), "the range of seeds {seeds:?} is empty");
+        let totals = Mutex::new(Totals::new(self));
         let failed = first_found(common.threads, seeds.clone(), |seed| {
             let drawn = || ServicePlan::draw(seed, scenario, &common.faults, common.run_for);
             let plan = variables.plan.clone().unwrap_or_else(drawn);
@@ -73,7 +65,7 @@ impl ServiceSim {
         }
         let totals = totals.into_inner();
         let is_replay = chosen.is_some_and(|seeds| seeds.end - seeds.start == 1);
-        match totals.shortfall(scenario).filter(|_| !is_replay) {
+        match totals.shortfall(self).filter(|_| !is_replay) {
             Some(text) => Err(Finding::of_all_seeds(&common.name, text).into()),
             None => Ok(totals.summary),
         }
@@ -125,30 +117,6 @@ impl ServiceSim {
     }
 }
 
-impl Totals {
-    fn add(&mut self, journal: &Journal) {
-        let timeline = &journal.timeline;
-        self.summary.seeds += 1;
-        self.summary.time += Duration::from_nanos(timeline.end);
-        self.summary.faults += timeline.faults.len() as u64;
-        self.unreached.retain(|text| !timeline.logs.iter().any(|line| line.text.contains(text)));
-        self.completed.extend(journal.operations.iter().filter_map(|it| it.completed_type()));
-    }
-
-    /// Returns what the test has not tested.
-    fn shortfall(&self, scenario: &Scenario) -> Option<String> {
-        let seeds = self.summary.seeds;
-        let mut inputs = scenario.checks.iter().filter_map(|check| check.input);
-        if let Some((_, name)) = inputs.find(|(id, _)| !self.completed.contains(id)) {
-            return Some(format!(
-                "None of {seeds} seeds has completed an operation of the type `{name}`."
-            ));
-        }
-        let unreached = &self.unreached;
-        (!unreached.is_empty()).then(|| format!("None of {seeds} seeds has reached {unreached:?}."))
-    }
-}
-
 /// Runs a plan until two runs agree, at most three times. The first run of a process may differ,
 /// because it initializes static values.
 fn run_repeatedly(scenario: &Scenario, plan: &ServicePlan) -> Journal {
@@ -183,7 +151,8 @@ fn difference(one: &Journal, other: &Journal) -> Option<String> {
 const DIFFERS: &str = "not-repeatable";
 
 const CAUSES: &str = "Look for a static or captured value that runs share, a file, or a hash of \
-    an address or of a thread's id. Keep the notes of a test in `env.shared`.";
+    an address or of a thread's id. Keep the notes of a test in `env.shared`. `Uuid::now_v7` has \
+    such a static value, and `Uuid::new_v7(Timestamp::now(NoContext))` has none.";
 
 /// One of so many seeds runs twice, beginning with the first.
 const REPEATED_EVERY: u64 = 16;

@@ -28,7 +28,7 @@ pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
         while search.best.plan.faults.len() > enough && search.accepts(fewer_faults, noises) {}
     }
     // A final check could fail for another cause if the clients do less.
-    let may_do_less = sim.scenario.end.is_none()
+    let may_do_less = sim.scenario.end.is_empty()
         || search.best.journal.timeline.healed.is_none()
         || search.best.journal.violation.as_ref().is_some_and(|it| !it.calls.is_empty());
     while may_do_less && search.accepts(shorter, 2) {}

@@ -7,9 +7,12 @@
 #include <linux/futex.h>
 #include <netdb.h>
 #include <pthread.h>
+#include <signal.h>
 #include <spawn.h>
 #include <stdarg.h>
 #include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
@@ -23,7 +26,7 @@
 #define CLOCK_READS_MAX 5000000
 #define SIZE_CLASSES 64
 
-enum escape { NONE, THREAD, SOCKET, SLEEP, SPIN, PROGRAM };
+enum escape { NONE, THREAD, SOCKET, SLEEP, SPIN, PROGRAM, SIGNAL };
 
 struct control {
     // The simulation sets these for its next step. Times are nanoseconds.
@@ -149,4 +152,16 @@ int socket(int domain, int type, int protocol) {
 int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
                 struct addrinfo **found) {
     return IS_SIMULATED ? refuse(SOCKET, EAI_FAIL) : NEXT(getaddrinfo)(host, service, hints, found);
+}
+
+int sigaction(int number, const struct sigaction *action, struct sigaction *former) {
+    if (IS_SIMULATED && action && (number == SIGTERM || number == SIGINT)) return refuse(SIGNAL, -1);
+    return NEXT(sigaction)(number, action, former);
+}
+
+// It cannot return, and must not pass for the success of the tests.
+void exit(int status) {
+    if (!IS_SIMULATED) NEXT(exit)(status);
+    fputs("A simulated process calls `process::exit`. Return from its main function.\n", stderr);
+    _Exit(101);
 }

@@ -57,7 +57,7 @@ pub(super) fn assert_supported() {
 }
 
 /// In the order of `enum escape`.
-const ESCAPES: [&str; 5] = [
+const ESCAPES: [&str; 6] = [
     "starts a thread, as `thread::spawn`, `spawn_blocking`, `tokio::fs` and tokio's lookup of \
      names do. Use `tokio::spawn`, call the code directly, or connect with `env.dial`",
     "opens a real socket or looks up a real name. Use `env.listener`, `env.dial`, \
@@ -65,4 +65,5 @@ const ESCAPES: [&str; 5] = [
     "blocks its thread for some time, as `thread::sleep` does. Use `tokio::time` and `tokio::sync`",
     "reads the clock in a loop, but time passes only while tasks wait. Use `tokio::time::sleep`",
     "starts a program. Replace it with a `server` of the simulation",
+    "waits for a real signal. Use `env.shutdown()`",
 ];

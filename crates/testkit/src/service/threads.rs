@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -42,6 +43,17 @@ impl Scheduler for Coroutines {
         let _ended = BLOCKED.try_with(|blocked| {
             blocked.borrow().iter().filter(|it| it.0 == key).for_each(|it| it.1.wake_by_ref());
         });
+    }
+
+    fn process(&self) -> u64 {
+        let process = (std::thread::current().id(), executor::current());
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(process)
+    }
+
+    fn refuse_handle(&self) {
+        journal::escape(FOREIGN_CLIENT);
+        // The request must not reach another run.
+        panic!("a task {FOREIGN_CLIENT}")
     }
 
     fn draw(&self) -> u64 {
@@ -112,6 +124,9 @@ impl Drop for Coroutine {
         std::mem::forget(self.0.take());
     }
 }
+
+const FOREIGN_CLIENT: &str =
+    "uses a `Client` of another process. Pass it as an argument, not in a static or shared value";
 
 const BLOCKS: &str = "blocks its runtime in a call of Quorate, as `.wait()` does. Use `.await`";
 

@@ -31,7 +31,10 @@ impl<P> EnvVars<P> {
         read: impl Fn(&str) -> Option<String>,
         decode: impl Fn(&str) -> Result<P, String>,
     ) -> Result<Self, String> {
-        let bad = |name: &str, value: &str| format!("{name} cannot be {value:?}");
+        let bad = |name: &str, value: &str| {
+            let example = if name == "QUORATE_SEEDS" { "0..100" } else { "0" };
+            format!("{name} cannot be {value:?}; a valid value is {example}")
+        };
         let mut wishes = Self { seeds: None, plan: None, leave_as_found: false };
         if let Some(value) = read("QUORATE_SEEDS") {
             let parsed = value.split_once("..").and_then(|(first, end)| {

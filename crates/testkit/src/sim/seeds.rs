@@ -168,7 +168,7 @@ impl Sim {
         (summary, None)
     }
 
-    pub(crate) fn summary(&self) -> Summary {
+    fn summary(&self) -> Summary {
         let name = self.name.clone();
         let counts = Counts::default();
         Summary { name, seeds: 0, time: Duration::ZERO, counts, faults: 0 }

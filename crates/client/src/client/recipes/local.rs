@@ -16,6 +16,7 @@ use crate::client::Client;
 /// The state of all handles that are derived from one.
 #[derive(Default)]
 pub(crate) struct LocalQueues {
+    pub(crate) owner: quorate_types::threads::HandleOwner,
     pub(super) lanes: LaneTable,
     pub(super) workers: WeakTable<ScopedKey, WorkerPool>,
 }
