@@ -59,12 +59,12 @@ pub fn transact_up_to<T, E: From<Error>>(
     attempts_max: u32,
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<Transacted<T>, E> {
-    let mut tx = Transaction(AsyncTransaction::new(client, attempts_max.max(1)));
-    tx.0.attempts.is_alone = true;
+    let mut tx = Transaction { inner: AsyncTransaction::new(client, attempts_max.max(1)) };
+    tx.inner.attempts.is_alone = true;
     loop {
-        LazyCall::new(client, tx.0.begin()).wait()?;
+        LazyCall::new(client, tx.inner.begin()).wait()?;
         let result = super::nesting::call(|| body(&mut tx));
-        if let Some(revision) = LazyCall::new(client, tx.0.end(result.is_ok())).wait()? {
+        if let Some(revision) = LazyCall::new(client, tx.inner.end(result.is_ok())).wait()? {
             return Ok(Transacted { value: result?, revision });
         }
     }
@@ -94,7 +94,9 @@ pub fn transact_up_to<T, E: From<Error>>(
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
-pub struct Transaction(AsyncTransaction);
+pub struct Transaction {
+    inner: AsyncTransaction,
+}
 
 impl Transaction {
     /// Reads the value of `key`; `None` if it does not exist.
@@ -112,7 +114,7 @@ impl Transaction {
     /// The [errors of every request](crate::Client#errors). Return the error from `body`: the
     /// transaction may have to run again.
     pub fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
-        LazyCall::new(&self.0.client.clone(), self.0.read(key.into())).wait()
+        LazyCall::new(&self.inner.client.clone(), self.inner.read(key.into())).wait()
     }
 
     /// Reads all keys that start with `prefix`, in ascending order, with their values. An empty
@@ -131,7 +133,7 @@ impl Transaction {
     ///
     /// As [`Self::get`].
     pub fn prefix(&mut self, prefix: impl Into<Bytes>) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        LazyCall::new(&self.0.client.clone(), self.0.read_prefix(prefix.into())).wait()
+        LazyCall::new(&self.inner.client.clone(), self.inner.read_prefix(prefix.into())).wait()
     }
 
     /// Reads the keys from `start` (included) to `end` (excluded), as [`Self::prefix`] does.
@@ -152,7 +154,8 @@ impl Transaction {
         start: impl Into<Bytes>,
         end: impl Into<Bytes>,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        LazyCall::new(&self.0.client.clone(), self.0.read_between(start.into(), end.into())).wait()
+        LazyCall::new(&self.inner.client.clone(), self.inner.read_between(start.into(), end.into()))
+            .wait()
     }
 
     /// Sets `key` to `value`.
@@ -181,7 +184,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn put_with_lease(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
-        self.0.write(put(key, value).lease(lease));
+        self.inner.write(put(key, value).lease(lease));
     }
 
     /// Deletes `key`.
@@ -196,6 +199,6 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn delete(&mut self, key: impl Into<Bytes>) {
-        self.0.write(delete(key));
+        self.inner.write(delete(key));
     }
 }
