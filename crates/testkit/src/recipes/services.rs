@@ -22,6 +22,8 @@ type Outcome = Result<(), ActorError>;
 #[doc(hidden)]
 pub fn services() -> Sim {
     let sim = Sim::new("services").nodes(1..=5).run_for(secs(5)).faults(faults());
+    // A cluster refuses these calls until each of its members has announced its version.
+    let sim = sim.setup(|db| Ok(db.add("setups", 1).wait().map(drop)?));
     sim.check(check::linearizable()).actors(3, |me| {
         while !me.faults_over() {
             let db = me.db().namespaced(format!("{:x}/", me.random(0..u64::MAX)));
