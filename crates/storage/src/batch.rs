@@ -65,8 +65,11 @@ pub struct WriteBatch {
 enum BatchEntry {
     Put { key_len: usize, value_len: usize },
     Delete { key_len: usize },
-    DeleteRange(KeyRange),
+    DeleteRange(Box<KeyRange>),
 }
+
+/// Enough for a thousand short puts of a store.
+const KEPT_SIZE_MAX: usize = 2 << 20;
 
 impl WriteBatch {
     /// Creates an empty batch.
@@ -89,6 +92,27 @@ impl WriteBatch {
         self.changes.push((table, BatchEntry::Put { key_len: key.len(), value_len: value.len() }));
     }
 
+    /// Sets `key` to the bytes that `append` adds to its argument. Not for applications.
+    #[doc(hidden)]
+    pub fn put_with(&mut self, table: Table, key: &[u8], append: impl FnOnce(&mut Vec<u8>)) {
+        self.bytes.extend_from_slice(key);
+        let start = self.bytes.len();
+        append(&mut self.bytes);
+        let value_len = self.bytes[start..].len();
+        self.changes.push((table, BatchEntry::Put { key_len: key.len(), value_len }));
+    }
+
+    /// Removes all changes, and keeps the memory of a small batch. Not for applications.
+    #[doc(hidden)]
+    pub fn clear(&mut self) {
+        let memory = self.changes.capacity() * size_of::<(Table, BatchEntry)>();
+        if memory + self.bytes.capacity() > KEPT_SIZE_MAX {
+            *self = Self::new();
+        }
+        self.changes.clear();
+        self.bytes.clear();
+    }
+
     /// Removes `key`.
     pub fn delete(&mut self, table: Table, key: impl AsRef<[u8]>) {
         let key = key.as_ref();
@@ -98,7 +122,7 @@ impl WriteBatch {
 
     /// Removes all keys of `range`.
     pub fn delete_range(&mut self, table: Table, range: KeyRange) {
-        self.changes.push((table, BatchEntry::DeleteRange(range)));
+        self.changes.push((table, BatchEntry::DeleteRange(Box::new(range))));
     }
 
     /// Returns the changes in order.

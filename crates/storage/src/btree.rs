@@ -7,14 +7,18 @@
 mod content;
 mod keys;
 mod rows;
+mod value;
 
+use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 pub(crate) use self::content::Content;
 use self::keys::PackedKeys;
+use self::value::LeafValue;
 use crate::KeyRange;
+use crate::copier::Copier;
 
 /// A table: keys in order, with their values.
 #[derive(Clone, Debug)]
@@ -29,9 +33,6 @@ pub(crate) struct NodeSize {
     /// Bytes of keys and values.
     pub(crate) bytes: u64,
 }
-
-/// A value; short ones are copied to readers, long ones shared with them.
-type LeafValue = Arc<[u8]>;
 
 #[derive(Clone, Debug)]
 enum BTreeNode {
@@ -78,7 +79,7 @@ impl BTree {
                 BTreeNode::Branch(branch) => node = &branch.children[branch.child_of(key)].node,
                 BTreeNode::Leaf(leaf) => {
                     let index = leaf.index_of(key)?;
-                    return Some(shared(&leaf.values[index]));
+                    return Some(leaf.values[index].to_bytes(&mut Copier::default()));
                 }
             }
         }
@@ -184,14 +185,16 @@ impl Child {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Option<Split> {
         let split = match Arc::make_mut(&mut self.node) {
             BTreeNode::Leaf(leaf) => {
+                leaf.keys.preload();
+                leaf.values.iter().step_by(4).for_each(|value| _ = black_box(value.len()));
                 let row_size = (key.len() + value.len()) as u64;
                 let index = leaf.keys.lower_bound(key);
                 if index < leaf.keys.len() && leaf.keys.get(index) == key {
-                    let old = std::mem::replace(&mut leaf.values[index], value.into());
-                    self.size.bytes -= (key.len() + old.len()) as u64;
+                    self.size.bytes -= (key.len() + leaf.values[index].len()) as u64;
+                    leaf.values[index].set(value);
                 } else {
                     leaf.keys.insert(index, key);
-                    leaf.values.insert(index, value.into());
+                    leaf.values.insert(index, LeafValue::new(value));
                     self.size.rows += 1;
                 }
                 self.size.bytes += row_size;
@@ -201,6 +204,7 @@ impl Child {
                 leaf.split(index)
             }
             BTreeNode::Branch(branch) => {
+                branch.bounds.preload();
                 let index = branch.child_of(key);
                 let child = &mut branch.children[index];
                 self.size.take(child.size);
@@ -310,7 +314,9 @@ impl Leaf {
         let index = split_index(self.keys.len(), inserted);
         let keys = self.keys.split_off(index);
         let bound = keys.get(0).into();
-        let right = Self { keys, values: self.values.split_off(index) };
+        let mut values = Vec::with_capacity(ENTRIES_MAX + 1);
+        values.extend(self.values.drain(index..));
+        let right = Self { keys, values };
         Split { bound, child: Child::of(BTreeNode::Leaf(right)) }
     }
 }
@@ -400,14 +406,6 @@ fn split_index(entries: usize, inserted: usize) -> usize {
     if inserted + 1 == entries { entries - 1 } else { entries / 2 }
 }
 
-/// Returns the value for a reader.
-fn shared(value: &LeafValue) -> Bytes {
-    match value.len() {
-        0..COPIED_MAX => Bytes::copy_from_slice(value),
-        _ => Bytes::from_owner(Arc::clone(value)),
-    }
-}
-
 /// How many keys or children a node has at most. More make a search cheaper and a copy of the node
 /// dearer, which each first change after a view costs.
 const ENTRIES_MAX: usize = 32;
@@ -415,8 +413,6 @@ const ENTRIES_MAX: usize = 32;
 const ENTRIES_MIN: usize = 8;
 /// So many may be joined: a node that is full at once would be split again soon.
 const ENTRIES_JOINED_MAX: usize = 24;
-/// Sharing a value takes an allocation, too. Copying less than this is cheaper.
-const COPIED_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,7 @@ mod engine;
 mod layer;
 mod order;
 mod rows;
+mod scan;
 mod tombstones;
 mod view;
 

@@ -23,11 +23,13 @@ pub mod buffer;
 #[cfg(feature = "durable")]
 pub mod checkpoint;
 pub mod conformance;
+mod copier;
 #[cfg(feature = "durable")]
 mod descriptors;
 mod engine;
 #[cfg(feature = "durable")]
 pub mod files;
+mod key_index;
 mod latch;
 mod log;
 pub mod memory;
@@ -51,6 +53,8 @@ mod threads;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
+#[doc(hidden)]
+pub use key_index::KeyIndex;
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, LogStore};
 pub use quorate_types::errors::StorageError;
 pub use repair::{Remedy, Repair};

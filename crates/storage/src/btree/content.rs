@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::BTree;
+use crate::copier::RowCopier;
 use crate::{
     ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch,
     WriteOp,
@@ -63,7 +64,12 @@ impl Content {
 
     pub(crate) fn apply(&mut self, batch: &WriteBatch) {
         // Unknown tables are found before anything changes, so that a batch is never half applied.
-        let indexes: Vec<usize> = batch.ops().map(|op| self.index_of(op.table())).collect();
+        let mut last: Option<(Table, usize)> = None;
+        let index_of = |op: WriteOp<'_>| match last {
+            Some((table, index)) if std::ptr::eq(table.0, op.table().0) => index,
+            _ => last.insert((op.table(), self.index_of(op.table()))).1,
+        };
+        let indexes: Vec<usize> = batch.ops().map(index_of).collect();
         let tables = Arc::make_mut(&mut self.tables);
         for (op, index) in batch.ops().zip(indexes) {
             let btree = &mut tables[index].1;
@@ -97,7 +103,8 @@ impl View for Content {
             Direction::Forward => btree.rows(ranks),
             Direction::Backward => btree.rows_backward(ranks),
         };
-        Box::new(std::iter::from_fn(move || rows.next_shared().map(Ok)))
+        let mut copier = RowCopier::default();
+        Box::new(std::iter::from_fn(move || rows.next_shared(&mut copier).map(Ok)))
     }
 
     fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {

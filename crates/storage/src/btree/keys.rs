@@ -1,5 +1,8 @@
 //! Sorted keys packed into one piece of memory.
 
+use std::cmp::Ordering;
+use std::hint::black_box;
+
 /// Keys in ascending order, one behind the other. A node of the tree keeps its keys like this: a
 /// search touches little memory, and a copy of the node is two allocations.
 #[derive(Clone, Debug, Default)]
@@ -8,6 +11,11 @@ pub(super) struct PackedKeys {
     /// Where each key ends in `bytes`.
     ends: Vec<u32>,
 }
+
+/// Room for longer keys is allocated when they arrive.
+const RESERVED_SIZE_MAX: usize = 2 << 10;
+
+const CACHE_LINE_SIZE: usize = 64;
 
 impl PackedKeys {
     pub(super) fn len(&self) -> usize {
@@ -25,12 +33,19 @@ impl PackedKeys {
 
     /// Returns how many keys sort before `key`.
     pub(super) fn lower_bound(&self, key: &[u8]) -> usize {
-        self.partition_point(|other| other < key)
+        self.partition_point(|other| compare(other, key).is_lt())
     }
 
     /// Returns how many keys sort before `key` or equal it.
     pub(super) fn upper_bound(&self, key: &[u8]) -> usize {
-        self.partition_point(|other| other <= key)
+        self.partition_point(|other| compare(other, key).is_le())
+    }
+
+    /// Loads short keys into the processor's cache at once. A search would wait for one part after
+    /// the other.
+    pub(super) fn preload(&self) {
+        let lines = self.bytes.iter().step_by(CACHE_LINE_SIZE).take(self.len());
+        black_box((self.ends.first().copied(), lines.fold(0, |all, byte| all | byte)));
     }
 
     pub(super) fn insert(&mut self, index: usize, key: &[u8]) {
@@ -62,11 +77,14 @@ impl PackedKeys {
         self.insert(0, key);
     }
 
-    /// Moves the keys from `index` on into a new list.
+    /// Moves the keys from `index` on into a new list, which has room for as many short keys as
+    /// this one had.
     pub(super) fn split_off(&mut self, index: usize) -> Self {
         let start = self.start(index);
-        let bytes = self.bytes[start..].to_vec();
-        let ends = self.ends[index..].iter().map(|end| end - size_of_keys(start)).collect();
+        let mut bytes = Vec::with_capacity(self.bytes.len().min(RESERVED_SIZE_MAX));
+        bytes.extend_from_slice(&self.bytes[start..]);
+        let mut ends = Vec::with_capacity(self.ends.len());
+        ends.extend(self.ends[index..].iter().map(|end| end - size_of_keys(start)));
         self.bytes.truncate(start);
         self.ends.truncate(index);
         Self { bytes, ends }
@@ -86,12 +104,28 @@ impl PackedKeys {
     fn partition_point(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
         let mut first = 0;
         let mut end = self.len();
+        // Revisions are added in ascending order.
+        if end == 0 || is_before(self.get(end - 1)) {
+            return end;
+        }
         while first < end {
             let middle = usize::midpoint(first, end);
             if is_before(self.get(middle)) { first = middle + 1 } else { end = middle }
         }
         first
     }
+}
+
+/// Compares like slices do. Most keys differ early, and a call of `memcmp` would take longer.
+#[inline]
+fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
+    while let (Some(a), Some(b)) = (one.split_first_chunk(), other.split_first_chunk()) {
+        if a.0 != b.0 {
+            return u64::from_be_bytes(*a.0).cmp(&u64::from_be_bytes(*b.0));
+        }
+        (one, other) = (a.1, b.1);
+    }
+    one.cmp(other)
 }
 
 /// # Panics

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use super::{BTree, BTreeNode, Branch, Leaf, LeafValue, shared};
+use super::{BTree, BTreeNode, Branch, Leaf, LeafValue};
+use crate::copier::RowCopier;
 use bytes::Bytes;
 
 /// Some rows of a table that follow each other, in one of both directions.
@@ -82,8 +83,8 @@ impl<'a> RowIter<'a> {
     }
 
     /// Returns the next row for a reader that keeps it.
-    pub(crate) fn next_shared(&mut self) -> Option<(Bytes, Bytes)> {
-        self.next().map(|(key, value)| (Bytes::copy_from_slice(key), shared(value)))
+    pub(crate) fn next_shared(&mut self, copier: &mut RowCopier) -> Option<(Bytes, Bytes)> {
+        self.next().map(|(key, value)| (copier.keys.copy(key), value.to_bytes(&mut copier.values)))
     }
 }
 

@@ -154,9 +154,9 @@ fn ascending_keys_fill_their_nodes() {
 #[test]
 fn long_values_are_shared_with_readers() {
     let mut btree = BTree::default();
-    btree.put(b"long", &[7; COPIED_MAX]);
+    btree.put(b"long", &[7; value::COPIED_MAX]);
     let [first, second] = [btree.get(b"long"), btree.get(b"long")].map(Option::unwrap);
     assert_eq!(first.as_ptr(), second.as_ptr());
     btree.put(b"long", b"");
-    assert_eq!((first.len(), btree.get(b"long").unwrap().len()), (COPIED_MAX, 0));
+    assert_eq!((first.len(), btree.get(b"long").unwrap().len()), (value::COPIED_MAX, 0));
 }

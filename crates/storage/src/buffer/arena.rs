@@ -4,6 +4,8 @@
 #[derive(Default)]
 pub(super) struct Arena {
     blocks: Vec<Vec<u8>>,
+    /// Empty blocks of the largest usual size.
+    spare: Vec<Vec<u8>>,
 }
 
 /// The position of bytes in an [`Arena`].
@@ -28,7 +30,8 @@ impl Arena {
             let size = (2 * last).clamp(BLOCK_SIZE_MIN, BLOCK_SIZE_MAX);
             // The rest of a block would be too small for the next value of that size.
             let size = if bytes.len() > BLOCK_SIZE_MAX / 8 { bytes.len() + KEY_ROOM } else { size };
-            self.blocks.push(Vec::with_capacity(size.max(bytes.len())));
+            let spare = self.spare.pop_if(|_| size == BLOCK_SIZE_MAX);
+            self.blocks.push(spare.unwrap_or_else(|| Vec::with_capacity(size.max(bytes.len()))));
         }
         let block = self.blocks.len() - 1;
         let start = self.blocks[block].len();
@@ -36,6 +39,14 @@ impl Arena {
         ArenaSpan { block: block as u32, start: start as u32, len }
     }
 
+    /// Removes all bytes, and keeps most of the memory that they took.
+    pub(super) fn clear(&mut self) {
+        self.spare = std::mem::take(&mut self.blocks);
+        self.spare.retain(|block| block.capacity() == BLOCK_SIZE_MAX);
+        self.spare.iter_mut().for_each(Vec::clear);
+    }
+
+    #[inline]
     pub(super) fn get(&self, span: ArenaSpan) -> &[u8] {
         &self.blocks[span.block as usize][span.start as usize..][..span.len as usize]
     }

@@ -77,6 +77,8 @@ struct WriteBuffer {
     /// Held while the engine below is changed.
     spilling: Mutex<()>,
     layers: RwLock<Arc<Layers>>,
+    /// An empty layer with the memory of the last spilled one, and the size of that memory.
+    spare: Mutex<Option<(Layer, u64)>>,
     below: Arc<dyn Engine>,
     latch: FailureLatch,
 }
@@ -102,6 +104,7 @@ impl BufferedEngine {
             writer: Mutex::default(),
             spilling: Mutex::default(),
             layers: RwLock::new(Arc::new(layers)),
+            spare: Mutex::default(),
             below,
             latch: FailureLatch::default(),
         };
@@ -192,7 +195,8 @@ impl WriteBuffer {
     fn freeze(&self, _writer: &MutexGuard<'_, Spiller>) {
         self.publish(|layers| {
             if layers.frozen.is_none() && !layers.active.is_empty() {
-                let next = layers.active.successor();
+                let spare = self.spare.lock().take();
+                let next = spare.map_or_else(|| layers.active.successor(), |(layer, _)| layer);
                 layers.frozen = Some(std::mem::replace(&mut layers.active, next));
             }
         });
@@ -206,6 +210,12 @@ impl WriteBuffer {
         let written = frozen.write_to(&*self.below);
         let base = written.and_then(|()| self.below.view()).map_err(|it| self.latch.stop(it))?;
         self.publish(|layers| (layers.frozen, layers.base) = (None, base));
+        // Fresh memory costs page faults, but an idle engine should not keep any.
+        let size = frozen.memory_bytes();
+        if self.layers.read().active.memory_bytes() > size / BUSY_SHARE {
+            let spare = frozen.into_successor().map(|layer| (layer, size));
+            *self.spare.lock() = spare;
+        }
         Ok(())
     }
 }
@@ -274,7 +284,8 @@ impl Engine for BufferedEngine {
 
     fn memory_bytes(&self) -> u64 {
         let buffered: u64 = self.shared.layers.read().all().map(Layer::memory_bytes).sum();
-        buffered + self.shared.below.memory_bytes()
+        let spare = self.shared.spare.lock().as_ref().map_or(0, |(_, size)| *size);
+        buffered + spare + self.shared.below.memory_bytes()
     }
 
     fn is_reclaiming(&self) -> bool {
@@ -326,6 +337,8 @@ impl Restore for BufferedRestore {
     }
 }
 
+/// An engine is busy if it gets this fraction of a layer while it spills one.
+const BUSY_SHARE: u64 = 64;
 /// While the spill is behind, writes are slowed down to 50 MB a second.
 const DELAY_NANOS_PER_BYTE: u64 = 20;
 

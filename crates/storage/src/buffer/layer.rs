@@ -6,7 +6,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::order::{Cursor, KeyOrder};
-use super::rows::{BatchNumber, RowNumber, RowStore};
+use super::rows::{BatchNumber, GROUP_MAX, RowStore};
+use super::scan::LayerScan;
 use super::tombstones::{EmptyRanges, LayerState};
 use crate::ranges::Ranges;
 use crate::{ContentBound, Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
@@ -36,9 +37,6 @@ struct TableChanges {
     rows: RwLock<RowStore>,
 }
 
-/// A key, and its value unless it is deleted.
-pub(super) type ChangedRow = (Bytes, Option<Bytes>);
-
 impl Layer {
     /// Creates a layer without changes.
     pub(super) fn new(tables: impl Iterator<Item = Table>) -> Self {
@@ -65,6 +63,16 @@ impl Layer {
         Self::new(self.tables.iter().map(|changes| changes.table))
     }
 
+    /// Does the same with the memory of this layer; `None` while there are copies of it.
+    pub(super) fn into_successor(mut self) -> Option<Self> {
+        let successor = self.successor();
+        for (old, new) in Arc::get_mut(&mut self.tables)?.iter_mut().zip(&*successor.tables) {
+            old.rows.get_mut().clear();
+            *new.rows.write() = std::mem::take(old.rows.get_mut());
+        }
+        Some(successor)
+    }
+
     /// Returns the index of a table, which the other methods take.
     ///
     /// # Panics
@@ -83,6 +91,7 @@ impl Layer {
         self.last += 1;
         let tables = Arc::clone(&self.tables);
         let mut ops = batch.ops().peekable();
+        let mut group = [(&[][..], None); GROUP_MAX];
         while let Some(first) = ops.peek().copied() {
             let index = self.index_of(first.table());
             if let WriteOp::DeleteRange { range, .. } = first {
@@ -90,17 +99,19 @@ impl Layer {
                 ops.next();
                 continue;
             }
-            let mut rows = tables[index].rows.write();
-            for _ in 0..LOCKED_MAX {
+            let mut count = 0;
+            while count < GROUP_MAX {
                 let (key, change) = match ops.peek().filter(|op| op.table() == first.table()) {
                     Some(WriteOp::Put { key, value, .. }) => (*key, Some(*value)),
                     Some(WriteOp::Delete { key, .. }) => (*key, None),
                     Some(WriteOp::DeleteRange { .. }) | None => break,
                 };
-                rows.set(key, change, self.last);
+                group[count] = (key, change);
+                count += 1;
                 self.count(key.len(), change.map_or(0, <[u8]>::len));
                 ops.next();
             }
+            tables[index].rows.write().set_all(&group[..count], self.last);
         }
     }
 
@@ -139,17 +150,15 @@ impl Layer {
         }
     }
 
-    /// Returns the rows of `range`, for [`Self::row`].
+    /// Returns the rows of `range`, for [`Self::scan`].
     pub(super) fn cursor(&self, index: usize, range: &KeyRange, direction: Direction) -> Cursor {
         let TableChanges { order, rows, .. } = &self.tables[index];
         order.lock().cursor(rows, range, direction)
     }
 
-    /// Returns a row; `None` if a later batch added it.
-    pub(super) fn row(&self, index: usize, row: RowNumber) -> Option<ChangedRow> {
-        let rows = self.tables[index].rows.read();
-        let value = rows.change(row, self.last)?.map(Bytes::copy_from_slice);
-        Some((Bytes::copy_from_slice(rows.key(row)), value))
+    /// Returns the rows of a cursor, except those that later batches added.
+    pub(super) fn scan(&self, index: usize, cursor: Cursor) -> LayerScan<'_> {
+        LayerScan::new(&self.tables[index].rows, self.last, cursor)
     }
 
     /// Returns the end of a stretch after `key` with no rows here or below, if one is known.
@@ -209,12 +218,32 @@ impl Layer {
     }
 }
 
-/// Readers of a table wait while at most so many rows are added to it.
-const LOCKED_MAX: usize = 256;
-
 /// The memory of a row besides its bytes: its version, and its entries in three lists.
 const ROW_OVERHEAD: u64 = 88;
 
 /// A deleted range counts as this many bytes, so that a layer has only hundreds. Their list is
 /// copied for each new one, and RocksDB sorts them again for reads.
 const RANGE_OVERHEAD: u64 = 128 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_successor_has_the_memory_but_no_rows_of_a_layer_without_copies() {
+        let table = Table("table");
+        let mut layer = Layer::new([table].into_iter());
+        for round in 0..3_u32 {
+            let keys = (round * 500..round * 500 + 1_000).map(u32::to_be_bytes);
+            let value = Bytes::from(vec![round as u8; 300]);
+            let mut batch = WriteBatch::new();
+            keys.clone().for_each(|key| batch.put(table, key, &value));
+            layer.apply(&batch);
+            let rows = layer.scan(0, layer.cursor(0, &KeyRange::all(), Direction::Forward));
+            assert!(rows.eq(keys.map(|key| (key.to_vec().into(), Some(value.clone())))));
+            assert_eq!(layer.get(0, &[0; 4]).is_some(), round == 0);
+            assert!(layer.clone().into_successor().is_none());
+            layer = layer.into_successor().unwrap();
+        }
+    }
+}

@@ -66,7 +66,10 @@ impl KeyOrder {
             kept -= 1;
             len += self.runs[kept].entries.len();
         }
-        let mut run = SortedRun { bytes: Vec::new(), entries: Vec::with_capacity(len) };
+        let keys_size = rows.read().keys_size();
+        let kept_size: usize = self.runs[..kept].iter().map(|run| run.bytes.len()).sum();
+        let bytes = Vec::with_capacity(keys_size - kept_size);
+        let mut run = SortedRun { bytes, entries: Vec::with_capacity(len) };
         for old in self.runs.drain(kept..) {
             old.entries.iter().for_each(|entry| run.push(entry.key(&old.bytes), entry.row));
         }
@@ -90,7 +93,9 @@ impl SortedRun {
         let Self { bytes, entries } = self;
         let mut common = entries.first().map_or(&[][..], |first| first.key(bytes));
         for key in entries.iter().map(|entry| entry.key(bytes)) {
-            common = &common[..common.iter().zip(key).take_while(|(a, b)| a == b).count()];
+            if !key.starts_with(common) {
+                common = &common[..common.iter().zip(key).take_while(|(a, b)| a == b).count()];
+            }
         }
         for entry in entries.iter_mut() {
             let rest = &entry.key(bytes)[common.len()..];
@@ -124,6 +129,12 @@ impl Iterator for Cursor {
 
     fn next(&mut self) -> Option<RowNumber> {
         let is_forward = self.direction == Direction::Forward;
+        if let [(run, indexes)] = &mut self.rest[..]
+            && indexes.end - indexes.start > 1
+        {
+            let index = if is_forward { indexes.next() } else { indexes.next_back() };
+            return index.map(|index| run.entries[index].row);
+        }
         let heads = self.rest.iter().enumerate().map(|(number, (run, indexes))| {
             let entry = run.entries[if is_forward { indexes.start } else { indexes.end - 1 }];
             (entry.key(&run.bytes), entry.row, number)

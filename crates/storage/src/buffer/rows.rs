@@ -1,11 +1,10 @@
 //! The rows of one table in a layer, with all their versions.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::hint::black_box;
 use std::ops::Range;
 
-use hashbrown::HashTable;
-
 use super::arena::{Arena, ArenaSpan};
+use crate::KeyIndex;
 
 /// The number of a batch within its layer, from 1.
 pub(super) type BatchNumber = u32;
@@ -21,16 +20,14 @@ pub(super) type RowChange<'a> = Option<&'a [u8]>;
 pub(super) struct RowStore {
     /// Keys are apart from values, so that sorting them touches little memory.
     keys: Arena,
+    keys_size: usize,
     values: Arena,
     rows: Vec<BufferRow>,
     /// Versions that later batches have replaced. Older views still need them.
     replaced: Vec<RowVersion>,
     /// The batch and the row of each change, in order.
     changes: Vec<(BatchNumber, RowNumber)>,
-    /// The number of each row, with a part of its key's hash.
-    index: HashTable<(u32, RowNumber)>,
-    /// It has a secret seed, because users choose the keys.
-    hasher: RandomState,
+    index: KeyIndex,
 }
 
 struct BufferRow {
@@ -49,7 +46,46 @@ struct RowVersion {
 impl RowStore {
     /// Adds a version of `key`.
     pub(super) fn set(&mut self, key: &[u8], change: RowChange<'_>, batch: BatchNumber) {
-        let hash = self.hash(key);
+        self.set_hashed(self.index.hash(key), key, change, batch);
+    }
+
+    /// Adds up to [`GROUP_MAX`] versions in order.
+    pub(super) fn set_all(&mut self, changes: &[(&[u8], RowChange<'_>)], batch: BatchNumber) {
+        let hashes = &mut [0; GROUP_MAX][..changes.len()];
+        for (hash, (key, _)) in hashes.iter_mut().zip(changes) {
+            *hash = self.index.hash(key);
+        }
+        // A lookup misses the processor's cache up to four times. In short loops, the misses of
+        // different keys overlap.
+        let likely = &mut [None; GROUP_MAX][..changes.len()];
+        for (row, hash) in likely.iter_mut().zip(&*hashes) {
+            *row = self.index.find(*hash, |_| true);
+        }
+        for row in likely.iter().flatten() {
+            black_box(self.key(*row).last().copied());
+        }
+        for (hash, (key, change)) in hashes.iter().zip(changes) {
+            self.set_hashed(*hash, key, *change, batch);
+        }
+    }
+
+    /// Removes all rows, and keeps the memory for about as many.
+    pub(super) fn clear(&mut self) {
+        fn clear<T>(list: &mut Vec<T>) {
+            let capacity = 2 * list.len();
+            list.clear();
+            list.shrink_to(capacity);
+        }
+        self.index.clear(self.rows.len());
+        self.keys.clear();
+        self.keys_size = 0;
+        self.values.clear();
+        clear(&mut self.rows);
+        clear(&mut self.replaced);
+        clear(&mut self.changes);
+    }
+
+    fn set_hashed(&mut self, hash: u32, key: &[u8], change: RowChange<'_>, batch: BatchNumber) {
         let value = change.map(|value| self.values.push(value));
         let mut newest = RowVersion { batch, value, previous: None };
         if let Some(number) = self.find_hashed(hash, key) {
@@ -60,8 +96,8 @@ impl RowStore {
             return;
         }
         self.changes.push((batch, self.len()));
-        let entry = (hash, self.len());
-        self.index.insert_unique(widen(hash), entry, |(hash, _)| widen(*hash));
+        self.index.insert(hash, self.len());
+        self.keys_size += key.len();
         self.rows.push(BufferRow { key: self.keys.push(key), newest });
     }
 
@@ -70,15 +106,22 @@ impl RowStore {
         self.rows.len() as RowNumber
     }
 
-    pub(super) fn find(&self, key: &[u8]) -> Option<RowNumber> {
-        if self.rows.is_empty() { None } else { self.find_hashed(self.hash(key), key) }
+    /// Returns the bytes of all keys.
+    pub(super) fn keys_size(&self) -> usize {
+        self.keys_size
     }
 
+    pub(super) fn find(&self, key: &[u8]) -> Option<RowNumber> {
+        if self.rows.is_empty() { None } else { self.find_hashed(self.index.hash(key), key) }
+    }
+
+    #[inline]
     pub(super) fn key(&self, row: RowNumber) -> &[u8] {
         self.keys.get(self.rows[row as usize].key)
     }
 
     /// Returns the last change of a row up to the batch `last`; `None` if later batches added it.
+    #[inline]
     pub(super) fn change(&self, row: RowNumber, last: BatchNumber) -> Option<RowChange<'_>> {
         let mut version = &self.rows[row as usize].newest;
         while version.batch > last {
@@ -98,18 +141,9 @@ impl RowStore {
     }
 
     fn find_hashed(&self, hash: u32, key: &[u8]) -> Option<RowNumber> {
-        let is_key = |(other, row): &(u32, RowNumber)| *other == hash && self.key(*row) == key;
-        self.index.find(widen(hash), is_key).map(|(_, row)| *row)
-    }
-
-    fn hash(&self, key: &[u8]) -> u32 {
-        let mut hasher = self.hasher.build_hasher();
-        hasher.write(key);
-        hasher.finish() as u32
+        self.index.find(hash, |row| self.key(row) == key)
     }
 }
 
-/// The index uses both the highest and the lowest bits of a hash.
-fn widen(hash: u32) -> u64 {
-    u64::from(hash) << 32 | u64::from(hash)
-}
+/// So many rows are added or read under one lock.
+pub(super) const GROUP_MAX: usize = 64;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::layer::{ChangedRow, Layer};
+use super::layer::Layer;
 use super::order::Cursor;
+use super::scan::ChangedRow;
 use super::tombstones::DeletedRun;
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
 
@@ -72,7 +73,7 @@ impl Layers {
             return self.scan_from(skipped + 1, table, range, reading);
         }
         let merge = move |cursor: Cursor, range: &KeyRange| {
-            let above = cursor.filter_map(move |row| layer.row(index, row));
+            let above = layer.scan(index, cursor);
             let mut gaps = layer.deleted(index).gaps(range);
             if is_backward {
                 gaps.reverse();

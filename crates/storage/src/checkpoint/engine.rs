@@ -251,7 +251,8 @@ impl OpenCheckpoint {
         let writer = self.writer.lock();
         self.latch.check()?;
         let is_range = |op: WriteOp<'_>| matches!(op, WriteOp::DeleteRange { .. });
-        if batch.ops().len() <= DIRECT_CHANGES_MAX && !batch.ops().any(is_range) {
+        let is_short = batch.ops().len() <= DIRECT_CHANGES_MAX && batch.size() <= DIRECT_SIZE_MAX;
+        if is_short && !batch.ops().any(is_range) {
             let mut current = self.current.write();
             current.content.apply(batch);
             current.version += 1;
@@ -401,9 +402,10 @@ const FIRST_NUMBER: u64 = 1;
 /// Bytes of a row in a file besides its key and value.
 const ROW_HEAD_SIZE: u64 = 8;
 
-/// Batches with at most so many changes are applied in place while readers wait; for longer ones
-/// what changes is copied.
-const DIRECT_CHANGES_MAX: usize = 64;
+/// Batches with at most so many changes and bytes are applied in place, while readers wait for
+/// about a millisecond. For longer ones what changes is copied.
+const DIRECT_CHANGES_MAX: usize = 2_048;
+const DIRECT_SIZE_MAX: usize = 2 << 20;
 
 /// Fewer rows are freed at once: starting a thread would take longer.
 const DROPPED_AT_ONCE_MAX: u64 = 10_000;

@@ -61,6 +61,8 @@ pub struct RaftEngineLog {
     purge_threshold: ByteSize,
     owner: Option<LogOwner>,
     waits: WaitPolicy,
+    /// The memory of the last record, if that was short.
+    spare: Option<raft_engine::LogBatch>,
 }
 
 impl std::fmt::Debug for RaftEngineLog {
@@ -180,6 +182,7 @@ impl RaftEngineLog {
             purge_threshold: options.purge_threshold,
             owner: options.owner.clone(),
             waits,
+            spare: None,
         };
         log.drop_stale()?;
         log.take_over()?;
@@ -233,8 +236,8 @@ impl RaftEngineLog {
         meta.number = self.meta.number + 1;
         meta.synced = self.synced;
         let engine = self.shared.engine();
+        let mut batch = self.spare.take().unwrap_or_default();
         let result = catch_unwind(AssertUnwindSafe(|| {
-            let mut batch = raft_engine::LogBatch::default();
             batch.put(META_REGION, META_KEY.to_vec(), meta.encode())?;
             fill(&mut batch)?;
             engine.write(&mut batch, sync)
@@ -245,7 +248,7 @@ impl RaftEngineLog {
             return Err(latch.failure());
         }
         match result {
-            Ok(Ok(_)) => {}
+            Ok(Ok(size)) => self.spare = Some(batch).filter(|_| size <= SPARE_SIZE_MAX),
             Ok(Err(error)) => return Err(latch.stop(self.shared.translate("write", error))),
             Err(panic) => return Err(latch.stop(self.shared.panicked(&*panic))),
         }
@@ -551,3 +554,5 @@ const LOCK_NAME: &str = "OWNER-LOCK";
 
 /// One thread reads the files, and one updates statistics.
 const RAFT_ENGINE_THREADS: u32 = 2;
+/// Enough for a thousand short commands.
+const SPARE_SIZE_MAX: usize = 512 << 10;

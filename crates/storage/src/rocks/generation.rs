@@ -1,5 +1,6 @@
 //! One RocksDB database, with reading and writing.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +15,7 @@ use rocksdb::{
     WriteOptions, properties,
 };
 
+use super::ends::TableEnds;
 use super::error::{translate, translate_scrubbed};
 use super::options::DbOptions;
 use super::remover::{OldGeneration, Remover};
@@ -36,6 +38,8 @@ pub(super) struct Generation {
     merges: AtomicBool,
     /// The size of the table files when that of their keys was last determined, and that size.
     keys_size: Mutex<(u64, u64)>,
+    /// They move before a write, and after an ingestion.
+    ends: Mutex<Arc<TableEnds>>,
     pub(super) waits: WaitPolicy,
 }
 
@@ -80,11 +84,41 @@ impl Generation {
             remover: OnceLock::new(),
             merges: AtomicBool::new(merges),
             keys_size: Mutex::default(),
+            ends: Mutex::default(),
             waits: options.waits.clone(),
         };
+        generation.cover_files()?;
         generation.begin_to_count()?;
         generation.allow_merges(&options);
         Ok(generation)
+    }
+
+    /// Returns where the tables end now.
+    pub(super) fn ends(&self) -> Arc<TableEnds> {
+        Arc::clone(&self.ends.lock())
+    }
+
+    /// Moves the ends of the tables beyond their files.
+    pub(super) fn cover_files(&self) -> Result<(), StorageError> {
+        let files = self.read(|| self.database().live_files())?;
+        let mut ends = self.ends.lock();
+        for file in files {
+            let last = file.end_key.unwrap_or_default();
+            Arc::make_mut(&mut ends).cover(&file.column_family_name, &last);
+        }
+        Ok(())
+    }
+
+    /// Moves the ends of the tables beyond the keys that are put.
+    fn cover_puts<'a>(&self, ops: impl Iterator<Item = WriteOp<'a>>) {
+        let mut highest: BTreeMap<Table, &[u8]> = BTreeMap::new();
+        for op in ops {
+            if let WriteOp::Put { table, key, .. } = op {
+                highest.entry(table).and_modify(|last| *last = key.max(last)).or_insert(key);
+            }
+        }
+        let mut ends = self.ends.lock();
+        highest.into_iter().for_each(|(table, key)| Arc::make_mut(&mut ends).cover(table.0, key));
     }
 
     /// Allows compactions only while the disk has room for one: otherwise it would take the last
@@ -223,6 +257,7 @@ impl Generation {
         // Otherwise RocksDB would wait itself, and for ever if a flush fails on a full disk
         // meanwhile: it recovers by another flush, which waits for the write.
         options.set_no_slowdown(true);
+        self.cover_puts(ops.clone());
         loop {
             match self.database().write_opt(self.convert(ops)?, &options) {
                 Err(error) if error.kind() == ErrorKind::Incomplete => {

@@ -6,6 +6,7 @@
 //! nothing was written in between.
 
 use std::fs;
+use std::hint::black_box;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -21,7 +22,8 @@ use crate::{StorageError, WriteOp};
 /// Durable files that belong together, each named after its table.
 pub(super) struct Ingestion {
     folder: PathBuf,
-    tables: Vec<String>,
+    /// Each with the first key of its file, if that is known.
+    tables: Vec<(String, Option<Vec<u8>>)>,
 }
 
 /// Returns whether sorted changes should be ingested: they put at least `size_min` bytes, and
@@ -64,7 +66,11 @@ impl Ingestion {
             let written = write_file(&path, table_options, of_table);
             written.map_err(|error| translate("write", &ingestion.folder, &error))?;
             load_into_cache(&path).map_err(|error| StorageError::io("read", &path, error))?;
-            ingestion.tables.push(table.to_owned());
+            let first = match of_table[0] {
+                WriteOp::Put { key, .. } | WriteOp::Delete { key, .. } => Some(key.to_vec()),
+                WriteOp::DeleteRange { .. } => None,
+            };
+            ingestion.tables.push((table.to_owned(), first));
         }
         sync_folder(&ingestion.folder)?;
         Ok(ingestion)
@@ -77,7 +83,9 @@ impl Ingestion {
         if folder.is_dir() {
             refuse_links(&folder)?;
             let names = entries(&folder)?.into_iter().flat_map(|it| it.file_name().into_string());
-            tables.extend(names.filter_map(|name| Some(name.strip_suffix(SUFFIX)?.to_owned())));
+            tables.extend(
+                names.filter_map(|name| Some((name.strip_suffix(SUFFIX)?.to_owned(), None))),
+            );
         }
         if tables.len() != count {
             let detail = format!("expected {count} table files, found {}", tables.len());
@@ -93,13 +101,14 @@ impl Ingestion {
     /// Adds the files to the database, durably. May be repeated.
     pub(super) fn ingest(&self, generation: &Generation) -> Result<(), StorageError> {
         let database = generation.database();
-        for table in &self.tables {
+        for (table, first) in &self.tables {
             let file = self.file(table);
             let Some(family) = database.cf_handle(table) else {
                 let detail = "the database has no such table".to_owned();
                 return Err(StorageError::Corrupt { path: file, offset: 0, detail });
             };
-            add_files(generation, family, &[file])?;
+            let is_appended = first.as_ref().is_some_and(|it| !generation.ends().covers(table, it));
+            add_files(generation, family, &[file], is_appended)?;
         }
         Ok(())
     }
@@ -115,10 +124,12 @@ impl Ingestion {
 }
 
 /// Adds sorted files to a table, durably. The files stay, so this may be repeated.
+/// `is_appended` says that they lie beyond the [end of the table](super::ends).
 pub(super) fn add_files(
     generation: &Generation,
     family: &ColumnFamily,
     files: &[PathBuf],
+    is_appended: bool,
 ) -> Result<(), StorageError> {
     // RocksDB removes the name of a file that it moves, so it gets a second one. Without hard links
     // it makes a copy.
@@ -129,17 +140,19 @@ pub(super) fn add_files(
     };
     let links: Option<Vec<PathBuf>> = files.iter().map(link).collect();
     let mut options = IngestExternalFileOptions::default();
+    options.set_snapshot_consistency(!is_appended);
     options.set_move_files(links.is_some());
     let files = links.unwrap_or_else(|| files.to_vec());
     let ingested = generation.database().ingest_external_file_cf_opts(family, &options, files);
-    ingested.map_err(|error| generation.error("write", &error))
+    ingested.map_err(|error| generation.error("write", &error))?;
+    generation.cover_files()
 }
 
 /// Writes and syncs the file of one table.
 fn write_file(path: &Path, options: &Options, ops: &[WriteOp<'_>]) -> Result<(), rocksdb::Error> {
     let mut writer = SstFileWriter::create(options);
     writer.open(path)?;
-    for op in ops {
+    for op in ops.chunks(PRELOADED_COUNT).inspect(|ops| preload(ops)).flatten() {
         match op {
             WriteOp::Put { key, value, .. } => writer.put(key, value)?,
             WriteOp::Delete { key, .. } => writer.delete(key)?,
@@ -147,6 +160,15 @@ fn write_file(path: &Path, options: &Options, ops: &[WriteOp<'_>]) -> Result<(),
         }
     }
     writer.finish()
+}
+
+/// Loads rows into the processor's cache together. They lie in memory in the order of arrival.
+fn preload(ops: &[WriteOp<'_>]) {
+    for op in ops {
+        if let WriteOp::Put { key, value, .. } = op {
+            black_box([key.first(), key.last(), value.first(), value.last()].map(|it| it.copied()));
+        }
+    }
 }
 
 /// Reads a new file once. RocksDB's writer has dropped it from the cache of the operating system,
@@ -158,4 +180,5 @@ fn load_into_cache(path: &Path) -> io::Result<()> {
 
 const FOLDER: &str = "ingest";
 const SUFFIX: &str = ".sst";
+const PRELOADED_COUNT: usize = 32;
 const READ_SIZE: usize = 64 << 10;

@@ -112,7 +112,7 @@ impl RocksRestore {
         remove_folder(&path)?;
         let generation = Generation::open(&path, &self.tables, &self.shared.options, true)?;
         for (table, files) in self.files.iter().filter(|(_, files)| !files.is_empty()) {
-            add_files(&generation, generation.family(*table), files)?;
+            add_files(&generation, generation.family(*table), files, true)?;
         }
         generation.flush()?;
         Ok(generation)

@@ -14,7 +14,9 @@ use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use rocksdb::{DBRawIterator, ErrorKind, Snapshot};
 use self_cell::self_cell;
 
+use super::ends::TableEnds;
 use super::generation::{Generation, range_options};
+use crate::copier::RowCopier;
 use crate::ranges::{Ranges, following, is_empty};
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
 
@@ -29,6 +31,8 @@ self_cell!(
 
 pub(super) struct RocksView {
     snapshot: OwnedSnapshot,
+    /// The snapshot may show later rows beyond these.
+    ends: Arc<TableEnds>,
     /// Ranges of each table that are known to have no rows.
     empty: RwLock<BTreeMap<Table, Ranges>>,
 }
@@ -43,7 +47,8 @@ pub fn skipped_rows() -> u64 {
 impl RocksView {
     pub(super) fn new(generation: Arc<Generation>) -> Self {
         let snapshot = OwnedSnapshot::new(generation, |it| it.database().snapshot());
-        Self { snapshot, empty: RwLock::default() }
+        let ends = snapshot.borrow_owner().ends();
+        Self { snapshot, ends, empty: RwLock::default() }
     }
 
     fn generation(&self) -> &Generation {
@@ -51,12 +56,14 @@ impl RocksView {
     }
 
     fn cursor(&self, table: Table, range: &KeyRange, direction: Direction) -> RocksCursor<'_> {
+        let _is_known = self.generation().family(table);
         RocksCursor {
             view: self,
             table,
             direction,
             fills_cache: true,
-            rest: Some(range.clone()),
+            rest: self.ends.limit(table.0, range),
+            copier: RowCopier::default(),
             part: None,
             last: Vec::new(),
         }
@@ -71,6 +78,9 @@ impl View for RocksView {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         let generation = self.generation();
         let family = generation.family(table);
+        if !self.ends.covers(table.0, key) {
+            return Ok(None);
+        }
         let snapshot = self.snapshot.borrow_dependent();
         let value = generation.read(|| snapshot.get_pinned_cf(family, key))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
@@ -115,6 +125,7 @@ struct RocksCursor<'a> {
     part: Option<ScanPart<'a>>,
     /// The key of that row. RocksDB's iterator ends at an error, so a new one continues there.
     last: Vec<u8>,
+    copier: RowCopier,
 }
 
 /// The rows up to the next range that is known to be empty.
@@ -235,8 +246,11 @@ impl Iterator for RocksCursor<'_> {
     type Item = Result<(Bytes, Bytes), StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let copy = |(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-        self.advance().map(|rows| rows?.item().map(copy)).transpose()
+        if let Err(error) = self.advance() {
+            return Some(Err(error));
+        }
+        let (key, value) = self.part.as_ref()?.rows.item()?;
+        Some(Ok((self.copier.keys.copy(key), self.copier.values.copy(value))))
     }
 }
 

@@ -1,11 +1,12 @@
 //! Sorted changes that RocksDB ingests as files.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
-use quorate_storage::{Engine, StorageError, Table, WriteBatch, WriteOp};
+use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
 use quorate_types::SplitMix64;
 
 const FIRST: Table = Table("first");
@@ -59,6 +60,34 @@ fn ingested_changes_are_durable_with_earlier_batches_and_hidden_from_earlier_vie
     assert_eq!([view.get(FIRST, b"new").unwrap(), view.get(SECOND, b"").unwrap()], [None, None]);
     drop((view, engine));
     assert_complete(folder.path());
+}
+
+#[test]
+fn views_stay_the_same_while_files_are_added_within_and_beyond_a_table() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut random = SplitMix64::new(1);
+    let mut keys = BTreeSet::new();
+    for opening in 0..3 {
+        let engine = open(folder.path(), &[FIRST, SECOND]).unwrap();
+        let mut views = vec![(engine.view().unwrap(), keys.clone())];
+        for step in 0..12 {
+            let key = &[opening * 12 + step + random.below(5) as u8];
+            // Only the long value is ingested.
+            let value = &VALUE[..if random.below(4) == 0 { 1 } else { VALUE.len() }];
+            engine.write_sorted(&[WriteOp::Put { table: FIRST, key, value }]).unwrap();
+            keys.insert(key[0]);
+            views.push((engine.view().unwrap(), keys.clone()));
+        }
+        for (view, expected) in views {
+            for direction in [Direction::Forward, Direction::Backward] {
+                let rows = view.scan(FIRST, &KeyRange::all(), direction);
+                assert_eq!(rows.map(|row| row.unwrap().0[0]).collect::<BTreeSet<_>>(), expected);
+            }
+            assert_eq!(view.count(FIRST, &KeyRange::all(), 99).unwrap().count, expected.len());
+            assert!((0..50).filter(|key| view.get(FIRST, &[*key]).unwrap().is_some()).eq(expected));
+        }
+        engine.flush().unwrap();
+    }
 }
 
 #[test]
