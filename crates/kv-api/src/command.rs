@@ -1,6 +1,6 @@
 //! The table of all commands, and what follows from it.
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, message, skip_field};
 
 use crate::delivery::{DeliveryRequest, ReleaseRequest};
@@ -186,7 +186,7 @@ macro_rules! define_commands {
             }
 
             /// Appends the field of the command.
-            pub(crate) fn encode_field(&self, payload: &mut Vec<u8>) {
+            pub(crate) fn encode_field(&self, payload: &mut impl BufMut) {
                 match self {
                     $(Self::$name(request) => message::encode($number, request, payload),)*
                 }

@@ -1,16 +1,16 @@
 //! The payload of a command in the log: the command, the version that it needs, and its caller.
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{
-    DecodeContext, WireType, decode_key, encode_key, encode_varint, encoded_len_varint, key_len,
-    message, skip_field, uint32,
+    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint,
+    encoded_len_varint, key_len, message, skip_field, uint32,
 };
 
 use crate::command::{Command, CommandField, NESTING};
 use crate::decode::{check_parts, for_each_message};
 use crate::receipts::WriteTag;
-use crate::{AUTH_VERSION, AuthChange, Caller, KvError, Limits};
+use crate::{AUTH_VERSION, AuthChange, Caller, KvError, Limits, PutRequest};
 
 /// A command with its caller, as it was read from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,15 +34,41 @@ impl Command {
 
     /// Does the same for a command that may have a tag.
     pub fn to_tagged_payload(&self, caller: &Caller, tag: Option<&WriteTag>) -> Bytes {
+        self.to_payload_in(caller, tag, &mut BytesMut::new())
+    }
+
+    /// Does the same in the memory of the empty `block`, if that has room.
+    pub fn to_payload_in(
+        &self,
+        caller: &Caller,
+        tag: Option<&WriteTag>,
+        block: &mut BytesMut,
+    ) -> Bytes {
         let tag_size = tag.map_or(0, |tag| message::encoded_len(TAG, tag));
         let caller = Some(caller).filter(|caller| !caller.is_application());
         let caller_size = caller.map_or(0, |caller| message::encoded_len(CALLER, caller));
-        let mut payload = Vec::with_capacity(self.encoded_len() + caller_size + tag_size);
+        let size = self.encoded_len() + caller_size + tag_size;
+        let mut payload = match size <= block.capacity() {
+            true => {
+                block.resize(size, 0);
+                block.split()
+            }
+            false => BytesMut::zeroed(size),
+        };
+        self.encode(caller, tag, &mut payload);
+        payload.freeze()
+    }
+
+    /// Fills a payload of exactly the right size.
+    fn encode(&self, caller: Option<&Caller>, tag: Option<&WriteTag>, mut payload: &mut [u8]) {
         if let (CommandField::Nested(_), size) = self.field() {
             encode_key(NESTING, WireType::LengthDelimited, &mut payload);
             encode_varint(size as u64, &mut payload);
         }
-        self.encode_field(&mut payload);
+        match self {
+            Self::Put(put) => encode_put(put, &mut payload),
+            _ => self.encode_field(&mut payload),
+        }
         if self.since() > 0 {
             uint32::encode(SINCE, &self.since(), &mut payload);
         }
@@ -52,7 +78,12 @@ impl Command {
         if let Some(tag) = tag {
             message::encode(TAG, tag, &mut payload);
         }
-        payload.into()
+    }
+
+    /// Returns the key if a payload begins like a put. It is a hint, and checks nothing else.
+    pub fn put_key(payload: &[u8]) -> Option<&[u8]> {
+        let (put, _) = split_field(payload, PUT_FIELD_KEY)?;
+        Some(split_field(put, KEY_FIELD_KEY)?.0)
     }
 
     /// Returns the size of the payload without a caller.
@@ -75,6 +106,12 @@ impl Proposal {
     /// [`KvError::MalformedCommand`], also if a transaction has more than
     /// [`Limits::COMMAND_PARTS_MAX`] compares and operations.
     pub fn from_payload(payload: &Bytes) -> Result<Self, KvError> {
+        // A put without further fields needs only one pass.
+        if let Some((_, [])) = split_field(payload, PUT_FIELD_KEY) {
+            let (command, since) =
+                read_fields(payload.clone(), CommandField::Top).ok_or(KvError::MalformedCommand)?;
+            return Ok(Self { command, since, caller: Caller::default(), tag: None });
+        }
         check_parts(payload)?;
         Self::decode(payload).ok_or(KvError::MalformedCommand)
     }
@@ -129,6 +166,31 @@ fn read_fields(
     Some((command, since))
 }
 
+/// Encodes a put as prost does. That would clone key and value, with an allocation for each.
+fn encode_put(put: &PutRequest, out: &mut impl BufMut) {
+    out.put_u8(PUT_FIELD_KEY);
+    encode_varint(put.encoded_len() as u64, out);
+    for (field_key, bytes) in [(KEY_FIELD_KEY, &put.key), (VALUE_FIELD_KEY, &put.value)] {
+        if !bytes.is_empty() {
+            out.put_u8(field_key);
+            encode_varint(bytes.len() as u64, out);
+            out.put_slice(bytes);
+        }
+    }
+    PutRequest { key: Bytes::new(), value: Bytes::new(), ..*put }.encode_raw(out);
+}
+
+/// Returns the content of the first field and the rest, if that field has a length and this key.
+fn split_field(message: &[u8], field_key: u8) -> Option<(&[u8], &[u8])> {
+    let mut rest = message.strip_prefix(&[field_key])?;
+    let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+    rest.split_at_checked(length)
+}
+
+/// The number and wire type of a put in a payload, and of the key and the value in a put.
+const PUT_FIELD_KEY: u8 = 4 << 3 | WireType::LengthDelimited as u8;
+const KEY_FIELD_KEY: u8 = 1 << 3 | WireType::LengthDelimited as u8;
+const VALUE_FIELD_KEY: u8 = 2 << 3 | WireType::LengthDelimited as u8;
 /// The field number of a change of users and roles.
 const AUTH: u32 = 2009;
 
@@ -191,5 +253,28 @@ mod tests {
         assert_eq!(Command::decode(&payload.clone().into()), Some(command));
         *payload.last_mut().unwrap() = 5;
         assert_eq!(Command::decode(&payload.into()), None);
+    }
+
+    #[test]
+    fn a_put_has_the_bytes_that_prost_gives_it() {
+        let mut block = BytesMut::with_capacity(1_000);
+        for bits in 0..64 {
+            let has = |bit: i64| bits >> bit & 1 == 1;
+            let key = Bytes::from(if has(0) { "key" } else { "" });
+            let put = Command::Put(PutRequest {
+                key: key.clone(),
+                value: vec![7; if has(1) { 200 } else { 0 }].into(),
+                lease: -i64::from(has(2)),
+                prev_kv: has(3),
+                ignore_value: has(4),
+                ignore_lease: has(5),
+            });
+            let mut expected = Vec::new();
+            put.encode_field(&mut expected);
+            let payload = put.to_payload_in(Caller::application(), None, &mut block);
+            assert_eq!(payload, expected);
+            assert_eq!(Proposal::from_payload(&payload).ok(), Proposal::decode(&payload));
+            assert_eq!(Command::put_key(&payload), has(0).then_some(&key[..]));
+        }
     }
 }
