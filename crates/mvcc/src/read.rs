@@ -304,7 +304,7 @@ impl Reader {
             Some(record) => {
                 let header = decode_live(&request.key, &record)?;
                 revision = revision.max(header.revision.main);
-                found.add_live(request.key.clone(), &record)?;
+                found.add_live(request.key.clone(), record)?;
             }
             None if self.shared.begun.load(Ordering::SeqCst) != revision => return Ok(None),
             None => {}

@@ -15,12 +15,12 @@ use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
 
 use crate::apply::audit::Journal;
-use crate::apply::changeset::Changeset;
+use crate::apply::changeset::{ChangeBuffers, Changeset};
 use crate::apply::cluster_state::ClusterState;
 use crate::apply::execute::Execution;
 use crate::apply::large_run::PART_SIZE;
 use crate::budget::ReadLimits;
-use crate::keys::metadata_cache::{HEADERS_SIZE, MetadataCache};
+use crate::keys::metadata_cache::{HEADERS_SIZE, MetadataCache, PRELOADED_MAX};
 use crate::keys::response::ResponseRoom;
 use crate::lease::{LeaseSet, Lessor};
 use crate::members::sessions::SessionTable;
@@ -56,6 +56,9 @@ pub struct Store {
     /// Caches the headers of recently used keys. It is cleared when a snapshot replaces the content
     /// of the engine.
     headers: MetadataCache,
+    /// The memory of a run; empty between runs.
+    buffers: ChangeBuffers,
+    batch: WriteBatch,
     /// The size of a run's changes at which a part of them is written.
     part_size: ByteSize,
     /// The limits passed to new readers.
@@ -101,6 +104,8 @@ impl Store {
             cluster: derived.cluster,
             v2: derived.v2,
             headers: MetadataCache::new(HEADERS_SIZE),
+            buffers: ChangeBuffers::default(),
+            batch: WriteBatch::new(),
             part_size: PART_SIZE,
             read_limits: ReadLimits::default(),
             responds_to: None,
@@ -279,14 +284,18 @@ impl Store {
         let mut head = self.head;
         let mut membership = None;
         let shared = &*self.shared;
+        let size = self.part_size.bytes();
         let mut changeset =
-            Changeset::new(shared, &mut self.headers, &mut self.leases, self.part_size.bytes());
+            Changeset::new(shared, &mut self.headers, &mut self.leases, &mut self.buffers, size);
         for entry in entries {
             if entry.position.index <= self.head.applied.index {
                 continue;
             }
             advance(&mut head, entry.position);
-            for command in &entry.commands {
+            for (number, command) in entry.commands.iter().enumerate() {
+                if number % PRELOADED_MAX == 1 {
+                    changeset.expect(&entry.commands[number..]);
+                }
                 if self.sessions.admit(command.id, command.floor) {
                     let is_wanted =
                         self.responds_to.is_none_or(|member| member == command.id.origin);
@@ -305,12 +314,12 @@ impl Store {
         }
         self.cluster.comparison.check_outvoted(self.responds_to)?;
         head.check_after(&self.head);
-        let mut batch = WriteBatch::new();
+        let mut batch = std::mem::take(&mut self.batch);
         // These rows come first. After the changes, they would make the batch grow and be copied.
         let has_cluster_changed = self.cluster.write_changed(&mut batch);
-        let changes = changeset.drain(&mut batch);
+        changeset.drain(&mut batch);
         let parted = changeset.parted();
-        let moments = changeset.moments(changes);
+        let moments = changeset.moments();
         if parted.is_some() {
             batch.delete(META, UNFINISHED_KEY);
         }
@@ -330,7 +339,10 @@ impl Store {
         }
         self.publish_incarnation();
         self.shared.publish(&head);
-        self.shared.announcer().publish(&head, parted, moments);
+        match moments {
+            Some(moments) => self.shared.announcer().publish(&head, parted, moments),
+            None => self.shared.announcer().publish_unwatched(&head),
+        }
         if let Some(changes) = v2 {
             self.shared.v2().publish(changes, self.v2.timers.count());
         }
@@ -350,6 +362,8 @@ impl Store {
         }
         self.shared.begin(head.revision);
         self.engine().write(&batch)?;
+        batch.clear();
+        self.batch = batch;
         if has_auth_changed {
             self.shared.reveal_with(&self.cluster.auth.state);
         }
@@ -430,6 +444,7 @@ impl Store {
     fn stop(&mut self, failure: StoreError) -> StoreError {
         self.failure = Some(Arc::new(failure.clone()));
         self.headers.clear();
+        self.buffers = ChangeBuffers::default();
         self.journal = Journal::default();
         self.shared.damage.mark_as_unusable();
         self.shared.note(&failure);
@@ -486,7 +501,9 @@ fn take_back_parts(
     leases: &mut LeaseSet,
 ) -> Result<(), StoreError> {
     let mut headers = MetadataCache::new(ByteSize::new(0));
-    let mut changeset = Changeset::new(shared, &mut headers, leases, PART_SIZE.bytes());
+    let mut buffers = ChangeBuffers::default();
+    let mut changeset =
+        Changeset::new(shared, &mut headers, leases, &mut buffers, PART_SIZE.bytes());
     if changeset.find_parts()? {
         changeset.take_back(head.revision)?;
         let mut batch = WriteBatch::new();

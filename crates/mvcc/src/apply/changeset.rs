@@ -5,22 +5,36 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::vec::Drain;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use quorate_kv_api::protocol::Command;
 use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch};
+use quorate_types::LoggedCommand;
 
 use crate::apply::large_run::LATER_PART_SIZE;
 use crate::keys::counts::KeyCounts;
 use crate::keys::fronts::RangeFronts;
-use crate::keys::metadata_cache::MetadataCache;
+use crate::keys::metadata_cache::{MetadataCache, PRELOADED_MAX};
 use crate::keys::record::{
-    HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision, decode_live, encode_version_key,
+    HISTORY_HEAD_LEN_MAX, HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision,
+    decode_live, put_version_key,
 };
-use crate::keys::rows::{LeaseKeyRow, RowChanges, RowContent, VersionRow};
+use crate::keys::rows::{KEPT_ROWS_MAX, LeaseKeyRow, RowChanges, RowContent, VersionRow};
 use crate::keys::source::{Source, history_range};
 use crate::lease::{LeaseSet, attached_key};
 use crate::read::shared::SharedState;
 use crate::{HISTORY, LEASE_KEYS, LIVE, StoreError, VERSIONS};
+
+/// The memory of a [`Changeset`], which serves one run after the other.
+#[derive(Default)]
+pub(crate) struct ChangeBuffers {
+    live: RowChanges<LiveRecord>,
+    history: Vec<(Revision, HistoryRecord)>,
+    versions: RowChanges<VersionRow>,
+    block: BytesMut,
+    lease_keys: RowChanges<LeaseKeyRow>,
+}
 
 /// Changes to the tables `live`, `history`, `versions` and `lease_keys`, and to the leases. The
 /// engine must not change while they are collected.
@@ -30,16 +44,20 @@ pub(crate) struct Changeset<'a> {
     headers: RefCell<&'a mut MetadataCache>,
     /// Created by the first scan.
     view: OnceCell<Arc<dyn View>>,
-    live: RowChanges<LiveRecord>,
+    live: &'a mut RowChanges<LiveRecord>,
     fronts: RefCell<RangeFronts>,
     /// The changes with their values. In ascending order, because revisions only increase.
-    history: Vec<(Revision, HistoryRecord)>,
+    history: &'a mut Vec<(Revision, HistoryRecord)>,
     /// Written first puts that were superseded or have become current again, with their values.
     rewritten: BTreeMap<Revision, HistoryRecord>,
     /// Records of `history` that are already written and must be deleted.
     erased: Vec<Revision>,
-    versions: RowChanges<VersionRow>,
-    lease_keys: RowChanges<LeaseKeyRow>,
+    versions: &'a mut RowChanges<VersionRow>,
+    /// Whether the records of `history` will stay in memory as events.
+    pub(crate) is_watched: bool,
+    /// Room for bytes that are dropped at the end of the run.
+    block: &'a mut BytesMut,
+    lease_keys: &'a mut RowChanges<LeaseKeyRow>,
     /// All leases, with the changes.
     pub(crate) leases: &'a mut LeaseSet,
     /// The approximate number of changed rows, and their size in bytes.
@@ -57,19 +75,24 @@ impl<'a> Changeset<'a> {
         shared: &'a SharedState,
         headers: &'a mut MetadataCache,
         leases: &'a mut LeaseSet,
+        buffers: &'a mut ChangeBuffers,
         size_max: u64,
     ) -> Self {
+        let ChangeBuffers { live, history, versions, block, lease_keys } = buffers;
+        let _is_reused = block.try_reclaim(block.capacity() + 1);
         Self {
+            is_watched: shared.announcer().is_watched(),
             shared,
             headers: RefCell::new(headers),
             view: OnceCell::new(),
-            live: RowChanges::new(),
+            live,
             fronts: RefCell::default(),
-            history: Vec::new(),
+            history,
             rewritten: BTreeMap::new(),
             erased: Vec::new(),
-            versions: RowChanges::new(),
-            lease_keys: RowChanges::new(),
+            versions,
+            block,
+            lease_keys,
             leases,
             rows: 0,
             bytes: 0,
@@ -93,7 +116,7 @@ impl<'a> Changeset<'a> {
         &self,
         range: &KeyRange,
     ) -> Result<Option<(Bytes, Bytes)>, StorageError> {
-        self.fronts.borrow_mut().first(self.view()?, &self.live, range)
+        self.fronts.borrow_mut().first(self.view()?, self.live, range)
     }
 
     /// Adds the change made at `revision`.
@@ -128,16 +151,35 @@ impl<'a> Changeset<'a> {
 
     /// Returns the changes in order.
     pub(crate) fn history(&self) -> &[(Revision, HistoryRecord)] {
-        &self.history
+        self.history
     }
 
     /// Adds a version that was superseded or deleted.
     pub(crate) fn add_version(&mut self, key: &[u8], revision: Revision, end: VersionRow) {
         let ended = end.0;
         assert!(revision.main <= ended, "{revision:?} begins before it ends at {ended}");
-        let row = encode_version_key(key, revision);
+        self.make_room(2 * (key.len() + REVISION_LEN));
+        put_version_key(self.block, key, revision);
+        let row = self.block.split().freeze();
         self.count(row.len());
         self.versions.set(row, Some(end));
+    }
+
+    /// Returns memory for a short record of `history`. An event needs its own, because a watcher
+    /// that keeps it would keep the whole block.
+    pub(crate) fn block_for_record(&mut self, size: usize) -> Option<&mut BytesMut> {
+        if self.is_watched || size > BLOCK_SIZE_MIN {
+            return None;
+        }
+        self.make_room(HISTORY_HEAD_LEN_MAX + size);
+        Some(self.block)
+    }
+
+    fn make_room(&mut self, size: usize) {
+        if self.block.capacity() < size {
+            let usual = self.bytes.clamp(BLOCK_SIZE_MIN, BLOCK_SIZE_MAX);
+            *self.block = BytesMut::with_capacity(usual + size);
+        }
     }
 
     /// Makes sure that `history` has the value of the version `old`, which is being superseded.
@@ -186,7 +228,7 @@ impl<'a> Changeset<'a> {
 
     /// Returns the records of a range of `lease_keys` in key order.
     pub(crate) fn lease_keys_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        self.merged(LEASE_KEYS, &self.lease_keys, range)
+        self.merged(LEASE_KEYS, self.lease_keys, range)
     }
 
     /// Returns whether the changes have reached their memory limit.
@@ -212,9 +254,9 @@ impl<'a> Changeset<'a> {
 
     /// Moves all changes except those of leases to `batch`, and updates the cached headers to the
     /// state after the batch. If the batch cannot be written, the cache must not be used any more.
-    /// Returns the changes in order.
+    /// [`Self::history`] stays until it is taken.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M79))]
-    pub(crate) fn drain(&mut self, batch: &mut WriteBatch) -> Vec<(Revision, HistoryRecord)> {
+    pub(crate) fn drain(&mut self, batch: &mut WriteBatch) {
         batch.reserve(self.rows + OTHER_ROWS, self.bytes + (self.rows + OTHER_ROWS) * REVISION_LEN);
         let headers = self.headers.get_mut();
         for (key, record) in self.live.iter() {
@@ -245,7 +287,23 @@ impl<'a> Changeset<'a> {
         // The view is outdated once the batch is written.
         self.view = OnceCell::new();
         self.fronts.take();
-        std::mem::take(&mut self.history)
+    }
+
+    /// Removes the changes in order, after [`Self::drain`].
+    pub(crate) fn take_history<T>(
+        &mut self,
+        take: impl FnOnce(Drain<'_, (Revision, HistoryRecord)>) -> T,
+    ) -> T {
+        let taken = take(self.history.drain(..));
+        self.history.shrink_to(KEPT_ROWS_MAX);
+        taken
+    }
+
+    /// Prepares the lookups of the keys that the first commands will put.
+    pub(crate) fn expect(&mut self, commands: &[LoggedCommand]) {
+        let keys =
+            commands.iter().take(PRELOADED_MAX).filter_map(|it| Command::put_key(&it.payload));
+        self.headers.get_mut().preload(keys);
     }
 
     fn view(&self) -> Result<&dyn View, StorageError> {
@@ -288,7 +346,7 @@ impl Source for Changeset<'_> {
     }
 
     fn live_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        self.merged(LIVE, &self.live, range)
+        self.merged(LIVE, self.live, range)
     }
 
     fn live_count(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
@@ -324,7 +382,7 @@ impl Source for Changeset<'_> {
     }
 
     fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        self.merged(VERSIONS, &self.versions, range)
+        self.merged(VERSIONS, self.versions, range)
     }
 
     fn has_lease(&self, id: i64) -> Result<bool, StorageError> {
@@ -340,3 +398,6 @@ const LATER_COPIES: usize = 3;
 
 /// A run writes a few short rows besides its changes: the head and the session of each member.
 const OTHER_ROWS: usize = 6;
+/// The largest block has room for the rows of some hundred short puts.
+const BLOCK_SIZE_MIN: usize = 1 << 10;
+const BLOCK_SIZE_MAX: usize = 256 << 10;

@@ -94,7 +94,8 @@ impl Execution<'_, '_> {
         assert!(superseded.main <= revision.main, "{revision:?} supersedes {superseded:?}");
         assert!(attributes.version >= 1, "versions count from 1: {attributes:?}");
         let live = LiveRecord::new(revision, attributes, value);
-        let history = HistoryRecord::put(key, superseded, attributes, &live.value);
+        let block = self.changeset.block_for_record(key.len() + live.value.len());
+        let history = HistoryRecord::put_in(block, key, (superseded, attributes), &live.value);
         let old_size = old.map(|old| old.value_size);
         self.count(key, old_size, Some(live.header.value_size));
         self.changeset.add_history(revision, history);

@@ -48,19 +48,24 @@ impl Changeset<'_> {
         let mut batch = WriteBatch::new();
         batch.put(META, UNFINISHED_KEY, UNFINISHED);
         self.drain(&mut batch);
+        self.take_history(|_| ());
         shared.engine().write(&batch)?;
         Ok(())
     }
 
     /// Returns the events to publish at the end of a run, for revisions without a written part. The
     /// remaining changes of the other revisions are announced now.
-    pub(crate) fn moments(&self, mut changes: Vec<(Revision, HistoryRecord)>) -> Vec<EventSet> {
+    /// Returns `None` if no watch needs them.
+    pub(crate) fn moments(&mut self) -> Option<Vec<EventSet>> {
+        let announcer = self.shared.announcer();
+        let mut rest = 0;
         if let Some(parted) = self.parted() {
-            let rest = changes.partition_point(|(at, _)| at.main <= parted);
-            self.shared.announcer().announce(&changes[..rest]);
-            changes.drain(..rest);
+            rest = self.history().partition_point(|(at, _)| at.main <= parted);
+            announcer.announce(&self.history()[..rest]);
+        } else if !self.is_watched {
+            return self.take_history(|_| None);
         }
-        EventSet::split(changes)
+        Some(self.take_history(|changes| EventSet::split(changes.skip(rest))))
     }
 
     /// Rolls back all changes after the main revision `last`, whether they were written in parts or

@@ -1,6 +1,8 @@
 //! A bounded cache of the current versions of keys, which saves a lookup in the engine for most
 //! puts.
 
+use std::hint::black_box;
+
 use quorate_types::ByteSize;
 
 use crate::keys::record::LiveHeader;
@@ -33,6 +35,8 @@ struct CacheEntry {
 /// takes 15 MiB; the rest allows for longer keys.
 pub(crate) const HEADERS_SIZE: ByteSize = ByteSize::mib(32);
 
+/// The entries of so many keys stay in the first cache of a processor.
+pub(crate) const PRELOADED_MAX: usize = 32;
 /// Longer keys are not cached, so that the number of entries limits the memory.
 const KEY_LEN_MAX: usize = 128;
 
@@ -57,6 +61,25 @@ impl MetadataCache {
         let row = self.slots.get(self.row(checksum)..)?.iter().take(WAYS);
         let found = row.flatten().find(|entry| entry.is_of(checksum, key));
         found.map(|entry| entry.header)
+    }
+
+    /// Loads the entries of up to [`PRELOADED_MAX`] keys into the processor's cache. In these short
+    /// loops, the misses of different keys overlap.
+    pub(crate) fn preload<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let mut checksums = [0; PRELOADED_MAX];
+        let mut count = 0;
+        for (checksum, key) in checksums.iter_mut().zip(keys) {
+            *checksum = crc32c::crc32c(key);
+            count += 1;
+        }
+        let row = |checksum| self.slots.iter().skip(self.row(checksum)).take(WAYS);
+        for checksum in &checksums[..count] {
+            row(*checksum).for_each(|slot| _ = black_box(slot.is_some()));
+        }
+        for checksum in &checksums[..count] {
+            let entry = row(*checksum).flatten().find(|entry| entry.checksum == *checksum);
+            black_box(entry.and_then(|entry| entry.key.last().copied()));
+        }
     }
 
     /// Caches the version of a key in the engine, or that it does not exist.

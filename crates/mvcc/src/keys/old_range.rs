@@ -116,7 +116,7 @@ pub(crate) fn collect_before(
                 key
             }
             (None, Some((key, record))) => {
-                found.add_live(key.clone(), record)?;
+                found.add_live(key.clone(), record.clone())?;
                 key
             }
             (None, None) => return Ok(None),
@@ -145,7 +145,7 @@ pub(crate) fn collect_key_at(
     if let Some(record) = current
         && was_there(key, &record, at)?
     {
-        return found.add_live(key.clone(), &record);
+        return found.add_live(key.clone(), record);
     }
     let old = old_version(source, key, at)?;
     old.map_or(Ok(()), |revision| found.add_old(source, key.clone(), revision))
@@ -196,7 +196,7 @@ pub(crate) fn collect_at(
         }
         if found.goes_on() && was_there(&key, &record, at)? {
             let next = (reads && found.takes_one_more()).then(|| key_after(&key));
-            found.add_live(key, &record)?;
+            found.add_live(key, record)?;
             rest = rest.take().or(next);
         }
         Ok(found.goes_on() && rest.is_none())

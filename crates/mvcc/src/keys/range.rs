@@ -254,7 +254,7 @@ fn collect_current(
         if budget.is_spent() || found.takes_one_more() {
             rest = Some(key_after(&key));
         }
-        found.add_live(key, &record)?;
+        found.add_live(key, record)?;
         Ok(found.goes_on() && rest.is_none())
     })?;
     Ok(rest.filter(|_| found.goes_on()))

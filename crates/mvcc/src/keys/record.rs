@@ -1,12 +1,12 @@
 //! Records of the tables `live`, `history` and `versions`; see `docs/disk_format.md`.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_kv_api::KeyValue;
 
 use crate::keys::rows::RowContent;
 use crate::keys::single_copy::{DIGEST_LEN, ValueDigest};
 use crate::tables::codec::{
-    Decoder, Malformed, escaped_len, put_escaped, put_varint, unescape, varint_len,
+    Decoder, Malformed, VARINT_LEN_MAX, escaped_len, put_escaped, put_varint, unescape, varint_len,
 };
 use crate::{HISTORY, LIVE, StoreError};
 
@@ -126,7 +126,13 @@ impl LiveHeader {
 
     /// Returns `record`, from which this header was decoded, as shown by the API.
     pub(crate) fn key_value(&self, key: Bytes, record: &Bytes) -> KeyValue {
-        key_value(key, self.revision.main, self.attributes, self.value(record))
+        self.with_record(key, record.clone())
+    }
+
+    /// Does the same without sharing the record, which would take an allocation.
+    pub(crate) fn with_record(&self, key: Bytes, mut record: Bytes) -> KeyValue {
+        record.advance(self.value_start as usize);
+        key_value(key, self.revision.main, self.attributes, record)
     }
 }
 
@@ -184,6 +190,8 @@ pub(crate) enum KeyChange {
     Delete,
 }
 
+/// The most bytes before the key in a record of `history`.
+pub(crate) const HISTORY_HEAD_LEN_MAX: usize = 2 + 6 * VARINT_LEN_MAX;
 const KIND_PUT: u8 = 0;
 const KIND_DELETE: u8 = 1;
 /// A put with the digest of its value.
@@ -199,15 +207,26 @@ impl HistoryRecord {
         attributes: Attributes,
         value: &[u8],
     ) -> Self {
-        Self::put_of_kind(KIND_PUT, key, (superseded, attributes), value)
+        Self::put_in(None, key, (superseded, attributes), value)
+    }
+
+    /// Does the same, in the memory of an empty block if one is given.
+    pub(crate) fn put_in(
+        block: Option<&mut BytesMut>,
+        key: &[u8],
+        version: (Revision, Attributes),
+        value: &[u8],
+    ) -> Self {
+        Self::put_of_kind(block, KIND_PUT, key, version, value)
     }
 
     /// Encodes the first put of a key, whose value is stored only in `live` while it is current.
     pub(crate) fn first_put(key: &[u8], attributes: Attributes, value: &[u8]) -> Self {
-        Self::put_of_kind(KIND_FIRST, key, (Revision::default(), attributes), value)
+        Self::put_of_kind(None, KIND_FIRST, key, (Revision::default(), attributes), value)
     }
 
     fn put_of_kind(
+        block: Option<&mut BytesMut>,
         kind: u8,
         key: &[u8],
         (superseded, attributes): (Revision, Attributes),
@@ -216,32 +235,37 @@ impl HistoryRecord {
         let Revision { main, sub } = superseded;
         let [created, version, lease] = attributes.to_numbers();
         let numbers = [main as u64, sub as u64, created, version, lease, key.len() as u64];
-        Self::encode((kind, &numbers), key, value, (superseded, KeyChange::Put(attributes)))
+        Self::encode(block, (kind, &numbers), key, value, (superseded, KeyChange::Put(attributes)))
     }
 
     /// Encodes a deletion.
     pub(crate) fn delete(key: &[u8], superseded: Revision) -> Self {
         let numbers = [superseded.main as u64, superseded.sub as u64, key.len() as u64];
-        Self::encode((KIND_DELETE, &numbers), key, &[], (superseded, KeyChange::Delete))
+        Self::encode(None, (KIND_DELETE, &numbers), key, &[], (superseded, KeyChange::Delete))
     }
 
     /// Encodes a record with exactly the required capacity.
     fn encode(
+        block: Option<&mut BytesMut>,
         (kind, numbers): (u8, &[u64]),
         key: &[u8],
         value: &[u8],
         (superseded, change): (Revision, KeyChange),
     ) -> Self {
-        let key_start = 2 + numbers_len(numbers);
-        let key_end = key_start + key.len();
-        let mut record = Vec::with_capacity(key_end + value.len());
-        record.extend_from_slice(&[RECORD_VERSION, kind]);
-        for number in numbers {
-            put_varint(&mut record, *number);
-        }
-        record.extend_from_slice(key);
-        record.extend_from_slice(value);
-        Self { record: record.into(), key_start, key_end, superseded, change }
+        let mut head = [0; HISTORY_HEAD_LEN_MAX];
+        let mut rest = &mut head[..];
+        rest.put_slice(&[RECORD_VERSION, kind]);
+        numbers.iter().for_each(|number| prost::encoding::encode_varint(*number, &mut rest));
+        let key_start = HISTORY_HEAD_LEN_MAX - rest.len();
+        let parts = [&head[..key_start], key, value];
+        let record = match block {
+            Some(block) => {
+                parts.iter().for_each(|part| block.extend_from_slice(part));
+                block.split().freeze()
+            }
+            None => parts.concat().into(),
+        };
+        Self { record, key_start, key_end: key_start + key.len(), superseded, change }
     }
 
     pub(crate) fn decode(record: Bytes) -> Result<Self, Malformed> {
@@ -352,9 +376,14 @@ pub(crate) fn user_key(version_key: &Bytes) -> Result<Bytes, Malformed> {
 /// Encodes the key in `versions`.
 pub(crate) fn encode_version_key(key: &[u8], revision: Revision) -> Bytes {
     let mut out = Vec::with_capacity(escaped_len(key) + REVISION_LEN);
-    put_escaped(&mut out, key);
-    out.extend_from_slice(&revision.to_inverted());
+    put_version_key(&mut out, key, revision);
     out.into()
+}
+
+/// Appends the key in `versions`.
+pub(crate) fn put_version_key(out: &mut impl BufMut, key: &[u8], revision: Revision) {
+    put_escaped(out, key);
+    out.put_slice(&revision.to_inverted());
 }
 
 /// Appends the value in `versions`.

@@ -127,11 +127,11 @@ impl FoundKeys {
     }
 
     /// Adds a record of `live`.
-    pub(crate) fn add_live(&mut self, key: Bytes, record: &Bytes) -> Result<(), StoreError> {
+    pub(crate) fn add_live(&mut self, key: Bytes, record: Bytes) -> Result<(), StoreError> {
         self.count += 1;
         if self.taken < self.taken_max {
-            let header = decode_live(&key, record)?;
-            self.take(header.key_value(key, record));
+            let header = decode_live(&key, &record)?;
+            self.take(header.with_record(key, record));
         }
         Ok(())
     }
@@ -157,6 +157,8 @@ impl FoundKeys {
             kv.value = Bytes::new();
         }
         match self.room.take(response_size(&kv.key, kv.value.len())) {
+            // Most reads are of one key.
+            Ok(()) if self.room.is_wanted && self.kvs.is_empty() => self.kvs = vec![kv],
             Ok(()) if self.room.is_wanted => self.kvs.push(kv),
             Ok(()) => {}
             Err(refused) => {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Peekable;
 use std::ops::Bound;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
-use quorate_storage::{KeyRange, Scan, StorageError, Table, WriteBatch};
+use quorate_storage::{KeyIndex, KeyRange, Scan, StorageError, Table, WriteBatch};
 
 use crate::keys::record::{KeyTtl, put_version_value};
 use crate::lease::attachment;
@@ -49,45 +50,68 @@ impl RowContent for Bytes {
 }
 
 /// The changed rows of a table by key; `None` for deleted ones.
-#[derive(Debug, Default)]
-pub(crate) struct RowChanges<R>(BTreeMap<Bytes, Option<R>>);
+#[derive(Debug)]
+pub(crate) struct RowChanges<R> {
+    /// In the order of their first change.
+    rows: Vec<(Bytes, Option<R>)>,
+    index: KeyIndex,
+    /// The positions in `rows`, from the first scan on. Most runs have none.
+    order: OnceLock<BTreeMap<Bytes, usize>>,
+}
+
+impl<R> Default for RowChanges<R> {
+    fn default() -> Self {
+        Self { rows: Vec::new(), index: KeyIndex::default(), order: OnceLock::new() }
+    }
+}
 
 impl<R: RowContent> RowChanges<R> {
-    pub(crate) fn new() -> Self {
-        Self(BTreeMap::new())
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rows.is_empty()
     }
 
     /// Returns the row of a key if it has changed.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Option<R>> {
-        self.0.get(key)
+        if self.is_empty() {
+            return None;
+        }
+        self.position(self.index.hash(key), key).map(|position| &self.rows[position].1)
     }
 
     pub(crate) fn set(&mut self, key: Bytes, row: Option<R>) {
-        self.0.insert(key, row);
+        let hash = self.index.hash(&key);
+        if let Some(position) = self.position(hash, &key) {
+            self.rows[position].1 = row;
+            return;
+        }
+        let position = self.rows.len();
+        self.index.insert(hash, u32::try_from(position).expect("the rows fit into memory"));
+        if let Some(order) = self.order.get_mut() {
+            order.insert(key.clone(), position);
+        }
+        self.rows.push((key, row));
     }
 
-    /// Returns all changed rows in key order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Option<R>)> {
-        self.0.iter()
+    fn position(&self, hash: u32, key: &[u8]) -> Option<usize> {
+        self.index.find(hash, |it| self.rows[it as usize].0 == key).map(|it| it as usize)
+    }
+
+    /// Returns all changed rows in the order of their first change.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &(Bytes, Option<R>)> {
+        self.rows.iter()
     }
 
     /// Moves all rows to `batch`.
     pub(crate) fn drain(&mut self, table: Table, batch: &mut WriteBatch) {
-        let mut record = Vec::new();
-        for (key, row) in std::mem::take(&mut self.0) {
+        self.order.take();
+        self.index.clear(KEPT_ROWS_MAX);
+        for (key, row) in self.rows.drain(..) {
             match row {
-                Some(row) => {
-                    record.clear();
-                    row.append_to(&mut record);
-                    batch.put(table, key, &record);
-                }
+                Some(row) => batch.put_with(table, &key, |out| row.append_to(out)),
                 None => batch.delete(table, key),
             }
         }
+        self.rows.shrink_to(KEPT_ROWS_MAX);
     }
 
     /// Returns the rows of a range in key order: the changed rows merged with the unchanged ones of
@@ -99,18 +123,21 @@ impl<R: RowContent> RowChanges<R> {
             Some(end) => Bound::Excluded(end.clone()),
             None => Bound::Unbounded,
         };
-        let mut above = self.0.range((Bound::Included(range.start.clone()), end)).peekable();
+        let order =
+            self.order.get_or_init(|| self.iter().map(|it| it.0.clone()).zip(0..).collect());
+        let mut above = order.range((Bound::Included(range.start.clone()), end)).peekable();
         if above.peek().is_none() {
             return below;
         }
-        Box::new(MergedRows { below: below.peekable(), above })
+        Box::new(MergedRows { below: below.peekable(), above, rows: &self.rows })
     }
 }
 
 /// Merges two sorted streams; a key in `above` replaces the same key in `below`.
 struct MergedRows<'a, R> {
     below: Peekable<Scan<'a>>,
-    above: Peekable<btree_map::Range<'a, Bytes, Option<R>>>,
+    above: Peekable<btree_map::Range<'a, Bytes, usize>>,
+    rows: &'a [(Bytes, Option<R>)],
 }
 
 impl<R: RowContent> Iterator for MergedRows<'_, R> {
@@ -129,9 +156,12 @@ impl<R: RowContent> Iterator for MergedRows<'_, R> {
                     Err(_) => return self.below.next(),
                 }
             }
-            if let Some((key, Some(row))) = self.above.next() {
+            if let (key, Some(row)) = &self.rows[*self.above.next()?.1] {
                 return Some(Ok((key.clone(), row.encode())));
             }
         }
     }
 }
+
+/// The memory for so many rows is kept for the next run.
+pub(crate) const KEPT_ROWS_MAX: usize = 1_024;

@@ -1,6 +1,6 @@
 //! Binary encoding of numbers and keys.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 
 /// The reason why bytes cannot be decoded.
 pub(crate) type Malformed = &'static str;
@@ -55,6 +55,7 @@ impl<'a> Decoder<'a> {
         if self.byte()? == known { Ok(()) } else { Err("unknown version") }
     }
 
+    #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64, Malformed> {
         let mut value = 0;
         for shift in (0..).step_by(7).take(VARINT_LEN_MAX) {
@@ -115,18 +116,18 @@ impl<'a> Decoder<'a> {
 
 /// Appends `key` in an escaped form that is prefix-free and keeps the order of keys: a zero byte
 /// becomes `00 ff`, and `00 01` ends the key.
-pub(crate) fn put_escaped(out: &mut Vec<u8>, key: &[u8]) {
+pub(crate) fn put_escaped(out: &mut impl BufMut, key: &[u8]) {
     if key.contains(&0) {
         for &byte in key {
-            out.push(byte);
+            out.put_u8(byte);
             if byte == 0 {
-                out.push(0xff);
+                out.put_u8(0xff);
             }
         }
     } else {
-        out.extend_from_slice(key);
+        out.put_slice(key);
     }
-    out.extend_from_slice(&TERMINATOR);
+    out.put_slice(&TERMINATOR);
 }
 
 /// Returns the number of bytes that [`put_escaped`] appends.

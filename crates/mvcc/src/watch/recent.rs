@@ -29,8 +29,8 @@ pub(crate) struct EventSet {
 
 impl EventSet {
     /// Groups changes, which must be in order, by main revision.
-    pub(crate) fn split(changes: Vec<(Revision, HistoryRecord)>) -> Vec<Self> {
-        let run: Arc<[_]> = changes.into();
+    pub(crate) fn split(changes: impl IntoIterator<Item = (Revision, HistoryRecord)>) -> Vec<Self> {
+        let run: Arc<[_]> = changes.into_iter().collect();
         let mut moments = Vec::with_capacity(run.len());
         let mut start = 0;
         for events in run.chunk_by(|a, b| a.0.main == b.0.main) {
@@ -102,6 +102,12 @@ impl RecentEvents {
         self.shrink();
     }
 
+    /// Returns after how many revisions without any watch the buffer is not worth filling: about as
+    /// many as it holds.
+    pub(crate) fn unwatched_max(&self) -> usize {
+        usize::try_from(self.size_max / (4 * EVENT_SIZE)).unwrap_or(usize::MAX)
+    }
+
     pub(crate) fn clear(&mut self) {
         self.moments.clear();
         self.size = 0;
@@ -134,7 +140,7 @@ mod tests {
     fn moments(revisions: &[(i64, i64)]) -> Vec<EventSet> {
         let record = HistoryRecord::delete(b"k", Revision::new(1, 0));
         let at = |&(main, sub)| (Revision::new(main, sub), record.clone());
-        EventSet::split(revisions.iter().map(at).collect())
+        EventSet::split(revisions.iter().map(at))
     }
 
     fn known(recent: &RecentEvents, from: i64) -> Option<Vec<i64>> {
